@@ -21,7 +21,7 @@ to = $(DESTDIR)$(PREFIX)
 .PHONY: all install
 
 all:
-	$(CARGO) build --locked --profile dist -p control-plane -p pop-node
+	$(CARGO) build --locked --profile dist -p control-plane -p meshctl -p pop-node
 
 install: $(if $(FROM),,all)
 	$(SUDO) install -D -m 755 -t "$(to)/bin" $(programs:%="$(from)/%")

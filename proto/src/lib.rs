@@ -2,7 +2,6 @@
 //!
 //! Pure: no clock, socket, disk or RNG. The gRPC clients and servers are behind the feature
 //! `grpc`, which only shells switch on.
-#![warn(missing_docs)]
 
 pub mod dialling;
 pub mod e164;
@@ -20,7 +19,6 @@ macro_rules! generated {
     ($(#[$doc:meta])* $name:ident, $package:literal) => {
         $(#[$doc])*
         #[allow(
-            missing_docs,
             unreachable_pub,
             unused_qualifications,
             elided_lifetimes_in_paths,

@@ -193,7 +193,7 @@ fn note(change: impl FnOnce(&mut BTreeSet<i32>) -> bool) {
 pub fn check_executable(path: &Path) -> Result<()> {
     File::open(path).map(|_| ()).with_context(|| {
         format!(
-            "{} is not there: build it first (cargo build --release -p control-plane -p pop-node)",
+            "{} is not there: build it first (cargo build --release -p control-plane -p meshctl -p pop-node)",
             path.display()
         )
     })

@@ -5,7 +5,6 @@
 //! changes for watchers, [`liveness`] finds which POPs are gone.
 //! No clock, socket, disk or thread: ticks, wall time, peer bytes and "this is durable now" go in,
 //! [`replica::ReplicaCommand`]s come out.
-#![warn(missing_docs)]
 
 pub mod access;
 pub mod command;

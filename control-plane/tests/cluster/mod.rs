@@ -532,3 +532,10 @@ fn http(address: SocketAddr, path: &str) -> Option<String> {
     stream.read_to_string(&mut answer).ok()?;
     Some(answer)
 }
+
+/// Returns the path of `meshctl`, which a build of the workspace puts beside the node's program.
+pub(crate) fn meshctl_program() -> PathBuf {
+    let path = PathBuf::from(env!("CARGO_BIN_EXE_control-plane")).with_file_name("meshctl");
+    assert!(path.exists(), "meshctl is not built. Type: cargo build --workspace");
+    path
+}

@@ -32,7 +32,7 @@ pub(crate) fn heavy_import(batch: u32) -> ImportNumbersRequest {
 /// `meshctl control …`: its JSON, or what it said when it refused.
 #[expect(clippy::unwrap_in_result, reason = "only refusals are an answer")]
 pub(crate) fn control(cluster: &Cluster, arguments: &[&str]) -> Result<Value, String> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
+    let mut command = Command::new(crate::cluster::meshctl_program());
     command.args(cluster.connection("anna")).args(["--output", "json", "control"]);
     let output = command.args(arguments).envs(cluster.environment.clone()).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();

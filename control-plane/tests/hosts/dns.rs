@@ -86,7 +86,7 @@ fn dig(node: &Node, port: u16, arguments: &str) -> String {
 
 /// `meshctl dns …` in this directory, without a certificate: its JSON.
 fn meshctl(dir: &Path, arguments: &str) -> Value {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
+    let mut command = Command::new(crate::cluster::meshctl_program());
     command.current_dir(dir);
     let output = command.args(["--output", "json", "dns"]).args(arguments.split(' ')).output();
     let output = output.unwrap();

@@ -103,7 +103,7 @@ async fn the_name_of_every_new_file_is_synced() {
         let output = Command::new("strace")
             .args(["-f", "-y", "-z", "-e", "trace=%file,fsync", "-o"])
             .arg(&trace)
-            .arg(env!("CARGO_BIN_EXE_meshctl"))
+            .arg(crate::cluster::meshctl_program())
             .args(cluster.connection("anna"))
             .args(arguments.split(' '))
             .output()

@@ -69,7 +69,7 @@ async fn a_running_cluster_is_saved_and_any_revision_comes_back() {
     .await;
     let again = control(&cluster, &["backup", "--to", saved.to_str().unwrap()]).unwrap_err();
     assert!(again.contains("is there already"), "{again}");
-    let stranger = Command::new(env!("CARGO_BIN_EXE_meshctl"))
+    let stranger = Command::new(crate::cluster::meshctl_program())
         .args(cluster.connection("portal"))
         .args(["control", "backup", "--to", path("stolen").to_str().unwrap()])
         .output()

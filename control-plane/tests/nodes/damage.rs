@@ -31,7 +31,7 @@ async fn count(cluster: &Cluster, node: &Node) -> usize {
 }
 
 fn control(arguments: &[&str]) -> (Option<i32>, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
+    let mut command = Command::new(crate::cluster::meshctl_program());
     let output = command.args(["--output", "json", "control"]).args(arguments).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     (output.status.code(), text)

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::cluster::Cluster;
 
 fn command(cluster: &Cluster, line: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
+    let mut command = Command::new(crate::cluster::meshctl_program());
     command.current_dir(cluster.path()).args(cluster.connection("anna"));
     command.args(["--timeout", "60"]).args(line.split(' '));
     command

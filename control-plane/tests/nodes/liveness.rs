@@ -298,7 +298,7 @@ async fn a_drain_waits_for_the_last_call_and_outlives_the_process() {
     let epoch = register(&cluster).await;
     let connection = cluster.connection("anna");
     let meshctl = |arguments: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
+        let mut command = Command::new(crate::cluster::meshctl_program());
         command.args(&connection).args(arguments.split(' '));
         command
     };
@@ -375,7 +375,7 @@ async fn a_pop_that_beats_and_answers_nothing_is_named_and_hides_no_other() {
         ("path list", 0, ["fra1", row]),
     ]
     .map(|(line, code, words)| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
+        let mut command = Command::new(crate::cluster::meshctl_program());
         command.args(cluster.connection("anna")).args(line.split(' '));
         (line, code, words, tokio::task::spawn_blocking(move || command.output().unwrap()))
     });

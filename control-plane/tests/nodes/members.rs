@@ -19,7 +19,7 @@ async fn import(cluster: &Cluster, id: &str, e164: &str) {
 /// What the operator's command prints, or why it refuses.
 #[expect(clippy::unwrap_in_result, reason = "only refusals are an answer")]
 fn meshctl(cluster: &Cluster, arguments: &str) -> Result<Value, String> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
+    let mut command = Command::new(crate::cluster::meshctl_program());
     command.args(cluster.connection("anna")).args(["--output", "json", "control"]);
     let output = command.args(arguments.split(' ')).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();

@@ -9,7 +9,7 @@ use crate::cluster::{Cluster, eventually};
 
 /// Exit code, standard output and standard error.
 pub(crate) fn meshctl(cluster: &Cluster, who: &str, line: &str) -> (i32, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
+    let mut command = Command::new(crate::cluster::meshctl_program());
     command.args(cluster.connection(who)).args(line.split(' ')).current_dir(cluster.path());
     let output = command.output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();

@@ -31,7 +31,7 @@ fn run(program: &str, arguments: &[String]) -> (Option<i32>, String) {
 fn meshctl_as(cluster: &Cluster, who: &str, line: &str) -> (Option<i32>, String) {
     let mut arguments = cluster.connection(who);
     arguments.extend(line.split(' ').map(str::to_owned));
-    run(env!("CARGO_BIN_EXE_meshctl"), &arguments)
+    run(crate::cluster::meshctl_program(), &arguments)
 }
 
 fn meshctl(cluster: &Cluster, line: &str) -> Value {

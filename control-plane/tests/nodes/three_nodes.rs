@@ -266,7 +266,7 @@ async fn a_wiped_node_may_not_vote() {
 async fn the_operators_command_does_it_all() {
     let cluster = Cluster::start().await;
     let meshctl = |arguments: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
+        let mut command = Command::new(crate::cluster::meshctl_program());
         command.args(cluster.connection("anna")).args(arguments.split(' '));
         let output = command.output().unwrap();
         let text = [output.stdout, output.stderr].concat();

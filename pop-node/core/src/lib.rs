@@ -1,7 +1,6 @@
 //! The pure core of a POP: protocol logic as values. Input and time go in, effects come out.
 //!
 //! No clock, socket, disk, RNG or environment: randomness is a seed given to `new`.
-#![warn(missing_docs)]
 
 pub mod bgp;
 pub mod call;

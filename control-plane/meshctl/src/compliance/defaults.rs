@@ -95,7 +95,7 @@ async fn stored(mesh: &Mesh) -> Result<BTreeSet<(String, i32)>> {
 }
 
 fn read() -> Result<Vec<Rule>> {
-    let text = include_str!("../../../../data/requirements.tsv");
+    let text = include_str!("../../../data/requirements.tsv");
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     let wrong = |line: &str| anyhow!("a line of the list is wrong: {line}");
     lines.map(|line| rule(line).ok_or_else(|| wrong(line))).collect()

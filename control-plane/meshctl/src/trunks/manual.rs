@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     const HEAD: &str = "\
-<!-- Generated: REWRITE=1 cargo test -p control-plane --bin meshctl manual -->
+<!-- Generated: REWRITE=1 cargo test -p meshctl manual -->
 # Trunk options
 
 Every key of `meshctl trunks put --set` and `meshctl trunks set`; [carriers](carriers.md#changing-a-trunk) says how they
@@ -94,7 +94,7 @@ are written. Of several values the first is the default; a number that is 0 has 
             page +=
                 &table(section.name, section.help, section.settings.iter().map(Entry::of_setting));
         }
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/trunk-options.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/trunk-options.md");
         if std::env::var_os("REWRITE").is_some() {
             std::fs::write(path, &page).unwrap();
         }
