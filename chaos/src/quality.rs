@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pop_core::codec::Codec;
-use pop_core::media::quality::PathQuality;
+use pop_core::quality::PathQuality;
 
 use crate::wan::Profile;
 

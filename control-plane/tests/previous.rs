@@ -16,7 +16,7 @@ use std::path::Path;
 use std::process::Command;
 
 use cluster::{Cluster, Program, eventually};
-use control_core::replica::LEVELS;
+use control_core::level::LEVELS;
 use proto::control::cluster_client::ClusterClient;
 use proto::control::numbers_client::NumbersClient;
 use proto::control::routing_client::RoutingClient;

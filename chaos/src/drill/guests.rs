@@ -90,7 +90,7 @@ pub(super) async fn invite(mesh: &Mesh, cast: &Cast, drill: &Drill) -> Result<Ve
     let kinds = (0..drill.load.sipp).map(|_| Kind::Sipp).chain(baresip);
     let mut guests = Vec::new();
     for ((number, kind), flow) in (0..).zip(kinds).zip(flows.into_iter().cycle()) {
-        let guest = Guest::invite(mesh, cast, drill, (number, kind), flow).await;
+        let guest = Guest::invite(mesh, cast, drill, number, kind, flow).await;
         guests.push(guest.with_context(|| format!("{} cannot be called", kind.words()))?);
     }
     eventually("sipp and baresip are heard", PATIENCE, async || {
@@ -126,12 +126,13 @@ impl Guest {
         mesh: &Mesh,
         cast: &Cast,
         drill: &Drill,
-        (number, kind): (u8, Kind),
+        number: u8,
+        kind: Kind,
         flow: &Flow,
     ) -> Result<Self> {
         let (from, to) = cast.numbers(flow, GUESTS_FROM + u32::from(number))?;
         let host = beside(mesh.site(&flow.to)?.carrier, FIRST_HOST + number);
-        provision(mesh, &format!("{}-{number}", kind.words()), host, (flow, &to)).await?;
+        provision(mesh, &format!("{}-{number}", kind.words()), host, flow, &to).await?;
         let dir = mesh.dir().join("guests").join(number.to_string());
         let far = if kind == Kind::Sipp {
             Far::Sipp(Box::new(sipp(host, &dir)?))
@@ -219,7 +220,7 @@ fn beside(carrier: IpAddr, host: u8) -> IpAddr {
 }
 
 /// A trunk to this host at the POP of the callee, and a route for the one number.
-async fn provision(mesh: &Mesh, id: &str, host: IpAddr, (flow, to): (&Flow, &str)) -> Result<()> {
+async fn provision(mesh: &Mesh, id: &str, host: IpAddr, flow: &Flow, to: &str) -> Result<()> {
     let trunk = Trunk {
         trunk_id: id.to_owned(),
         pop_ids: vec![flow.to.clone()],
@@ -231,7 +232,7 @@ async fn provision(mesh: &Mesh, id: &str, host: IpAddr, (flow, to): (&Flow, &str
         ..Trunk::default()
     };
     mesh.client().put_trunk(trunk).await?;
-    let candidates = vec![RouteCandidate { trunk_id: id.to_owned(), priority: 1, weight: 1 }];
+    let candidates = vec![RouteCandidate { trunk_id: id.to_owned(), priority: 1, weight: 1, ..<_>::default() }];
     let prefix = to.trim_start_matches('+').to_owned();
     let revision = mesh
         .client()

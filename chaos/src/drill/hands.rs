@@ -62,7 +62,8 @@ impl Hands {
     pub(crate) fn strike(
         &mut self,
         mesh: &mut Mesh,
-        (verb, target): (Verb, &Target),
+        verb: Verb,
+        target: &Target,
         nodes: &[Node],
         undo: bool,
     ) -> Result<()> {
@@ -91,7 +92,7 @@ impl Hands {
     /// Nothing reaches or leaves the overlay of a POP (or one upstream of it), or all does again.
     fn shut(&mut self, mesh: &Mesh, pop: &str, only: Option<u8>, over: bool) {
         let Some(wan) = mesh.wan() else { return };
-        let both = self.ways(mesh, (pop, only), None);
+        let both = self.ways(mesh, pop, only, None);
         let both = both.into_iter().flat_map(|(a, b)| [(a.clone(), b.clone()), (b, a)]);
         for (from, to) in both {
             let way = (from.clone(), to.clone());
@@ -111,7 +112,8 @@ impl Hands {
     pub(crate) fn ways(
         &self,
         mesh: &Mesh,
-        (pop, only): (&str, Option<u8>),
+        pop: &str,
+        only: Option<u8>,
         to: Option<(&str, Option<u8>)>,
     ) -> Vec<(String, String)> {
         let name = |pop: &str, n: u8| if n == 0 { pop.to_owned() } else { format!("{pop}/{n}") };

@@ -222,7 +222,7 @@ pub async fn perform(drill: Drill, settings: &Settings, screen: &mut Screen) -> 
     }
     screen.line(&format!("{}: {}", drill.name, drill.title));
     let mut runs = if settings.together <= 1 || settings.repeat <= 1 {
-        lane(&drill, settings, (0, 1), &Mutex::default(), screen).await?
+        lane(&drill, settings, 0, 1, &Mutex::default(), screen).await?
     } else {
         overlapping(&drill, settings, screen).await?
     };
@@ -243,9 +243,9 @@ async fn overlapping(
     let mut screens = [screen.beside(), screen.beside(), screen.beside()];
     let [first, second, third] = &mut screens;
     let (first, second, third) = tokio::try_join!(
-        lane(drill, settings, (0, lanes), &gate, first),
-        lane(drill, settings, (1, lanes), &gate, second),
-        lane(drill, settings, (2, lanes), &gate, third),
+        lane(drill, settings, 0, lanes, &gate, first),
+        lane(drill, settings, 1, lanes, &gate, second),
+        lane(drill, settings, 2, lanes, &gate, third),
     )?;
     Ok(first.into_iter().chain(second).chain(third).collect())
 }
@@ -254,7 +254,8 @@ async fn overlapping(
 async fn lane(
     drill: &Drill,
     settings: &Settings,
-    (this, lanes): (u32, u32),
+    this: u32,
+    lanes: u32,
     gate: &Mutex<()>,
     screen: &mut Screen,
 ) -> Result<Vec<(u32, Run)>> {

@@ -325,7 +325,7 @@ impl<'a> Stage<'a> {
                 restart::upgrade(&mut self.mesh, &nodes, self.around.bin_dir, &self.notes, screen)
                     .await
             }
-            verb => self.hands.strike(&mut self.mesh, (verb, &fault.target), &nodes, *undo),
+            verb => self.hands.strike(&mut self.mesh, verb, &fault.target, &nodes, *undo),
         }
     }
 

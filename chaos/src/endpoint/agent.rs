@@ -286,7 +286,8 @@ impl Shell {
         &mut self,
         agreed: Agreed,
         key: &MasterKey,
-        (digits, voice): (&str, Voice),
+        digits: &str,
+        voice: Voice,
         now: Instant,
     ) -> Option<Media> {
         let tape = tape::frames(voice, agreed.codec)

@@ -268,7 +268,11 @@ impl Call {
     }
 
     /// The final answer to our re-INVITE, and the ACK for it if it is a 2xx.
-    pub(super) fn reanswered(&mut self, response: &Response, now: Instant) -> Option<Request> {
+    pub(super) fn handle_reinvite_answer(
+        &mut self,
+        response: &Response,
+        now: Instant,
+    ) -> Option<Request> {
         let asked = self.asked.take()?;
         let agreed = self.ours.agreed(&response.body).ok().filter(|_| response.is_success());
         match (agreed, self.media.as_mut()) {

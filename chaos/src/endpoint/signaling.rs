@@ -22,11 +22,11 @@ impl Shell {
     pub(super) fn event(&mut self, event: Event, now: Instant) {
         match event {
             Event::Request { tx, flow, request } => self.request(tx, flow, &request, now),
-            Event::Cancelled { tx, .. } => self.cancelled(tx, now),
+            Event::Cancelled { tx, .. } => self.handle_cancel(tx, now),
             // We send no reliable provisional responses.
             Event::Ack { .. } | Event::PrackMissing { .. } => {}
             Event::Response { tx, response } => self.response(tx, &response, now),
-            Event::ClientFailed { tx, reason } => self.client_failed(tx, reason, now),
+            Event::ClientFailed { tx, reason } => self.handle_client_failure(tx, reason, now),
             Event::AckMissing { tx } => {
                 if let Some(number) = self.by_server.get(&tx).copied() {
                     self.hang_up(number, now);
@@ -253,7 +253,7 @@ impl Shell {
         dialog.state = DialogState::Confirmed;
         call.state = State::Up { dialog: Box::new(dialog), until: None };
         let key = call.ours.key.clone();
-        let media = self.media(agreed, &key, ("", self.config.voice.other()), now);
+        let media = self.media(agreed, &key, "", self.config.voice.other(), now);
         if let Some(call) = self.calls.get_mut(&number) {
             call.answered = Some(now);
             call.media = media;
@@ -262,7 +262,7 @@ impl Shell {
         self.endpoint.respond(tx, response, now);
     }
 
-    fn cancelled(&mut self, tx: ServerTx, now: Instant) {
+    fn handle_cancel(&mut self, tx: ServerTx, now: Instant) {
         let Some(number) = self.by_server.get(&tx).copied() else { return };
         let Some(call) = self.calls.get(&number) else { return };
         if let State::Ringing(ringing) = &call.state {
@@ -281,7 +281,9 @@ impl Shell {
                     call.ringing.get_or_insert(now - call.started);
                 }
             }
-            State::Calling { .. } if response.is_success() => self.accepted(number, response, now),
+            State::Calling { .. } if response.is_success() => {
+                self.handle_answer(number, response, now)
+            }
             State::Calling { .. } => self.finish(number, End::Refused(response.status), now),
             State::Ending { bye } if *bye == tx && response.is_final() => {
                 call.bye = Some(Bye::Sent(Some(response.status)));
@@ -295,7 +297,7 @@ impl Shell {
             State::Up { dialog, .. } if call.is_asked(tx) && response.is_final() => {
                 let next = dialog.next_hop().socket_addr().unwrap_or(call.peer);
                 let flow = self.config.flow_to(next);
-                if let Some(ack) = call.reanswered(response, now) {
+                if let Some(ack) = call.handle_reinvite_answer(response, now) {
                     self.endpoint.send_ack(tx, ack, flow, now);
                 }
             }
@@ -323,7 +325,7 @@ impl Shell {
     }
 
     /// 2xx to our INVITE.
-    fn accepted(&mut self, number: u64, response: &Response, now: Instant) {
+    fn handle_answer(&mut self, number: u64, response: &Response, now: Instant) {
         let Some(call) = self.calls.get_mut(&number) else { return };
         let state = std::mem::replace(&mut call.state, State::Over);
         let State::Calling { tx, invite, cancelled } = state else { return };
@@ -346,7 +348,7 @@ impl Shell {
         match ours.agreed(&response.body) {
             _ if cancelled => self.hang_up(number, now),
             Ok(agreed) => {
-                let media = self.media(agreed, &ours.key, (&digits, self.config.voice), now);
+                let media = self.media(agreed, &ours.key, &digits, self.config.voice, now);
                 if let Some(call) = self.calls.get_mut(&number) {
                     call.media = media;
                 }
@@ -359,7 +361,7 @@ impl Shell {
         }
     }
 
-    fn client_failed(&mut self, tx: ClientTx, reason: FailReason, now: Instant) {
+    fn handle_client_failure(&mut self, tx: ClientTx, reason: FailReason, now: Instant) {
         let Some(number) = self.by_client.get(&tx).copied() else { return };
         if let Some(call) = self.calls.get_mut(&number).filter(|call| call.is_asked(tx)) {
             call.asked = None;

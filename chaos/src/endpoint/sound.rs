@@ -97,13 +97,13 @@ impl Search<'_> {
             quiet = expected.is_some_and(|place| self.is_quiet(place, sound.len()));
         } else {
             let near = expected.and_then(|place| {
-                let range = (place.saturating_sub(NEAR).max(oldest), (place + NEAR).min(newest));
-                self.best(sound, range, ALIKE_NEAR)
+                let (from, to) =
+                    (place.saturating_sub(NEAR).max(oldest), (place + NEAR).min(newest));
+                self.best(sound, from, to, ALIKE_NEAR)
             });
             found = near.or_else(|| {
                 let sparing = self.failures > SPARING && !self.failures.is_multiple_of(SPARING);
-                let range = (oldest, newest);
-                if sparing { None } else { self.best(sound, range, ALIKE_ANYWHERE) }
+                if sparing { None } else { self.best(sound, oldest, newest, ALIKE_ANYWHERE) }
             });
             self.failures = if found.is_some() { 0 } else { self.failures + 1 };
         }
@@ -115,7 +115,7 @@ impl Search<'_> {
     }
 
     /// The place in this range that sounds most like it, if it is alike enough.
-    fn best(&self, sound: &[f32], (from, to): (u64, u64), alike: f32) -> Option<u64> {
+    fn best(&self, sound: &[f32], from: u64, to: u64, alike: f32) -> Option<u64> {
         let said = self.said(from, usize::try_from(to.checked_sub(from)?).ok()? + sound.len());
         let energy: f32 = sound.iter().map(|x| x * x).sum();
         let score = |there: &[f32]| {

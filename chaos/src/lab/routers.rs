@@ -63,7 +63,7 @@ impl Edge {
         let mut edge = Self { dir: dir.join("bgp"), router: None, upstreams: Vec::new() };
         std::fs::create_dir_all(&edge.dir).context("no directory for routers")?;
         for n in 1..=upstreams {
-            let neighbor = gobgp_neighbor(address(n), (address(0), OWN), true);
+            let neighbor = gobgp_neighbor(address(n), address(0), OWN, true);
             edge.upstreams.push(edge.gobgp(n, 65_001 + u32::from(n), &neighbor)?);
         }
         let neighbors: Vec<(IpAddr, u32)> =
@@ -79,7 +79,8 @@ impl Edge {
                 ),
             )?,
             Kind::GoBgp => {
-                let all = neighbors.iter().map(|to| gobgp_neighbor(address(0), *to, false));
+                let all =
+                    neighbors.iter().map(|&(to, asn)| gobgp_neighbor(address(0), to, asn, false));
                 let bmp = format!(
                     "[[bmp-servers]]\n[bmp-servers.config]\naddress = \"{}\"\nport = {}\n\
                      route-monitoring-policy = \"pre-policy\"\n",
@@ -111,7 +112,7 @@ impl Edge {
     pub fn announcing(dir: &Path, pop_node: &Path, args: &str) -> Result<Self> {
         let mut edge = Self { dir: dir.join("bgp"), router: None, upstreams: Vec::new() };
         std::fs::create_dir_all(&edge.dir).context("no directory for routers")?;
-        let neighbor = gobgp_neighbor(address(1), (address(0), OWN), true);
+        let neighbor = gobgp_neighbor(address(1), address(0), OWN, true);
         edge.upstreams.push(edge.gobgp(1, OWN + 1, &neighbor)?);
         let run = format!("{} {args} --to exabgp --next-hop {NEXT_HOP}", pop_node.display());
         edge.router = Some(edge.exabgp(&run)?);
@@ -224,7 +225,7 @@ pub fn heard(upstream: IpAddr, prefix: &str) -> Result<Heard> {
     })
 }
 
-fn gobgp_neighbor(own: IpAddr, (address, asn): (IpAddr, u32), passive: bool) -> String {
+fn gobgp_neighbor(own: IpAddr, address: IpAddr, asn: u32, passive: bool) -> String {
     format!(
         "[[neighbors]]\n[neighbors.config]\nneighbor-address = \"{address}\"\npeer-as = {asn}\n\
          [neighbors.timers.config]\nconnect-retry = 1\n\

@@ -109,7 +109,7 @@ impl Host {
         let host = Self { lab, edge, mesh, hands, crashed: BTreeSet::new() };
         for way in &host.lab.links {
             let [(a, a_number), (b, b_number)] = &way.between;
-            let ends = host.hands.ways(&host.mesh, (a, *a_number), Some((b, *b_number)));
+            let ends = host.hands.ways(&host.mesh, a, *a_number, Some((b, *b_number)));
             host.set(ends, &way.quality, false)?;
         }
         Ok(host)
@@ -179,7 +179,7 @@ impl Host {
                 let from = end(&from, &self.lab.mesh)?;
                 let to = (to != "all").then(|| end(&to, &self.lab.mesh)).transpose()?;
                 let to = to.as_ref().map(|(pop, number)| (pop.as_str(), *number));
-                let ends = self.hands.ways(&self.mesh, (&from.0, from.1), to);
+                let ends = self.hands.ways(&self.mesh, &from.0, from.1, to);
                 ensure!(!ends.is_empty(), "there is no way from {} to itself", from.0);
                 let lines = self.set(ends, &quality, one_way)?;
                 Ok(Answer { lines, ..Answer::default() })
@@ -230,7 +230,7 @@ impl Host {
             (Verb::Upgrade, _) => bail!("only a drill can upgrade: chaos run upgrade --from DIR"),
             (Verb::Restart, true) => bail!("a restart cannot be taken back"),
             (Verb::Restart, false) => drill::restart(&mut self.mesh, &nodes).await?,
-            _ => self.hands.strike(&mut self.mesh, (verb, &fault.target), &nodes, undo)?,
+            _ => self.hands.strike(&mut self.mesh, verb, &fault.target, &nodes, undo)?,
         }
         let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
         let names = if names.is_empty() { what.to_owned() } else { names.join(", ") };

@@ -103,7 +103,7 @@ pub(super) fn facts(mesh: &Mesh, hands: &Hands) -> Value {
 fn ways(mesh: &Mesh, hands: &Hands) -> Vec<Way> {
     let Some(wan) = mesh.wan() else { return Vec::new() };
     let pops = mesh.sites().iter();
-    let ends = pops.flat_map(|site| hands.ways(mesh, (&site.id, None), None));
+    let ends = pops.flat_map(|site| hands.ways(mesh, &site.id, None, None));
     let way = |(from, to): (String, String)| Way {
         profile: wan.profile(&from, &to),
         counters: wan.counters(&from, &to),

@@ -156,7 +156,7 @@ pub(crate) async fn run(command: Porting, mesh: &Mesh, printer: &Printer) -> Res
         }
         Porting::List { tenant, state, pages, read } => {
             let state = PortStateWord::of(state);
-            return list((&tenant, state), pages, read, mesh, printer).await;
+            return list(&tenant, state, pages, read, mesh, printer).await;
         }
     };
     let order = order.unwrap_or_default();
@@ -164,7 +164,8 @@ pub(crate) async fn run(command: Porting, mesh: &Mesh, printer: &Printer) -> Res
 }
 
 async fn list(
-    (tenant, state): (&str, i32),
+    tenant: &str,
+    state: i32,
     pages: Pages,
     read: Read,
     mesh: &Mesh,
@@ -182,7 +183,7 @@ async fn list(
         let answer = mesh.call(request, async |channel, r| client(channel).list(r).await).await?;
         anyhow::Ok((answer.orders, answer.next_page_token))
     };
-    printer.paged((pages, 100), Layout { head: &HEAD, row, document }, fetch).await
+    printer.paged(pages, 100, Layout { head: &HEAD, row, document }, fetch).await
 }
 
 const HEAD: [&str; 8] =

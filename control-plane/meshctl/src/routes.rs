@@ -43,7 +43,8 @@ async fn list(pages: Pages, read: Read, mesh: &Mesh, printer: &Printer) -> Resul
     };
     printer
         .paged(
-            (pages, PAGE),
+            pages,
+            PAGE,
             Layout {
                 head: &["ROUTE", "PREFIX", "TRUNK:PRIORITY:WEIGHT"],
                 row,

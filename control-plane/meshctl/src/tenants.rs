@@ -111,7 +111,7 @@ async fn list(pages: Pages, read: Read, mesh: &Mesh, printer: &Printer) -> Resul
         let answer = mesh.call(request, ask).await?;
         anyhow::Ok((answer.tenants, answer.next_page_token))
     };
-    printer.paged((pages, 1_000), Layout { head: &HEAD, row, document }, fetch).await
+    printer.paged(pages, 1_000, Layout { head: &HEAD, row, document }, fetch).await
 }
 
 const HEAD: [&str; 5] = ["TENANT", "NUMBERS", "RESERVED", "END USER", "TAGS"];

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use control_core::group::{GroupId, Groups};
-use control_core::replica::{MembersError, ProposeError, ReadError, Replica, level_of};
+use control_core::level::level_of;
+use control_core::replica::{MembersError, ProposeError, ReadError, Replica};
 use proto::control::{ResponseHeader, WriteOptions};
 use proto::id::NodeId;
 use proto::identity::Identity;

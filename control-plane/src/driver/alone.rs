@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control_core::group::GroupId;
-use control_core::replica::{self, LEVELS, Replica, ReplicaConfig};
+use control_core::level::LEVELS;
+use control_core::replica::{self, Replica, ReplicaConfig};
 use proto::control::Trunk;
 use proto::id::NodeId;
 use proto::raft::Command;

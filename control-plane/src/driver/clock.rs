@@ -17,7 +17,7 @@ const AGE_MAX: Duration = Duration::from_secs(60);
 pub(super) struct Clocks(BTreeMap<NodeId, (u64, Instant)>);
 
 impl Clocks {
-    pub(super) fn told(&mut self, node: NodeId, wall_ms: u64, now: Instant) {
+    pub(super) fn note_time(&mut self, node: NodeId, wall_ms: u64, now: Instant) {
         self.0.insert(node, (wall_ms, now));
     }
 
@@ -55,13 +55,13 @@ mod tests {
         let (mut clocks, start) = (Clocks::default(), Instant::now());
         let voters = [1, 2, 3];
         assert_eq!(clocks.bounded(NOW, &voters, start), NOW, "nobody told");
-        clocks.told(NodeId(2), NOW, start);
-        clocks.told(NodeId(3), NOW + 40, start);
+        clocks.note_time(NodeId(2), NOW, start);
+        clocks.note_time(NodeId(3), NOW + 40, start);
         assert_eq!(clocks.bounded(NOW + 100, &voters, start), NOW + 100);
         assert_eq!(clocks.bounded(NOW + HOUR, &voters, start), NOW + 40 + 500, "far ahead");
         assert_eq!(clocks.bounded(NOW - HOUR, &voters, start), NOW - 500, "far behind");
         // Another's wrong clock does not count either.
-        clocks.told(NodeId(3), NOW + HOUR, start);
+        clocks.note_time(NodeId(3), NOW + HOUR, start);
         assert_eq!(clocks.bounded(NOW + 100, &voters, start), NOW + 100);
         // A clock goes on after it was told.
         let later = start + Duration::from_secs(10);

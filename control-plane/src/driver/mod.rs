@@ -319,7 +319,7 @@ impl Loop {
         while let Some(input) = next {
             match input {
                 PeerInput::Clock(node, wall_ms) => {
-                    self.clocks.told(node, wall_ms, Instant::now());
+                    self.clocks.note_time(node, wall_ms, Instant::now());
                 }
                 PeerInput::Introduce(them) => {
                     self.founders = them;
@@ -487,7 +487,7 @@ impl Loop {
         telemetry::persisted(began.elapsed());
         self.replica.handle_persisted(persist.number);
         if self.replica.take_repaired() {
-            self.wal.repaired()?;
+            self.wal.finish_repair()?;
             tracing::warn!("what this node had lost came back: it votes again");
         }
         Ok(())

@@ -153,7 +153,7 @@ pub async fn transfer(
             let data = data.map_err(|error| Status::data_loss(error.to_string()))?;
             let part = SnapshotPart { part: Some(Part::Chunk(chunk(offset, &data))) };
             parts.send(part).await.map_err(|_| Status::unavailable("the connection broke"))?;
-            flow.sent(offset + data.len() as u64);
+            flow.note_sent(offset + data.len() as u64);
         }
         let answer = tokio::time::timeout(SILENCE, answers.next()).await;
         let answer = answer.map_err(|_| Status::deadline_exceeded("the member says nothing"))?;
@@ -162,7 +162,7 @@ pub async fn transfer(
             return Ok(());
         }
         progress(have.bytes);
-        flow.answered(have.bytes);
+        flow.note_answer(have.bytes);
     }
 }
 
@@ -182,12 +182,12 @@ impl Flow {
         self.next.filter(|next| room && *next < end)
     }
 
-    fn sent(&mut self, end: u64) {
+    fn note_sent(&mut self, end: u64) {
         self.under_way.push_back(end);
         self.next = Some(end);
     }
 
-    fn answered(&mut self, have: u64) {
+    fn note_answer(&mut self, have: u64) {
         self.rewinds |= self.under_way.pop_front() != Some(have);
         if self.rewinds && self.under_way.is_empty() {
             self.rewinds = false;

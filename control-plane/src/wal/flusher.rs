@@ -125,7 +125,7 @@ impl Flusher {
             return Ok(Turn::Idle);
         }
         match self.done.try_recv() {
-            Ok(ended) => self.ended(ended),
+            Ok(ended) => self.finish_job(ended),
             Err(TryRecvError::Empty) => Ok(Turn::Busy),
             Err(TryRecvError::Disconnected) => Err(self.gone()),
         }
@@ -137,10 +137,10 @@ impl Flusher {
             return Ok(Turn::Idle);
         }
         let ended = self.done.recv().map_err(|_| self.gone())?;
-        self.ended(ended)
+        self.finish_job(ended)
     }
 
-    fn ended(&mut self, ended: Ended) -> Result<Turn, WalError> {
+    fn finish_job(&mut self, ended: Ended) -> Result<Turn, WalError> {
         self.busy = false;
         Ok(ended?.map_or(Turn::Idle, Turn::Full))
     }

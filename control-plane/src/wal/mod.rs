@@ -329,7 +329,7 @@ impl Wal {
     }
 
     /// What was lost came back: this node votes again.
-    pub fn repaired(&mut self) -> Result<(), WalError> {
+    pub fn finish_repair(&mut self) -> Result<(), WalError> {
         let path = repair_path(&self.dir);
         fs::remove_file(&path).named(&path, "removed")?;
         files::sync_dir(&self.dir).named(&self.dir, "synced")

@@ -77,6 +77,6 @@ async fn a_new_node_takes_the_place_of_a_dead_one() {
     assert_ne!(cluster.leader().await, 4);
     import(&cluster, "last", "+493023125002").await;
     let level = meshctl(&cluster, "members list").unwrap()["feature_level"].as_u64();
-    assert_eq!(level, Some(control_core::replica::LEVELS.1.into()));
+    assert_eq!(level, Some(control_core::level::LEVELS.1.into()));
     cluster.kill_all();
 }

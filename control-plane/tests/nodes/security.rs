@@ -22,7 +22,7 @@ use tonic_prost::ProstCodec;
 
 use crate::cluster::{Cluster, eventually, metrics};
 
-fn run(program: &str, arguments: &[String]) -> (Option<i32>, String) {
+fn run(program: impl AsRef<std::ffi::OsStr>, arguments: &[String]) -> (Option<i32>, String) {
     let output = Command::new(program).args(arguments).output().unwrap();
     let text = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8(text).unwrap())

@@ -11,6 +11,7 @@ pub mod health;
 pub mod media;
 pub mod overlay;
 pub mod pop;
+pub mod quality;
 pub mod route;
 pub mod rtp;
 pub mod sdp;

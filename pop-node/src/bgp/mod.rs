@@ -101,7 +101,8 @@ impl Handle {
 pub fn start(
     listener: std::net::TcpListener,
     settings: &Settings,
-    (links, peers): (Links, watch::Receiver<Vec<Peer>>),
+    links: Links,
+    peers: watch::Receiver<Vec<Peer>>,
     clock: Clock,
 ) -> io::Result<Handle> {
     let listener = TcpListener::from_std(listener)?;
@@ -207,7 +208,8 @@ impl Station {
                     socket,
                     session,
                     self.interest.subscribe(),
-                    (self.sender.clone(), self.counters.clone()),
+                    self.sender.clone(),
+                    self.counters.clone(),
                 );
                 self.readers.insert(session, tokio::spawn(reader.run()).abort_handle());
             }

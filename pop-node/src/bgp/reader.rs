@@ -34,7 +34,8 @@ impl Reader {
         socket: TcpStream,
         session: Session,
         interest: watch::Receiver<Arc<BTreeSet<IpAddr>>>,
-        (inputs, counters): (mpsc::Sender<Input>, Arc<Counters>),
+        inputs: mpsc::Sender<Input>,
+        counters: Arc<Counters>,
     ) -> Self {
         let (stream, decoder) = (Reassembly::default(), Decoder::default());
         Self { socket, session, interest, inputs, counters, stream, decoder }

@@ -9,11 +9,12 @@ use super::ConfigError;
 use super::file::{Media, OneOrMore};
 
 pub(super) fn media_addresses(
-    (table, key): (&'static str, &'static str),
+    table: &'static str,
+    key: &'static str,
     values: &OneOrMore,
 ) -> Result<MediaAddresses, ConfigError> {
     let values = values.all();
-    let parsed = values.iter().map(|value| media_address((table, key), value));
+    let parsed = values.iter().map(|value| media_address(table, key, value));
     let addresses = match parsed.collect::<Result<Vec<_>, _>>()?.as_slice() {
         [one] => Some(MediaAddresses::from(*one)),
         [one, other] => MediaAddresses::from(*one).with(*other),
@@ -28,7 +29,8 @@ pub(super) fn media_addresses(
 }
 
 fn media_address(
-    (table, key): (&'static str, &'static str),
+    table: &'static str,
+    key: &'static str,
     value: &str,
 ) -> Result<IpAddr, ConfigError> {
     let refused = |problem| ConfigError::Value {

@@ -37,8 +37,8 @@ pub(super) fn heritage(inherit: &Inherit) -> Result<Heritage, ConfigError> {
         problem: e.to_string(),
         fix,
     })?;
-    let sip = sip_listen(("inherit", "sip"), &inherit.sip)?;
-    let media = media_addresses(("inherit", "media"), &inherit.media)?;
+    let sip = sip_listen("inherit", "sip", &inherit.sip)?;
+    let media = media_addresses("inherit", "media", &inherit.media)?;
     let sip = sip.into_iter().map(|listen| (listen.transport, listen.address)).collect();
     Ok(Heritage { pop, sip, media })
 }

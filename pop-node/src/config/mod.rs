@@ -244,12 +244,12 @@ impl Config {
             region: region.unwrap_or_default(),
             mesh: mesh.unwrap_or_default(),
             data_dir: file.pop.data_dir,
-            sip: found.ok(sip_listen(("sip", "listen"), &file.sip.listen)).unwrap_or_default(),
+            sip: found.ok(sip_listen("sip", "listen", &file.sip.listen)).unwrap_or_default(),
             sip_certificates: file.sip.certificate.clone(),
             advertise: advertise::read(&file.sip, &file.media, &mut found),
             liveness: liveness(&file.sip, &mut found),
             media_addresses: found
-                .ok(media_addresses(("media", "address"), &file.media.address))
+                .ok(media_addresses("media", "address", &file.media.address))
                 .unwrap_or(loopback.into()),
             opus_complexity: found.ok(opus_complexity(file.media.opus_complexity)).flatten(),
             media_ports: found.ok(media_ports(&file.media)).unwrap_or(1024..=u16::MAX),

@@ -9,7 +9,8 @@ use super::file::Sip;
 use super::{Config, ConfigError, Found, Liveness, SipListen};
 
 pub(super) fn sip_listen(
-    (table, key): (&'static str, &'static str),
+    table: &'static str,
+    key: &'static str,
     values: &[String],
 ) -> Result<Vec<SipListen>, ConfigError> {
     let refused = |problem| ConfigError::Value {

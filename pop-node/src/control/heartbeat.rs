@@ -41,7 +41,7 @@ pub(super) async fn run(
             registered.await;
         }
         let epoch = shared.epoch.load(Ordering::Relaxed);
-        let status = beat(&shared, &node, (&pop_id, epoch), &events, &mut backoff).await;
+        let status = beat(&shared, &node, &pop_id, epoch, &events, &mut backoff).await;
         node.heard.store(false, Ordering::Relaxed);
         // A broken stream is silence for the node soon: what it heard before counts no more.
         renew(&shared, &node, None, &events);
@@ -69,7 +69,8 @@ pub(super) fn is_verdict(status: &Status) -> bool {
 async fn beat(
     shared: &Shared,
     node: &Node,
-    (pop_id, epoch): (&str, u64),
+    pop_id: &str,
+    epoch: u64,
     events: &mpsc::Sender<Event>,
     backoff: &mut Backoff,
 ) -> Status {

@@ -92,7 +92,9 @@ impl Keeper {
     pub(super) fn new(
         config: PathsConfig,
         registry: Arc<Registry>,
-        (media, clock, drops): (media::Handle, Clock, Drops),
+        media: media::Handle,
+        clock: Clock,
+        drops: Drops,
         inputs: mpsc::Receiver<Input>,
     ) -> (Self, Known) {
         let (remotes, addresses) = watch::channel(BTreeSet::new());
@@ -277,7 +279,7 @@ impl Keeper {
             Some(_) => (None, None),
         };
         let Some(from) = from.cloned() else { return false };
-        self.paths.handle_probe((&from, via), &datagram, self.clock.now())
+        self.paths.handle_probe(&from, via, &datagram, self.clock.now())
     }
 
     fn count(&mut self, counts: Vec<PathCounts>) {

@@ -134,8 +134,14 @@ impl Links {
         let registry = Arc::new(registry::Registry::default());
         let config =
             PathsConfig { own: own.clone(), seed: u64::from_ne_bytes(credentials.random()) };
-        let around = (media.clone(), clock, drops.clone());
-        let (paths, known) = keeper::Keeper::new(config, registry.clone(), around, inputs);
+        let (paths, known) = keeper::Keeper::new(
+            config,
+            registry.clone(),
+            media.clone(),
+            clock,
+            drops.clone(),
+            inputs,
+        );
         let context = Arc::new(Context {
             own_tag: PopTag::of(&own),
             own,
@@ -297,7 +303,7 @@ async fn dial_all(context: Arc<Context>, mut peers: watch::Receiver<Vec<Peer>>) 
                 continue;
             }
             let (sender, receiver) = watch::channel(address);
-            tokio::spawn(peer::dial(context.clone(), path.clone(), receiver));
+            tokio::spawn(peer::dial(context.clone(), path.0.clone(), path.1, receiver));
             dialers.insert(path, sender);
         }
         if peers.changed().await.is_err() {

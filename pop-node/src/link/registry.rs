@@ -47,7 +47,8 @@ impl Registry {
     pub(super) fn up(
         &self,
         peer: &PopId,
-        (path, connection): (PathId, &Connection),
+        path: PathId,
+        connection: &Connection,
         instance: Instance,
     ) -> Vec<Connection> {
         let mut peers = self.peers();

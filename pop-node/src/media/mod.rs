@@ -262,7 +262,7 @@ pub fn start_facing(
         // SSRCs of two threads shall not be the same.
         let seed = config.seed.wrapping_add(u64::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let config = MediaConfig { seed, ..config.clone() };
-        let (inlet, thread) = start_one((number, core), faces, (clock, config), output)?;
+        let (inlet, thread) = start_one(number, core, faces, clock, config, output)?;
         inlets.push(inlet);
         threads.push(thread);
     }
@@ -270,9 +270,11 @@ pub fn start_facing(
 }
 
 fn start_one(
-    (number, core): (u8, Option<usize>),
+    number: u8,
+    core: Option<usize>,
     faces: Faces,
-    (clock, config): (Clock, MediaConfig),
+    clock: Clock,
+    config: MediaConfig,
     output: thread::Output,
 ) -> io::Result<(Inlet, JoinHandle<()>)> {
     let (poll, waker) = poll::Poll::new()?;
@@ -290,7 +292,8 @@ fn start_one(
         if let Some(core) = core {
             cores::stay_on(core);
         }
-        thread::Thread::new(poll, (shared, faces.dscp), inputs, output, (clock, config)).run();
+        let network = thread::Network { poll, shared, dscp: faces.dscp };
+        thread::Thread::new(network, inputs, output, clock, config).run();
     };
     let join = std::thread::Builder::new().name(format!("media{number}")).spawn(run)?;
     Ok((Inlet { orders, datagrams, wake }, join))

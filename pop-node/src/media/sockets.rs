@@ -66,7 +66,8 @@ impl Sockets {
     pub(super) fn open(
         &mut self,
         leg: LegId,
-        (local, dscp): (SocketAddr, u8),
+        local: SocketAddr,
+        dscp: u8,
         poll: &Poll,
     ) -> io::Result<()> {
         let (rtp, rtcp) = bind(local, dscp)?;

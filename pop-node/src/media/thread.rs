@@ -50,6 +50,13 @@ pub(super) struct Output {
     pub(super) drops: Drops,
 }
 
+/// A thread gets these before it starts, so that a port in use fails the start of the POP.
+pub(super) struct Network {
+    pub(super) poll: Poll,
+    pub(super) shared: Option<Shared>,
+    pub(super) dscp: u8,
+}
+
 pub(super) struct Thread {
     poll: Poll,
     inputs: Inputs,
@@ -81,11 +88,11 @@ pub(super) struct Thread {
 
 impl Thread {
     pub(super) fn new(
-        poll: Poll,
-        (shared, dscp): (Option<Shared>, u8),
+        Network { poll, shared, dscp }: Network,
         inputs: Inputs,
         output: Output,
-        (clock, config): (Clock, MediaConfig),
+        clock: Clock,
+        config: MediaConfig,
     ) -> Self {
         let seed = config.seed;
         let media = Media::new(config, clock.now());
@@ -216,7 +223,7 @@ impl Thread {
     fn command(&mut self, command: &MediaCommand, now: Instant) {
         if let MediaCommand::OpenLeg { leg, local } = command
             && self.shared.is_none()
-            && let Err(error) = self.sockets.open(*leg, (*local, self.dscp), &self.poll)
+            && let Err(error) = self.sockets.open(*leg, *local, self.dscp, &self.poll)
         {
             self.output.drops.count(Reason::MediaBindFailed);
             tracing::warn!(%error, %local, "cannot open media ports: the call takes others");
@@ -297,7 +304,7 @@ impl Thread {
             Port::Rtp => match self.media.handle_rtp(leg, source, packet, now) {
                 Verdict::Forward { leg, dst, length } => {
                     let Some(packet) = self.buffer.get(..length) else { return };
-                    send(&self.sockets, &self.output.drops, (leg, Port::Rtp), dst, packet);
+                    send(&self.sockets, &self.output.drops, leg, Port::Rtp, dst, packet);
                 }
                 Verdict::Consumed | Verdict::Drop(_) => {}
             },
@@ -329,14 +336,14 @@ impl Thread {
                     self.made.push((bytes, dst));
                 }
                 MediaTransmit::Rtp { leg, dst, bytes } => {
-                    send(&self.sockets, drops, (leg, Port::Rtp), dst, &bytes);
+                    send(&self.sockets, drops, leg, Port::Rtp, dst, &bytes);
                 }
                 MediaTransmit::Rtcp { dst, mux, bytes, .. } if self.shared.is_some() => {
                     if mux { &mut self.made } else { &mut self.reports }.push((bytes, dst));
                 }
                 MediaTransmit::Rtcp { leg, dst, mux, bytes } => {
                     let port = if mux { Port::Rtp } else { Port::Rtcp };
-                    send(&self.sockets, drops, (leg, port), dst, &bytes);
+                    send(&self.sockets, drops, leg, port, dst, &bytes);
                 }
                 MediaTransmit::Datagram { peer, path, bytes } => {
                     self.links.send(&(peer, path), bytes, drops);
@@ -369,13 +376,7 @@ impl Thread {
     }
 }
 
-fn send(
-    sockets: &Sockets,
-    drops: &Drops,
-    (leg, port): (LegId, Port),
-    dst: SocketAddr,
-    bytes: &[u8],
-) {
+fn send(sockets: &Sockets, drops: &Drops, leg: LegId, port: Port, dst: SocketAddr, bytes: &[u8]) {
     let sent = sockets.get(leg, port).map(|socket| socket.send_to(bytes, dst));
     if !matches!(sent, Some(Ok(_))) {
         drops.count(Reason::MediaSendFailed);

@@ -410,7 +410,7 @@ impl Signaling {
     fn link(&mut self, event: link::Event, now: Instant) {
         match event {
             link::Event::Up { peer, path, connection, instance } => {
-                self.link_up((peer, path), connection, instance, now);
+                self.link_up(peer, path, connection, instance, now);
             }
             link::Event::Down { peer, path, connection } => {
                 // A newer connection may be up already.
@@ -441,7 +441,8 @@ impl Signaling {
 
     fn link_up(
         &mut self,
-        (peer, path): (PopId, PathId),
+        peer: PopId,
+        path: PathId,
         connection: quinn::Connection,
         instance: link::Instance,
         now: Instant,

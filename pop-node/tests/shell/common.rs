@@ -40,12 +40,8 @@ impl Authority {
         self.issue_identity(file, &identity, days);
     }
 
-    pub(crate) fn issue_identity(
-        &self,
-        file: &str,
-        identity: &Identity,
-        (from, until): (i64, i64),
-    ) {
+    pub(crate) fn issue_identity(&self, file: &str, identity: &Identity, days: (i64, i64)) {
+        let (from, until) = days;
         let mut params = CertificateParams::new(identity.dns_names()).unwrap();
         params.subject_alt_names.push(SanType::URI(identity.to_uri().try_into().unwrap()));
         params.extended_key_usages =

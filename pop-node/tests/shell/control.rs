@@ -248,8 +248,7 @@ impl Follower {
             unseen,
         };
         let client =
-            Client::start(settings, &credentials, view.clone(), (sender, asked), peers_out)
-                .unwrap();
+            Client::start(settings, &credentials, view.clone(), sender, asked, peers_out).unwrap();
         Self { client, events, peers, view, out_of_sight }
     }
 

@@ -84,7 +84,12 @@ fn view(anna: SocketAddr, ben: SocketAddr) -> View {
             ..Trunk::default()
         })
     };
-    let candidates = vec![RouteCandidate { trunk_id: "ben".to_owned(), priority: 0, weight: 1 }];
+    let candidates = vec![RouteCandidate {
+        trunk_id: "ben".to_owned(),
+        priority: 0,
+        weight: 1,
+        ..<_>::default()
+    }];
     let route =
         Route { route_id: "pl".to_owned(), prefix: "48".to_owned(), candidates, policy: None };
     let kinds = [trunk("anna", anna), trunk("ben", ben), Kind::Route(route)];
@@ -164,7 +169,7 @@ fn call(anna: &Phone, ben: &Phone) -> [SocketAddr; 2] {
 }
 
 /// One says a word to the POP until the other has heard it, from where that was told the POP is.
-fn say(word: u8, (one, to): (&Phone, SocketAddr), (other, from): (&Phone, SocketAddr)) {
+fn say(word: u8, one: &Phone, to: SocketAddr, other: &Phone, from: SocketAddr) {
     for sequence in 0..100_u16 {
         let mut packet = vec![0x80, 0];
         packet.extend_from_slice(&sequence.to_be_bytes());
@@ -190,7 +195,7 @@ fn a_call_from_ipv4_to_ipv6_is_heard_on_both_sides() {
         let _pop = start(&view(anna.address(), ben.address()), sip, ports);
         let [to_anna, to_ben] = call(&anna, &ben);
         assert_eq!([to_anna.ip(), to_ben.ip()], [POP.parse().unwrap(), BEN]);
-        say(7, (&anna, to_anna), (&ben, to_ben));
-        say(9, (&ben, to_ben), (&anna, to_anna));
+        say(7, &anna, to_anna, &ben, to_ben);
+        say(9, &ben, to_ben, &anna, to_anna);
     }
 }

@@ -20,11 +20,11 @@ fn words(all: &[u32]) -> Vec<u8> {
     all.iter().flat_map(|word| word.to_be_bytes()).collect()
 }
 
-fn ipv4(flags: u8, [a, b, c, d]: [u8; 4], (bits, most): (u8, u8), asn: u32) -> Vec<u8> {
+fn ipv4(flags: u8, [a, b, c, d]: [u8; 4], bits: u8, most: u8, asn: u32) -> Vec<u8> {
     pdu(1, 4, 0, &[&[flags, bits, most, 0, a, b, c, d][..], &asn.to_be_bytes()].concat())
 }
 
-fn ipv6(flags: u8, first: u16, (bits, most): (u8, u8), asn: u32) -> Vec<u8> {
+fn ipv6(flags: u8, first: u16, bits: u8, most: u8, asn: u32) -> Vec<u8> {
     let prefix = (u128::from(first) << 112).to_be_bytes();
     pdu(1, 6, 0, &[&[flags, bits, most, 0][..], &prefix, &asn.to_be_bytes()].concat())
 }
@@ -35,12 +35,12 @@ fn conversation() -> Vec<Vec<u8>> {
     vec![
         pdu(1, 0, 7, &words(&[41])),
         pdu(1, 3, 7, &[]),
-        ipv4(1, [192, 0, 2, 0], (24, 24), 64_500),
-        ipv4(1, [198, 51, 100, 0], (24, 24), 64_501),
-        ipv6(1, 0x2001, (16, 48), 64_502),
+        ipv4(1, [192, 0, 2, 0], 24, 24, 64_500),
+        ipv4(1, [198, 51, 100, 0], 24, 24, 64_501),
+        ipv6(1, 0x2001, 16, 48, 64_502),
         pdu(1, 9, 0x100, &[0; 60]),
-        ipv4(0, [192, 0, 2, 0], (24, 24), 64_500),
-        ipv4(1, [192, 0, 0, 0], (16, 24), 64_503),
+        ipv4(0, [192, 0, 2, 0], 24, 24, 64_500),
+        ipv4(1, [192, 0, 0, 0], 16, 24, 64_503),
         pdu(1, 7, 7, &words(&[42, 900, 60, 7_200])),
         pdu(1, 8, 0, &[]),
         pdu(0, 7, 7, &words(&[42])),
@@ -106,9 +106,9 @@ fn what_is_no_rtr_is_refused() {
         pdu(1, 5, 0, &[]),
         pdu(1, 4, 0, &[0; 11]),
         // Longer than an address, shorter than itself.
-        ipv4(1, [192, 0, 2, 0], (33, 33), 1),
-        ipv4(1, [192, 0, 2, 0], (24, 23), 1),
-        ipv6(1, 0x2001, (129, 129), 1),
+        ipv4(1, [192, 0, 2, 0], 33, 33, 1),
+        ipv4(1, [192, 0, 2, 0], 24, 23, 1),
+        ipv6(1, 0x2001, 129, 129, 1),
         b"GET / HTTP/1.1\r\n\r\n".to_vec(),
     ] {
         assert_eq!(all(BytesMut::from(&bytes[..])), Err(Leave::Malformed), "{bytes:?}");

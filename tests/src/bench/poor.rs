@@ -174,7 +174,7 @@ impl Mesh {
         let from = self.ids.get(*from).context("a POP")?;
         let via = via.and_then(|via| self.ids.get(via));
         let machine = self.pops.get_mut(*to).context("a POP")?;
-        machine.handle_probe((from, via), &datagram, self.now);
+        machine.handle_probe(from, via, &datagram, self.now);
         Ok(())
     }
 

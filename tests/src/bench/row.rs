@@ -119,11 +119,11 @@ impl Mesh {
         let datagram = Datagram::decode(bytes)?;
         if *to_us {
             let before = cpu()?;
-            let known = self.own.1.handle_probe((other, None), &datagram, self.now);
+            let known = self.own.1.handle_probe(other, None, &datagram, self.now);
             self.cpu += cpu()? - before;
             ensure!(known, "a probe of nobody");
         } else if let Some(machine) = self.others.get_mut(other) {
-            machine.handle_probe((&self.own.0, None), &datagram, self.now);
+            machine.handle_probe(&self.own.0, None, &datagram, self.now);
         }
         Ok(())
     }

@@ -25,14 +25,17 @@ const HOLD: Duration = Duration::from_secs(1);
 /// A call that is not answered, and not ended, is given up after this.
 const GIVE_UP: Duration = Duration::from_secs(60);
 
+/// A phone is known by the number of its call and its side of it.
+type PhoneKey = (usize, Side);
+
 /// A carrier.
 pub struct Carrier {
     region: usize,
     endpoint: Endpoint,
-    phones: BTreeMap<(usize, Side), Phone>,
-    clients: BTreeMap<ClientTx, (usize, Side)>,
-    servers: BTreeMap<ServerTx, (usize, Side)>,
-    dialogs: BTreeMap<DialogId, (usize, Side)>,
+    phones: BTreeMap<PhoneKey, Phone>,
+    clients: BTreeMap<ClientTx, PhoneKey>,
+    servers: BTreeMap<ServerTx, PhoneKey>,
+    dialogs: BTreeMap<DialogId, PhoneKey>,
     out: VecDeque<(SocketAddr, SocketAddr, Bytes)>,
 }
 
@@ -109,7 +112,7 @@ impl Carrier {
 
     pub fn handle_timeout(&mut self, now: Instant) {
         self.endpoint.handle_timeout(now);
-        let keys: Vec<(usize, Side)> = self.phones.keys().copied().collect();
+        let keys: Vec<PhoneKey> = self.phones.keys().copied().collect();
         for key in keys {
             let Some(phone) = self.phones.get_mut(&key) else { continue };
             while let Some(packet) = phone.speak(now) {
@@ -127,7 +130,7 @@ impl Carrier {
         self.drain(now);
     }
 
-    fn act(&mut self, key: (usize, Side), todo: Todo, now: Instant) {
+    fn act(&mut self, key: PhoneKey, todo: Todo, now: Instant) {
         match todo {
             Todo::Call => self.dial(key, now),
             Todo::Answer => self.answer(key, now),
@@ -165,7 +168,7 @@ impl Carrier {
 
     // ------------------------------------------------------------ caller
 
-    fn dial(&mut self, key: (usize, Side), now: Instant) {
+    fn dial(&mut self, key: PhoneKey, now: Instant) {
         let Some(phone) = self.phones.get_mut(&key) else { return };
         let (plan, local, pop) =
             (phone.plan.clone(), carrier_sip(self.region), pop_sip(self.region));
@@ -192,7 +195,7 @@ impl Carrier {
     }
 
     /// Its POP says nothing any more (as Timer C, RFC 3261 §16.6).
-    fn give_up(&mut self, key: (usize, Side), now: Instant) {
+    fn give_up(&mut self, key: PhoneKey, now: Instant) {
         let Some(phone) = self.phones.get_mut(&key) else { return };
         match &phone.state {
             State::Calling { .. } => self.cancel(key, now),
@@ -205,7 +208,7 @@ impl Carrier {
         }
     }
 
-    fn cancel(&mut self, key: (usize, Side), now: Instant) {
+    fn cancel(&mut self, key: PhoneKey, now: Instant) {
         let Some(phone) = self.phones.get_mut(&key) else { return };
         match &phone.state {
             State::Calling { tx, .. } => {
@@ -242,7 +245,7 @@ impl Carrier {
     /// 2xx to our INVITE.
     fn up(
         &mut self,
-        key: (usize, Side),
+        key: PhoneKey,
         tx: ClientTx,
         dialog: Dialog,
         response: &Response,
@@ -312,7 +315,7 @@ impl Carrier {
         Ok(())
     }
 
-    fn answer(&mut self, key: (usize, Side), now: Instant) {
+    fn answer(&mut self, key: PhoneKey, now: Instant) {
         let Some(phone) = self.phones.get_mut(&key) else { return };
         let State::Ringing { tx, invite, mut dialog } =
             std::mem::replace(&mut phone.state, State::Over)
@@ -342,7 +345,7 @@ impl Carrier {
 
     // ------------------------------------------------------------ both
 
-    fn in_dialog(&mut self, key: (usize, Side), request: &Request, now: Instant) -> Response {
+    fn in_dialog(&mut self, key: PhoneKey, request: &Request, now: Instant) -> Response {
         let Some(phone) = self.phones.get_mut(&key) else {
             return Response::to_request(request, 481);
         };
@@ -391,7 +394,7 @@ impl Carrier {
         }
     }
 
-    fn hang_up(&mut self, key: (usize, Side), now: Instant) {
+    fn hang_up(&mut self, key: PhoneKey, now: Instant) {
         let Some(phone) = self.phones.get_mut(&key) else { return };
         let State::Up { dialog, .. } = &mut phone.state else { return };
         let bye = dialog.request(Method::Bye);
@@ -407,7 +410,7 @@ impl Carrier {
     }
 
     /// A re-INVITE with another direction.
-    fn offer_again(&mut self, key: (usize, Side), direction: &str, now: Instant) {
+    fn offer_again(&mut self, key: PhoneKey, direction: &str, now: Instant) {
         let Some(phone) = self.phones.get_mut(&key) else { return };
         let local = phone.address();
         let State::Up { dialog, .. } = &mut phone.state else { return };
@@ -429,7 +432,7 @@ impl Carrier {
         }
     }
 
-    fn answered_again(&mut self, key: (usize, Side), response: &Response, now: Instant) {
+    fn answered_again(&mut self, key: PhoneKey, response: &Response, now: Instant) {
         let Some(phone) = self.phones.get_mut(&key) else { return };
         let Some(tx) = phone.reinvite.take() else { return };
         if !response.is_success() {
@@ -447,7 +450,7 @@ impl Carrier {
         }
     }
 
-    fn over(&mut self, key: (usize, Side), note: impl FnOnce(&mut Report), now: Instant) {
+    fn over(&mut self, key: PhoneKey, note: impl FnOnce(&mut Report), now: Instant) {
         let Some(phone) = self.phones.get_mut(&key) else { return };
         phone.quiet(now);
         phone.state = State::Over;

@@ -166,7 +166,7 @@ impl ControlNode {
             group: control_core::group::GroupId::ROOT,
             voters,
             members: Vec::new(),
-            levels: control_core::replica::LEVELS,
+            levels: control_core::level::LEVELS,
             heartbeat_ticks: 2,
             election_ticks: (election, election + 1),
             priority: 0,

@@ -4,7 +4,7 @@ use proto::control::{ClusterMember, member_change};
 use proto::raft::ChangeMembers;
 
 use super::{Check, address, label};
-use crate::replica::LEVELS;
+use crate::level::LEVELS;
 
 /// More than a replacement of all voters at once.
 const CHANGES_MAX: usize = 16;

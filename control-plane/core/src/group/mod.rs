@@ -11,45 +11,16 @@
 mod touches;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use proto::raft::command::Kind;
 
 use crate::state::numbers::key;
 
+pub use crate::state::GroupId;
 pub use touches::{keys, of_id, of_number, of_query};
 
 /// Most prefixes of one table.
 pub const PREFIXES_MAX: usize = 4_096;
-
-/// Names a group. It is the upper part of every reservation and port order id it gives, so that an
-/// id says where it is kept.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct GroupId(pub u16);
-
-/// Below the group in a sequence number.
-const SEQUENCE_BITS: u32 = 48;
-
-impl GroupId {
-    /// Keeps what has no other group.
-    pub const ROOT: Self = Self(0);
-
-    /// What its sequence of reservations and port orders begins after.
-    pub(crate) fn sequence(self) -> u64 {
-        u64::from(self.0) << SEQUENCE_BITS
-    }
-
-    /// Whose sequence number it is.
-    pub(crate) fn of_sequence(sequence: u64) -> Self {
-        Self(u16::try_from(sequence >> SEQUENCE_BITS).unwrap_or(u16::MAX))
-    }
-}
-
-impl fmt::Display for GroupId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if *self == Self::ROOT { f.write_str("root") } else { self.0.fmt(f) }
-    }
-}
 
 /// What a request is about, as far as its group depends on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

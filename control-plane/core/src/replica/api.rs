@@ -24,7 +24,7 @@ pub struct ReplicaConfig {
     pub voters: Vec<NodeId>,
     /// Where they are, for the first leader to tell; may be empty.
     pub members: Vec<ClusterMember>,
-    /// Feature levels this node may know: [`super::LEVELS`], or less to hold an upgrade back.
+    /// Feature levels this node may know: [`crate::level::LEVELS`], or less to hold an upgrade back.
     pub levels: (u32, u32),
     /// Ticks between heartbeats of a leader.
     pub heartbeat_ticks: u32,
@@ -143,9 +143,9 @@ pub struct Restored {
 /// What a node lost of what it promised; see [`super::Replica::begin_repair`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Repair {
-    /// It may have acknowledged the log up to here,
+    /// It may have acknowledged the log up to here.
     pub index: u64,
-    /// from leaders up to this term.
+    /// Those entries came from leaders up to this term.
     pub term: u64,
 }
 

@@ -25,7 +25,7 @@ impl Replica {
 
     fn apply_entry(&mut self, entry: &Entry) {
         let at = Position { index: entry.index, term: entry.term };
-        let fate = self.proposals.applied(at);
+        let fate = self.proposals.settle(at);
         match validate::content(entry) {
             None => return self.halt(HaltReason::UnknownCommand { index: at.index }),
             Some(Content::Record(record)) => self.apply_record(at, *record, fate),
@@ -54,7 +54,7 @@ impl Replica {
         }
         let rejected = matches!(applied.outcome.kind, Some(outcome::Kind::Rejected(_)));
         if !rejected && !applied.repeated {
-            self.took(at.index, &command);
+            self.follow_command(at.index, &command);
         }
         match fate {
             Some(Fate::Applied(proposal)) => {

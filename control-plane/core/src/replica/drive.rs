@@ -128,7 +128,7 @@ impl Replica {
         self.raw.mut_store().restart_at(position);
         self.raw.mut_store().set_conf_state(members::to_raft(&self.state.conf()));
         self.follow_members(); // It may have brought others.
-        for proposal in self.proposals.skipped(position.index) {
+        for proposal in self.proposals.take_skipped(position.index) {
             self.proposal_lost(proposal);
         }
         self.counters.snapshots_installed += 1;
@@ -172,7 +172,7 @@ impl Replica {
         }
     }
 
-    pub(super) fn persisted(&mut self, done: Outstanding) {
+    pub(super) fn finish_persist(&mut self, done: Outstanding) {
         if let Some(number) = done.ready {
             self.raw.on_persist_ready(number);
         }
@@ -249,11 +249,11 @@ impl Replica {
         }
         self.commands.push_back(ReplicaCommand::Role { leader, term: now_term, role: now_role });
         if now_role == Role::Leader && (before != Role::Leader || now_term != term) {
-            self.elected();
+            self.begin_leading();
         }
     }
 
-    fn elected(&mut self) {
+    fn begin_leading(&mut self) {
         self.counters.elected += 1;
         self.snapshot_asked_until = 0;
         // Log time goes on after everything in the log, applied or not.

@@ -20,61 +20,11 @@ use raft::{RawNode, StateRole};
 use super::api::{HaltReason, HardState, MembersError, Position, ProposeError, ReplicaCommand};
 use super::log::Log;
 use super::{Replica, validate};
+use crate::level::{FENCING, level_of};
 use crate::state::{Conf, State, changes_conf};
-
-/// Feature levels this version knows: from, to.
-///
-/// 1: POPs, trunks, routes, single numbers. 2: members, feature levels, and every command with a
-/// tag of 20 or more. 3: POPs expire and return. 4: media encryption of trunks. 5: low
-/// bandwidth and noise suppression of trunks. 6: POPs are fenced, cordoned and drained. 7: the POPs
-/// that the carrier of a trunk accepts; imports are undone, numbers change their pool;
-/// codecs that are only relayed; price lists and the policies of routes.
-/// Also 7: trunks have profiles and TLS, and are updated in place; POPs have addresses for TLS.
-pub const LEVELS: (u32, u32) = (1, 7);
-
-/// What a trunk may name below level 7.
-const FIRST_CODECS: [&str; 4] = ["opus", "G722", "PCMU", "PCMA"];
-
-/// From here on POPs are fenced.
-const FENCING: u32 = 6;
 
 /// A learner that lags by more entries gets no vote.
 const CAUGHT_UP: u64 = 1_000;
-
-/// The level at which the log may hold it.
-pub fn level_of(kind: &Kind) -> u32 {
-    match kind {
-        Kind::UpdateTrunk(_) => 7,
-        Kind::PutTrunk(trunk) if trunk.profile.is_some() => 7,
-        Kind::PutTrunk(trunk) if trunk.transport == proto::control::Transport::Tls as i32 => 7,
-        Kind::PutTrunk(trunk) if !trunk.accepted_pop_ids.is_empty() => 7,
-Kind::PutTrunk(trunk) if trunk.codecs.iter().any(|c| !FIRST_CODECS.contains(&c.as_str())) => 7,
-        Kind::PutTrunk(trunk) if trunk.low_bandwidth || trunk.noise_suppression => 5,
-        Kind::PutTrunk(trunk) if trunk.media_encryption != 0 => 4,
-        Kind::PutRoute(route) if route.policy.is_some() => 7,
-        Kind::PutPrices(_) | Kind::DeletePrices(_) => 7,
-        Kind::RegisterPop(pop) if proto::profile::tls::is_spoken_by(pop) => 7,
-        Kind::RegisterPop(_)
-        | Kind::PutTrunk(_)
-        | Kind::DeleteTrunk(_)
-        | Kind::PutRoute(_)
-        | Kind::DeleteRoute(_)
-        | Kind::ImportNumbers(_)
-        | Kind::AllocateNumber(_)
-        | Kind::ReleaseNumber(_)
-        | Kind::AdvanceClock(_)
-        | Kind::InitCluster(_)
-        | Kind::HashCheck(_)
-        // The first entry of a cluster, and of a level.
-        | Kind::FoundMembers(_)
-        | Kind::SetFeatureLevel(_) => 1,
-        Kind::UnimportBlocks(_) | Kind::MoveBlocks(_) => 7,
-        Kind::SteerPop(_) => 6,
-        Kind::RecordPops(record) if !record.fenced.is_empty() => FENCING,
-        Kind::RecordPops(_) => 3,
-        _ => 2,
-    }
-}
 
 /// The entry of a record: raft must see changes of who votes.
 pub(super) fn entry(record: &LogRecord) -> Entry {
@@ -297,7 +247,7 @@ impl Replica {
     }
 
     /// The state took this command: raft and this node follow.
-    pub(super) fn took(&mut self, index: u64, command: &Command) {
+    pub(super) fn follow_command(&mut self, index: u64, command: &Command) {
         match &command.kind {
             Some(Kind::ChangeMembers(change)) if changes_conf(change) => {
                 self.change_conf(&conf_change(change));

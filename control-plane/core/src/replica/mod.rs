@@ -50,7 +50,6 @@ use raft::{RawNode, StateRole};
 
 pub use api::*;
 pub use examine::{Examined, check_start, examine};
-pub use members::{LEVELS, level_of};
 pub use ship::replay;
 pub use validate::PeerMisbehaved;
 
@@ -142,10 +141,10 @@ impl Replica {
             self.hurry();
         }
         let term = self.raw.raft.term;
-        for proposal in self.proposals.expired(self.tick, term) {
+        for proposal in self.proposals.take_expired(self.tick, term) {
             self.proposal_lost(proposal);
         }
-        for read in self.reads.expired(self.tick) {
+        for read in self.reads.take_expired(self.tick) {
             self.commands.push_back(ReplicaCommand::ReadLost { read });
         }
         for (to, round) in self.reads.overdue(self.raw.store().conf_state(), self.tick) {
@@ -164,7 +163,7 @@ impl Replica {
             return;
         }
         if let Some(done) = self.outstanding.take_if(|o| o.number == number) {
-            self.persisted(done);
+            self.finish_persist(done);
         }
     }
 
@@ -263,7 +262,7 @@ impl Replica {
     /// `from` answers the question `round`.
     pub fn handle_log_end(&mut self, from: NodeId, round: u64, end: Position) {
         if !self.halted {
-            self.reads.answered(from.0, round, end);
+            self.reads.note_answer(from.0, round, end);
             self.reads_go_on();
         }
     }

@@ -89,7 +89,7 @@ impl Proposals {
         self.by_index.insert(at.index, waiting).map(|old| old.proposal)
     }
 
-    pub(super) fn applied(&mut self, at: Position) -> Option<Fate> {
+    pub(super) fn settle(&mut self, at: Position) -> Option<Fate> {
         let waiting = self.by_index.remove(&at.index)?;
         Some(if waiting.term == at.term {
             Fate::Applied(waiting.proposal)
@@ -104,14 +104,14 @@ impl Proposals {
     }
 
     /// Everything up to `index` was jumped over by a snapshot.
-    pub(super) fn skipped(&mut self, index: u64) -> Vec<u64> {
+    pub(super) fn take_skipped(&mut self, index: u64) -> Vec<u64> {
         let later = self.by_index.split_off(&index.saturating_add(1));
         let gone = std::mem::replace(&mut self.by_index, later);
         gone.into_values().map(|waiting| waiting.proposal).collect()
     }
 
     /// What is given up at `tick`, in `term`.
-    pub(super) fn expired(&mut self, tick: u64, term: u64) -> Vec<u64> {
+    pub(super) fn take_expired(&mut self, tick: u64, term: u64) -> Vec<u64> {
         let mut lost = Vec::new();
         if self.give_up.is_some_and(|at| at <= tick) {
             self.give_up = None;
@@ -147,12 +147,12 @@ mod tests {
         assert_eq!(p.insert(at(5, 2), 50, 10), None);
         assert_eq!(p.insert(at(6, 2), 60, 10), None);
         assert_eq!(p.insert(at(7, 2), 70, 11), None);
-        assert_eq!(p.applied(at(5, 2)), Some(Fate::Applied(50)));
-        assert_eq!(p.applied(at(6, 3)), Some(Fate::Lost(60)));
-        assert_eq!(p.applied(at(6, 3)), None);
+        assert_eq!(p.settle(at(5, 2)), Some(Fate::Applied(50)));
+        assert_eq!(p.settle(at(6, 3)), Some(Fate::Lost(60)));
+        assert_eq!(p.settle(at(6, 3)), None);
         assert_eq!(p.insert(at(7, 4), 71, 20), Some(70));
-        assert_eq!(p.expired(19, 4), Vec::<u64>::new(), "70's deadline does not reach 71");
-        assert_eq!(p.expired(20, 4), [71]);
+        assert_eq!(p.take_expired(19, 4), Vec::<u64>::new(), "70's deadline does not reach 71");
+        assert_eq!(p.take_expired(20, 4), [71]);
         assert_eq!(p.len(), 0);
     }
 
@@ -162,9 +162,9 @@ mod tests {
         assert_eq!(p.insert(at(5, 2), 50, 100), None);
         p.leadership_lost(10);
         assert_eq!(p.insert(at(6, 3), 60, 100), None);
-        assert_eq!(p.expired(9, 3), Vec::<u64>::new());
-        assert_eq!(p.expired(10, 3), [50]);
-        assert_eq!(p.skipped(6), [60]);
-        assert_eq!(p.expired(100, 3), Vec::<u64>::new());
+        assert_eq!(p.take_expired(9, 3), Vec::<u64>::new());
+        assert_eq!(p.take_expired(10, 3), [50]);
+        assert_eq!(p.take_skipped(6), [60]);
+        assert_eq!(p.take_expired(100, 3), Vec::<u64>::new());
     }
 }

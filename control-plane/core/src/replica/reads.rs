@@ -86,7 +86,7 @@ impl Reads {
     }
 
     /// The log of `from` ended there after the round began.
-    pub(super) fn answered(&mut self, from: u64, number: u64, log: Position) {
+    pub(super) fn note_answer(&mut self, from: u64, number: u64, log: Position) {
         if let Some(round) = self.rounds.iter_mut().find(|round| round.number == number) {
             round.answered.insert(from);
             round.newest = newer(round.newest, log);
@@ -130,7 +130,7 @@ impl Reads {
         self.waiting.extend(reads);
     }
 
-    pub(super) fn expired(&mut self, tick: u64) -> Vec<u64> {
+    pub(super) fn take_expired(&mut self, tick: u64) -> Vec<u64> {
         let mut lost = Vec::new();
         let mut keep = |read: &Read| {
             let late = read.deadline <= tick;
@@ -185,13 +185,13 @@ mod tests {
         let second = reads.begin(Some((1, at(5, 2))), 0).unwrap();
         reads.conclude(&three);
         assert_eq!(reads.ready(at(9, 9)), [], "one of three is no majority");
-        reads.answered(2, first, at(7, 2));
-        reads.answered(2, 99, at(70, 20));
+        reads.note_answer(2, first, at(7, 2));
+        reads.note_answer(2, 99, at(70, 20));
         reads.conclude(&three);
         assert_eq!(reads.ready(at(6, 2)), []);
         assert_eq!(reads.ready(at(7, 2)), [1, 2]);
-        reads.answered(3, first, at(8, 2));
-        reads.answered(3, second, at(4, 2));
+        reads.note_answer(3, first, at(8, 2));
+        reads.note_answer(3, second, at(4, 2));
         reads.conclude(&three);
         assert_eq!(reads.ready(at(5, 2)), [3], "an older log adds nothing");
         assert_eq!(reads.len(), 0);
@@ -202,7 +202,7 @@ mod tests {
         let (mut reads, three) = (Reads::default(), conf(&[1, 2, 3], &[]));
         reads.push(1, 10);
         let round = reads.begin(Some((1, at(150, 3))), 0).unwrap();
-        reads.answered(2, round, at(101, 4));
+        reads.note_answer(2, round, at(101, 4));
         reads.conclude(&three);
         assert_eq!(
             reads.ready(at(100, 3)),
@@ -212,7 +212,7 @@ mod tests {
         assert_eq!(reads.ready(at(101, 4)), [1]);
         reads.push(2, 10);
         let round = reads.begin(Some((1, at(105, 4))), 0).unwrap();
-        reads.answered(2, round, at(101, 4));
+        reads.note_answer(2, round, at(101, 4));
         reads.conclude(&three);
         assert_eq!(reads.ready(at(102, 5)), [2], "entry 105 was never committed");
     }
@@ -230,19 +230,19 @@ mod tests {
         let (mut reads, three) = (Reads::default(), conf(&[1, 2, 3], &[]));
         reads.push(1, 10);
         let round = reads.begin(Some((1, at(5, 2))), 0).unwrap();
-        reads.answered(2, round, at(5, 2));
+        reads.note_answer(2, round, at(5, 2));
         reads.conclude(&three);
         reads.restart();
         assert_eq!(reads.ready(at(5, 2)), []);
         let again = reads.begin(Some((1, at(6, 2))), 0).unwrap();
-        reads.answered(2, round, at(6, 2));
+        reads.note_answer(2, round, at(6, 2));
         reads.conclude(&three);
         assert_eq!(reads.ready(at(6, 2)), [], "an answer to the old round");
         assert_eq!(reads.overdue(&three, ASK_AGAIN_TICKS), [(2, again), (3, again)]);
         assert_eq!(reads.overdue(&three, ASK_AGAIN_TICKS + 1), []);
-        assert_eq!(reads.expired(9), []);
-        assert_eq!(reads.expired(10), [1]);
-        reads.answered(2, again, at(6, 2));
+        assert_eq!(reads.take_expired(9), []);
+        assert_eq!(reads.take_expired(10), [1]);
+        reads.note_answer(2, again, at(6, 2));
         assert_eq!(reads.len(), 0);
     }
 }

@@ -9,6 +9,7 @@ use raft::prelude::{
 use super::cluster_tests::{NODES, Rng, STORM, Sim, load};
 use super::tests::put_trunk;
 use super::*;
+use crate::level::LEVELS;
 
 /// What a lie is told to, and by whom.
 struct Scene {

@@ -6,6 +6,7 @@ use raft::prelude::{Message, MessageType};
 
 use super::*;
 use crate::group::GroupId;
+use crate::level::{LEVELS, level_of};
 
 pub(super) fn config(id: u64, voters: &[u64]) -> ReplicaConfig {
     let pin = 20 + u32::try_from(id).unwrap() * 3;

@@ -97,6 +97,10 @@ impl PortRecord {
     }
 }
 
+fn history_entry(event: PortEvent, reason: &str, now_ms: u64) -> PortEntry {
+    PortEntry { log_time_ms: now_ms, event: event.into(), reason: reason.to_owned() }
+}
+
 impl<S: Store> State<S> {
     /// A port order.
     pub fn port_order(&self, id: &str) -> Option<PortOrder> {
@@ -275,7 +279,8 @@ impl<S: Store> State<S> {
         let numbers = self.numbers_of_order(seq, &old)?;
         let foc_ms = if state == PortState::FocConfirmed { event.foc_ms } else { old.foc_ms };
         let new = PortRecord { state: state.into(), foc_ms, ..old.clone() };
-        let new = self.write_port(seq, &old, new, (event.event(), &event.reason), now_ms);
+        let new =
+            self.write_port(seq, &old, new, history_entry(event.event(), &event.reason, now_ms));
         self.move_numbers(&new, &numbers, now_ms, step);
         step.unseen();
         Ok(outcome::Kind::PortOrder(self.port_view(seq, new)))
@@ -286,7 +291,7 @@ impl<S: Store> State<S> {
         let Some(old) = self.tables.get::<PortRecord>(key::bytes(seq)) else { return 0 };
         let Ok(numbers) = self.numbers_of_order(seq, &old) else { return 0 };
         let new = PortRecord { state: PortState::Completed.into(), ..old.clone() };
-        let new = self.write_port(seq, &old, new, (PortEvent::Completed, ""), now_ms);
+        let new = self.write_port(seq, &old, new, history_entry(PortEvent::Completed, "", now_ms));
         self.move_numbers(&new, &numbers, now_ms, step);
         step.unseen();
         numbers.len()
@@ -314,11 +319,8 @@ impl<S: Store> State<S> {
         seq: u64,
         old: &PortRecord,
         mut new: PortRecord,
-        (event, reason): (PortEvent, &str),
-        now_ms: u64,
+        entry: PortEntry,
     ) -> PortRecord {
-        let entry =
-            PortEntry { log_time_ms: now_ms, event: event.into(), reason: reason.to_owned() };
         if new.history.len() >= HISTORY_MAX {
             new.history.remove(0);
         }

@@ -66,7 +66,7 @@ async fn list(tenant: &str, pages: Pages, read: Read, (mesh, printer): To<'_>) -
         let answer = mesh.call(request, ask).await?;
         anyhow::Ok((answer.records, answer.next_page_token))
     };
-    printer.paged((pages, 1_000), Layout { head: &HEAD, row, document }, fetch).await
+    printer.paged(pages, 1_000, Layout { head: &HEAD, row, document }, fetch).await
 }
 
 const HEAD: [&str; 8] =

@@ -284,7 +284,7 @@ async fn list_reservations(
         let answer = mesh.call(request, ask).await?;
         anyhow::Ok((answer.reservations, answer.next_page_token))
     };
-    printer.paged((pages, PAGE_SMALL), show::RESERVATIONS, fetch).await
+    printer.paged(pages, PAGE_SMALL, show::RESERVATIONS, fetch).await
 }
 
 async fn list(asked: List, (mesh, printer): To<'_>) -> Result<()> {
@@ -309,7 +309,7 @@ async fn list(asked: List, (mesh, printer): To<'_>) -> Result<()> {
         let answer = mesh.call(request, ask).await?;
         anyhow::Ok((answer.numbers, answer.next_page_token))
     };
-    printer.paged((pages, PAGE), show::NUMBERS, fetch).await
+    printer.paged(pages, PAGE, show::NUMBERS, fetch).await
 }
 
 async fn blocks(filter: &Filter, pages: Pages, read: Read, (mesh, printer): To<'_>) -> Result<()> {
@@ -325,7 +325,7 @@ async fn blocks(filter: &Filter, pages: Pages, read: Read, (mesh, printer): To<'
         let answer = mesh.call(request, ask).await?;
         anyhow::Ok((answer.blocks, answer.next_page_token))
     };
-    printer.paged((pages, PAGE), show::BLOCKS, fetch).await
+    printer.paged(pages, PAGE, show::BLOCKS, fetch).await
 }
 
 async fn pools(read: Read, (mesh, printer): To<'_>) -> Result<()> {

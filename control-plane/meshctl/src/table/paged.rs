@@ -22,7 +22,8 @@ impl Printer {
     /// when the list goes on beyond its limit. After an error, JSON is left without its end.
     pub(crate) async fn paged<T, D: Serialize>(
         &self,
-        (pages, page_max): (Pages, u32),
+        pages: Pages,
+        page_max: u32,
         layout: Layout<'_, T, D>,
         fetch: impl AsyncFn(u32, String) -> Result<(Vec<T>, String)>,
     ) -> Result<()> {

@@ -60,9 +60,7 @@ async fn list(pages: Pages, read: Read, mesh: &Mesh, printer: &Printer) -> Resul
         ))
     };
     let head = ["TRUNK", "POPS", "TO", "SOURCES", "CODECS", "SRTP", "MEDIA", "AUTH", "MAX CALLS"];
-    printer
-        .paged((pages, PAGE), Layout { head: &head, row, document: TrunkDoc::clone }, fetch)
-        .await
+    printer.paged(pages, PAGE, Layout { head: &head, row, document: TrunkDoc::clone }, fetch).await
 }
 
 /// One trunk, without its passwords.

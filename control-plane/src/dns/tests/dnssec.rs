@@ -1,4 +1,4 @@
-//! Signed answers, checked here as validators do; `tests/dns.rs` has a real one check them.
+//! Signed answers, checked here as validators do; `tests/hosts/dns.rs` has a real one check them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -92,6 +92,13 @@ pub struct Found {
     pub exists: bool,
 }
 
+/// The targets of a client's region come first; `turn` rotates the others.
+#[derive(Clone, Copy)]
+struct Client<'a> {
+    region: Option<&'a str>,
+    turn: u16,
+}
+
 impl Zone {
     /// From the state at this revision.
     pub fn new(settings: Settings, revision: u64, pops: &[Pop]) -> Self {
@@ -188,11 +195,11 @@ impl Zone {
         } else if *name == self.settings.zone {
             self.apex(kind, region, turn, &mut found);
         } else if *name == self.udp {
-            self.services(name, Transport::Udp, kind, (region, turn), &mut found);
+            self.services(name, Transport::Udp, kind, Client { region, turn }, &mut found);
         } else if *name == self.tcp {
-            self.services(name, Transport::Tcp, kind, (region, turn), &mut found);
+            self.services(name, Transport::Tcp, kind, Client { region, turn }, &mut found);
         } else if *name == self.tls {
-            self.services(name, Transport::Tls, kind, (region, turn), &mut found);
+            self.services(name, Transport::Tls, kind, Client { region, turn }, &mut found);
         } else if let Some(addresses) = self.names.get(name) {
             found.answers = self.addresses(name, addresses, kind);
         }
@@ -241,7 +248,7 @@ impl Zone {
             }
             RecordType::A | RecordType::AAAA => {
                 // Clients that know no SRV try these as they come: only the best.
-                let best = self.chosen(|_| true, (region, turn));
+                let best = self.chosen(|_| true, Client { region, turn });
                 let first = best.first().map(|(priority, _)| *priority);
                 let best = best.iter().filter(|(priority, _)| Some(*priority) == first);
                 let mut addresses: Vec<IpAddr> = Vec::new();
@@ -261,13 +268,13 @@ impl Zone {
         name: &Name,
         transport: Transport,
         kind: RecordType,
-        whom: (Option<&str>, u16),
+        client: Client<'_>,
         found: &mut Found,
     ) {
         if kind != RecordType::SRV {
             return;
         }
-        for (priority, target) in self.chosen(|target| target.transport == transport, whom) {
+        for (priority, target) in self.chosen(|target| target.transport == transport, client) {
             let srv = SRV::new(priority, target.weight, target.at.port(), target.name.clone());
             found.answers.push(self.record(name, RData::SRV(srv)));
             let records = self.both(&target.name, &[target.at.ip()]);
@@ -283,7 +290,7 @@ impl Zone {
     fn chosen(
         &self,
         is_wanted: impl Fn(&Target) -> bool,
-        (region, turn): (Option<&str>, u16),
+        Client { region, turn }: Client<'_>,
     ) -> Vec<(u16, &Target)> {
         let is_near = |target: &Target| region.is_none_or(|region| region == target.region);
         let wanted = || self.targets.iter().filter(|target| is_wanted(target));

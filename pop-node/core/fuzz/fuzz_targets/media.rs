@@ -35,7 +35,7 @@ fuzz_target!(|input: (u64, Vec<(u8, u8, &[u8])>)| {
         if media.poll_timeout().is_some_and(|due| due <= now) {
             media.handle_timeout(now);
         }
-        step(&mut media, &peer, (what, which, bytes), now);
+        step(&mut media, &peer, what, which, bytes, now);
         while media.poll_transmit().is_some() {}
         while media.poll_event().is_some() {}
     }
@@ -46,7 +46,7 @@ fuzz_target!(|input: (u64, Vec<(u8, u8, &[u8])>)| {
     assert_eq!((media.poll_timeout(), media.legs()), (None, 0));
 });
 
-fn step(media: &mut Media, peer: &PopId, (what, which, bytes): (u8, u8, &[u8]), now: Instant) {
+fn step(media: &mut Media, peer: &PopId, what: u8, which: u8, bytes: &[u8], now: Instant) {
     let leg = LegId(u64::from(which) % LEGS);
     let codec = Codec::carried().chain(Codec::ALL).nth(usize::from(which >> 4));
     let codec = codec.unwrap_or(Codec::Opus);

@@ -158,7 +158,7 @@ impl Hint {
         self.reasons.push(Reason::Cost(community, cost));
     }
 
-    pub(super) fn changed(&mut self, at: Instant, now: Instant) {
+    pub(super) fn note_change(&mut self, at: Instant, now: Instant) {
         self.changed = Some(at);
         let lives = (now - at).as_secs_f64() / CHANGED_HALF_LIFE.as_secs_f64();
         let risk = CHANGED * 0.5_f64.powf(lives);
@@ -169,7 +169,7 @@ impl Hint {
         }
     }
 
-    pub(super) fn flapped(&mut self, times: usize) {
+    pub(super) fn note_flaps(&mut self, times: usize) {
         if times >= FLAPS {
             self.risk += FLAPPING;
             self.reasons.push(Reason::Flapping(times));

@@ -193,6 +193,15 @@ fn covered(prefixes: &BTreeSet<Prefix>, interest: &Interest) -> Vec<IpAddr> {
     all
 }
 
+/// The station knows this about every message of a batch.
+#[derive(Clone, Copy)]
+pub(super) struct Context<'a> {
+    pub(super) router: IpAddr,
+    pub(super) upstreams: &'a [Vec<Neighbor>],
+    pub(super) interest: &'a Interest,
+    pub(super) now: Instant,
+}
+
 #[derive(Debug)]
 pub(super) struct Router {
     pub(super) session: Option<Session>,
@@ -282,8 +291,7 @@ impl Router {
     pub(super) fn handle(
         &mut self,
         message: Message,
-        (upstreams, interest): (&[Vec<Neighbor>], &Interest),
-        (router, now): (IpAddr, Instant),
+        context: Context<'_>,
         dirty: &mut Dirty,
     ) -> Result<(), Hangup> {
         self.messages += 1;
@@ -314,8 +322,8 @@ impl Router {
             Rib::Local => self.ignore(Ignored::LocRib),
             Rib::Unknown => self.ignore(Ignored::UnknownPeerType),
             Rib::AdjInPre | Rib::AdjInPost => {
-                if let Some(upstream) = self.upstream(router, &peer, upstreams) {
-                    self.hear(upstream, peer, what, (interest, now), dirty);
+                if let Some(upstream) = self.upstream(context.router, &peer, context.upstreams) {
+                    self.hear(upstream, peer, what, context, dirty);
                 }
             }
         }
@@ -352,7 +360,7 @@ impl Router {
         upstream: u8,
         peer: PeerHeader,
         what: What,
-        (interest, now): (&Interest, Instant),
+        Context { interest, now, .. }: Context<'_>,
         dirty: &mut Dirty,
     ) {
         let new = || NeighborState::new(upstream, peer.asn, now);

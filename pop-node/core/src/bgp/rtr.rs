@@ -330,7 +330,7 @@ impl Rtr {
             (Phase::Told { vrps, session, .. }, Pdu::End { state, timing })
                 if state.session == session =>
             {
-                return Ok(self.end(vrps, (state, timing), now));
+                return Ok(self.end(vrps, state, timing, now));
             }
             _ => return Err(Leave::Unexpected),
         }
@@ -364,7 +364,7 @@ impl Rtr {
         Ok(Phase::Told { vrps, session, begun: now, heard: now })
     }
 
-    fn end(&mut self, vrps: Vrps, (state, timing): (State, Timing), now: Instant) -> bool {
+    fn end(&mut self, vrps: Vrps, state: State, timing: Timing, now: Instant) -> bool {
         (self.phase, self.state, self.timing) = (Phase::Idle, Some(state), timing);
         self.fresh = Some(now);
         let changed = *self.vrps != vrps;

@@ -105,7 +105,7 @@ impl Sense {
     }
 
     /// A route is another one than before.
-    pub(super) const fn changed(&mut self) {
+    pub(super) const fn note_change(&mut self) {
         self.changes += 1;
     }
 

@@ -12,7 +12,7 @@ use super::hint::Hint;
 use super::message::{Community, Message};
 use super::prefix::Prefix;
 use super::report::{FeedState, NeighborReport, Report, RouterReport};
-use super::router::{ASK_AGAIN_AFTER, Dirty, Interest, Router};
+use super::router::{ASK_AGAIN_AFTER, Context, Dirty, Interest, Router};
 use super::rpki::{Validity, Vrps};
 use super::sense::Distrust;
 use super::way::{Elsewhere, Outlook, Way};
@@ -263,10 +263,14 @@ impl Bgp {
         let found = routers.find(|(_, router)| router.session == Some(session));
         let Some((address, router)) = found else { return Err(Hangup::Replaced) };
         let mut dirty = Dirty::default();
-        let context = (self.config.upstreams.as_slice(), &self.interest);
+        let context = Context {
+            router: *address,
+            upstreams: &self.config.upstreams,
+            interest: &self.interest,
+            now,
+        };
         let mut messages = messages.into_iter();
-        let heard = messages
-            .try_for_each(|message| router.handle(message, context, (*address, now), &mut dirty));
+        let heard = messages.try_for_each(|message| router.handle(message, context, &mut dirty));
         if heard.is_err() {
             router.disconnect(now);
         }

@@ -196,7 +196,7 @@ impl Table {
                 self.stale -= 1;
             }
             if moved && self.dump == Dump::Over {
-                self.sense.changed();
+                self.sense.note_change();
             }
             return if same { Learned::Same } else { Learned::Changed };
         }

@@ -192,7 +192,7 @@ impl Way {
         if matches!(outlook, Outlook::Unknown) {
             return hint;
         }
-        hint.flapped(self.losses.iter().filter(|at| now - **at < FLAP_WINDOW).count());
+        hint.note_flaps(self.losses.iter().filter(|at| now - **at < FLAP_WINDOW).count());
         match self.gone {
             Some(since) if elsewhere.reachable => {
                 hint.drain(Drain::Withdrawn, Reason::Withdrawn(since))
@@ -217,7 +217,7 @@ impl Way {
             hint.rpki_invalid(origin, prefix, elsewhere.allowed);
         }
         if let Some(at) = self.changed {
-            hint.changed(at, now);
+            hint.note_change(at, now);
         }
         hint
     }

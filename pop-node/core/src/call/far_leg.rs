@@ -10,9 +10,9 @@ use proto::time::{Duration, Instant};
 
 use super::{Half, Side, media};
 use crate::codec::Codec;
-use crate::media::quality::Band;
 use crate::media::{HeardReport, Level, Point, QualityReport, SilenceCause, Summary};
 use crate::pop::core::Core;
+use crate::quality::Band;
 
 /// A leg that did not become worse is told of again after this.
 const AGAIN: Duration = Duration::from_secs(30);

@@ -125,7 +125,7 @@ impl Decoder {
         };
         pcm.truncate(before + done);
         if let (Some(concealer), Some(out)) = (&mut self.concealer, pcm.get_mut(before..)) {
-            concealer.received(out);
+            concealer.receive(out);
         }
         Ok(done)
     }
@@ -134,7 +134,7 @@ impl Decoder {
     /// in.
     pub fn played_instead(&mut self, pcm: &mut [i16]) {
         if let Some(concealer) = &mut self.concealer {
-            concealer.received(pcm);
+            concealer.receive(pcm);
         }
     }
 

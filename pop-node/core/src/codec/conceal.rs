@@ -55,7 +55,7 @@ impl Concealer {
     }
 
     /// Takes real audio; after a loss its beginning is faded in over the made-up one.
-    pub fn received(&mut self, pcm: &mut [i16]) {
+    pub fn receive(&mut self, pcm: &mut [i16]) {
         if let Some(mut loss) = self.loss.take() {
             // Appendix I: a quarter period plus 4 ms per 10 ms lost, at most 10 ms.
             let lost_ms = loss.made * 1_000 / self.rate;
@@ -167,7 +167,7 @@ mod tests {
             let mut concealer = Concealer::new(rate);
             let rate = rate as usize;
             let mut pcm: Vec<i16> = (0..rate / 10).map(|n| voice(n, rate)).collect();
-            concealer.received(&mut pcm);
+            concealer.receive(&mut pcm);
             let mut made = vec![0; rate / 100];
             concealer.conceal(&mut made);
             let error: f64 = made
@@ -196,7 +196,7 @@ mod tests {
             if frame % 7 == 3 {
                 concealer.conceal(&mut pcm);
             } else {
-                concealer.received(&mut pcm);
+                concealer.receive(&mut pcm);
             }
             out.extend(pcm);
         }
@@ -211,10 +211,10 @@ mod tests {
     fn silence_and_extremes_do_not_panic() {
         let mut concealer = Concealer::new(8_000);
         concealer.conceal(&mut [0; 7]);
-        concealer.received(&mut [i16::MIN; 3]);
+        concealer.receive(&mut [i16::MIN; 3]);
         concealer.conceal(&mut [0; 960]);
-        concealer.received(&mut [i16::MAX; 2_000]);
-        concealer.received(&mut []);
+        concealer.receive(&mut [i16::MAX; 2_000]);
+        concealer.receive(&mut []);
         concealer.conceal(&mut []);
     }
 }

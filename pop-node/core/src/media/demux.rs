@@ -194,7 +194,7 @@ impl Demux {
     }
 
     /// A packet of the stream was taken by the leg.
-    pub(super) fn heard(&mut self, leg: LegId, source: SocketAddr, ssrc: u32) {
+    pub(super) fn note_source(&mut self, leg: LegId, source: SocketAddr, ssrc: u32) {
         let Some(known) = self.legs.get(&leg).copied() else { return };
         self.waiting.retain(|other| *other != leg);
         self.place(leg, Known { heard: Some((source, ssrc)), ..known });

@@ -5,9 +5,9 @@ use proto::time::{Duration, Instant};
 
 use super::measure::{Point, Summary};
 use super::meter::Level;
-use super::quality::Band;
 use super::timeline::Timeline;
 use crate::codec::Codec;
+use crate::quality::Band;
 use crate::rtp::xr::VoipMetrics;
 
 /// The quality of what a leg receives, from its beginning.

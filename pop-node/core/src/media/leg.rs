@@ -10,7 +10,6 @@ use super::latch::{Latch, SILENCE, Source};
 use super::measure::SilenceCause;
 use super::monitor::{Monitor, SILENT, Silence, Surroundings, loss};
 use super::outgoing::Outgoing;
-use super::quality::{Band, PathQuality};
 use super::redundancy::Before;
 use super::secure::Security;
 use super::transcode::Transcoder;
@@ -19,6 +18,7 @@ use super::{
     Stream, StreamChange,
 };
 use crate::codec::{COMFORT_NOISE, Codec};
+use crate::quality::{Band, PathQuality};
 use crate::rtp::telephone_event::{Event, Key};
 use crate::rtp::xr::VoipMetrics;
 use crate::rtp::{Header, Packet, Reception};

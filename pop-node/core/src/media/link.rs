@@ -79,8 +79,10 @@ impl Link {
     /// `sequence`: where the lane begins.
     pub(super) fn new(
         ends: Relayed,
-        (datagram_bytes, flush_delay): (usize, Duration),
-        (lane, sequence): (u8, u16),
+        datagram_bytes: usize,
+        flush_delay: Duration,
+        lane: u8,
+        sequence: u16,
     ) -> Self {
         Self {
             ends,
@@ -200,7 +202,7 @@ impl Link {
         let path = (header.path, header.lane);
         if self.received.len() < MEASURED_MAX || self.received.contains_key(&path) {
             let stats = self.received.entry(path).or_default();
-            if !stats.received(header.path_sequence, header.send_time_us, now) {
+            if !stats.receive(header.path_sequence, header.send_time_us, now) {
                 return News::Twice;
             }
         }
@@ -271,7 +273,7 @@ mod tests {
 
     fn new() -> Link {
         let ends = ends(PopTag(1), PopTag(2));
-        Link::new(ends, (1_000, Duration::from_millis(2)), (0, 9))
+        Link::new(ends, 1_000, Duration::from_millis(2), 0, 9)
     }
 
     fn leave(link: &mut Link, now: Instant) -> Vec<(By, Bytes)> {

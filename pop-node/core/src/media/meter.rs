@@ -31,12 +31,12 @@ pub(super) struct Meter {
 
 impl Meter {
     /// Adds decoded audio.
-    pub(super) fn decoded(&mut self, pcm: &[i16]) {
+    pub(super) fn add_pcm(&mut self, pcm: &[i16]) {
         self.add_all(pcm.iter().copied());
     }
 
     /// Adds a relayed packet, if its codec can be read in passing.
-    pub(super) fn relayed(&mut self, codec: Codec, payload: &[u8]) {
+    pub(super) fn add_payload(&mut self, codec: Codec, payload: &[u8]) {
         let some = payload.iter().step_by(STRIDE);
         match codec {
             Codec::Pcmu => self.add_all(some.map(|&byte| ulaw_decode(byte))),
@@ -101,9 +101,9 @@ mod tests {
         let ulaw: Vec<u8> = pcm.iter().map(|&s| ulaw_encode(s)).collect();
         let alaw: Vec<u8> = pcm.iter().map(|&s| alaw_encode(s)).collect();
         let mut meters = [Meter::default(); 3];
-        meters[0].decoded(&pcm);
-        meters[1].relayed(Codec::Pcmu, &ulaw);
-        meters[2].relayed(Codec::Pcma, &alaw);
+        meters[0].add_pcm(&pcm);
+        meters[1].add_payload(Codec::Pcmu, &ulaw);
+        meters[2].add_payload(Codec::Pcma, &alaw);
         for meter in meters {
             let level = meter.level().unwrap();
             // Half of full scale, and a sine: 6 and 3 dB below.
@@ -117,15 +117,15 @@ mod tests {
     fn silence_and_clipping_are_seen() {
         let mut meter = Meter::default();
         assert_eq!((meter.level(), meter.is_empty()), (None, true));
-        meter.relayed(Codec::Opus, &[1; 80]);
+        meter.add_payload(Codec::Opus, &[1; 80]);
         assert!(meter.is_empty(), "Opus cannot be read in passing");
-        meter.relayed(Codec::Pcmu, &[0xff; 160]);
-        meter.relayed(Codec::Pcma, &[0xd5; 160]);
+        meter.add_payload(Codec::Pcmu, &[0xff; 160]);
+        meter.add_payload(Codec::Pcma, &[0xd5; 160]);
         assert!(meter.is_silent() && meter.level().unwrap().rms_dbov < -66.0);
         let mut loud = Meter::default();
         let square: Vec<u8> =
             (0..160).map(|n| ulaw_encode(if n % 20 < 10 { i16::MAX } else { 0 })).collect();
-        loud.relayed(Codec::Pcmu, &square);
+        loud.add_payload(Codec::Pcmu, &square);
         meter.add(loud);
         assert!(!meter.is_silent());
         assert!((loud.level().unwrap().clipped - 0.5).abs() < 0.1);

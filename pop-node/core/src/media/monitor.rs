@@ -5,10 +5,10 @@ use proto::time::{Duration, Instant};
 
 use super::measure::{Point, SilenceCause, Summary};
 use super::meter::{Level, Meter};
-use super::quality::{Band, PathQuality};
 use super::timeline::Kept;
 use super::transcode::TranscodeStats;
 use crate::codec::Codec;
+use crate::quality::{Band, PathQuality};
 use crate::rtp::{Reception, Totals};
 
 /// Silence worth telling.
@@ -95,22 +95,22 @@ impl Monitor {
     }
 
     /// What a transcoder made of the stream.
-    pub(super) fn transcoded(&mut self, stats: &TranscodeStats, now: Instant) {
+    pub(super) fn note_transcoding(&mut self, stats: &TranscodeStats, now: Instant) {
         self.late += stats.late;
         self.frames.played += stats.played;
         self.frames.concealed += stats.concealed;
         self.frames.repaired += stats.repaired;
-        self.heard(stats.meter, now);
+        self.note_level(stats.meter, now);
     }
 
     /// Reads the level of a relayed packet in passing.
     pub(super) fn sample(&mut self, codec: Codec, payload: &[u8], now: Instant) {
         let mut meter = Meter::default();
-        meter.relayed(codec, payload);
-        self.heard(meter, now);
+        meter.add_payload(codec, payload);
+        self.note_level(meter, now);
     }
 
-    fn heard(&mut self, meter: Meter, now: Instant) {
+    fn note_level(&mut self, meter: Meter, now: Instant) {
         if meter.is_empty() {
             return;
         }

@@ -219,7 +219,7 @@ impl Outgoing {
 
     /// Counts a packet sent.
     #[allow(clippy::cast_possible_truncation, reason = "the counts wrap at 32 bits")]
-    pub(super) fn sent(&mut self, payload_bytes: usize) {
+    pub(super) fn count_sent(&mut self, payload_bytes: usize) {
         self.packets += 1;
         self.ssrc_packets = self.ssrc_packets.wrapping_add(1);
         self.ssrc_octets = self.ssrc_octets.wrapping_add(payload_bytes as u32);

@@ -90,8 +90,7 @@ impl Media {
     fn new_link(&mut self, peer: &PopId, lane: Lane) -> Link {
         let first = u16::try_from(self.random.next() >> 48).unwrap_or(0);
         let ends = ends(self.config.own, PopTag::of(peer));
-        let size = (self.config.datagram_bytes, self.config.flush_delay);
-        Link::new(ends, size, (lane.0, first))
+        Link::new(ends, self.config.datagram_bytes, self.config.flush_delay, lane.0, first)
     }
 
     /// All that waits for a POP leaves now.

@@ -106,7 +106,7 @@ impl Playout {
         payload: &[u8],
         now: Instant,
     ) -> Result<(), DropReason> {
-        self.insert(timestamp, (payload, false), 0, now)
+        self.insert(timestamp, payload, false, 0, now)
     }
 
     /// Takes a copy of a lost packet, which a later one brought: that it comes as late as is waited
@@ -117,7 +117,7 @@ impl Playout {
         payload: &[u8],
         now: Instant,
     ) -> Result<(), DropReason> {
-        self.insert(timestamp, (payload, false), self.longer_ms, now)
+        self.insert(timestamp, payload, false, self.longer_ms, now)
     }
 
     /// Takes a description of comfort noise.
@@ -127,13 +127,14 @@ impl Playout {
         payload: &[u8],
         now: Instant,
     ) -> Result<(), DropReason> {
-        self.insert(timestamp, (payload, true), 0, now)
+        self.insert(timestamp, payload, true, 0, now)
     }
 
     fn insert(
         &mut self,
         timestamp: u32,
-        (payload, is_noise): (&[u8], bool),
+        payload: &[u8],
+        is_noise: bool,
         excused_ms: u32,
         now: Instant,
     ) -> Result<(), DropReason> {
@@ -240,7 +241,7 @@ impl Playout {
     }
 
     /// The packet that was due is played: `units` of the clock.
-    pub(super) fn played(&mut self, units: u32) {
+    pub(super) fn note_played(&mut self, units: u32) {
         if let Some(slot) = self.slots.pop_front() {
             self.next = Some(slot.timestamp + i64::from(units));
             self.recycle(slot);
@@ -249,7 +250,7 @@ impl Playout {
     }
 
     /// What was missing is given up: `units` of the clock.
-    pub(super) fn skipped(&mut self, units: u32) {
+    pub(super) fn note_skipped(&mut self, units: u32) {
         self.next = self.next.map(|next| next + i64::from(units));
         self.drop_overtaken();
     }
@@ -335,10 +336,10 @@ mod tests {
         assert!(playout.is_idle() && playout.start());
         for n in 0..4 {
             assert_eq!(playout.due(), Due::Packet(&[n]));
-            playout.played(160);
+            playout.note_played(160);
         }
         assert_eq!(playout.due(), Due::Missing { gap: None, next: None });
-        playout.skipped(160);
+        playout.note_skipped(160);
         let late = playout.push(start.wrapping_add(4 * 160), &[4], at(99));
         assert_eq!(late, Err(DropReason::PlayoutLate));
         playout.push(start.wrapping_add(6 * 160), &[6], at(120)).unwrap();
@@ -353,7 +354,7 @@ mod tests {
                 let late = n * 7_919 % (jitter + 1);
                 let _ = playout.push((n * 960) as u32, &[0], at(n * 20 + late));
                 playout.start();
-                playout.played(960);
+                playout.note_played(960);
             }
         };
         run(&mut playout, 0, 0);
@@ -374,7 +375,7 @@ mod tests {
         playout.push(50_000, &[2], at(10)).unwrap();
         assert!(playout.start());
         assert_eq!(playout.due(), Due::Packet(&[2]));
-        playout.played(160);
+        playout.note_played(160);
         assert_eq!(playout.due(), Due::Missing { gap: None, next: None });
     }
 
@@ -404,8 +405,8 @@ mod tests {
                 let _ = playout.push(timestamp, &[1, 2, 3], at(now));
                 match action {
                     0 => { playout.start(); }
-                    1 => playout.played(160),
-                    2 => playout.skipped(timestamp % 2_000),
+                    1 => playout.note_played(160),
+                    2 => playout.note_skipped(timestamp % 2_000),
                     _ => { playout.catch_up(100, at(now)); }
                 }
                 let _ = (playout.due(), playout.slack_ms(at(now)));

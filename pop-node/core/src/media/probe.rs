@@ -101,7 +101,7 @@ impl Probe {
         };
         let (mut pcm, mut meter) = (Vec::new(), Meter::default());
         self.decoder.insert(decoder).decode(payload, &mut pcm)?;
-        meter.decoded(&pcm);
+        meter.add_pcm(&pcm);
         if meter.is_silent() {
             return Ok(());
         }

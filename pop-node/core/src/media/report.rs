@@ -8,12 +8,12 @@ use proto::time::{Duration, Instant};
 
 use super::leg::{FarEnd, Leg, StreamEnd};
 use super::monitor::{self, Surroundings};
-use super::quality::{Band, PathQuality, SCALE_WIDE};
 use super::{
     DropReason, HeardReport, Media, MediaEvent, MediaTransmit, Point, QualityReport,
     REPORT_INTERVAL, Rated, StreamReport,
 };
 use crate::codec::Codec;
+use crate::quality::{Band, PathQuality, SCALE_WIDE};
 use crate::rtp::rtcp::{self, ReportBlock, Rtcp, SenderInfo};
 use crate::rtp::xr::{self, VoipMetrics};
 use crate::srtp::SrtpError;

@@ -55,7 +55,7 @@ impl Media {
         let taken = leg.latch.current() == Some(source)
             && leg.reception.source().is_some_and(|(heard, _)| heard == ssrc);
         if taken {
-            self.demux.heard(id, source, ssrc);
+            self.demux.note_source(id, source, ssrc);
             if leg.look.is_none() {
                 leg.look = leg.silent_at();
                 self.timers.extend(leg.look.map(|at| (at, id, Timer::Silence)));

@@ -59,7 +59,7 @@ impl HealthTracker {
     }
 
     /// The connection, or a session with our own router, is gone: no doubt.
-    pub(super) fn lost(&mut self, now: Instant) {
+    pub(super) fn note_loss(&mut self, now: Instant) {
         if !matches!(self.health, Health::Down(_)) {
             self.health = Health::Down(now);
         }
@@ -135,7 +135,7 @@ mod tests {
         assert_eq!(path.health(), Health::Down(at(4_800)), "heard for 3 s, in one piece");
         path.observe(true, false, at(11_000));
         assert_eq!(path.health(), Health::Good);
-        path.lost(at(11_100));
+        path.note_loss(at(11_100));
         assert_eq!(path.health(), Health::Down(at(11_100)));
     }
 }

@@ -120,7 +120,7 @@ impl Path {
     // Receiving.
 
     pub(super) fn hear(&mut self, sequence: u16, sent_us: u32, probe: &Probe, now: Instant) {
-        if !self.probes.received(sequence, sent_us, now) {
+        if !self.probes.receive(sequence, sent_us, now) {
             return;
         }
         self.heard_at = Some(now);
@@ -228,7 +228,7 @@ impl Path {
                 self.forget_outage(now);
             }
         } else {
-            self.health.lost(now);
+            self.health.note_loss(now);
         }
     }
 

@@ -83,7 +83,7 @@ impl PathStats {
     }
 
     /// A datagram arrived; false if it is a duplicate.
-    pub fn received(&mut self, sequence: u16, send_time_us: u32, now: Instant) -> bool {
+    pub fn receive(&mut self, sequence: u16, send_time_us: u32, now: Instant) -> bool {
         if !self.place(sequence, send_time_us) {
             self.totals.duplicate += 1;
             return false;
@@ -143,7 +143,7 @@ impl PathStats {
     }
 
     /// A datagram was sent on this path.
-    pub fn sent(&mut self) {
+    pub fn count_sent(&mut self) {
         self.totals.sent += 1;
     }
 
@@ -201,13 +201,13 @@ mod tests {
         let start = u16::MAX - 3;
         for n in [0_u16, 1, 2, 5, 4, 4, 5, 9] {
             let at = Instant::from_millis(u64::from(n) + 7);
-            path.received(start.wrapping_add(n), u32::from(n) * 1_000, at);
+            path.receive(start.wrapping_add(n), u32::from(n) * 1_000, at);
         }
         let stats = path.stats();
         assert_eq!((stats.received, stats.lost, stats.reordered, stats.bursts), (6, 4, 1, 1));
         assert_eq!((stats.duplicate, stats.queueing), (2, Duration::ZERO));
         assert!(
-            path.received(start.wrapping_add(40_000), 0, Instant::from_millis(99)),
+            path.receive(start.wrapping_add(40_000), 0, Instant::from_millis(99)),
             "a restarted peer"
         );
         assert_eq!(path.stats().lost, 4);
@@ -223,7 +223,7 @@ mod tests {
             arrivals.sort_unstable();
             let mut path = PathStats::default();
             for (at, n) in arrivals {
-                path.received(n, u32::from(n) * 1_000, Instant::from_millis(at));
+                path.receive(n, u32::from(n) * 1_000, Instant::from_millis(at));
                 assert!(path.stats().lost <= 5, "as many as are under way");
             }
             let stats = path.stats();
@@ -238,7 +238,7 @@ mod tests {
         for n in 0..100_u16 {
             let queueing = if n < 50 { 0 } else { 30 };
             let sent = (u32::from(n) * 20_000).wrapping_add(u32::MAX - 500_000);
-            path.received(n, sent, Instant::from_millis(u64::from(n) * 20 + queueing));
+            path.receive(n, sent, Instant::from_millis(u64::from(n) * 20 + queueing));
         }
         assert_eq!(path.stats().queueing, Duration::from_millis(30));
         assert!(path.stats().jitter < Duration::from_millis(2));
@@ -253,7 +253,7 @@ mod tests {
             let mut now = 0;
             for (sequence, sent, later) in &datagrams {
                 now += later * 1_000;
-                path.received(*sequence, *sent, Instant::from_millis(now));
+                path.receive(*sequence, *sent, Instant::from_millis(now));
             }
             let stats = path.stats();
             prop_assert_eq!(stats.received + stats.duplicate, datagrams.len() as u64);

@@ -34,7 +34,7 @@ pub struct BurstMetrics {
 
 impl Bursts {
     /// `run` packets in a row were lost; before them `expected` were expected in all.
-    pub(super) fn lost(&mut self, run: u16, expected: u64) {
+    pub(super) fn note_loss(&mut self, run: u16, expected: u64) {
         let mut received = expected.saturating_sub(self.at);
         for _ in 0..run {
             if received >= u64::from(GMIN) {
@@ -94,7 +94,7 @@ mod tests {
     fn metrics(is_lost: impl Fn(u64) -> bool) -> BurstMetrics {
         let mut bursts = Bursts::default();
         for n in (0..10_000).filter(|&n| is_lost(n)) {
-            bursts.lost(1, n);
+            bursts.note_loss(1, n);
         }
         bursts.metrics(10_000)
     }

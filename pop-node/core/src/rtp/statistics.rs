@@ -134,14 +134,14 @@ impl Reception {
                     self.run = ahead - 1;
                     self.runs += 1;
                     self.missed += u64::from(self.run);
-                    self.bursts.lost(self.run, self.expected_before + source.expected());
+                    self.bursts.note_loss(self.run, self.expected_before + source.expected());
                 }
                 source.cycles += u32::from(sequence < source.highest);
                 source.highest = sequence;
                 return true;
             }
             if ahead > u16::MAX - MAX_MISORDER {
-                self.filled();
+                self.note_filled_gap();
                 return true;
             }
         }
@@ -153,7 +153,7 @@ impl Reception {
     }
 
     /// A packet of the latest run came after all.
-    fn filled(&mut self) {
+    fn note_filled_gap(&mut self) {
         if self.run > 0 {
             self.run -= 1;
             self.missed -= 1;

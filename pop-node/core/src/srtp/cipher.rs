@@ -58,6 +58,23 @@ pub(super) fn counter_mode(aes: &Aes, mut iv: [u8; 16], data: &mut [u8]) {
     }
 }
 
+/// The tag also covers these bytes, as if they followed the packet (RFC 3711 §4.2).
+#[derive(Clone, Copy)]
+pub(super) struct Suffix {
+    bytes: [u8; 4],
+    is_rtcp: bool,
+}
+
+impl Suffix {
+    pub(super) const fn rtp(rollover: [u8; 4]) -> Self {
+        Self { bytes: rollover, is_rtcp: false }
+    }
+
+    pub(super) const fn rtcp(index: [u8; 4]) -> Self {
+        Self { bytes: index, is_rtcp: true }
+    }
+}
+
 /// Session keys of RTP or of RTCP.
 pub(super) enum Cipher {
     Counter { aes: Aes, salt: [u8; 14], mac: HmacSha1, tag_bytes: usize },
@@ -139,23 +156,23 @@ impl Cipher {
         }
     }
 
-    /// Encrypts `body` and gives the tag; `extra` is authenticated behind all (the roll-over
-    /// counter, or the SRTCP index). At most 20 bytes, of which `tag_bytes` count.
+    /// Encrypts `body` and gives the tag, of which the first `tag_bytes` count.
     pub(super) fn seal(
         &self,
         place: Place,
-        (header, body): (&[u8], &mut [u8]),
-        (extra, rtcp): ([u8; 4], bool),
+        header: &[u8],
+        body: &mut [u8],
+        suffix: Suffix,
     ) -> Result<[u8; 20], SrtpError> {
         let mut tag = [0; 20];
         match self {
             Self::Counter { aes, salt, mac, .. } => {
                 counter_mode(aes, place.counter_iv(salt), body);
-                tag = mac.tag([header, body, &extra]);
+                tag = mac.tag([header, body, &suffix.bytes]);
             }
             Self::Galois { key, salt } => {
                 let nonce = place.nonce(salt);
-                let made = match galois_aad(header, extra, rtcp).as_slice() {
+                let made = match galois_aad(header, suffix.bytes, suffix.is_rtcp).as_slice() {
                     Some(aad) => key.seal_in_place_separate_tag(nonce, Aad::from(aad), body),
                     None => return Err(SrtpError::Malformed),
                 };
@@ -170,12 +187,14 @@ impl Cipher {
     pub(super) fn open(
         &self,
         place: Place,
-        (header, body, tag): (&[u8], &mut [u8], &[u8]),
-        (extra, rtcp): ([u8; 4], bool),
+        header: &[u8],
+        body: &mut [u8],
+        tag: &[u8],
+        suffix: Suffix,
     ) -> Result<(), SrtpError> {
         match self {
             Self::Counter { aes, salt, mac, tag_bytes } => {
-                let right = mac.tag([header, body, &extra]);
+                let right = mac.tag([header, body, &suffix.bytes]);
                 if !same(right.get(..*tag_bytes).unwrap_or_default(), tag) {
                     return Err(SrtpError::Tag);
                 }
@@ -183,7 +202,7 @@ impl Cipher {
                 Ok(())
             }
             Self::Galois { key, salt } => {
-                let aad = galois_aad(header, extra, rtcp);
+                let aad = galois_aad(header, suffix.bytes, suffix.is_rtcp);
                 let aad = Aad::from(aad.as_slice().ok_or(SrtpError::Malformed)?);
                 let opened = key.open_in_place_separate_tag(place.nonce(salt), aad, tag, body);
                 opened.map(|_| ()).map_err(|_| SrtpError::Tag)

@@ -1,6 +1,6 @@
 //! Checks and opens what a leg receives.
 
-use super::cipher::{Cipher, Place};
+use super::cipher::{Cipher, Place, Suffix};
 use super::outbound::rollover;
 use super::window::Window;
 use super::{MasterKey, SrtpError};
@@ -38,7 +38,7 @@ impl Streams {
     }
 
     /// Of an authentic packet.
-    fn seen(&mut self, Place { ssrc, index }: Place) {
+    fn mark_seen(&mut self, Place { ssrc, index }: Place) {
         let known = self.0.iter().position(|stream| stream.ssrc == ssrc);
         if let Some(before) = known.and_then(|at| self.0.get_mut(..=at)) {
             before.rotate_right(1);
@@ -135,11 +135,11 @@ impl Inbound {
         let (header, body) = packet.split_at_mut_checked(body).ok_or(SrtpError::Malformed)?;
         let index = match known {
             Some(index) => index,
-            None => self.find((ssrc, sequence), (header, body, tag))?,
+            None => self.find(ssrc, sequence, header, body, tag)?,
         };
         let place = Place { ssrc, index };
-        self.key.rtp.open(place, (header, body, tag), (rollover(index), false))?;
-        self.streams.seen(place);
+        self.key.rtp.open(place, header, body, tag, Suffix::rtp(rollover(index)))?;
+        self.streams.mark_seen(place);
         Ok(length)
     }
 
@@ -147,8 +147,11 @@ impl Inbound {
     /// before we had this key (RFC 3711 §3.3.1 wants that told; RFC 4568 has no way to).
     fn find(
         &mut self,
-        (ssrc, sequence): (u32, u16),
-        (header, body, tag): (&[u8], &[u8], &[u8]),
+        ssrc: u32,
+        sequence: u16,
+        header: &[u8],
+        body: &[u8],
+        tag: &[u8],
     ) -> Result<u64, SrtpError> {
         // Opening destroys what it cannot open.
         let mut copy = [0; TRIED_BYTES_MAX];
@@ -158,7 +161,7 @@ impl Inbound {
             let index = u64::from(period) << 16 | u64::from(sequence);
             copy.copy_from_slice(body);
             let place = Place { ssrc, index };
-            if self.key.rtp.open(place, (header, copy, tag), (rollover(index), false)).is_ok() {
+            if self.key.rtp.open(place, header, copy, tag, Suffix::rtp(rollover(index))).is_ok() {
                 return Ok(index);
             }
         }
@@ -188,8 +191,8 @@ impl Inbound {
         if self.rtcp_streams.window(ssrc).is_some_and(|window| !window.allows(place.index)) {
             return Err(SrtpError::Replayed);
         }
-        self.key.rtcp.open(place, (header, body, tag), (*word, true))?;
-        self.rtcp_streams.seen(place);
+        self.key.rtcp.open(place, header, body, tag, Suffix::rtcp(*word))?;
+        self.rtcp_streams.mark_seen(place);
         Ok(length)
     }
 }

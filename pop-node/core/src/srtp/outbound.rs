@@ -1,6 +1,6 @@
 //! Protects what a leg sends.
 
-use super::cipher::{Cipher, Place};
+use super::cipher::{Cipher, Place, Suffix};
 use super::window::Window;
 use super::{MasterKey, SrtpError};
 use crate::rtp::Header;
@@ -43,9 +43,9 @@ impl Outbound {
         let (packet, room) = buffer.split_at_mut_checked(length).ok_or(SrtpError::NoRoom)?;
         let room = room.get_mut(..tag_bytes).ok_or(SrtpError::NoRoom)?;
         // Used from here on, whatever happens to the packet.
-        self.used(place);
+        self.mark_used(place);
         let parts = packet.split_at_mut_checked(body).ok_or(SrtpError::Malformed)?;
-        let tag = self.rtp.seal(place, (parts.0, parts.1), (rollover(place.index), false))?;
+        let tag = self.rtp.seal(place, parts.0, parts.1, Suffix::rtp(rollover(place.index)))?;
         room.iter_mut().zip(tag).for_each(|(to, from)| *to = from);
         Ok(length + tag_bytes)
     }
@@ -64,7 +64,7 @@ impl Outbound {
         (index < RTP_INDEX_END).then_some(Place { ssrc, index }).ok_or(SrtpError::KeyUsedUp)
     }
 
-    fn used(&mut self, place: Place) {
+    fn mark_used(&mut self, place: Place) {
         match &mut self.sent {
             Some((ssrc, window)) if *ssrc == place.ssrc => window.insert(place.index),
             _ => self.sent = Some((place.ssrc, Window::at(place.index))),
@@ -84,7 +84,7 @@ impl Outbound {
         let word = (ENCRYPTED | self.rtcp_index).to_be_bytes();
         let place = Place { ssrc, index: self.rtcp_index.into() };
         self.rtcp_index += 1;
-        let tag = self.rtcp.seal(place, (header, body), (word, true))?;
+        let tag = self.rtcp.seal(place, header, body, Suffix::rtcp(word))?;
         let tag = tag.iter().take(tag_bytes).copied();
         // GCM has its tag before the index (RFC 7714 §9.3), HMAC behind it (RFC 3711 §3.4).
         match &self.rtcp {

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::cipher::{Aes, Cipher, Place, counter_mode};
+use super::cipher::{Aes, Cipher, Place, Suffix, counter_mode};
 use super::*;
 
 fn hex(text: &str) -> Vec<u8> {
@@ -85,7 +85,7 @@ fn rfc7714_gcm_packets_are_the_published_ones() {
         let cipher = Cipher::galois(&key_32(key), length, salt);
         let place = Place { ssrc: 0x5501_a0b2, index: 0xf17b };
         let mut body = text.clone();
-        let tag = cipher.seal(place, (&header, &mut body), ([0; 4], false)).unwrap();
+        let tag = cipher.seal(place, &header, &mut body, Suffix::rtp([0; 4])).unwrap();
         body.extend_from_slice(&tag[..16]);
         assert_eq!(body, hex(sealed), "AES-{}", length * 8);
     }
@@ -116,11 +116,11 @@ fn gcm_reports_are_those_of_rfc_7714() {
     for (length, key, sealed) in keys {
         let cipher = Cipher::galois(&key_32(key), length, salt);
         let mut body = text.clone();
-        let tag = cipher.seal(place, (&header, &mut body), (index, true)).unwrap();
+        let tag = cipher.seal(place, &header, &mut body, Suffix::rtcp(index)).unwrap();
         let sealed = hex(sealed);
         let (cipher_text, wanted) = sealed.split_at(text.len());
         assert_eq!((&body[..], &tag[..16]), (cipher_text, wanted), "AES-{}", length * 8);
-        cipher.open(place, (&header, &mut body, wanted), (index, true)).unwrap();
+        cipher.open(place, &header, &mut body, wanted, Suffix::rtcp(index)).unwrap();
         assert_eq!(body, text);
     }
 }

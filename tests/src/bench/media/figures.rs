@@ -25,11 +25,11 @@ pub(super) async fn relay(table: &mut Table, turns: usize, calls: usize, way: Wa
         add(table, name, Some(cpu), median(&ours.cpu_us), share * cpu, "µs");
     }
     // The bounds are those of 500 calls; with more the peer is what there is to compare with.
-    relay_quality(table, &what, calls <= 500, (&peer, &ours));
+    relay_quality(table, &what, calls <= 500, &peer, &ours);
     Ok(())
 }
 
-fn relay_quality(table: &mut Table, what: &str, few: bool, (peer, ours): (&Turns, &Turns)) {
+fn relay_quality(table: &mut Table, what: &str, few: bool, peer: &Turns, ours: &Turns) {
     add(table, format!("{what}: lost"), Some(median(&peer.lost)), median(&ours.lost), 0.1, "%");
     for (name, theirs, ours, bound) in [
         ("p50", median(&peer.p50), median(&ours.p50), 130.0),

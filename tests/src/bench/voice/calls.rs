@@ -14,6 +14,19 @@ use crate::bench::media::rtpengine::{Rtpengine, media, string};
 use crate::bench::sip::{Carriers, Format};
 use crate::scene::{FRA, SOON, Scene};
 
+/// Calls talk for `warm` before they are measured for `window`.
+#[derive(Clone, Copy)]
+pub(super) struct Times {
+    pub(super) warm: Duration,
+    pub(super) window: Duration,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Settings {
+    pub(super) complexity: Option<u8>,
+    pub(super) trunk: fn(&mut Trunk),
+}
+
 /// A call: caller, callee.
 pub(super) type Pair = (Speaker, Speaker);
 
@@ -28,13 +41,13 @@ pub(super) struct Outcome {
 /// Speakers and the process to watch, in a thread of their own.
 async fn let_talk(
     pairs: Vec<Pair>,
-    times: (Duration, Duration),
+    times: Times,
     pid: u32,
     keeps: bool,
 ) -> Result<(Vec<Pair>, Cost)> {
     let mut speakers: Vec<Speaker> = pairs.into_iter().flat_map(|(a, b)| [a, b]).collect();
     let thread = std::thread::spawn(move || {
-        talk(&mut speakers, times, pid, keeps).map(|cost| (speakers, cost))
+        talk(&mut speakers, times.warm, times.window, pid, keeps).map(|cost| (speakers, cost))
     });
     let joined = tokio::task::spawn_blocking(move || thread.join()).await?;
     let (speakers, cost) = joined.map_err(|_| anyhow!("the speakers' thread panicked"))??;
@@ -50,8 +63,8 @@ async fn let_talk(
 pub(super) async fn through_pop(
     speakers: impl FnOnce(std::net::IpAddr) -> Result<Vec<Pair>>,
     formats: (Format, Format),
-    (complexity, trunk): (Option<u8>, fn(&mut Trunk)),
-    times: (Duration, Duration),
+    Settings { complexity, trunk }: Settings,
+    times: Times,
     keeps: bool,
 ) -> Result<Outcome> {
     let scene = Scene::with(|topology| topology.opus_complexity = complexity, trunk).await?;
@@ -83,7 +96,7 @@ pub(super) async fn through_pop(
 pub(super) async fn through_rtpengine(
     dir: &Path,
     mut pairs: Vec<Pair>,
-    times: (Duration, Duration),
+    times: Times,
     keeps: bool,
 ) -> Result<Outcome> {
     let mut engine = Rtpengine::start(dir).await?;

@@ -14,12 +14,11 @@ use bytes::Bytes;
 use chaos::endpoint::tape;
 use chaos::speech::Voice;
 use pop_core::codec::{Codec, EncoderConfig};
-use proto::control::Trunk;
 
 use super::sip::{Format, PCMU};
 use super::{Figure, Table, Target};
 use crate::peers::quality::{pesq, write_wav};
-use calls::{Outcome, Pair, through_pop, through_rtpengine};
+use calls::{Outcome, Pair, Settings, Times, through_pop, through_rtpengine};
 use speakers::Speaker;
 
 const PCMA: Format = Format(8, "a=rtpmap:8 PCMA/8000\r\n");
@@ -30,9 +29,9 @@ const OPUS: Format = Format(
 /// Calls of one score; each is scored at its callee.
 const CALLS: u64 = 8;
 /// Once through the recording, and a rest to cut it from.
-const TALK: (Duration, Duration) = (Duration::ZERO, Duration::from_secs(13));
+const TALK: Times = Times { warm: Duration::ZERO, window: Duration::from_secs(13) };
 /// For the cost.
-const LOAD: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(8));
+const LOAD: Times = Times { warm: Duration::from_secs(3), window: Duration::from_secs(8) };
 const TURNS: usize = 3;
 /// Opus as the mesh encodes it for such a peer.
 const OPUS_24K: EncoderConfig = EncoderConfig {
@@ -46,7 +45,7 @@ const OPUS_24K: EncoderConfig = EncoderConfig {
 };
 
 /// A trunk without attributes, and Opus as the POP likes.
-const PLAIN: (Option<u8>, fn(&mut Trunk)) = (None, |_| {});
+const PLAIN: Settings = Settings { complexity: None, trunk: |_| {} };
 
 const fn voice_of(call: u64) -> Voice {
     if call.is_multiple_of(2) { Voice::English } else { Voice::Spanish }
@@ -55,7 +54,8 @@ const fn voice_of(call: u64) -> Voice {
 /// Callers with these frames; callees that answer with the same voice in `callee`'s codec.
 fn pairs(
     at: std::net::IpAddr,
-    (caller, callee): (Codec, Codec),
+    caller: Codec,
+    callee: Codec,
     loss: f64,
     frames: &dyn Fn(u64) -> Result<Arc<[Bytes]>>,
 ) -> Result<Vec<Pair>> {
@@ -117,7 +117,7 @@ async fn g711(table: &mut Table) -> Result<()> {
         ("PCMU relayed, clean: PESQ", Codec::Pcmu, PCMU, 0.0, 4.4),
         ("PCMU to PCMA, 5 % lost: PESQ", Codec::Pcma, PCMA, 0.05, 3.2),
     ] {
-        let speakers = |at| pairs(at, (Codec::Pcmu, callee), loss, &of);
+        let speakers = |at| pairs(at, Codec::Pcmu, callee, loss, &of);
         let outcome = through_pop(speakers, (PCMU, format), PLAIN, TALK, true).await?;
         add(table, name, None, score(&outcome)?, Target::AtLeast(least), "");
     }
@@ -130,7 +130,7 @@ const SAME: f64 = 0.05;
 /// PCMU to Opus and Opus to PCMU beside rtpengine, then what was made of the first back to PCMU.
 async fn there_and_back(table: &mut Table) -> Result<()> {
     let of = |call| tape::frames(voice_of(call), Codec::Pcmu);
-    let speakers = |at| pairs(at, (Codec::Pcmu, Codec::Opus), 0.0, &of);
+    let speakers = |at| pairs(at, Codec::Pcmu, Codec::Opus, 0.0, &of);
     let dir = tempfile::tempdir()?;
     let theirs = speakers(std::net::Ipv4Addr::LOCALHOST.into())?;
     let theirs = through_rtpengine(dir.path(), theirs, TALK, true).await?;
@@ -146,7 +146,7 @@ async fn there_and_back(table: &mut Table) -> Result<()> {
         let pair = there.pairs.get(usize::try_from(call)?).context("a call")?;
         Ok(pair.1.payloads().into_iter().flatten().collect())
     };
-    let speakers = |at| pairs(at, (Codec::Opus, Codec::Pcmu), 0.0, &of);
+    let speakers = |at| pairs(at, Codec::Opus, Codec::Pcmu, 0.0, &of);
     let back = through_pop(speakers, (OPUS, PCMU), PLAIN, TALK, true).await?;
     let name = "PCMU to Opus 24 kb/s to PCMU, clean: PESQ";
     add(table, name, None, score(&back)?, Target::AtLeast(4.1), "");
@@ -161,7 +161,7 @@ async fn fec(table: &mut Table) -> Result<()> {
         ("Opus 24 kb/s with FEC to PCMU, 5 % lost: PESQ", 0.05, Target::AtLeast(3.7)),
     ] {
         let of = |call| Ok(tape::encode_as(voice_of(call), Codec::Opus, 8_000, config)?.into());
-        let speakers = |at| pairs(at, (Codec::Opus, Codec::Pcmu), loss, &of);
+        let speakers = |at| pairs(at, Codec::Opus, Codec::Pcmu, loss, &of);
         let outcome = through_pop(speakers, (OPUS, PCMU), PLAIN, TALK, true).await?;
         add(table, name, None, score(&outcome)?, target, "");
     }
@@ -229,8 +229,8 @@ async fn busy(table: &mut Table) -> Result<()> {
 /// A POP chooses the complexity by its load, from 10 down to 0: what the least costs, and how it sounds.
 async fn full_core(table: &mut Table) -> Result<()> {
     let of = |call| tape::frames(voice_of(call), Codec::Pcmu);
-    let speakers = |at| pairs(at, (Codec::Pcmu, Codec::Opus), 0.0, &of);
-    let least: (_, fn(&mut Trunk)) = (Some(0), |_| {});
+    let speakers = |at| pairs(at, Codec::Pcmu, Codec::Opus, 0.0, &of);
+    let least = Settings { complexity: Some(0), trunk: |_| {} };
     let outcome = through_pop(speakers, (PCMU, OPUS), least, TALK, true).await?;
     let name = "PCMU to Opus 24 kb/s at complexity 0, as on a full core: PESQ";
     add(table, name, None, score(&outcome)?, Target::Told, "");
@@ -252,7 +252,7 @@ async fn suppression(table: &mut Table) -> Result<()> {
         };
         (0..COMPARED).map(pair).collect::<Result<Vec<Pair>>>()
     };
-    let how: (_, fn(&mut Trunk)) = (None, |trunk| trunk.noise_suppression = true);
+    let how = Settings { complexity: None, trunk: |trunk| trunk.noise_suppression = true };
     let mut cpu = Vec::new();
     for _ in 0..TURNS {
         let outcome = through_pop(crowd, (PCMU, PCMU), how, LOAD, false).await?;
@@ -269,7 +269,7 @@ async fn suppression(table: &mut Table) -> Result<()> {
 }
 
 async fn transcoded(calls: u64, complexity: u8) -> Result<Outcome> {
-    let how: (_, fn(&mut Trunk)) = (Some(complexity), |_| {});
+    let how = Settings { complexity: Some(complexity), trunk: |_| {} };
     let outcome = through_pop(|at| crowd(at, calls), (PCMU, OPUS), how, LOAD, false).await?;
     all_heard(outcome.cost.packets, calls)?;
     Ok(outcome)
@@ -278,7 +278,7 @@ async fn transcoded(calls: u64, complexity: u8) -> Result<Outcome> {
 /// A cost is worth something when nearly all packets of the window arrived.
 fn all_heard(heard: u64, calls: u64) -> Result<()> {
     // Two legs, 50 packets a second each.
-    let expected = LOAD.1.as_secs() * calls * 100;
+    let expected = LOAD.window.as_secs() * calls * 100;
     let busy = "the machine is too busy, or a side was not understood";
     ensure!(heard * 100 >= expected * 97, "{heard} of {expected} packets: {busy}");
     Ok(())

@@ -152,7 +152,8 @@ impl Cost {
 /// is heard.
 pub(super) fn talk(
     speakers: &mut [Speaker],
-    (warm, window): (Duration, Duration),
+    warm: Duration,
+    window: Duration,
     pid: u32,
     keeps: bool,
 ) -> Result<Cost> {

@@ -91,7 +91,7 @@ impl Node {
                 false => Vec::new(),
             },
             members: (0..plan.nodes).filter(|_| self.index < plan.nodes).map(member).collect(),
-            levels: control_core::replica::LEVELS,
+            levels: control_core::level::LEVELS,
             heartbeat_ticks: 2,
             election_ticks: (election, election + 1),
             priority: 0,

@@ -71,9 +71,9 @@ impl Stage {
     /// Anna and Bert call each other in turn; Bert dials `uri`.
     async fn call_both_ways(&mut self, bert: &mut Baresip, uri: &str) -> Result<()> {
         self.dial(tests::scene::IAD).await?;
-        converse((&mut self.anna, ANNA), (bert, BERT)).await.context("Anna calls")?;
+        converse(&mut self.anna, ANNA, bert, BERT).await.context("Anna calls")?;
         bert.dial(uri).await?;
-        converse((bert, BERT), (&mut self.anna, ANNA)).await.context("Bert calls")
+        converse(bert, BERT, &mut self.anna, ANNA).await.context("Bert calls")
     }
 
     /// Anna calls the forwarded number. She is told so, and Carl learns who calls and who forwarded.
@@ -84,7 +84,7 @@ impl Stage {
         let carl = Phone { number: SIN, tone: Some(CARL), ..Phone::new("carl", address, 40_400) };
         let mut carl = carl.start(self.scene.mesh.dir()).await?;
         self.dial(FORWARDED).await?;
-        converse((&mut self.anna, ANNA), (&mut carl, CARL)).await?;
+        converse(&mut self.anna, ANNA, &mut carl, CARL).await?;
         self.anna.logs("SIP/2.0 181 ", 0).await?;
         let log = carl.log();
         for (header, number) in [("P-Asserted-Identity:", FRA), ("Diversion:", FORWARDED)] {
@@ -127,8 +127,10 @@ async fn hear(phone: &Baresip, hz: u16) -> Result<()> {
 
 /// A dialled call is answered, each side holds and resumes it, and the callee hangs up.
 async fn converse(
-    (caller, callers_tone): (&mut Baresip, u16),
-    (callee, callees_tone): (&mut Baresip, u16),
+    caller: &mut Baresip,
+    callers_tone: u16,
+    callee: &mut Baresip,
+    callees_tone: u16,
 ) -> Result<()> {
     caller.event("CALL_ESTABLISHED", PATIENCE).await?;
     callee.event("CALL_ESTABLISHED", PATIENCE).await?;

@@ -64,14 +64,14 @@ fn a_phone_behind_a_router_and_a_pop_in_a_cloud() {
             start_at("carrier", Phone { number: IAD, tone: Some(BERT), ..bert }, dir).await?;
 
         anna.dial(&format!("sip:{IAD}@203.0.113.1")).await?;
-        converse((&mut anna, ANNA), (&mut bert, BERT)).await.context("from the office")?;
+        converse(&mut anna, ANNA, &mut bert, BERT).await.context("from the office")?;
         anna.logs("received=198.51.100.1", 0).await?;
         scene.idle(PATIENCE).await?;
 
         // The router forgets the mapping of the first call, as it does after some minutes.
         sh("ip netns exec router conntrack --flush")?;
         bert.dial(&format!("sip:{FRA}@203.0.113.1")).await?;
-        converse((&mut bert, BERT), (&mut anna, ANNA)).await.context("to the office")?;
+        converse(&mut bert, BERT, &mut anna, ANNA).await.context("to the office")?;
         assert_eq!(bert.count("10.0.0.2"), 0, "the POP's private address in:\n{}", bert.log());
         scene.idle(PATIENCE).await
     });

@@ -7,10 +7,10 @@ use proto::raft::{ChangeMembers, Command};
 
 use super::load::load;
 use super::sim::{CALM, NODES, Sim};
+use crate::level::LEVELS;
 use crate::replica::tests::{config, put_trunk};
 use crate::replica::{
-    HaltReason, LEVELS, MembersError, ProposeError, Replica, ReplicaCommand, ReplicaConfig,
-    RestoreError,
+    HaltReason, MembersError, ProposeError, Replica, ReplicaCommand, ReplicaConfig, RestoreError,
 };
 
 /// A command of level 2.
@@ -86,7 +86,7 @@ fn newer_data_is_refused_and_an_older_node_stops_at_the_entry() {
     let mut node = Replica::new(ReplicaConfig { voters: vec![NodeId(1)], ..old(1) }, disk).unwrap();
     while node.poll_command().is_some() {}
     let raise = Command { kind: Some(Kind::SetFeatureLevel(2)), ..put_trunk("raise", "t") };
-    node.took(7, &raise);
+    node.follow_command(7, &raise);
     let reason = HaltReason::FeatureLevel { index: 7, level: 2, newest: 1 };
     assert_eq!(node.poll_command(), Some(ReplicaCommand::Halt { reason }));
 }

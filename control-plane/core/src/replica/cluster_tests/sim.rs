@@ -12,6 +12,7 @@ use sha2::{Digest, Sha256};
 use super::super::tests::{config, write};
 use super::super::*;
 use crate::group::GroupId;
+use crate::level::LEVELS;
 use crate::state::Headline;
 
 pub(in super::super) const NODES: [u64; 3] = [1, 2, 3];

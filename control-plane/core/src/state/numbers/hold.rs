@@ -6,7 +6,7 @@ use proto::raft::{BlockNumbers, DecommissionNumbers, Reason, Rejected, UnblockNu
 use super::RUN_MAX;
 use super::key;
 use super::record::NumberRecord;
-use super::store::{Found, parse};
+use super::store::{Found, Transition, parse};
 use crate::state::{Answer, State, Step, Store, rejected};
 
 impl<S: Store> State<S> {
@@ -57,9 +57,9 @@ impl<S: Store> State<S> {
         now_ms: u64,
         step: &mut Step,
     ) -> Answer {
-        let states = (&[NumberState::Blocked][..], "unblocked");
-        let numbers = (unblock.e164.as_str(), unblock.count);
-        let all = self.all_of(numbers, unblock.expect.as_ref(), states, now_ms, step)?;
+        let transition = Transition { from: &[NumberState::Blocked], name: "unblocked" };
+        let numbers = run(&unblock.e164, unblock.count)?;
+        let all = self.all_of(numbers, unblock.expect.as_ref(), transition, now_ms, step)?;
         for found in &all {
             let record = found.record.moved(NumberState::Available);
             self.write_number(found, record, step);
@@ -75,9 +75,9 @@ impl<S: Store> State<S> {
         step: &mut Step,
     ) -> Answer {
         let from = [NumberState::Available, NumberState::Quarantine, NumberState::Blocked];
-        let states = (&from[..], "decommissioned");
-        let numbers = (decommission.e164.as_str(), decommission.count);
-        let all = self.all_of(numbers, decommission.expect.as_ref(), states, now_ms, step)?;
+        let transition = Transition { from: &from, name: "decommissioned" };
+        let numbers = run(&decommission.e164, decommission.count)?;
+        let all = self.all_of(numbers, decommission.expect.as_ref(), transition, now_ms, step)?;
         self.check_room(0, 0, all.len() as u64)?;
         for found in &all {
             let until_ms = now_ms.saturating_add(self.quarantine_ms(found.shelf));
@@ -92,17 +92,16 @@ impl<S: Store> State<S> {
 
     fn all_of(
         &mut self,
-        (e164, count): (&str, u32),
+        numbers: std::ops::RangeInclusive<u64>,
         expect: Option<&Expect>,
-        (states, so): (&[NumberState], &str),
+        transition: Transition<'_>,
         now_ms: u64,
         step: &mut Step,
     ) -> Result<Vec<Found>, Rejected> {
-        let numbers = run(e164, count)?;
         let mut all = Vec::new();
         for number in numbers {
             let found = self.current(number, now_ms, step)?;
-            found.must_be(states, so)?;
+            found.must_be(transition.from, transition.name)?;
             all.push(found);
         }
         match all.as_slice() {

@@ -8,23 +8,23 @@ use proto::raft::{
 
 use super::allocate::sorted;
 use super::record::{NumberRecord, in_use};
-use super::store::{Found, parse};
+use super::store::{Found, Transition, parse};
 use crate::state::compliance::Check;
 use crate::state::{Answer, State, Step, Store, rejected};
 
 impl<S: Store> State<S> {
     /// The number, if it is as the caller believes, in one of these states.
-    pub(crate) fn expected(
+    pub(crate) fn find_expected(
         &mut self,
         e164: &str,
         expect: Option<&Expect>,
-        (states, so): (&[NumberState], &str),
+        transition: Transition<'_>,
         now_ms: u64,
         step: &mut Step,
     ) -> Result<Found, Rejected> {
         let found = self.current(parse(e164)?, now_ms, step)?;
         found.must_match(expect)?;
-        found.must_be(states, so)?;
+        found.must_be(transition.from, transition.name)?;
         Ok(found)
     }
 
@@ -47,9 +47,9 @@ impl<S: Store> State<S> {
         now_ms: u64,
         step: &mut Step,
     ) -> Answer {
-        let states = (&[NumberState::Pending][..], "activated");
+        let transition = Transition { from: &[NumberState::Pending], name: "activated" };
         let found =
-            self.expected(&activate.e164, activate.expect.as_ref(), states, now_ms, step)?;
+            self.find_expected(&activate.e164, activate.expect.as_ref(), transition, now_ms, step)?;
         self.must_own(&found, &activate.tenant)?;
         let compliance = activate.compliance.clone().or(found.record.compliance.clone());
         let tenant = found.record.tenant;
@@ -74,8 +74,9 @@ impl<S: Store> State<S> {
         now_ms: u64,
         step: &mut Step,
     ) -> Answer {
-        let states = (&[NumberState::Pending][..], "rejected");
-        let found = self.expected(&reject.e164, reject.expect.as_ref(), states, now_ms, step)?;
+        let transition = Transition { from: &[NumberState::Pending], name: "rejected" };
+        let found =
+            self.find_expected(&reject.e164, reject.expect.as_ref(), transition, now_ms, step)?;
         let record = found.record.moved(NumberState::Available);
         self.change(&found, record, step)
     }
@@ -88,8 +89,9 @@ impl<S: Store> State<S> {
         step: &mut Step,
     ) -> Answer {
         let from = [NumberState::Active, NumberState::Suspended, NumberState::Pending];
-        let states = (&from[..], "released");
-        let found = self.expected(&release.e164, release.expect.as_ref(), states, now_ms, step)?;
+        let transition = Transition { from: &from, name: "released" };
+        let found =
+            self.find_expected(&release.e164, release.expect.as_ref(), transition, now_ms, step)?;
         self.must_own(&found, &release.tenant)?;
         // One that never was in use need not rest.
         let record = if found.state() == NumberState::Pending {
@@ -107,8 +109,9 @@ impl<S: Store> State<S> {
         now_ms: u64,
         step: &mut Step,
     ) -> Answer {
-        let states = (&[NumberState::Active][..], "suspended");
-        let found = self.expected(&suspend.e164, suspend.expect.as_ref(), states, now_ms, step)?;
+        let transition = Transition { from: &[NumberState::Active], name: "suspended" };
+        let found =
+            self.find_expected(&suspend.e164, suspend.expect.as_ref(), transition, now_ms, step)?;
         let record = NumberRecord {
             state: NumberState::Suspended.into(),
             reason: suspend.reason.clone(),
@@ -124,8 +127,9 @@ impl<S: Store> State<S> {
         now_ms: u64,
         step: &mut Step,
     ) -> Answer {
-        let states = (&[NumberState::Suspended][..], "resumed");
-        let found = self.expected(&resume.e164, resume.expect.as_ref(), states, now_ms, step)?;
+        let transition = Transition { from: &[NumberState::Suspended], name: "resumed" };
+        let found =
+            self.find_expected(&resume.e164, resume.expect.as_ref(), transition, now_ms, step)?;
         let record = NumberRecord {
             state: NumberState::Active.into(),
             reason: String::new(),
@@ -141,9 +145,9 @@ impl<S: Store> State<S> {
         now_ms: u64,
         step: &mut Step,
     ) -> Answer {
-        let states = (&[NumberState::Active][..], "transferred");
+        let transition = Transition { from: &[NumberState::Active], name: "transferred" };
         let found =
-            self.expected(&transfer.e164, transfer.expect.as_ref(), states, now_ms, step)?;
+            self.find_expected(&transfer.e164, transfer.expect.as_ref(), transition, now_ms, step)?;
         self.must_own(&found, &transfer.from_tenant)?;
         if transfer.from_tenant == transfer.to_tenant {
             let message = format!("{} and belongs to this tenant already", found.says());

@@ -168,7 +168,7 @@ impl<S: Store> State<S> {
                 let (first, last) = (first.max(block.first), last.min(block.last));
                 let shelf = self.index.numbers.shelf(block.record.shelf);
                 if shelf.is_some_and(|shelf| shelf.fits(&page.shelf))
-                    && let Some(next) = self.list_block(page, &block, (first, last))
+                    && let Some(next) = self.list_block(page, &block, first, last)
                 {
                     return Some(next.to_string());
                 }
@@ -181,12 +181,7 @@ impl<S: Store> State<S> {
     }
 
     /// Where to go on inside of this block, if the page is over before its end.
-    fn list_block(
-        &self,
-        page: &mut Page<'_>,
-        block: &Block,
-        (first, last): (u64, u64),
-    ) -> Option<u64> {
+    fn list_block(&self, page: &mut Page<'_>, block: &Block, first: u64, last: u64) -> Option<u64> {
         if page.query.state.is_some_and(|state| state != NumberState::Available) {
             for (number, record) in self.touched_in(first, last) {
                 page.work += 1;

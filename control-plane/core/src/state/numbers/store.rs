@@ -13,6 +13,14 @@ use crate::state::reservations::ReservationRecord;
 use crate::state::tables::Meta;
 use crate::state::{Expiry, State, Step, Store, rejected};
 
+/// A command moves a number out of one of the states `from`, and is refused in any other.
+#[derive(Clone, Copy)]
+pub(crate) struct Transition<'a> {
+    pub(crate) from: &'a [NumberState],
+    /// The refusal names the command by this participle, such as "suspended".
+    pub(crate) name: &'a str,
+}
+
 /// A number of the inventory.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Found {

@@ -220,9 +220,9 @@ fn on_paper(paper: &mut Paper, op: &Op) -> Result<Vec<u64>> {
             Ok(())
         }
         Op::Block(n, c, p) => paper.block(n, c, p),
-        Op::Unblock(n, c) => paper.run((n, c), &[Blocked], Available),
+        Op::Unblock(n, c) => paper.run(n, c, &[Blocked], Available),
         Op::Decommission(n, c) => {
-            paper.run((n, c), &[Available, Quarantine, Blocked], Decommissioned)
+            paper.run(n, c, &[Available, Quarantine, Blocked], Decommissioned)
         }
         Op::PortIn(t, numbers, p) => paper.port_in(t, &numbers, p),
         Op::PortOut(t, numbers) => paper.port_out(t, &numbers),

@@ -328,7 +328,8 @@ impl Paper {
     /// All of a run, or none.
     pub(super) fn run(
         &mut self,
-        (first, count): (u64, u64),
+        first: u64,
+        count: u64,
         from: &[NumberState],
         to: NumberState,
     ) -> Result {

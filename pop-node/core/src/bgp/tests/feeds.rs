@@ -6,12 +6,12 @@ use super::*;
 fn withdrawals_of_a_table_that_announces_nothing_are_made_up() {
     let mut world = World::settled();
     let path: &[u32] = &[65_002, 64_500, 64_999];
-    world.announce_with(FIRST, Rib::AdjInPost, ("233.252.0.0/24", path, &[]));
+    world.announce_with(FIRST, Rib::AdjInPost, "233.252.0.0/24", path, &[]);
     world.wait(10);
     // The router begins anew, and no longer keeps a pre-policy table.
     world.connect();
     world.up(FIRST);
-    world.announce_with(FIRST, Rib::AdjInPost, ("233.252.0.0/24", path, &[]));
+    world.announce_with(FIRST, Rib::AdjInPost, "233.252.0.0/24", path, &[]);
     for _ in 0..200 {
         world.withdraw(FIRST, Rib::AdjInPre, "233.252.0.0/24");
     }
@@ -81,8 +81,7 @@ fn what_is_no_longer_of_interest_is_not_held_against_anybody() {
 fn a_drain_ends_with_the_table_that_asked_for_it() {
     let mut world = World::settled();
     let path: &[u32] = &[OWN, 65_002, 64_500, 64_999];
-    let shutdown = ("233.252.0.0/24", path, ["65535:0"].as_slice());
-    world.announce_with(FIRST, Rib::AdjInPre, shutdown);
+    world.announce_with(FIRST, Rib::AdjInPre, "233.252.0.0/24", path, ["65535:0"].as_slice());
     // So long that nothing else has the way looked at again.
     world.wait(3_600);
     assert!(world.against(0).contains("drained"), "{}", world.against(0));
@@ -225,7 +224,7 @@ fn tables_and_neighbors_that_say_nothing_of_a_way_are_counted() {
     let mut world = World::settled();
     let path: &[u32] = &[1, 2, 3];
     for rib in [Rib::AdjOut, Rib::Local, Rib::Unknown] {
-        world.announce_with(FIRST, rib, ("233.252.0.0/24", path, &[]));
+        world.announce_with(FIRST, rib, "233.252.0.0/24", path, &[]);
     }
     world.announce("198.51.100.77", "233.252.0.0/24", path);
     world.down(SECOND);

@@ -134,14 +134,16 @@ impl World {
     }
 
     fn announce(&mut self, neighbor: &str, prefix: &str, as_path: &[u32]) {
-        self.announce_with(neighbor, Rib::AdjInPre, (prefix, as_path, &[]));
+        self.announce_with(neighbor, Rib::AdjInPre, prefix, as_path, &[]);
     }
 
     fn announce_with(
         &mut self,
         neighbor: &str,
         rib: Rib,
-        (prefix, as_path, communities): (&str, &[u32], &[&str]),
+        prefix: &str,
+        as_path: &[u32],
+        communities: &[&str],
     ) {
         let attributes = Attributes {
             as_path: as_path.to_vec(),

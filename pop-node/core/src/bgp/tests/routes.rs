@@ -81,8 +81,7 @@ fn another_as_path_next_hop_or_community_is_another_way_and_a_repetition_is_none
     ] {
         let mut world = World::settled();
         for _ in 0..3 {
-            let route = ("233.252.0.0/24", as_path, communities);
-            world.announce_with(FIRST, Rib::AdjInPre, route);
+            world.announce_with(FIRST, Rib::AdjInPre, "233.252.0.0/24", as_path, communities);
         }
         assert_eq!(world.against(0), expected, "{as_path:?} {communities:?}");
     }
@@ -97,11 +96,11 @@ fn communities_drain_and_cost() {
     ] {
         let mut world = World::settled();
         let path: &[u32] = &[65_002, 64_500, 64_999];
-        world.announce_with(FIRST, Rib::AdjInPre, ("233.252.0.0/24", path, &[mark]));
+        world.announce_with(FIRST, Rib::AdjInPre, "233.252.0.0/24", path, &[mark]);
         assert_eq!(world.against(0), expected);
         assert_ne!(world.hint(0).drain, Drain::Withdrawn, "it still carries");
         world.wait(700);
-        world.announce_with(FIRST, Rib::AdjInPre, ("233.252.0.0/24", path, &[]));
+        world.announce_with(FIRST, Rib::AdjInPre, "233.252.0.0/24", path, &[]);
         assert_eq!(world.against(0), "5.0 shaky changed", "the mark is gone");
     }
 }
@@ -141,7 +140,7 @@ fn a_neighbor_that_never_was_up_is_no_flap_and_speaks_against_nothing() {
 fn what_the_router_accepted_counts_before_what_it_received() {
     let mut world = World::settled();
     let path: &[u32] = &[65_002, 64_500, 64_999];
-    world.announce_with(FIRST, Rib::AdjInPost, ("233.252.0.0/24", path, &[]));
+    world.announce_with(FIRST, Rib::AdjInPost, "233.252.0.0/24", path, &[]);
     world.wait(10);
     world.withdraw(FIRST, Rib::AdjInPre, "233.252.0.0/24");
     assert_eq!(world.against(0), "0.0");

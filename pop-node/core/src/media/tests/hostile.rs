@@ -200,7 +200,7 @@ impl Other {
     fn goes_on(&mut self, media: &mut Media, name: &str) {
         let mut bytes = packet(Header { ssrc: 88, ..header(0, self.n) }, &[self.n as u8; 160]);
         let here = (self.leg, address(30));
-        let verdict = give(media, self.shared, here, &mut bytes, at(20));
+        let verdict = give(media, self.shared, here.0, here.1, &mut bytes, at(20));
         let (leg, dst, header, payload) = forwarded(verdict, &bytes);
         assert_eq!((leg, dst), (self.far, address(40)), "{name}");
         assert_eq!(payload, [self.n as u8; 160], "{name}");
@@ -217,7 +217,8 @@ impl Other {
 fn give(
     media: &mut Media,
     shared: bool,
-    (leg, source): (LegId, SocketAddr),
+    leg: LegId,
+    source: SocketAddr,
     bytes: &mut Vec<u8>,
     now: Instant,
 ) -> Verdict {
@@ -239,7 +240,7 @@ fn suffer(case: &Case, shared: bool) {
     let (mut heard, mut last): (usize, Option<Header>) = (0, None);
     if shared && case.on_rtcp {
         // Before it is heard nobody's RTCP is its peer's.
-        let _forward = give(&mut media, shared, (a, address(10)), &mut voice(499), at(0));
+        let _forward = give(&mut media, shared, a, address(10), &mut voice(499), at(0));
     }
     for (n, (source, mut bytes)) in (case.packets)().into_iter().enumerate() {
         let now = at(n as u64 % 900);
@@ -250,7 +251,7 @@ fn suffer(case: &Case, shared: bool) {
                 media.handle_rtcp(a, source, &bytes, now);
             }
         } else if let verdict @ Verdict::Forward { .. } =
-            give(&mut media, shared, (a, source), &mut bytes, now)
+            give(&mut media, shared, a, source, &mut bytes, now)
         {
             let (leg, dst, header, _) = forwarded(verdict, &bytes);
             assert_eq!((leg, dst), (b, address(20)), "{}", case.name);
@@ -287,7 +288,7 @@ fn suffer(case: &Case, shared: bool) {
     assert_eq!(media.quality(c).unwrap().lost, 0, "{}", case.name);
     // And the call itself goes on.
     let mut bytes = packet(header(0, 500), &VOICE);
-    let verdict = give(&mut media, shared, (a, address(10)), &mut bytes, at(2_000));
+    let verdict = give(&mut media, shared, a, address(10), &mut bytes, at(2_000));
     assert_eq!(forwarded(verdict, &bytes).0, b, "{}", case.name);
 }
 

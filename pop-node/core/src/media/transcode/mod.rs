@@ -20,7 +20,6 @@ use proto::time::{Duration, Instant};
 
 use super::meter::Meter;
 use super::playout::{Due, Playout};
-use super::quality::Band;
 use super::{DropReason, Format};
 use crate::codec::complexity::Complexity;
 use crate::codec::resample::{Down, Up};
@@ -28,6 +27,7 @@ use crate::codec::{
     Codec, CodecError, ComfortNoise, Decoder, Encoder, EncoderConfig, NoiseSuppressor,
     OPUS_PAUSE_BYTES, opus_has_fec, opus_is_pause,
 };
+use crate::quality::Band;
 
 /// After this much made-up audio in a row the sender is taken to be silent.
 const MADE_UP_MS_MAX: u32 = 200;
@@ -285,7 +285,8 @@ impl Transcoder {
     /// Takes a packet; a copy came late on purpose.
     pub(super) fn push(
         &mut self,
-        (timestamp, is_copy): (u32, bool),
+        timestamp: u32,
+        is_copy: bool,
         payload: &[u8],
         now: Instant,
     ) -> Result<(), DropReason> {
@@ -400,11 +401,11 @@ impl Transcoder {
                     self.decoder.conceal(samples, None, &mut self.decoded);
                 }
                 self.stats.played += u64::from(decoded.is_ok());
-                self.stats.meter.decoded(&self.decoded);
+                self.stats.meter.add_pcm(&self.decoded);
                 self.frame = samples;
                 self.made_up_ms = 0;
                 self.stats.concealed += std::mem::take(&mut self.made_up);
-                self.playout.played(self.units(samples));
+                self.playout.note_played(self.units(samples));
                 self.hold(slack_ms - target_ms);
             }
             Due::Noise(payload) => {
@@ -417,14 +418,14 @@ impl Transcoder {
                 self.made_up_ms = 0;
                 self.stats.concealed += std::mem::take(&mut self.made_up);
                 self.fill_pause(self.frame);
-                self.playout.played(self.units(self.frame));
+                self.playout.note_played(self.units(self.frame));
             }
             Due::Missing { gap, .. } if !matches!(self.pause, Pause::None) => {
                 let units = gap.unwrap_or(u32::MAX).min(self.units(self.frame));
                 let samples = self.samples(units);
                 self.fill_pause(samples);
                 self.made_up_ms += samples as u32 * 1_000 / self.decoder.rate();
-                self.playout.skipped(units);
+                self.playout.note_skipped(units);
                 if gap.is_none() && self.made_up_ms > PAUSE_MS_MAX {
                     return false;
                 }
@@ -442,7 +443,7 @@ impl Transcoder {
                 self.made_up_ms += samples as u32 * 1_000 / self.decoder.rate();
                 // Below the target it may just be late: wait for it, and the delay grows.
                 if is_copy || slack_ms >= target_ms - BELOW_MS {
-                    self.playout.skipped(units);
+                    self.playout.note_skipped(units);
                 }
                 if gap.is_none() && self.made_up_ms > MADE_UP_MS_MAX {
                     return false;

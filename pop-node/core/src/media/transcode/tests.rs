@@ -25,15 +25,20 @@ fn run(
 ) -> Run {
     let rate = rates(from.0, to.0).0;
     let pcm = speech(if rate == 8_000 { "hum_en_8k.wav" } else { "hum_en_16k.wav" });
-    run_with(from, to, (pcm, EncoderConfig::default()), seconds, network)
+    run_with(from, to, Speech { pcm, config: EncoderConfig::default(), seconds }, network)
+}
+
+struct Speech {
+    pcm: Vec<i16>,
+    config: EncoderConfig,
+    seconds: usize,
 }
 
 /// The same with audio and an encoder of one's own.
 fn run_with(
     from: (Codec, u32),
     to: (Codec, u32),
-    (pcm, config): (Vec<i16>, EncoderConfig),
-    seconds: usize,
+    Speech { pcm, config, seconds }: Speech,
     network: impl Fn(u64, u64) -> Option<u64>,
 ) -> Run {
     let rate = rates(from.0, to.0).0;
@@ -76,7 +81,7 @@ fn drive(from: Codec, to: &Format, arrivals: &[(u64, u32, Vec<u8>)]) -> Run {
     let mut late = 0;
     for (at, timestamp, packet) in arrivals {
         timeouts(&mut transcoder, &mut run, &mut decoder, *at);
-        let pushed = transcoder.push((*timestamp, false), packet, Instant::from_nanos(at * 1_000));
+        let pushed = transcoder.push(*timestamp, false, packet, Instant::from_nanos(at * 1_000));
         late += u64::from(pushed == Err(DropReason::PlayoutLate));
     }
     run.delay = transcoder.delay();
@@ -140,7 +145,7 @@ fn comfort_noise_fills_a_pause_and_nothing_is_concealed() {
                 match n {
                     50 => transcoder.push_noise(50 * 160, &[50], now).unwrap(),
                     51..200 => {}
-                    _ => transcoder.push((n as u32 * 160, false), &[0x20; 160], now).unwrap(),
+                    _ => transcoder.push(n as u32 * 160, false, &[0x20; 160], now).unwrap(),
                 }
             }
         };
@@ -232,8 +237,8 @@ fn copies_repair_losses() {
     let run_of = |expected_loss| {
         let config = EncoderConfig { fec: true, expected_loss, ..EncoderConfig::default() };
         let network = |n, sent| (n % 10 != 7).then_some(sent);
-        let speech = speech("hum_en_8k.wav");
-        run_with((Codec::Opus, 20), (Codec::Pcmu, 20), (speech, config), 10, network)
+        let speech = Speech { pcm: speech("hum_en_8k.wav"), config, seconds: 10 };
+        run_with((Codec::Opus, 20), (Codec::Pcmu, 20), speech, network)
     };
     let (without, with) = (run_of(0), run_of(20));
     assert_eq!(without.stats.repaired, 0);
@@ -304,7 +309,8 @@ fn garbage_is_refused_or_counted() {
     for n in 0..2_000_u64 {
         let payload: Vec<u8> = (0..n % 40).map(|k| (jitter(n * 64 + k, 256)) as u8).collect();
         let _ = transcoder.push(
-            (jitter(n, 1 << 31) as u32, n % 3 == 0),
+            jitter(n, 1 << 31) as u32,
+            n % 3 == 0,
             &payload,
             Instant::from_millis(n * 7),
         );

@@ -66,7 +66,7 @@ impl Damping {
     }
 
     /// Media went from one to the other; by `choice`, or because it had to.
-    pub(super) fn switched(&mut self, from: &Hop, to: &Hop, choice: bool, now: Instant) {
+    pub(super) fn note_switch(&mut self, from: &Hop, to: &Hop, choice: bool, now: Instant) {
         self.switched = Some(now);
         let back = self.records.get(to).is_some_and(|record| now - record.left < FLAP);
         if choice {

@@ -7,17 +7,17 @@ use proto::time::{Duration, Instant};
 use super::Candidate;
 use crate::overlay::Hop;
 
-/// A better path is better by this much R,
+/// A better path is better by this much R.
 pub(super) const BETTER_R: f64 = 4.0;
-/// and by this much delay or half the loss,
+/// It also has this much less delay, or half the loss.
 const BETTER_DELAY: Duration = Duration::from_millis(10);
-/// or is direct, where the one in use is not, and worse by no more than this;
+/// A direct path counts as better than a relayed one unless it is worse by more than this.
 const AS_GOOD_R: f64 = 0.5;
-/// for so long.
+/// A path must stay better for this long.
 pub(super) const BETTER_FOR: Duration = Duration::from_secs(5);
-/// More loss than this on primary and standby together is no matter of copies,
+/// Copies cannot repair more loss than this on primary and standby together.
 const JOINT_LOSS_MAX: f64 = 0.10;
-/// after so long.
+/// Such loss counts once it has lasted this long.
 pub(super) const HOPELESS_FOR: Duration = Duration::from_secs(1);
 
 /// Each path has its own time: when the best of them changes, the wait does not begin anew.

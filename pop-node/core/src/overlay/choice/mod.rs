@@ -25,7 +25,7 @@ use super::health::Health;
 use super::route::{Hop, Route};
 use crate::bgp::Drain;
 use crate::codec::Codec;
-use crate::media::quality::PathQuality;
+use crate::quality::PathQuality;
 use damping::Damping;
 use improvement::Better;
 use repair::{Repair, Step};
@@ -239,7 +239,7 @@ impl Choice {
         let from = std::mem::replace(&mut route.primary, to.clone());
         let planned = matches!(why, Why::Better | Why::Drained | Why::Lossy);
         self.both = planned.then(|| (from.clone(), now + BOTH_FOR));
-        self.damping.switched(&from, &to, why == Why::Better, now);
+        self.damping.note_switch(&from, &to, why == Why::Better, now);
         self.better.clear();
         self.repair = Repair::default();
     }

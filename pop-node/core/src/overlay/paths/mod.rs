@@ -207,7 +207,8 @@ impl Paths {
     /// A probe: `from` is who made it, `via` the POP that passed it on. False if nobody known made it.
     pub fn handle_probe(
         &mut self,
-        (from, via): (&PopId, Option<&PopId>),
+        from: &PopId,
+        via: Option<&PopId>,
         datagram: &Datagram<'_>,
         now: Instant,
     ) -> bool {

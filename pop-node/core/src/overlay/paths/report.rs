@@ -36,11 +36,11 @@ impl Paths {
 
     /// Everything about the paths to one POP, or to all.
     pub fn report(&self, now: Instant) -> Vec<PeerReport> {
-        self.peers.iter().map(|(id, peer)| report((&self.config.own, id), peer, now)).collect()
+        self.peers.iter().map(|(id, peer)| report(&self.config.own, id, peer, now)).collect()
     }
 }
 
-fn report((own, id): (&PopId, &PopId), peer: &Peer, now: Instant) -> PeerReport {
+fn report(own: &PopId, id: &PopId, peer: &Peer, now: Instant) -> PeerReport {
     let paths = peer.paths.values().filter(|path| path.up || !path.hop.path.is_relayed());
     let candidates: Vec<_> = peer.paths.values().map(|path| path.candidate(now)).collect();
     let route = peer.choice.route();

@@ -185,12 +185,12 @@ impl World {
             Packet::Probe(bytes) => {
                 let datagram = Datagram::decode(bytes).unwrap();
                 let via = self.relay.as_ref().filter(|relay| PathId::via(relay) == path);
-                assert!(self.pops[to].handle_probe((&from, via), &datagram, self.now));
+                assert!(self.pops[to].handle_probe(&from, via, &datagram, self.now));
             }
             Packet::Media { path_sequence, lane_sequence, made } => {
                 let end = &mut self.ends[to];
                 let sent = u32::try_from(made / 1_000).unwrap_or(0);
-                end.received.entry(path).or_default().received(*path_sequence, sent, self.now);
+                end.received.entry(path).or_default().receive(*path_sequence, sent, self.now);
                 if end.window.is_new(*lane_sequence) {
                     let last = end.last.replace(self.now);
                     end.gap = end.gap.max(last.map_or(Duration::ZERO, |last| self.now - last));
@@ -442,7 +442,7 @@ fn what_came_while_this_process_slept_accuses_nobody() {
     assert!(arrived.iter().any(|(path, _)| *path == id(0, 0)), "{arrived:?}");
     for (_, bytes) in &arrived {
         let datagram = Datagram::decode(bytes).unwrap();
-        world.pops[0].handle_probe((&from, None), &datagram, wake);
+        world.pops[0].handle_probe(&from, None, &datagram, wake);
         let report = world.pops[0].report(wake).remove(0);
         assert!(report.paths.iter().all(|path| !path.silent), "{report:?}");
     }
@@ -460,7 +460,7 @@ fn old_words_that_come_late_change_nothing() {
     };
     let mut take = |bytes: Bytes| {
         let datagram = Datagram::decode(&bytes).unwrap();
-        assert!(world.pops[0].handle_probe((&from, None), &datagram, now));
+        assert!(world.pops[0].handle_probe(&from, None, &datagram, now));
         let report = world.pops[0].report(now).remove(0);
         report.paths[0].sending.health
     };
@@ -482,7 +482,7 @@ fn direct_paths_find_room_and_a_restarted_peer_begins_anew() {
         let header = probe_header(PathId::via(&relay), 1, 1);
         let bytes = Probe { interval_ms: 100, echo: None, heard: vec![] }.encode(&header);
         let datagram = Datagram::decode(&bytes).unwrap();
-        world.pops[0].handle_probe((&peer, Some(&relay)), &datagram, world.now);
+        world.pops[0].handle_probe(&peer, Some(&relay), &datagram, world.now);
     }
     let paths = |world: &World| world.pops[0].report(world.now).remove(0).paths;
     assert_eq!(paths(&world).len(), 32);
@@ -616,7 +616,7 @@ fn a_relay_that_only_the_peer_chose_is_measured_by_both() {
             && datagram.header.relayed.is_some()
         {
             passed += 1;
-            assert!(world.pops[1].handle_probe((&from, Some(&relay)), &datagram, world.now));
+            assert!(world.pops[1].handle_probe(&from, Some(&relay), &datagram, world.now));
         }
     }
     assert_eq!(passed, 1);
@@ -667,7 +667,7 @@ proptest! {
         let mut world = World::empty(1, &two_disjoint());
         if let Ok(datagram) = Datagram::decode(&bytes) {
             let peer = world.ids[1].clone();
-            world.pops[0].handle_probe((&peer, None), &datagram, world.now);
+            world.pops[0].handle_probe(&peer, None, &datagram, world.now);
         }
     }
 }
