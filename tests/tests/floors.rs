@@ -2,7 +2,10 @@
 //!
 //! A missing dependency is the wall: a core that has no tokio cannot call it. So the whole tree of
 //! each pure crate is compared with a list, and a new crate in it needs a line and a reason here.
+//! The compiler knows no walls between the rooms of one crate, so those are read from the sources.
 #![allow(clippy::indexing_slicing, clippy::print_stdout, reason = "a test may panic and speak")]
+
+mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -58,10 +61,12 @@ fn arrows_point_down_only() {
         ("pop-core", &["proto"]),
         ("control-core", &["proto"]),
         ("enroll", &["proto"]),
-        ("pop-node", &["enroll", "pop-core", "proto"]),
+        ("app-core", &["pop-core", "proto"]),
+        ("pop-node", &["app-core", "enroll", "pop-core", "proto"]),
         ("control-plane", &["control-core", "enroll", "proto"]),
+        ("meshctl", &["control-core", "control-plane", "enroll", "proto"]),
         ("chaos", &["control-core", "enroll", "pop-core", "proto"]),
-        ("tests", &["chaos", "control-core", "pop-core", "proto"]),
+        ("tests", &["app-core", "chaos", "control-core", "pop-core", "proto"]),
     ];
     let arrows = arrows();
     let known: BTreeSet<&str> = floors.iter().map(|(name, _)| *name).collect();
@@ -159,6 +164,40 @@ const CIPHERS: &[(&str, &str)] = &[
     ("zeroize", "aws-lc-rs: wipes keys"),
 ];
 
+/// Programs bring these formats.
+const PROGRAMS: &[(&str, &str)] = &[
+    ("hound", "WAV, read from and written to memory"),
+    ("nanomp3", "MP3 prompts"),
+    ("nanomp3-core", "nanomp3"),
+    ("bytemuck", "casts of plain data"),
+    ("quick-xml", "documents of programs"),
+    ("serde_json", "documents, messages of media streams"),
+    ("zmij", "serde_json: floats to text"),
+    ("url", "addresses in documents; its resolver is never asked"),
+    ("form_urlencoded", "url"),
+    ("idna", "url"),
+    ("percent-encoding", "url"),
+    ("icu_collections", "idna"),
+    ("icu_locale_core", "idna"),
+    ("icu_normalizer", "idna"),
+    ("icu_normalizer_data", "idna"),
+    ("icu_properties", "idna"),
+    ("icu_properties_data", "idna"),
+    ("icu_provider", "idna"),
+    ("idna_adapter", "idna"),
+    ("litemap", "idna"),
+    ("potential_utf", "idna"),
+    ("stable_deref_trait", "idna"),
+    ("tinystr", "idna"),
+    ("utf8_iter", "idna"),
+    ("utf_types", "idna"),
+    ("writeable", "idna"),
+    ("yoke", "idna"),
+    ("zerofrom", "idna"),
+    ("zerotrie", "idna"),
+    ("zerovec", "idna"),
+];
+
 /// raft-rs and what it brings.
 const RAFT: &[(&str, &str)] = &[
     ("raft", "consensus as a value"),
@@ -207,6 +246,12 @@ fn pop_core_is_pure() {
 }
 
 #[test]
+fn app_core_is_pure() {
+    let ours = &[("pop-core", ""), ("proto", "")];
+    assert_linked("app-core", &[ours, PROTO, DIGESTS, CIPHERS, VOICE, PROGRAMS]);
+}
+
+#[test]
 fn control_core_is_pure_but_for_the_entropy_of_raft() {
     assert_linked("control-core", &[&[("proto", "")], PROTO, DIGESTS, RAFT, RAFT_ENTROPY]);
 }
@@ -239,10 +284,10 @@ fn no_list_allows_io() {
         "memmap2",
         "io-uring",
     ];
-    for (name, _) in [PROTO, DIGESTS, CIPHERS, VOICE, RAFT].into_iter().flatten() {
+    for (name, _) in [PROTO, DIGESTS, CIPHERS, VOICE, PROGRAMS, RAFT].into_iter().flatten() {
         assert!(!banned.contains(name), "{name} does IO");
     }
-    let product = [linked("pop-node"), linked("control-plane")];
+    let product = [linked("pop-node"), linked("control-plane"), linked("meshctl")];
     for name in ["openssl", "native-tls", "ring", "rustls-pemfile", "audiopus_sys", "bincode"] {
         assert!(
             product.iter().all(|crates| !crates.contains(name)),
@@ -256,4 +301,89 @@ fn no_list_allows_io() {
 fn shells_link_what_cores_may_not() {
     assert!(linked("pop-node").contains("tokio"));
     assert!(linked("control-plane").contains("rustix"));
+}
+
+fn imports_of(core: &str) -> sources::Imports {
+    sources::imports(&sources::read(&tests::root().join(core).join("src")))
+}
+
+#[test]
+fn no_rooms_of_a_core_import_each_other() {
+    let mut cycles = Vec::new();
+    for core in ["pop-node/core", "pop-node/app/core", "control-plane/core"] {
+        let imports = imports_of(core);
+        let found = imports.keys().filter_map(|room| sources::cycle(&imports, room));
+        cycles.extend(found.map(|cycle| format!("{core}: {}", cycle.join(", "))));
+    }
+    assert!(cycles.is_empty(), "move what these rooms share to a room below them: {cycles:#?}");
+}
+
+#[test]
+fn nothing_below_pop_names_it() {
+    let imports = imports_of("pop-node/core");
+    assert!(imports["pop"].contains_key("call"), "the sources were not understood");
+    let files: Vec<_> = imports.values().filter_map(|named| named.get("pop")).collect();
+    assert!(files.is_empty(), "{files:?} must not name the root machine");
+}
+
+#[test]
+fn a_cycle_is_found_however_it_is_written() {
+    let has_cycle = |code: &str| {
+        let files = [
+            ("lib.rs", "mod a; mod b; mod c; pub use a::{Plain, Inner as Renamed};"),
+            ("a.rs", "use crate::b::B;"),
+            ("b/mod.rs", "use super::c::C;"),
+            ("c/deep.rs", code),
+        ];
+        let files = files.map(|(file, text)| (file.to_owned(), text.to_owned())).into();
+        sources::cycle(&sources::imports(&files), "a").is_some()
+    };
+    for code in [
+        "use crate::a::A;",
+        "pub use crate::{c::{X, Y}, a::{self, A}};",
+        "use super::super::a;",
+        "use super::{X, super::a::A};",
+        "mod inner { use super::super::super::a::A; }",
+        "use crate::Plain;",
+        "use crate::Renamed;",
+        "use crate::*;",
+        "fn f<'a>() { g('\"', '{', \"//\", crate::a::A) }",
+        "mod tests { fn f() {} } use crate::a::A;",
+    ] {
+        assert!(has_cycle(code), "{code}");
+    }
+    for code in [
+        "use super::a::A;",
+        "use crate::{c::a::A};",
+        "mod inner { use super::super::a::A; }",
+        "/// See [`crate::a`].",
+        "const TEXT: &str = r#\"\" crate::a\"#;",
+        "mod tests { use crate::a::A; }",
+    ] {
+        assert!(!has_cycle(code), "{code}");
+    }
+}
+
+/// This is `too-many-arguments-threshold` of clippy.toml, which counts a tuple as one.
+const PARAMETERS_MAX: usize = 6;
+
+#[test]
+fn no_tuple_dodges_the_limit_of_parameters() {
+    let mut found = Vec::new();
+    for folder in ["chaos", "control-plane", "pop-node", "proto", "tests"] {
+        for (file, text) in sources::read(&tests::root().join(folder)) {
+            let names = sources::functions_with_bundles(&text, PARAMETERS_MAX);
+            found.extend(names.iter().map(|name| format!("{folder}/{file}: {name}")));
+        }
+    }
+    assert!(found.is_empty(), "pass the members one by one, or name a struct: {found:#?}");
+}
+
+#[test]
+fn a_tuple_that_dodges_is_found() {
+    let code = "fn apart<F: Fn() -> u8>(f: F, (a, b): (u8, u8)) {}
+        fn wide(&self, a: u8, rest: &(u8, u8)) {}
+        fn adapter(&self, (key, value): (u8, u8)) {}
+        fn point(at: (u8, u8), all: Map<u8, (u8, u8)>) {}";
+    assert_eq!(sources::functions_with_bundles(code, 3), ["apart", "wide"]);
 }

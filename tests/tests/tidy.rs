@@ -114,7 +114,8 @@ fn cores_do_not_reach_out() {
     ];
     let mut bad = Vec::new();
     for source in sources(&[".rs"]) {
-        let core = ["proto/src", "pop-node/core/src", "control-plane/core/src"];
+        let core =
+            ["proto/src", "pop-node/core/src", "pop-node/app/core/src", "control-plane/core/src"];
         if !core.iter().any(|c| source.path.starts_with(c)) || source.is_test() {
             continue;
         }
