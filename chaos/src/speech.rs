@@ -11,14 +11,11 @@ use anyhow::{Context, Result, ensure};
 /// Which recording.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Voice {
-    /// English.
     English,
-    /// Spanish.
     Spanish,
 }
 
 impl Voice {
-    /// The other one.
     pub const fn other(self) -> Self {
         match self {
             Self::English => Self::Spanish,

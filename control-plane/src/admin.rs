@@ -31,11 +31,9 @@ const TURN: Duration = Duration::from_secs(2);
 
 /// What the page shows.
 pub struct Page {
-    /// Renders the metrics.
     pub prometheus: PrometheusHandle,
     /// How the replica stands.
     pub progress: watch::Receiver<Progress>,
-    /// Heartbeats.
     pub liveness: Arc<Liveness>,
 }
 

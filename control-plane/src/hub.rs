@@ -24,13 +24,11 @@ const SNAPSHOT_AGE: Duration = Duration::from_secs(2);
 /// Everything that is watched, at one revision.
 #[derive(Debug)]
 pub struct Snapshot {
-    /// Where it stands.
     pub revision: Revision,
     /// Its parts, the last one marked.
     pub parts: Vec<SnapshotPart>,
 }
 
-/// The shared history.
 pub struct Hub {
     log: Mutex<WatchLog>,
     snapshot: Mutex<Option<(Instant, Arc<Snapshot>)>>,
@@ -50,7 +48,6 @@ impl Hub {
         }
     }
 
-    /// A change happened.
     pub fn push(&self, event: Event) {
         let revision = Revision(event.revision);
         lock(&self.log).push(event);

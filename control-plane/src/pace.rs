@@ -27,7 +27,6 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// Nothing measured yet.
     pub fn new(timers: Timers) -> Self {
         Self { timers, samples: Arc::default() }
     }

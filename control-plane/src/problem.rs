@@ -14,7 +14,6 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// A problem with `field`.
     pub fn new(field: impl Into<String>, what: impl Into<String>, fix: impl Into<String>) -> Self {
         Self { field: field.into(), what: what.into(), fix: fix.into() }
     }

@@ -76,19 +76,16 @@ reasons! {
 pub struct Drops(Arc<[AtomicU64; Reason::ALL.len()]>);
 
 impl Drops {
-    /// One more.
     pub fn count(&self, reason: Reason) {
         self.count_many(reason, 1);
     }
 
-    /// So many more.
     pub fn count_many(&self, reason: Reason, count: u64) {
         if let Some(counter) = self.0.get(reason as usize) {
             counter.fetch_add(count, Ordering::Relaxed);
         }
     }
 
-    /// How many.
     pub fn get(&self, reason: Reason) -> u64 {
         self.0.get(reason as usize).map_or(0, |counter| counter.load(Ordering::Relaxed))
     }

@@ -12,20 +12,15 @@ use socket2::{Domain, Protocol, Socket, Type};
 const SIP_BUFFER_BYTES: usize = 4 << 20;
 /// Media of a burst waits here; the system's default loses some of it.
 pub const OVERLAY_BUFFER_BYTES: usize = 4 << 20;
-/// Waiting TCP connections.
 const TCP_BACKLOG: i32 = 256;
 
 /// Why a socket of the configuration could not be opened.
 #[derive(Debug, thiserror::Error)]
 #[error("[{table}] {key} {what} {problem}", problem = explain(source))]
 pub struct BindError {
-    /// TOML table.
     pub table: &'static str,
-    /// Key in it.
     pub key: &'static str,
-    /// Transport and address.
     pub what: String,
-    /// From the system.
     pub source: io::Error,
 }
 
@@ -94,12 +89,9 @@ pub fn tcp(address: SocketAddr) -> io::Result<std::net::TcpListener> {
     Ok(socket.into())
 }
 
-/// A SIP socket.
 #[derive(Debug)]
 pub enum SipSocket {
-    /// Datagrams.
     Udp(std::net::UdpSocket),
-    /// Connections.
     Tcp(std::net::TcpListener),
 }
 
@@ -117,7 +109,6 @@ pub fn sip(listen: crate::config::SipListen) -> Result<SipSocket, BindError> {
     })
 }
 
-/// Binds `[overlay] listen`.
 pub fn overlay(address: SocketAddr) -> Result<std::net::UdpSocket, BindError> {
     udp(address, OVERLAY_BUFFER_BYTES).map_err(|source| BindError {
         table: "overlay",
@@ -127,7 +118,6 @@ pub fn overlay(address: SocketAddr) -> Result<std::net::UdpSocket, BindError> {
     })
 }
 
-/// Binds `[admin] listen`.
 pub fn admin(address: SocketAddr) -> Result<std::net::TcpListener, BindError> {
     tcp(address).map_err(|source| BindError {
         table: "admin",
@@ -137,7 +127,6 @@ pub fn admin(address: SocketAddr) -> Result<std::net::TcpListener, BindError> {
     })
 }
 
-/// Binds `[bgp] bmp_listen`.
 pub fn bmp(address: SocketAddr) -> Result<std::net::TcpListener, BindError> {
     tcp(address).map_err(|source| BindError {
         table: "bgp",

@@ -7,7 +7,6 @@ use std::sync::Arc;
 /// Why a name was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum IdError {
-    /// Nothing there.
     #[error("is empty: 1 to 63 of a-z, 0-9 and '-'")]
     Empty,
     /// A character that names may not have (RFC 1123 labels: they become DNS names).
@@ -48,7 +47,6 @@ macro_rules! label {
                 Ok(Self(name.into()))
             }
 
-            /// The name.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -85,7 +83,6 @@ label! {
     TrunkId
 }
 label! {
-    /// A route.
     RouteId
 }
 

@@ -77,9 +77,8 @@ impl FromStr for Kind {
 pub struct Country {
     /// ISO 3166-1 alpha-2, or [`WORLD`].
     pub iso: &'static str,
-    /// Without "+".
     pub calling_code: u16,
-    /// In English.
+    /// The name is in English.
     pub name: &'static str,
     /// Kinds it has, each with the lengths of its national numbers.
     pub kinds: Vec<(Kind, Vec<RangeInclusive<u8>>)>,

@@ -17,7 +17,6 @@ pub const HEARTBEAT_LEASE: Duration = Duration::from_millis(700);
 pub struct Instant(u64);
 
 impl Instant {
-    /// The origin.
     pub const ZERO: Self = Self(0);
 
     /// From nanoseconds since the origin.

@@ -52,7 +52,6 @@ pub(super) struct Facts {
     pub(super) left_in_pops: Option<u32>,
 }
 
-/// The verdict.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Verdict {
     pub(super) lines: Vec<String>,

@@ -8,14 +8,12 @@ use anyhow::{Result, bail, ensure};
 
 use super::file::{Flow, Regions};
 
-/// One fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
     /// After the load is up.
     pub at: Duration,
     /// What is done.
     pub verb: Verb,
-    /// To what.
     pub target: Target,
     /// After which it is undone; `None`: never.
     pub lasts: Option<Duration>,
@@ -49,7 +47,6 @@ pub enum Target {
     ControlPlane,
     /// The control node that leads when the time comes.
     Leader,
-    /// One POP.
     Pop(String),
     /// All POPs and control nodes of a region.
     Region(String),

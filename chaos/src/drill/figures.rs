@@ -47,7 +47,6 @@ impl Lost {
     /// All, for tables.
     pub const ALL: [Self; 4] = [Self::Ended, Self::Silent, Self::Thin, Self::TooLate];
 
-    /// In words.
     pub const fn words(self) -> &'static str {
         match self {
             Self::Ended => "ended by itself",
@@ -61,7 +60,6 @@ impl Lost {
 /// The time a call was watched.
 #[derive(Debug, Clone, Copy)]
 pub struct Watch {
-    /// The fault.
     pub fault: Instant,
     /// When the drill began to hang up.
     pub end: Instant,

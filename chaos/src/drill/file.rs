@@ -21,7 +21,6 @@ const CALLS_MAX: u32 = 1_500;
 /// Calls to sipp, and to baresip: each is a process.
 const GUESTS_MAX: u8 = 20;
 
-/// A drill.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Drill {
     /// File name without its ending.
@@ -57,12 +56,9 @@ pub struct Regions {
     pub carriers: Carriers,
 }
 
-/// A region.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Region {
-    /// Name.
     pub name: String,
-    /// POPs in it.
     pub pops: Vec<String>,
     /// Control nodes in it.
     pub control: u8,
@@ -109,7 +105,6 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// In words.
     pub const fn words(self) -> &'static str {
         match self {
             Self::Plain => "plain",
@@ -171,7 +166,6 @@ pub struct Flow {
 /// Calls that come and go.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct NewCalls {
-    /// How many a second.
     pub per_second: f64,
     /// From answer to BYE.
     pub talk: Duration,

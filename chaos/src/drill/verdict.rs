@@ -54,7 +54,6 @@ pub struct Event {
     pub at_ms: i64,
     /// Who: a node, the drill, the carriers.
     pub who: String,
-    /// What.
     pub what: String,
 }
 
@@ -102,7 +101,6 @@ pub enum Bound {
 }
 
 impl Row {
-    /// Whether it holds.
     pub fn holds(&self) -> bool {
         match self.target {
             None => true,

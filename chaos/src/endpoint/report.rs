@@ -39,13 +39,11 @@ pub enum End {
 pub struct Report {
     /// The call's number at its agent.
     pub number: u64,
-    /// Side.
     pub side: Side,
     /// Calling number, as this side saw it.
     pub from: String,
     /// Called number, as this side saw it.
     pub to: String,
-    /// End.
     pub end: End,
     /// INVITE sent to first response above 100; callers only.
     pub ringing: Option<Duration>,
@@ -90,7 +88,6 @@ pub struct Stale {
     pub at: Instant,
     /// Where it came from.
     pub from: SocketAddr,
-    /// Its method.
     pub method: String,
 }
 
@@ -149,7 +146,6 @@ pub struct Heard {
 pub struct Live {
     /// The call's number at its agent.
     pub number: u64,
-    /// Side.
     pub side: Side,
     /// Calling number.
     pub from: String,

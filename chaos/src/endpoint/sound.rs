@@ -145,7 +145,6 @@ impl Search<'_> {
     }
 }
 
-/// Samples in a time.
 fn samples(time: std::time::Duration) -> u64 {
     let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
     micros.saturating_mul(u64::from(RATE_HZ)) / 1_000_000

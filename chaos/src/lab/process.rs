@@ -41,7 +41,6 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts it.
     pub fn start(recipe: Recipe) -> Result<Self> {
         let log = OpenOptions::new()
             .create(true)

@@ -165,7 +165,6 @@ impl Client {
         answer.number.context("Release answered without a number")
     }
 
-    /// Reads one number.
     pub async fn number(&self, e164: &str, consistency: ReadConsistency) -> Result<Number> {
         let request =
             GetNumberRequest { consistency: consistency.into(), e164: e164.to_owned(), read: None };

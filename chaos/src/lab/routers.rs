@@ -193,7 +193,6 @@ impl Edge {
         self.command(upstream, &words)
     }
 
-    /// The upstream withdraws it.
     pub fn withdraw(&self, upstream: u8, prefix: &str) -> Result<()> {
         self.command(upstream, &["global", "rib", "del", prefix])
     }

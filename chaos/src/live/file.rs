@@ -19,7 +19,6 @@ pub struct Lab {
     pub bgp: Option<Bgp>,
 }
 
-/// A way and how it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Way {
     /// Its ends.
@@ -31,7 +30,6 @@ pub struct Way {
 /// Routers of one POP.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bgp {
-    /// Which POP.
     pub pop: String,
     /// Its own router; each upstream has a GoBGP.
     pub router: Kind,

@@ -6,7 +6,6 @@ use crate::drill::Hands;
 use crate::lab::{Mesh, Node};
 use crate::wan::{Counters, Profile};
 
-/// A way, as it is.
 struct Way {
     from: String,
     to: String,

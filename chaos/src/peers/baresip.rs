@@ -26,7 +26,6 @@ const TONE_SECONDS: usize = 90;
 /// The recordings are eleven seconds long.
 pub const SPEECH: Duration = Duration::from_millis(11_000).saturating_add(SILENCE_BEFORE);
 
-/// A phone.
 #[derive(Debug, Clone)]
 pub struct Phone<'a> {
     pub name: &'static str,

@@ -35,7 +35,6 @@ const BATCH_PACKETS: usize = 256;
 const PACKET_BYTES: usize = 65_536;
 const WAKE: Token = Token(usize::MAX);
 
-/// One site.
 #[derive(Debug, Clone)]
 pub struct Site {
     /// Its network namespace: `ip netns exec NAME …` runs something there.
@@ -61,7 +60,6 @@ pub struct Net {
 
 #[derive(Debug)]
 struct State {
-    /// By (from, to).
     links: BTreeMap<(usize, usize), Link<Vec<u8>>>,
     stop: bool,
 }

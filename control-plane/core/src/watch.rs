@@ -18,7 +18,6 @@ const READY_BYTES: usize = 1 << 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("events after revision {asked} are gone; the oldest here follows {oldest}")]
 pub struct Compacted {
-    /// Asked for events after it.
     pub asked: Revision,
     /// Events after this one are here.
     pub oldest: Revision,
@@ -28,11 +27,10 @@ pub struct Compacted {
 #[derive(Debug, Clone)]
 pub struct WatchLog {
     capacity: usize,
-    /// Encoded size of the events held.
+    /// Events count with their encoded size.
     bytes: usize,
-    /// Revision before the first event held.
+    /// This revision precedes the first event that is held.
     oldest: Revision,
-    /// Revision of the last event.
     newest: Revision,
     /// Revisions of the older events, and these encoded.
     packed: VecDeque<(u64, Box<[u8]>)>,
@@ -87,12 +85,10 @@ impl WatchLog {
         true
     }
 
-    /// Events held.
     pub fn len(&self) -> usize {
         self.packed.len() + self.ready.len()
     }
 
-    /// None held.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -106,7 +102,6 @@ impl WatchLog {
         self.newest = revision;
     }
 
-    /// Revision of the last event.
     pub fn revision(&self) -> Revision {
         self.newest
     }

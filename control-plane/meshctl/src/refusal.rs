@@ -12,7 +12,7 @@ use tonic_types::StatusExt as _;
 pub(crate) struct Refusal {
     /// gRPC's code, such as `NotFound`.
     code: String,
-    /// Stable, for programs.
+    /// Programs may rely on this text.
     reason: String,
     message: String,
     #[serde(skip_serializing_if = "Option::is_none")]

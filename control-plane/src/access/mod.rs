@@ -45,11 +45,8 @@ pub struct Gate {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{principal} may not {verb} {resource}")]
 pub struct Denied {
-    /// Who.
     pub principal: String,
-    /// What.
     pub verb: String,
-    /// To what.
     pub resource: String,
 }
 

@@ -177,7 +177,6 @@ impl Api {
         Err(Failure::unavailable("NOT_A_MEMBER", message))
     }
 
-    /// Which member called.
     fn member(&self, extensions: &Extensions) -> Result<NodeId, Failure> {
         let caller = caller(extensions)?;
         let id = caller.name.parse().ok().map(NodeId).filter(|_| caller.kind == Kind::Control);

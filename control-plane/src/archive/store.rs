@@ -40,10 +40,9 @@ impl std::fmt::Display for Store {
     }
 }
 
-/// An object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Object {
-    /// Below the prefix.
+    /// The name is relative to the prefix.
     pub name: String,
     /// When it was written.
     pub made: SystemTime,
@@ -60,7 +59,6 @@ impl Store {
         Ok(Self { store, prefix: prefix.to_owned(), said })
     }
 
-    /// Further down.
     pub fn below(self, name: &str) -> Self {
         let prefix = if self.prefix.is_empty() { String::new() } else { self.prefix + "/" };
         Self { prefix: prefix + name, said: format!("{}/{name}", self.said), ..self }

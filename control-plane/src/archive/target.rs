@@ -3,14 +3,12 @@
 use std::fmt;
 use std::path::PathBuf;
 
-/// A place.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {
-    /// Absolute.
+    /// The path is absolute.
     Directory(PathBuf),
     /// S3, or what speaks it.
     Bucket {
-        /// Its name.
         bucket: String,
         /// Names of all objects begin with it and a slash; may be empty.
         prefix: String,

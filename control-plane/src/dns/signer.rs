@@ -138,7 +138,7 @@ pub fn create(field: &str, path: &Path) -> Result<(), Problem> {
     })
 }
 
-/// Without its secret.
+/// The secret is left out.
 impl fmt::Debug for Signer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Signer({} {})", self.zone, self.tag)

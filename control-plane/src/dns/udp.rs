@@ -47,7 +47,7 @@ impl Socket {
         socket.async_io(Interest::READABLE, || read(socket, buffer, control)).await
     }
 
-    /// Never waits.
+    /// This never waits.
     pub(super) fn answer(&self, client: &Client, reply: &[u8]) -> io::Result<usize> {
         let from = client.asked.as_ref().map(|asked| match asked {
             Asked::V4(info) => ControlMessage::Ipv4PacketInfo(info),

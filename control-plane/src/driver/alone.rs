@@ -21,11 +21,9 @@ use crate::pace::Pace;
 use crate::peer::Outboxes;
 use crate::wal::{Options, Owner, Wal};
 
-/// See the module.
 pub(crate) struct Alone {
-    /// Goes with it.
+    /// The directory is removed with the node.
     pub(crate) home: tempfile::TempDir,
-    /// The node.
     pub(crate) driver: Driver,
     ended: oneshot::Receiver<Result<(), DriverError>>,
 }
@@ -101,7 +99,6 @@ impl Alone {
         self.driver.query(Replica::applied).await.unwrap()
     }
 
-    /// Ends it.
     pub(crate) async fn stop(self) {
         self.driver.stop();
         self.ended.await.unwrap().unwrap();

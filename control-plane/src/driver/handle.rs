@@ -25,23 +25,17 @@ pub struct Stopped;
 /// Where the replica stands, for readers that wait.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Progress {
-    /// This node.
     pub node: NodeId,
-    /// Applied log index.
     pub applied: u64,
     /// Revision of the state.
     pub revision: Revision,
     /// Log time of the state.
     pub log_time_ms: u64,
-    /// Raft term.
     pub term: u64,
-    /// Known leader.
     pub leader: Option<NodeId>,
-    /// Leads itself.
     pub leads: bool,
     /// Empty until the cluster has one.
     pub cluster_id: Arc<str>,
-    /// Roles and bindings.
     pub policy: Arc<Policy>,
     /// When the loop last turned; old when the disk hangs.
     pub turned: Instant,

@@ -61,7 +61,6 @@ pub enum DriverError {
     /// The replica must not go on.
     #[error("this node stopped itself: {0}")]
     Halt(#[from] HaltReason),
-    /// The disk failed.
     #[error("this node stopped because its disk failed: {0}")]
     Wal(#[from] WalError),
 }
@@ -73,7 +72,6 @@ pub enum Proposed {
     Applied(Box<(Outcome, ResponseHeader)>),
     /// A new leader may or may not have it.
     Lost,
-    /// Not taken.
     Refused(ProposeError),
 }
 
@@ -82,7 +80,6 @@ pub enum Proposed {
 pub enum Unread {
     /// No majority answered in time.
     Lost,
-    /// Not taken.
     Refused(ReadError),
 }
 
@@ -128,11 +125,8 @@ enum PeerInput {
 
 /// What the loop is made of.
 pub struct Parts {
-    /// The replica.
     pub replica: Replica,
-    /// Its disk.
     pub wal: Wal,
-    /// Where events go.
     pub hub: Arc<Hub>,
     /// Where raft messages go.
     pub outboxes: Outboxes,

@@ -33,7 +33,6 @@ const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// A refusal by the peer (wrong data directory, not a member) needs a person: try rarely.
 const BACKOFF_REFUSED: Duration = Duration::from_secs(5);
-/// Between pings.
 const PING_EVERY: Duration = Duration::from_millis(500);
 /// Pings without an answer that are remembered.
 const PINGS_MAX: usize = 16;
@@ -56,14 +55,12 @@ pub(super) struct Link {
     pub(super) liveness: Arc<Liveness>,
 }
 
-/// Pings under way.
 struct Pings {
     next: u64,
     sent: BTreeMap<u64, Instant>,
 }
 
 impl Link {
-    /// For ever.
     pub(super) async fn run(self) {
         let mut backoff = BACKOFF_MIN;
         loop {

@@ -52,7 +52,6 @@ const JOIN_AGAIN: Duration = Duration::from_secs(1);
 /// Whom raft messages come from.
 #[derive(Debug, Clone)]
 pub struct Sender {
-    /// This node.
     pub node: NodeId,
     /// Of its data directory.
     pub incarnation: String,
@@ -73,7 +72,6 @@ struct Shared {
 pub struct Parts {
     /// This node's certificate and the authorities, of the moment.
     pub tls: Tls,
-    /// This node.
     pub sender: Sender,
     /// Where the driver puts what goes out.
     pub outboxes: Outboxes,

@@ -18,7 +18,6 @@ const BYTES_MAX: usize = 64 * 1024 * 1024;
 /// What goes to a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Parcel {
-    /// A raft message.
     Raft(Bytes),
     /// Where does its log end?
     Ask(u64),
@@ -126,7 +125,6 @@ impl Outboxes {
         self.slots().remove(&node);
     }
 
-    /// Queues a parcel.
     pub fn push(&self, to: NodeId, parcel: Parcel) {
         let outbox = self.lock().get(&to).cloned();
         if let Some(outbox) = outbox {

@@ -17,7 +17,6 @@ use crate::wal::offline::{self, Inspected};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
-    /// Of plans.
     pub format: u32,
     /// The survivor with the longest log: the only voter of what comes.
     pub chosen: Report,
@@ -33,13 +32,9 @@ pub struct Plan {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Uncertain {
-    /// Its index.
     pub index: u64,
-    /// Its term.
     pub term: u64,
-    /// Who asked.
     pub principal: String,
-    /// Under which id.
     pub request_id: String,
 }
 

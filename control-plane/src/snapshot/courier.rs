@@ -31,9 +31,7 @@ const SILENCE: Duration = Duration::from_secs(10);
 /// Tables and what raft says with them.
 #[derive(Debug, Clone)]
 pub struct Shipment {
-    /// The tables.
     pub spool: Arc<Spool>,
-    /// Raft's message.
     pub message: Bytes,
 }
 
@@ -42,20 +40,14 @@ pub type Slot = watch::Sender<Option<Shipment>>;
 
 /// Carries tables to one member.
 pub struct Courier {
-    /// To whom.
     pub to: NodeId,
-    /// Its address.
     pub address: String,
-    /// This node's certificate.
     pub tls: Tls,
-    /// This node.
     pub sender: Sender,
-    /// Hears of progress.
     pub driver: Driver,
 }
 
 impl Courier {
-    /// For ever.
     pub async fn run(self, mut slot: watch::Receiver<Option<Shipment>>) {
         loop {
             let Some(shipment) = slot.borrow_and_update().clone() else {

@@ -24,7 +24,6 @@ pub enum Refused {
     /// A head that makes no sense.
     #[error("the head of the snapshot makes no sense")]
     Head,
-    /// The disk.
     #[error(transparent)]
     Disk(#[from] WalError),
     /// Another sender came.
@@ -36,16 +35,13 @@ pub enum Refused {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ticket(u64);
 
-/// A whole snapshot.
 #[derive(Debug)]
 pub struct Arrival {
     /// Where its tables stand in the log.
     pub at: Position,
-    /// Raft's message.
     pub message: Bytes,
     /// The file of its tables.
     pub file: PathBuf,
-    /// What they make.
     pub state: State,
 }
 

@@ -37,7 +37,6 @@ pub(super) struct Evidence {
     pub(super) alone: bool,
 }
 
-/// What to do.
 pub(super) struct Verdict {
     pub(super) restored: Restored,
     pub(super) repair: Option<Repair>,
@@ -47,7 +46,6 @@ pub(super) struct Verdict {
     pub(super) rewrite_log: bool,
     /// Move the tables aside.
     pub(super) discard_tables: bool,
-    /// For the operator.
     pub(super) said: Vec<String>,
 }
 

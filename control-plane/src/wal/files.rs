@@ -75,7 +75,6 @@ pub(super) fn open_lines(bytes: &[u8]) -> Option<(String, Vec<(String, String)>)
     Some((title, pairs.collect::<Option<_>>()?))
 }
 
-/// One of the lines.
 pub(super) fn line<'a>(lines: &'a [(String, String)], key: &str) -> Option<&'a str> {
     lines.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str())
 }

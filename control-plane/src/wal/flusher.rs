@@ -27,7 +27,6 @@ pub struct Tables {
 }
 
 impl Tables {
-    /// Starts with these.
     pub(super) fn new(chain: Vec<Run>) -> Self {
         let applied = chain.last().map_or(0, |run| run.applied);
         Self { runs: Arc::new(Mutex::new(chain)), applied: Arc::new(watch::Sender::new(applied)) }
@@ -52,7 +51,6 @@ impl Tables {
         self.applied.subscribe()
     }
 
-    /// Bytes on disk.
     pub(crate) fn bytes(&self) -> u64 {
         let runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner);
         runs.iter().map(|run| run.bytes).sum()

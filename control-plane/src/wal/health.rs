@@ -74,7 +74,6 @@ impl Health {
         }
     }
 
-    /// The data directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }

@@ -29,12 +29,10 @@ pub(super) fn log_dir(dir: &Path) -> PathBuf {
     dir.join("log")
 }
 
-/// See the module.
 pub(super) fn acked_path(dir: &Path) -> PathBuf {
     dir.join("acked")
 }
 
-/// See the module.
 pub(super) fn vote_path(dir: &Path) -> PathBuf {
     dir.join("vote")
 }
@@ -51,13 +49,11 @@ pub(super) struct Append<'a> {
 pub(super) struct Found<'a> {
     /// The segments and the sequence.
     pub(super) place: &'a Scanned,
-    /// Precedes the entries.
+    /// This position precedes the entries.
     pub(super) base: Position,
-    /// What is in it.
     pub(super) entries: &'a [LogEntry],
 }
 
-/// The open log.
 pub(super) struct Log {
     dir: PathBuf,
     incarnation: String,
@@ -186,7 +182,6 @@ impl Log {
         Position { index, term: begun.map_or(0, |begin| begin.term) }
     }
 
-    /// Bytes on disk.
     pub(super) fn bytes(&self) -> u64 {
         (self.segments.len() + self.spares.len()) as u64 * self.segment_bytes
     }

@@ -84,9 +84,7 @@ pub type Check<'a> = &'a dyn Fn(&Restored) -> Result<(), RestoreError>;
 
 /// What was found at start.
 pub struct Opened {
-    /// The open directory.
     pub wal: Wal,
-    /// For the replica.
     pub restored: Restored,
     /// Something this node promised is lost: it must not vote before that came back.
     pub repair: Option<Repair>,
@@ -94,7 +92,6 @@ pub struct Opened {
     pub incarnation: String,
 }
 
-/// The open directory.
 pub struct Wal {
     dir: PathBuf,
     log: Log,
@@ -313,7 +310,6 @@ impl Wal {
         }
     }
 
-    /// The data directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }

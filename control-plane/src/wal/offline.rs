@@ -17,9 +17,7 @@ use super::{Tables, evidence, flusher, found};
 /// What a directory holds.
 #[derive(Debug)]
 pub struct Inspected {
-    /// Whose.
     pub owner: Owner,
-    /// Its name.
     pub incarnation: String,
     /// As a start would see it.
     pub restored: Restored,
@@ -27,7 +25,6 @@ pub struct Inspected {
     pub repair: Option<Repair>,
     /// Segments of the log.
     pub segments: usize,
-    /// Frames in them.
     pub frames: u64,
     /// A last write that never ended.
     pub torn: Option<String>,

@@ -20,20 +20,17 @@ const TITLE: &str = "voxmesh control data";
 pub struct Owner {
     /// Name of the mesh.
     pub mesh: String,
-    /// The node.
     pub node: NodeId,
 }
 
 /// What the file says.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Deed {
-    /// Whose.
     pub(super) owner: Owner,
     /// Made with the directory; a wiped one comes back with another.
     pub(super) incarnation: String,
 }
 
-/// The file.
 pub(super) fn path(dir: &Path) -> PathBuf {
     dir.join("owner")
 }
@@ -74,7 +71,6 @@ pub(super) fn write(dir: &Path, deed: &Deed) -> Result<(), WalError> {
     files::replace(&path(dir), files::seal_lines(TITLE, &lines).as_bytes())
 }
 
-/// Whether it is `owner`'s.
 pub(super) fn check(dir: &Path, deed: &Deed, owner: &Owner) -> Result<(), WalError> {
     if deed.owner == *owner {
         return Ok(());

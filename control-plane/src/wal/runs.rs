@@ -36,7 +36,6 @@ const ROW_HEAD_BYTES: usize = 12;
 /// Key, and value unless deleted.
 pub(crate) type Row = (Vec<u8>, Option<Bytes>);
 
-/// A run file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Run {
     pub(crate) path: PathBuf,
@@ -46,7 +45,6 @@ pub(crate) struct Run {
     pub(crate) bytes: u64,
 }
 
-/// Where runs are.
 pub(crate) fn state_dir(dir: &Path) -> PathBuf {
     dir.join("state")
 }
@@ -158,7 +156,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Complete and durable.
+    /// The run is complete and durable when this returns.
     pub(crate) fn finish(mut self) -> Result<Run, WalError> {
         let end = [
             END.to_le_bytes().as_slice(),

@@ -18,7 +18,6 @@ const MAGIC: &[u8; 8] = b"VXMLOG02";
 /// A frame cannot claim a sequence further ahead than that.
 const SEQUENCE_JUMP_MAX: u64 = 1 << 32;
 
-/// A segment file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Segment {
     pub(super) number: u64,
@@ -52,7 +51,6 @@ pub(super) struct Scanned {
 }
 
 impl Scanned {
-    /// The last position.
     pub(super) fn last(&self) -> Position {
         let entry = self.entries.back();
         entry.map_or(self.base, |entry| Position { index: entry.index, term: entry.term })

@@ -24,7 +24,6 @@ const TRIES: u32 = 20;
 /// Each gets a directory of its own.
 static SPOOLS: AtomicU64 = AtomicU64::new(0);
 
-/// The file.
 #[derive(Debug)]
 pub struct Spool {
     dir: PathBuf,
@@ -33,7 +32,6 @@ pub struct Spool {
     pub at: Position,
     /// What they say about themselves.
     pub headline: Headline,
-    /// Of the file.
     pub bytes: u64,
     /// Of the whole file.
     pub crc32c: u32,
@@ -46,7 +44,6 @@ impl Drop for Spool {
     }
 }
 
-/// Where spools are.
 pub(crate) fn outgoing(dir: &Path) -> PathBuf {
     dir.join("outgoing")
 }

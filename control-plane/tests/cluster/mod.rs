@@ -519,7 +519,6 @@ impl Drop for Cluster {
     }
 }
 
-/// The metrics of a node.
 pub(crate) fn metrics(node: &Node) -> String {
     http(node.admin, "/metrics").unwrap_or_default()
 }

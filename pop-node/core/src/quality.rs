@@ -10,7 +10,7 @@ use crate::codec::Codec;
 /// What of a path matters to the model.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct PathQuality {
-    /// One way, mouth to ear.
+    /// The delay is one way, from mouth to ear.
     pub delay: Duration,
     /// Packets lost or too late, 0 to 1.
     pub loss: f64,
@@ -27,15 +27,15 @@ pub struct PathQuality {
 /// How much of the voice is heard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Band {
-    /// 300 to 3400 Hz (G.107).
+    /// The band is 300 to 3400 Hz (G.107).
     #[default]
     Narrow,
-    /// 50 to 7000 Hz (G.107.1).
+    /// The band is 50 to 7000 Hz (G.107.1).
     Wide,
 }
 
 impl Band {
-    /// The name in records.
+    /// Records use this name.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Narrow => "narrow",
@@ -43,7 +43,6 @@ impl Band {
         }
     }
 
-    /// What a codec carries by itself.
     pub const fn of(codec: Codec) -> Self {
         match codec {
             Codec::Relayed(format) if format.is_wideband() => Self::Wide,
@@ -88,7 +87,6 @@ impl PathQuality {
         }
     }
 
-    /// MOS estimated from R.
     pub fn mos(&self) -> f64 {
         match self.band {
             Band::Narrow => mos(self.r_factor()),

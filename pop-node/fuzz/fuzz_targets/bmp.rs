@@ -17,7 +17,7 @@ use pop_core::bgp::{Bgp, BgpConfig, Drain, Event, Hint, Neighbor, Prefix, Reasse
 use proto::time::{Duration, Instant};
 
 const ROUTER: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 9, 1));
-/// In the recordings.
+/// The recordings name this neighbor.
 const NEIGHBOR: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 9, 2));
 const OTHER: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 9, 3));
 const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 51, 100, 7));

@@ -8,7 +8,6 @@ use super::{float, seconds};
 use crate::bgp::{Caches, Counters, Handle};
 use crate::telemetry as t;
 
-/// All of it.
 pub(super) fn page(report: &Report, caches: Option<&Caches>) -> Value {
     json!({
         "rpki": caches.map(|caches| rpki(caches, report.at)),
@@ -82,7 +81,6 @@ fn way(way: &WayReport, now: Instant) -> Value {
     })
 }
 
-/// What Prometheus sees.
 pub(super) fn metrics(report: &Report, handle: &Handle) {
     station(report, &handle.counters);
     let Some(caches) = &handle.caches else { return };

@@ -54,19 +54,13 @@ const ANSWER: Duration = Duration::from_secs(2);
 
 /// Everything the page shows.
 pub struct Page {
-    /// Our id.
     pub pop: PopId,
-    /// Our region.
     pub region: String,
-    /// Our mesh.
     pub mesh: String,
     /// Started with the process.
     pub clock: Clock,
-    /// Renders the metrics.
     pub prometheus: PrometheusHandle,
-    /// The signaling loop.
     pub signaling: mpsc::Sender<StatusRequest>,
-    /// The media thread.
     pub media: media::Handle,
     /// The control plane's client.
     pub control: Arc<control::Shared>,
@@ -220,7 +214,6 @@ impl Page {
         }
     }
 
-    /// What routers tell.
     async fn bgp(&self) -> Response<Full<Bytes>> {
         let Some(handle) = &self.bgp else {
             return plain(StatusCode::NOT_FOUND, "no [bgp] in the configuration\n".into());

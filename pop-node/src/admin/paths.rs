@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 use super::{millis, seconds};
 use crate::telemetry as t;
 
-/// All of them.
 pub(super) fn page(reports: &[PeerReport], now: Instant) -> Value {
     json!({ "peers": reports.iter().map(|report| peer(report, now)).collect::<Vec<_>>() })
 }
@@ -157,7 +156,6 @@ fn change(change: &Change, now: Instant) -> Value {
     })
 }
 
-/// What Prometheus sees.
 pub(super) fn metrics(reports: &[PeerReport]) {
     for report in reports {
         let peer = report.peer.as_str();

@@ -46,14 +46,12 @@ const NOT_THERE: &str = "Can't find static route";
 /// And about a file of its own that it does not need.
 const NO_FILE: &str = "Can't open configuration file";
 
-/// Whom to tell.
 #[derive(Debug, Clone)]
 pub enum Router {
     /// The ExaBGP that started this process; the next hop, if it is not the ExaBGP itself.
     ExaBgp(Option<IpAddr>),
     /// FRR, by this command.
     Frr {
-        /// Its AS.
         asn: u32,
         /// The program and its first arguments.
         vtysh: Vec<String>,
@@ -65,11 +63,9 @@ pub enum Router {
 pub struct Options {
     /// The POP's admin address.
     pub admin: SocketAddr,
-    /// Its own prefixes.
     pub prefixes: Vec<Prefix>,
     /// Prefixes of other POPs, announced while it has their addresses.
     pub inherited: Vec<(PopId, Prefix)>,
-    /// Who announces them.
     pub router: Router,
 }
 

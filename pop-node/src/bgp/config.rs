@@ -13,7 +13,6 @@ const ROUTERS_MAX: usize = 16;
 /// RPKI caches of one POP.
 const CACHES_MAX: usize = 4;
 
-/// As written.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BgpFile {
@@ -28,14 +27,10 @@ pub struct BgpFile {
     rpki_caches: Vec<String>,
 }
 
-/// Checked.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// `[bgp] bmp_listen`
     pub bmp_listen: SocketAddr,
-    /// `[bgp] rpki_caches`
     pub rpki_caches: Vec<SocketAddr>,
-    /// The rest.
     pub station: BgpConfig,
 }
 
@@ -99,7 +94,7 @@ fn address(text: &str) -> Option<IpAddr> {
     text.parse().ok().map(|address: IpAddr| address.to_canonical())
 }
 
-/// `ADDRESS`, or `ADDRESS@ROUTER`.
+/// Reads `ADDRESS` or `ADDRESS@ROUTER`.
 fn neighbor(text: &str, routers: &[IpAddr]) -> Result<Neighbor, ConfigError> {
     let fix = "write the neighbor's IP address, or \"NEIGHBOR@ROUTER\" with one of routers";
     let wrong = || refused("upstreams", format!("has {text:?}"), fix);

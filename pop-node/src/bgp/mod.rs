@@ -41,7 +41,6 @@ const INPUTS_MAX: usize = 64;
 /// Who died without a word is noticed after three of these: BMP and RTR have no keep-alives.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
-/// What readers tell.
 enum Input {
     Heard { session: Session, messages: Vec<Message> },
     Ended(Session, Hangup),
@@ -52,7 +51,6 @@ enum Input {
 /// What was counted outside of the machine.
 #[derive(Debug, Default)]
 pub struct Counters {
-    /// BMP messages.
     messages: AtomicU64,
     /// Connections that ended, in the order of [`Hangup::NAMES`].
     hangups: [AtomicU64; Hangup::NAMES.len()],
@@ -66,7 +64,6 @@ impl Counters {
         }
     }
 
-    /// BMP messages received.
     pub fn messages(&self) -> u64 {
         self.messages.load(Ordering::Relaxed)
     }
@@ -82,7 +79,6 @@ impl Counters {
 #[derive(Clone)]
 pub struct Handle {
     inputs: mpsc::Sender<Input>,
-    /// What was counted.
     pub counters: Arc<Counters>,
     /// RPKI caches, if there are any.
     pub caches: Option<Caches>,

@@ -10,7 +10,7 @@ use super::decode::Malformed;
 
 /// Marker, length and type (RFC 4271 §4.1).
 pub(super) const HEADER_BYTES: usize = 19;
-/// Their types.
+/// These are types of BGP messages.
 pub(super) const OPEN: u8 = 1;
 const UPDATE: u8 = 2;
 /// Attributes that are of use: AS_PATH, NEXT_HOP, COMMUNITIES, AS4_PATH, LARGE_COMMUNITIES.

@@ -34,7 +34,6 @@ const READ_BYTES: usize = 64 << 10;
 pub struct Caches {
     /// In the order of the configuration.
     pub addresses: Arc<[SocketAddr]>,
-    /// What they told.
     pub report: watch::Receiver<RtrReport>,
     left: Arc<[AtomicU64; Leave::NAMES.len()]>,
 }

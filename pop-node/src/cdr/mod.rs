@@ -39,7 +39,6 @@ struct Entry {
     event: Option<Event>,
 }
 
-/// Where records go.
 pub struct Writer {
     queue: Option<SyncSender<Entry>>,
     outbox: Outbox,
@@ -50,7 +49,6 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Starts the thread.
     pub fn start(data_dir: &Path, clock: Clock, drops: Drops, outbox: Outbox) -> io::Result<Self> {
         let path = data_dir.join("cdr.jsonl");
         let (queue, records) = sync_channel(QUEUE_MAX);

@@ -29,32 +29,22 @@ const CONTROL_TIMEOUT: Duration = Duration::from_secs(1);
 /// What keeps the POP from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum Problem {
-    /// An address.
     #[error(transparent)]
     Bind(#[from] BindError),
-    /// The data directory.
     #[error(
         "[pop] data_dir {path} is not writable: {source}; create it and give it to the user that \
          runs pop-node"
     )]
-    DataDir {
-        /// The directory.
-        path: PathBuf,
-        /// From the system.
-        source: io::Error,
-    },
+    DataDir { path: PathBuf, source: io::Error },
     /// The secret of an outbox.
     #[error("{0}")]
     Outbox(String),
-    /// Certificate files.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// Those for carriers.
     #[error(transparent)]
     SipTls(#[from] CertificateError),
 }
 
-/// What `check` found.
 #[derive(Debug, Default)]
 pub struct Findings {
     /// The POP would not start.

@@ -35,20 +35,13 @@ const LEGS_PER_CALL: u32 = 2;
 /// Why a configuration was refused: one sentence that names the field and the fix.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// The file itself.
     #[error("cannot read {path}: {source}; give an existing, readable file with --config")]
-    Unreadable {
-        /// As given.
-        path: PathBuf,
-        /// From the system.
-        source: std::io::Error,
-    },
+    Unreadable { path: PathBuf, source: std::io::Error },
     /// Not TOML, an unknown or missing key, a wrong type.
     #[error("{path} line {line}: {message}; see deploy/pop-node.toml for every key")]
     Toml {
-        /// As given.
         path: PathBuf,
-        /// From 1.
+        /// Lines are counted from 1.
         line: usize,
         /// From the TOML reader, on one line.
         message: String,
@@ -56,13 +49,10 @@ pub enum ConfigError {
     /// A value that cannot be.
     #[error("[{table}] {key} {problem}; {fix}")]
     Value {
-        /// TOML table.
         table: &'static str,
-        /// Key in it.
         key: &'static str,
         /// What is wrong with it.
         problem: String,
-        /// What to do.
         fix: &'static str,
     },
     /// All that was found, one sentence a line.
@@ -117,14 +107,12 @@ pub struct Liveness {
     pub probe_interval: u32,
 }
 
-/// Certificate files.
 #[derive(Debug, Clone)]
 pub struct TlsFiles {
     /// The mesh's certificate authority.
     pub ca: PathBuf,
     /// Our certificate, its chain after it.
     pub cert: PathBuf,
-    /// Its private key.
     pub key: PathBuf,
 }
 
@@ -134,18 +122,14 @@ pub struct TlsFiles {
 pub struct CertificateFiles {
     /// The certificate, its chain after it.
     pub cert: PathBuf,
-    /// Its private key.
     pub key: PathBuf,
 }
 
 /// The whole file, checked.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// `[pop] id`
     pub id: PopId,
-    /// `[pop] region`
     pub region: String,
-    /// `[pop] mesh`
     pub mesh: String,
     /// `[pop] data_dir`: view copy and CDRs.
     pub data_dir: PathBuf,
@@ -153,9 +137,7 @@ pub struct Config {
     pub heir: Option<PopId>,
     /// `[[inherit]]`: POPs whose addresses we have then.
     pub inherit: Vec<Heritage>,
-    /// `[sip] listen`
     pub sip: Vec<SipListen>,
-    /// `[[sip.certificate]]`
     pub sip_certificates: Vec<CertificateFiles>,
     /// `[sip] advertise` and `[media] advertise`
     pub advertise: Advertise,
@@ -173,7 +155,6 @@ pub struct Config {
     pub media_threads: u8,
     /// `[media] threads` is given: each stays on a core of its own.
     pub media_pinned: bool,
-    /// `[media] dscp`
     pub media_dscp: u8,
     /// `[overlay] listen`
     /// One for each upstream.
@@ -182,7 +163,6 @@ pub struct Config {
     pub overlay_advertise: Vec<String>,
     /// `[control] endpoints`, in the order they are tried.
     pub control: Vec<String>,
-    /// `[tls]`
     pub tls: TlsFiles,
     /// `[admin] listen`
     pub admin: SocketAddr,
@@ -190,13 +170,11 @@ pub struct Config {
     pub bgp: Option<crate::bgp::Settings>,
     /// `[[outbox]]`: where call records are delivered.
     pub outbox: Vec<crate::outbox::Settings>,
-    /// `[limits] max_calls`
     pub max_calls: u32,
     /// `[limits] takeover_rate`: peers of a lost POP called over, for each trunk and second.
     pub takeover_rate: u32,
     /// `[limits] drain_seconds`: how long calls get to move after SIGTERM.
     pub drain_seconds: u32,
-    /// `[limits] max_tcp_connections`
     pub max_tcp_connections: usize,
 }
 impl Config {

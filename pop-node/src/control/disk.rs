@@ -13,7 +13,6 @@ pub struct Copy {
 }
 
 impl Copy {
-    /// In this directory.
     pub fn new(data_dir: &Path) -> Self {
         Self { path: data_dir.join("view") }
     }

@@ -23,7 +23,6 @@ use crate::tls::Credentials;
 /// Between two rounds of questions.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
-/// The task's state.
 pub(super) struct Members {
     shared: Arc<Shared>,
     credentials: Credentials,

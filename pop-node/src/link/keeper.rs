@@ -33,7 +33,6 @@ const UNSEEN: Duration = Duration::from_millis(50);
 /// A change of a round trip that nobody hears.
 const TELL_MIN: Duration = Duration::from_millis(1);
 
-/// What connections tell.
 #[derive(Debug)]
 pub(super) enum Input {
     /// The connections with a POP are not what they were: the registry has them.
@@ -49,7 +48,6 @@ pub(super) enum Input {
     Past(String, Instant, oneshot::Sender<Option<Moment>>),
 }
 
-/// What others follow.
 #[derive(Clone)]
 pub(super) struct Known {
     /// Addresses at the other ends of paths.
@@ -66,7 +64,6 @@ pub(super) struct Keeper {
     clock: Clock,
     drops: Drops,
     inputs: mpsc::Receiver<Input>,
-    /// POPs by their tags.
     peers: BTreeMap<PopTag, PopId>,
     /// Those of the view.
     known: Vec<PopId>,

@@ -40,7 +40,6 @@ pub use registry::Instance;
 /// Another POP, as the view names it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Peer {
-    /// Its name.
     pub id: PopId,
     /// Where its overlay is: `host:port` of each upstream, with commas between.
     pub address: String,
@@ -52,38 +51,27 @@ pub enum Event {
     /// A connection is up; an older one of the same path is replaced, and so are all that were
     /// with another process.
     Up {
-        /// The other POP.
         peer: PopId,
-        /// Which path it is.
         path: PathId,
-        /// For datagrams.
         connection: quinn::Connection,
         /// The process at the other end.
         instance: Instance,
     },
     /// A connection is gone.
     Down {
-        /// The other POP.
         peer: PopId,
-        /// Which path it was.
         path: PathId,
         /// `stable_id` of the connection: a newer one may already be up.
         connection: usize,
     },
     /// The peer opened a call stream; its events follow.
     Accepted {
-        /// Numbered by us.
+        /// This POP chose the number.
         stream: CallStream,
-        /// For our messages.
         outbox: stream::Outbox,
     },
     /// Something happened to a call stream.
-    Call {
-        /// Which.
-        stream: CallStream,
-        /// What.
-        event: StreamEvent,
-    },
+    Call { stream: CallStream, event: StreamEvent },
 }
 
 /// What all tasks of the links share.
@@ -252,7 +240,6 @@ fn replace(old: &quinn::Connection) {
 
 /// What links need besides sockets and certificates.
 pub struct Settings {
-    /// Our id.
     pub own: PopId,
     /// Sizes windows and stream counts.
     pub max_calls: u32,
@@ -262,7 +249,6 @@ pub struct Settings {
     pub events: mpsc::Sender<Event>,
     /// To the media thread.
     pub media: media::Handle,
-    /// Counters.
     pub drops: Drops,
     /// That of the media thread.
     pub clock: Clock,
@@ -274,7 +260,6 @@ pub enum StartError {
     /// The socket is of no use to QUIC.
     #[error("[overlay] listen cannot be used for QUIC: {0}; choose another address")]
     Socket(#[from] std::io::Error),
-    /// The certificates.
     #[error(transparent)]
     Tls(#[from] TlsError),
     /// TLS without a cipher suite for QUIC.

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use proto::time::Instant;
 
-/// Between two measurements.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The CPU time of the thread that asks, second by second.

@@ -67,9 +67,7 @@ pub enum Order {
     RoundTrip(PopId, Duration),
     /// Asks what was counted on the paths.
     Paths(oneshot::Sender<Vec<PathCounts>>),
-    /// Asks for figures.
     Status(oneshot::Sender<Status>),
-    /// Ends the threads.
     Stop,
 }
 
@@ -232,7 +230,6 @@ impl Default for Faces {
     }
 }
 
-/// The running threads.
 pub type Threads = Vec<JoinHandle<()>>;
 
 /// Starts one thread. It ends at [`Order::Stop`].

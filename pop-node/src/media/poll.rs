@@ -18,7 +18,6 @@ const EVENTS_MAX: usize = 1_024;
 /// The data of the wake-up.
 const WAKE: u64 = u64::MAX;
 
-/// The epoll instance.
 pub(super) struct Poll {
     epoll: OwnedFd,
     wake: Arc<OwnedFd>,

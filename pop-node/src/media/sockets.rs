@@ -55,7 +55,6 @@ struct Pair {
     rtcp: UdpSocket,
 }
 
-/// All legs' sockets.
 pub(super) struct Sockets(Map<LegId, Pair>);
 
 impl Sockets {

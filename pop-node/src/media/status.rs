@@ -6,7 +6,6 @@ use proto::id::PopId;
 /// What one thread does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ThreadFigures {
-    /// Open legs.
     pub legs: usize,
     /// RTP packets received from legs.
     pub rtp_received: u64,
@@ -15,20 +14,16 @@ pub struct ThreadFigures {
 /// Figures of the media plane.
 #[derive(Debug, Default)]
 pub struct Status {
-    /// Totals.
     pub counters: Counters,
     /// Measured on media, by peer.
     pub links: Vec<(PopId, LinkStats)>,
-    /// Open legs.
     pub legs: usize,
     /// libopus complexity in use, where it is lowest.
     pub opus_complexity: Option<u8>,
-    /// Thread by thread.
     pub threads: Vec<ThreadFigures>,
 }
 
 impl Status {
-    /// Adds another thread's.
     pub(super) fn add(&mut self, other: Self) {
         self.counters.add(&other.counters);
         for (peer, stats) in other.links {

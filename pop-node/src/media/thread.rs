@@ -30,9 +30,7 @@ use super::{Order, Status, ThreadFigures, Wake};
 use crate::clock::Clock;
 use crate::drops::{Drops, Reason};
 
-/// Orders of one turn.
 const ORDERS_PER_TURN: usize = 256;
-/// Datagrams of one turn.
 const DATAGRAMS_PER_TURN: usize = 512;
 /// Batches of the shared port in one turn: others get theirs in between.
 const BATCHES_PER_TURN: usize = 8;

@@ -21,7 +21,6 @@ pub(crate) struct OutboxFile {
     max_megabytes: Option<u32>,
 }
 
-/// One destination, checked.
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub(super) name: String,

@@ -18,7 +18,6 @@ pub const KINDS: [&str; 2] = [CALL_ENDED, CALL_EGRESS_ENDED];
 /// Receivers tell doubles by source and id, and two POPs may report the same event.
 const SOURCE: &str = "/voxmesh";
 
-/// Something that happened.
 #[derive(Clone, Deserialize)]
 pub struct Event {
     pub(super) id: String,

@@ -11,7 +11,6 @@ use super::bucket::Bucket;
 use super::nats::Nats;
 use super::webhook::Webhook;
 
-/// Where events go.
 #[derive(Debug, Clone)]
 pub(super) enum Target {
     Webhook { url: Uri, secret_file: PathBuf },

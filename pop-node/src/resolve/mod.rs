@@ -20,13 +20,12 @@ use tokio::sync::{OnceCell, Semaphore, mpsc};
 use self::records::Records;
 use crate::drops::{Drops, Reason};
 
-/// Queries at once.
 const QUERIES_MAX: usize = 256;
 
 /// A question of the call machine.
 #[derive(Debug, Clone)]
 pub struct Query {
-    /// Names the answer.
+    /// The answer repeats this number.
     pub number: u64,
     /// A name, or an address.
     pub host: String,
@@ -39,7 +38,6 @@ pub struct Query {
 /// Its answer, best address first.
 #[derive(Debug)]
 pub struct Answer {
-    /// Of the query.
     pub number: u64,
     /// The addresses, or why there are none.
     pub result: Result<Vec<SocketAddr>, ResolveError>,

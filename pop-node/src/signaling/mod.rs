@@ -53,25 +53,21 @@ const HUSH: Duration = Duration::from_millis(1_500);
 /// A SIP socket has something.
 #[derive(Debug)]
 pub enum SipEvent {
-    /// One message.
     Message {
         /// Where it came from.
         flow: Flow,
-        /// As received.
         bytes: Bytes,
     },
     /// A peer connected over TCP.
     Accepted {
         /// Without a connection number yet.
         flow: Flow,
-        /// The connection.
         socket: tokio::net::TcpStream,
     },
     /// A TLS connection came a step further.
     Tls {
         /// With its connection number.
         flow: Flow,
-        /// How far.
         progress: Progress,
     },
     /// A TCP connection ended, or could not be opened.
@@ -84,7 +80,6 @@ pub enum SipEvent {
 /// A question of the admin page.
 #[derive(Debug)]
 pub enum StatusRequest {
-    /// All figures.
     Figures(oneshot::Sender<Status>),
     /// What the legs of a call received; `None` if it is not here, and was not lately.
     Call(CallId, oneshot::Sender<Option<CallTimeline>>),
@@ -113,15 +108,12 @@ pub struct Status {
     pub cluster_id: String,
     /// Trunks, routes and numbers in it.
     pub resources: (usize, usize, usize),
-    /// All calls.
     pub calls: Vec<(CallSummary, Duration)>,
     /// Calls not yet over.
     pub active_calls: usize,
     /// The operator wants it to take no new calls; wants it empty.
     pub leaving: (bool, bool),
-    /// Totals.
     pub counters: PopCounters,
-    /// Totals of SIP.
     pub sip: SipCounters,
     /// Calls that outlive their POP.
     pub guard: GuardFigures,
@@ -129,7 +121,6 @@ pub struct Status {
     pub inherited: Vec<PopId>,
     /// The trunks that this POP watches.
     pub trunks: Vec<(TrunkId, pop_core::health::TrunkHealth)>,
-    /// SIP over TCP.
     pub tcp_connections: usize,
     /// Peers with a link up, and its round trip by QUIC.
     pub links: Vec<(PopId, Duration)>,
@@ -139,39 +130,25 @@ pub struct Status {
 pub struct Inputs {
     /// SIGTERM or SIGINT, with the time that calls get to move.
     pub stop: oneshot::Receiver<Duration>,
-    /// The control plane.
     pub control: mpsc::Receiver<control::Event>,
-    /// Other POPs.
     pub link: mpsc::Receiver<link::Event>,
-    /// The media thread.
     pub media: mpsc::Receiver<MediaEvent>,
-    /// Name servers.
     pub resolved: mpsc::Receiver<resolve::Answer>,
-    /// The admin page.
     pub status: mpsc::Receiver<StatusRequest>,
-    /// Carriers.
     pub sip: mpsc::Receiver<SipEvent>,
 }
 
-/// Where commands go.
 pub struct Outputs {
-    /// SIP over UDP.
     pub udp: Udp,
-    /// SIP over TCP.
     pub tcp: Tcp,
     /// What its connections need for TLS.
     pub tls: SipTls,
-    /// The media thread.
     pub media: media::Handle,
     /// The links, to close them all.
     pub links: link::Links,
-    /// Names.
     pub resolver: resolve::Resolver,
-    /// Call records.
     pub cdr: cdr::Writer,
-    /// What heartbeats say.
     pub control: Arc<control::Shared>,
-    /// Counters.
     pub drops: Drops,
 }
 

@@ -46,7 +46,6 @@ const IDLE: Duration = Duration::from_secs(3600);
 /// After bytes that cannot be framed: time for the answer to leave.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 
-/// All TCP connections.
 pub struct Tcp {
     connections: BTreeMap<u64, Connection>,
     /// The newest connection to a peer, by its [`reuse_key`].
@@ -178,7 +177,6 @@ impl Tcp {
         if is_newest { flow } else { Flow { trunk: TrunkTag::NONE, ..flow } }
     }
 
-    /// A connection ended.
     pub(super) fn forget(&mut self, flow: Flow) {
         self.connections.remove(&flow.connection);
         let key = reuse_key(flow);
@@ -276,7 +274,6 @@ async fn write(wire: &mut Box<dyn Wire>, bytes: &[u8]) -> io::Result<()> {
     timeout(PATIENCE, wire.flush()).await?
 }
 
-/// One connection's task.
 struct Talk {
     events: mpsc::Sender<SipEvent>,
     drops: Drops,
@@ -288,7 +285,6 @@ struct Talk {
 enum End {
     /// Closed by the peer, or given up by us.
     Closed,
-    /// Cannot be read.
     Broken(io::Error),
     /// Cannot be framed any further; an answer may still leave.
     Unframed,

@@ -39,7 +39,6 @@ impl Udp {
         Ok(udp)
     }
 
-    /// Reads one more.
     pub(super) fn open(&mut self, socket: std::net::UdpSocket) -> io::Result<()> {
         let options = socket2::SockRef::from(&socket);
         // A larger `net.core.rmem_default` is the operator's choice. Linux reports twice what was asked for.
@@ -53,7 +52,6 @@ impl Udp {
         Ok(())
     }
 
-    /// One less.
     pub(super) fn close(&mut self, local: SocketAddr) {
         if let Some((_, reader)) = self.sockets.remove(&local) {
             reader.abort();

@@ -54,7 +54,6 @@ struct Own {
 }
 
 impl Certificates {
-    /// Reads the files.
     pub fn load(files: &[CertificateFiles]) -> Result<Arc<Self>, CertificateError> {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let loaded = Mutex::new(read_all(files, &provider)?);

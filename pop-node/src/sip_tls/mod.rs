@@ -63,7 +63,6 @@ pub(crate) struct Review {
 }
 
 impl SipTls {
-    /// Without connections.
     pub fn new(certificates: Arc<Certificates>) -> Self {
         let (policies, peers) = (BTreeMap::new(), BTreeMap::new());
         Self { certificates, policies, peers, logged: BTreeSet::new(), logged_since: Instant::ZERO }
@@ -102,7 +101,6 @@ impl SipTls {
         self.peers.insert(flow.connection, Peer { session, reviewed: None, verdicts: Vec::new() });
     }
 
-    /// A connection ended.
     pub(crate) fn forget(&mut self, flow: &Flow) {
         self.peers.remove(&flow.connection);
     }

@@ -40,7 +40,6 @@ pub enum JoinError {
     /// What came back is not what was asked for.
     #[error("the answer is not a certificate for this key and mesh: {0}")]
     Answer(&'static str),
-    /// Keys.
     #[error("a key cannot be made: {0}")]
     Key(#[from] rcgen::Error),
 }
@@ -51,9 +50,7 @@ pub struct Joined {
     pub identity: Identity,
     /// Key and certificate in one PEM text: they change together.
     pub pem: String,
-    /// The mesh's authorities.
     pub ca_pem: String,
-    /// All control nodes.
     pub members: Vec<Member>,
 }
 

@@ -16,9 +16,7 @@ use crate::join::{JoinError, Joined, request_of, take};
 /// When a certificate is valid, in seconds since the Unix epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Validity {
-    /// From.
     pub not_before: i64,
-    /// Until.
     pub not_after: i64,
 }
 
@@ -43,7 +41,6 @@ fn seconds(time: SystemTime) -> i64 {
 /// Why there is no new certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum RenewError {
-    /// The node's answer.
     #[error("the control node refuses: {}", .0.message())]
     Status(#[from] Status),
     /// Its content, or a key.

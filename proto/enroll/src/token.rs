@@ -17,7 +17,6 @@ const PREFIX: &str = "vxj1-";
 /// Longest text: no token is longer.
 const TEXT_MAX: usize = 4_096;
 
-/// A join token.
 #[derive(Clone, PartialEq)]
 pub struct Token(JoinToken);
 
@@ -33,7 +32,6 @@ pub enum TokenError {
 }
 
 impl Token {
-    /// From its parts.
     pub fn new(
         mesh: &str,
         ca_sha256: &[u8],
@@ -67,7 +65,6 @@ impl Token {
         &self.0.endpoints
     }
 
-    /// What proves it.
     pub fn secret(&self) -> &[u8] {
         &self.0.secret
     }

@@ -17,7 +17,6 @@ const DATAGRAM_BYTES_MIN: usize = HEADER_BYTES_MAX + FRAME_OVERHEAD_BYTES + 1;
 /// What a frame's payload is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FrameKind {
-    /// The stream's codec.
     Audio,
     /// Comfort noise (RFC 3389).
     ComfortNoise,
@@ -53,7 +52,6 @@ pub struct Frame<'a> {
     pub sequence: u16,
     /// RTP timestamp in the stream's clock.
     pub timestamp: u32,
-    /// RTP marker bit.
     pub marker: bool,
     /// What the payload is.
     pub kind: FrameKind,
@@ -129,12 +127,10 @@ impl Builder {
         Frames { rest: self.buffer.get(HEADER_BYTES_MAX..).unwrap_or_default() }
     }
 
-    /// Frames waiting.
     pub const fn frames(&self) -> usize {
         self.frames
     }
 
-    /// No frame waiting.
     pub const fn is_empty(&self) -> bool {
         self.frames == 0
     }

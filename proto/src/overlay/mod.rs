@@ -59,7 +59,6 @@ impl PathId {
         Self(0x8000 | u16::try_from((tag ^ tag >> 16) & 0x7fff).unwrap_or(0))
     }
 
-    /// Through another POP?
     pub const fn is_relayed(self) -> bool {
         self.0 & 0x8000 != 0
     }
@@ -76,7 +75,6 @@ impl PathId {
 pub struct PopTag(pub u32);
 
 impl PopTag {
-    /// Of an id.
     pub fn of(pop: &PopId) -> Self {
         let step = |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
         Self(pop.as_str().as_bytes().iter().fold(0x811c_9dc5, step))
@@ -86,7 +84,6 @@ impl PopTag {
 /// Both ends of a datagram that another POP passes on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Relayed {
-    /// Who sent it.
     pub from: PopTag,
     /// Who shall have it.
     pub to: PopTag,
@@ -112,7 +109,6 @@ pub struct Header {
 }
 
 impl Header {
-    /// Bytes it takes.
     pub const fn encoded_bytes(&self) -> usize {
         if self.relayed.is_some() { HEADER_BYTES_MAX } else { HEADER_BYTES }
     }
@@ -170,15 +166,12 @@ pub enum DecodeError {
     /// A number with more bytes than its type.
     #[error("number too large")]
     Varint,
-    /// Another layout.
     #[error("version {0}, this side speaks {VERSION}")]
     Version(u8),
 }
 
-/// A received datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Datagram<'a> {
-    /// What stands first.
     pub header: Header,
     content: &'a [u8],
 }

@@ -25,7 +25,6 @@ const USED: u8 = 2;
 /// How a path does in the direction towards who says it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Heard {
-    /// Of which path.
     pub path: PathId,
     /// Nothing came for longer than the interval allows.
     pub silent: bool,
@@ -35,7 +34,6 @@ pub struct Heard {
     pub received: u32,
     /// Datagrams lost, media and probes, wrapping.
     pub lost: u32,
-    /// Interarrival jitter, µs.
     pub jitter_us: u32,
     /// One-way delay above the shortest of late, µs.
     pub queueing_us: u32,
@@ -50,7 +48,7 @@ pub struct Probe {
     pub interval_ms: u16,
     /// Sequence of the last probe heard on this path and how many µs ago.
     pub echo: Option<(u16, u32)>,
-    /// At most [`REPORTS_MAX`].
+    /// A probe holds at most [`REPORTS_MAX`].
     pub heard: Vec<Heard>,
 }
 

@@ -16,7 +16,6 @@ use crate::id::TrunkId;
 
 /// Largest encoded list: it has to fit into one command.
 pub const LIST_BYTES_MAX: usize = 1_000_000;
-/// Longest billing increment.
 pub const INCREMENT_SECONDS_MAX: u32 = 3_600;
 
 /// The beginning of E.164 numbers, as the number that a 1 and its digits make.
@@ -51,7 +50,6 @@ impl fmt::Display for Prefix {
 pub struct Rate {
     /// Whom it is for.
     pub prefix: Prefix,
-    /// The price of a minute.
     pub per_minute: Amount,
     /// The rest, with `connect_fee` in billionths.
     pub terms: RateTerms,
@@ -97,7 +95,6 @@ impl PriceList {
         10_u64.pow(DECIMALS.saturating_sub(self.decimals))
     }
 
-    /// What names it.
     pub fn key(&self) -> PriceListKey {
         PriceListKey { trunk_id: self.trunk_id.clone(), number: self.number }
     }

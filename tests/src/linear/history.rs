@@ -19,9 +19,7 @@ pub const UNSEEN: u64 = u64::MAX;
 pub enum Request {
     /// Numbers enter the inventory, all or none.
     Import {
-        /// Their pool.
         pool: String,
-        /// Which.
         e164: Vec<String>,
         /// As a carrier's block: they follow each other.
         block: bool,
@@ -30,7 +28,6 @@ pub enum Request {
     Allocate {
         /// Whose it becomes.
         tenant: String,
-        /// Which.
         e164: String,
     },
     /// Any free number of a pool.
@@ -46,7 +43,6 @@ pub enum Request {
         tenant: String,
         /// Out of this pool.
         pool: String,
-        /// How many.
         count: usize,
     },
     /// Numbers are held for a while, all or none.
@@ -57,7 +53,6 @@ pub enum Request {
         pool: String,
         /// Which; else any.
         e164: Vec<String>,
-        /// How many.
         count: usize,
         /// How long by log time.
         duration_ms: u64,
@@ -66,7 +61,6 @@ pub enum Request {
     Extend {
         /// Whose it is said to be.
         tenant: String,
-        /// Which.
         id: String,
         /// From now on.
         duration_ms: u64,
@@ -75,7 +69,6 @@ pub enum Request {
     Cancel {
         /// Whose it is said to be.
         tenant: String,
-        /// Which.
         id: String,
     },
     /// All numbers of a reservation are allocated.
@@ -89,31 +82,24 @@ pub enum Request {
     Release {
         /// Whose it is.
         tenant: String,
-        /// Which.
         e164: String,
     },
     /// Reads a number.
     Get {
-        /// Which.
         e164: String,
         /// As the asked node has it; else linearizable.
         local: bool,
     },
     /// Writes a trunk that holds `value`.
     PutTrunk {
-        /// Which.
         id: String,
         /// To tell it from the one before.
         value: u32,
     },
     /// Removes a trunk.
-    DeleteTrunk {
-        /// Which.
-        id: String,
-    },
+    DeleteTrunk { id: String },
     /// Reads a trunk.
     GetTrunk {
-        /// Which.
         id: String,
         /// As the asked node has it; else linearizable.
         local: bool,
@@ -145,9 +131,7 @@ impl Request {
 /// A number as an answer shows it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Held {
-    /// Which.
     pub e164: String,
-    /// Its state.
     pub state: i32,
     /// Owner, or the last one in quarantine.
     pub tenant: String,
@@ -160,7 +144,6 @@ pub struct Held {
 }
 
 impl Held {
-    /// Its state.
     pub fn state(&self) -> NumberState {
         NumberState::try_from(self.state).unwrap_or_default()
     }

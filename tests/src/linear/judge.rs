@@ -62,9 +62,7 @@ impl Rule {
 /// A rule and how it was broken.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Complaint {
-    /// Which.
     pub rule: Rule,
-    /// How.
     pub what: String,
 }
 

@@ -6,10 +6,8 @@ use proto::raft::Reason;
 use super::history::{Answer, Held, Operation, Request, Reserved};
 use super::search::Model;
 
-/// One number.
 #[derive(Debug, Clone)]
 pub struct NumberModel {
-    /// Which.
     pub e164: String,
 }
 

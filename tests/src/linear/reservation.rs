@@ -8,7 +8,6 @@ use super::search::Model;
 /// How often one may be extended.
 const EXTENSIONS_MAX: u32 = 2;
 
-/// One reservation.
 #[derive(Debug, Clone, Copy)]
 pub struct ReservationModel;
 

@@ -30,7 +30,6 @@ pub struct Call<Op> {
     pub invoked: Time,
     /// Not after; [`NEVER`]: it may have happened, any time later, or not at all.
     pub returned: Time,
-    /// What.
     pub op: Op,
 }
 

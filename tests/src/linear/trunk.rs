@@ -5,7 +5,6 @@ use proto::raft::Reason;
 use super::history::{Answer, Operation, Request};
 use super::search::Model;
 
-/// One trunk.
 #[derive(Debug, Clone, Copy)]
 pub struct TrunkModel;
 

@@ -11,7 +11,6 @@ use serde_json::json;
 const PORT: u16 = 8282;
 const METRICS_PORT: u16 = 9847;
 
-/// A cache.
 pub struct Cache {
     file: PathBuf,
     _process: Process,

@@ -7,7 +7,6 @@ use anyhow::{Context, Result, ensure};
 
 /// Tells the inner process the name of its field.
 pub(super) const VARIABLE: &str = "VOXMESH_FIELD";
-/// Nodes.
 pub(super) const NODES: usize = 3;
 
 /// The namespaces of a run. The one that built them removes them.
@@ -89,7 +88,6 @@ impl Drop for Field {
     }
 }
 
-/// Address of a node.
 pub(super) fn address(node: usize) -> String {
     format!("10.77.0.{}", node + 1)
 }

@@ -24,7 +24,6 @@ const DISK_MIB: u32 = 128;
 /// One call to a node.
 pub(super) const ATTEMPT: Duration = Duration::from_millis(1_500);
 
-/// The nodes.
 pub(super) struct Nodes {
     // Processes end before their directory goes.
     running: Vec<Option<Process>>,

@@ -28,7 +28,6 @@ const GIVE_UP: Duration = Duration::from_secs(60);
 /// A phone is known by the number of its call and its side of it.
 type PhoneKey = (usize, Side);
 
-/// A carrier.
 pub struct Carrier {
     region: usize,
     endpoint: Endpoint,

@@ -55,7 +55,6 @@ pub enum Way {
     Calls,
     /// Raft messages of two control nodes.
     Raft,
-    /// A watch.
     Watch,
 }
 

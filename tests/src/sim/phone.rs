@@ -75,7 +75,6 @@ pub(super) enum State {
     Over,
 }
 
-/// A phone.
 pub(super) struct Phone {
     pub(super) side: Side,
     pub(super) plan: CallPlan,

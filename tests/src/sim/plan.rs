@@ -5,7 +5,6 @@ use proto::time::{Duration, Instant};
 
 use super::net::{Conditions, PAIRS, Pair, REGIONS};
 
-/// One call.
 #[derive(Debug, Clone)]
 pub struct CallPlan {
     pub number: usize,

@@ -19,7 +19,6 @@ pub enum Socket {
     Rtcp,
 }
 
-/// A POP.
 pub struct PopNode {
     pub region: usize,
     pub id: PopId,

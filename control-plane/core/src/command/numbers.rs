@@ -140,7 +140,6 @@ pub fn check_blocks(blocks: &[Block]) -> Check {
     })
 }
 
-/// The form of one of them.
 pub fn check_block(block: &Block) -> Check {
     number(&block.first).map_err(|message| format!("first {message}"))?;
     if block.count == 0 {

@@ -19,7 +19,6 @@ use crate::state::numbers::key;
 pub use crate::state::GroupId;
 pub use touches::{keys, of_id, of_number, of_query};
 
-/// Most prefixes of one table.
 pub const PREFIXES_MAX: usize = 4_096;
 
 /// What a request is about, as far as its group depends on it.
@@ -33,7 +32,6 @@ pub enum Key {
     Numbers(u64, u64),
     /// Any number that begins with these digits.
     Prefix(u64),
-    /// Any number at all.
     AnyNumber,
     /// A reservation or port order, by its sequence number.
     Sequence(u64),
@@ -53,7 +51,7 @@ pub enum GroupError {
         "numbers are kept in several groups ({0}, {1}, …): name numbers, a country or a prefix"
     )]
     Vague(GroupId, GroupId),
-    /// Another one keeps it.
+    /// Another group keeps the key.
     #[error("group {0} keeps this, not group {1}: send it there")]
     Elsewhere(GroupId, GroupId),
 }
@@ -64,10 +62,8 @@ pub enum GroupsError {
     /// Not 1 to 15 digits, the first not 0.
     #[error("prefix {0:?}: 1 to 15 digits without \"+\", the first not 0")]
     Prefix(String),
-    /// Twice.
     #[error("prefix {0} stands twice")]
     Twice(String),
-    /// Too many.
     #[error("{0} prefixes: at most {PREFIXES_MAX}")]
     TooMany(usize),
 }
@@ -97,7 +93,6 @@ impl Groups {
         Ok(Self { prefixes })
     }
 
-    /// All there are.
     pub fn all(&self) -> BTreeSet<GroupId> {
         self.prefixes.values().copied().chain([GroupId::ROOT]).collect()
     }
@@ -157,7 +152,7 @@ impl Groups {
         }
     }
 
-    /// Longest prefix wins.
+    /// The longest prefix wins.
     fn of_number(&self, number: u64) -> GroupId {
         let mut digits = number;
         while digits > 0 {

@@ -77,7 +77,6 @@ pub fn of_id(id: &str) -> Option<Key> {
     id.rsplit_once('-').and_then(|(_, sequence)| sequence.parse().ok()).map(Key::Sequence)
 }
 
-/// What a search may find.
 pub fn of_query(query: &NumberQuery<'_>) -> Key {
     somewhere(query.prefix.unwrap_or_default(), query.country.unwrap_or_default())
 }

@@ -27,12 +27,12 @@ const FLUSH_TICKS: u64 = 4;
 /// Nor are they kept waiting when there are many.
 const FLUSH_CHANGES: usize = 10_000;
 
-/// A [`Persist`] the shell works on.
+/// The shell is working on this [`Persist`].
 pub(super) struct Outstanding {
     pub(super) number: u64,
-    /// Raft's number for it.
+    /// Raft knows the write by this number.
     ready: Option<u64>,
-    /// These promise what it makes durable.
+    /// These wait, because they promise what the write makes durable.
     messages: Vec<Message>,
     snapshot: Option<Position>,
     applied: u64,
@@ -46,7 +46,6 @@ impl Outstanding {
     }
 }
 
-/// What one Ready wants durable.
 #[derive(Default)]
 struct Write {
     ready: Option<u64>,

@@ -14,7 +14,7 @@ use super::drive::Outstanding;
 /// Between two tries: a round of pre-votes and votes fits in.
 const AGAIN_TICKS: u64 = 4;
 
-/// Tries until only the timer counts.
+/// After this many tries only the timer counts.
 const TRIES_MAX: u8 = 5;
 
 /// A voter that lags by more entries would take too long to lead.

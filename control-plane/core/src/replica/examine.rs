@@ -12,12 +12,10 @@ use super::log::Log;
 use super::{members, validate};
 use crate::state::{Headline, State};
 
-/// What stored data says.
 #[derive(Debug)]
 pub struct Examined {
-    /// As of `Restored::applied`.
+    /// The state stands at `Restored::applied`.
     pub state: State,
-    /// The end of the log.
     pub last: Position,
     /// What is not known to be committed; a leader's first entry has no record.
     pub uncertain: Vec<(Position, Option<LogRecord>)>,

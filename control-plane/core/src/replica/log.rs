@@ -92,7 +92,6 @@ impl Log {
         &self.conf_state
     }
 
-    /// Who takes part, as applied.
     pub(super) fn set_conf_state(&mut self, conf_state: ConfState) {
         self.conf_state = conf_state;
     }
@@ -133,7 +132,6 @@ impl Log {
         self.snapshot = None;
     }
 
-    /// Entries after `index`.
     pub(super) fn after(&self, index: u64) -> impl Iterator<Item = &Entry> {
         self.entries.iter().rev().take_while(move |entry| entry.index > index)
     }
@@ -148,7 +146,6 @@ impl Log {
         self.snapshot_wanted.load(Ordering::Relaxed)
     }
 
-    /// The position before the first entry.
     pub(super) fn base(&self) -> Position {
         self.base
     }
@@ -178,7 +175,6 @@ impl Log {
     }
 }
 
-/// As storage keeps them.
 pub(super) fn encode_entries(entries: &[Entry]) -> Vec<LogEntry> {
     let encode = |entry: &Entry| LogEntry {
         index: entry.index,
@@ -188,7 +184,7 @@ pub(super) fn encode_entries(entries: &[Entry]) -> Vec<LogEntry> {
     entries.iter().map(encode).collect()
 }
 
-/// Memory of an entry, about.
+/// Estimates the memory that an entry takes.
 fn size(entry: &Entry) -> usize {
     entry.data.len() + size_of::<Entry>()
 }

@@ -40,7 +40,6 @@ pub(super) fn entry(record: &LogRecord) -> Entry {
     }
 }
 
-/// Raft's part of a change.
 fn conf_change(change: &ChangeMembers) -> ConfChangeV2 {
     let single = |change: &MemberChange| {
         let (kind, id) = match &change.kind {

@@ -85,7 +85,7 @@ pub struct Replica {
     commands: VecDeque<ReplicaCommand>,
     proposals: Proposals,
     reads: Reads,
-    /// To be proposed together.
+    /// These commands will be proposed together.
     queue: Queue,
     clock_due: u64,
     /// States of snapshots that were checked and handed to raft; it keeps one.
@@ -103,19 +103,18 @@ pub struct Replica {
     /// The leader is gone for certain, or an election hangs.
     hurry: Option<Hurry>,
     preference: Preference,
-    /// When each member was heard last.
+    /// Each member was last heard at this tick.
     heard: BTreeMap<u64, u64>,
-    /// Feature levels they know.
     levels: BTreeMap<u64, (u32, u32)>,
     level_due: u64,
-    /// What [`ReplicaCommand::Role`] said last.
+    /// [`ReplicaCommand::Role`] last said this.
     said: (Option<NodeId>, u64, Role),
     /// Last log time stamped by this leader.
     stamped_ms: u64,
     wall_ms: u64,
     tick: u64,
     halted: bool,
-    /// Entries this node acknowledged and lost.
+    /// This node acknowledged entries and then lost them.
     repair: Option<Repair>,
     counters: Counters,
 }
@@ -167,7 +166,6 @@ impl Replica {
         }
     }
 
-    /// Messages to `to` are not arriving.
     pub fn report_unreachable(&mut self, to: NodeId) {
         if self.halted || self.raw.raft.prs().get(to.0).is_none() {
             return;

@@ -17,15 +17,14 @@ const PAUSE_MAX: u64 = 64;
 /// The preferred voter must be as close to the end of the log as this.
 const BEHIND_MAX: u64 = 100;
 
-/// Where leadership would rather be.
 #[derive(Debug, Default)]
 pub(super) struct Preference {
     candidate: u64,
     /// It has been able to lead, and all calm, since this tick.
     since: u64,
-    /// When leadership moved by preference.
+    /// Leadership last moved by preference at this tick.
     moved: Option<u64>,
-    /// Before the next move, in calms.
+    /// The next move waits for this many calm periods.
     pause: u64,
 }
 
@@ -34,7 +33,6 @@ impl Replica {
         u64::from(self.config.election_ticks.1).saturating_mul(CALM_ELECTIONS)
     }
 
-    /// Looked at with each tick.
     pub(super) fn prefer(&mut self) {
         let candidate = self.preferred().unwrap_or_default();
         let calm = self.calm_ticks();

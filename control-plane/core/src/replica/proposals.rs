@@ -13,7 +13,6 @@ use raft::prelude::Entry;
 use super::api::Position;
 use super::members;
 
-/// Most proposals that wait at once.
 pub(super) const PROPOSALS_MAX: usize = 65_536;
 
 /// Most bytes without a quorum at once, in raft and in the queue.
@@ -22,7 +21,7 @@ pub(super) const UNCOMMITTED_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Commands of one turn, proposed together: one append to each follower, one write.
 #[derive(Default)]
 pub(super) struct Queue {
-    /// `None`: this node's own.
+    /// A command without a number is this node's own.
     commands: Vec<(Option<u64>, Command)>,
     bytes: usize,
 }
@@ -60,13 +59,11 @@ struct Waiting {
 /// What became of the proposal at an applied index.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// It is the one applied.
     Applied(u64),
     /// Another entry took its place.
     Lost(u64),
 }
 
-/// By log index, and by deadline.
 #[derive(Default)]
 pub(super) struct Proposals {
     by_index: BTreeMap<u64, Waiting>,

@@ -16,7 +16,6 @@ use raft::prelude::ConfState;
 
 use super::api::Position;
 
-/// Most reads that wait at once.
 pub(super) const READS_MAX: usize = 65_536;
 
 /// Rounds under way at once: a reader far from the others waits for its own round only.
@@ -33,23 +32,21 @@ struct Read {
 
 struct Round {
     number: u64,
-    /// When its voters were asked last.
+    /// The voters were last asked at this tick.
     asked: u64,
     answered: BTreeSet<u64>,
-    /// The most up-to-date log of those.
+    /// This is the most up-to-date log among the answers.
     newest: Position,
     reads: Vec<Read>,
 }
 
-/// Reads of this node.
 #[derive(Default)]
 pub(super) struct Reads {
-    /// For the next round.
+    /// These wait for the next round.
     waiting: VecDeque<Read>,
     rounds: VecDeque<Round>,
     /// Rounds that ended, and what they wait for.
     applying: VecDeque<(Position, Vec<Read>)>,
-    /// Rounds begun since start.
     begun: u64,
 }
 

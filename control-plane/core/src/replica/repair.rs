@@ -25,7 +25,7 @@ impl Replica {
         self.repair = Some(lost);
     }
 
-    /// This node does not vote.
+    /// A node does not vote while it is being repaired.
     pub fn is_repairing(&self) -> bool {
         self.repair.is_some()
     }

@@ -66,7 +66,7 @@ mod tests {
         member_change::Kind::AddLearner(member)
     }
 
-    /// All rows, audit log included.
+    /// The rows include the audit log.
     fn rows(state: &State) -> Vec<(Vec<u8>, Vec<u8>)> {
         state.entries().map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
     }

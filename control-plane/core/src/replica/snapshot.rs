@@ -23,9 +23,8 @@ const BYTES_TIMES: usize = 2;
 
 /// Tables on their way to a member, and the log it needs behind them.
 pub(super) struct Transfer {
-    /// Where they stand.
     index: u64,
-    /// Given up at this tick.
+    /// The snapshot is given up at this tick.
     until: u64,
     /// They are there: what is left is the log.
     there: bool,

@@ -23,7 +23,6 @@ impl Replica {
         Self::with_logger(config, restored, &slog::Logger::root(slog::Discard, slog::o!()))
     }
 
-    /// As `new`; raft speaks to `logger`.
     pub fn with_logger(
         config: ReplicaConfig,
         restored: Restored,

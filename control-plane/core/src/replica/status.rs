@@ -10,7 +10,6 @@ use super::api::{Counters, Role, Status};
 use crate::state::{Conf, State};
 
 impl Replica {
-    /// The state as applied here.
     pub fn state(&self) -> &State {
         &self.state
     }
@@ -25,33 +24,27 @@ impl Replica {
         self.changed
     }
 
-    /// Who votes.
     pub fn voters(&self) -> Vec<u64> {
         self.raw.store().conf_state().voters.clone()
     }
 
-    /// The leader, if known.
     pub fn leader(&self) -> Option<NodeId> {
         let leader = self.raw.raft.leader_id;
         (leader != raft::INVALID_ID).then_some(NodeId(leader))
     }
 
-    /// This node.
     pub fn id(&self) -> NodeId {
         self.config.id
     }
 
-    /// Raft term.
     pub fn term(&self) -> u64 {
         self.raw.raft.term
     }
 
-    /// Whether this node leads.
     pub fn leads(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
     }
 
-    /// How things stand, in full.
     pub fn status(&self) -> Status {
         let raft = &self.raw.raft;
         let progress = |id: &u64| Some((NodeId(*id), raft.prs().get(*id)?.matched));
@@ -75,7 +68,6 @@ impl Replica {
         }
     }
 
-    /// What was counted since start.
     pub fn counters(&self) -> Counters {
         self.counters
     }

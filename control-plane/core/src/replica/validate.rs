@@ -26,106 +26,64 @@ const CONTEXT_BYTES_MAX: usize = 256;
 /// A record is a command and a few numbers.
 pub(super) const RECORD_BYTES_MAX: usize = COMMAND_BYTES_MAX + 1024;
 
-/// How a peer broke the rules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PeerMisbehaved {
     /// Heartbeat commits what this node does not have: data was lost here, or the peer lies.
     #[error(
         "says index {commit} is committed here, but the log ends at {last_index}: was this node's data lost?"
     )]
-    CommitBeyondLog {
-        /// What it says.
-        commit: u64,
-        /// What is here.
-        last_index: u64,
-    },
-    /// Bytes do not decode.
+    CommitBeyondLog { commit: u64, last_index: u64 },
     #[error("sent bytes that are no raft message")]
     Encoding,
     /// Tables of a version newer than this one.
     #[error(
         "sent tables of feature level {level}, this version knows {newest}: run the version the other nodes run"
     )]
-    FeatureLevel {
-        /// Of the tables.
-        level: u32,
-        /// Ours.
-        newest: u32,
-    },
+    FeatureLevel { level: u32, newest: u32 },
     /// Tables that stand elsewhere than raft's message says.
     #[error(
         "announced tables at index {} of term {}, and sent those at index {} of term {}",
         announced.index, announced.term, came.index, came.term
     )]
-    OtherTables {
-        /// By raft's message.
-        announced: Position,
-        /// What the file says.
-        came: Position,
-    },
+    OtherTables { announced: Position, came: Position },
     /// Entries that do not follow each other, fall in term or hold no record of ours.
     #[error("sent log entries that do not belong into this log")]
     Entries,
     /// Message names another sender than the certificate.
     #[error("speaks as node {claimed}")]
-    Impersonates {
-        /// As it says.
-        claimed: u64,
-    },
+    Impersonates { claimed: u64 },
     /// A response acknowledges what was never sent.
     #[error("acknowledges index {index} of a log that ends at {last_index}")]
-    IndexBeyondLog {
-        /// What it says.
-        index: u64,
-        /// What is here.
-        last_index: u64,
-    },
+    IndexBeyondLog { index: u64, last_index: u64 },
     /// A message that only exists inside a node, or that this cluster does not use.
     #[error("sent a message of type {0}, which no peer sends")]
     MessageType(i32),
-    /// Not for this node.
     #[error("sent a message for node {to}")]
-    Misdirected {
-        /// For whom.
-        to: u64,
-    },
-    /// Answers, but is no member.
+    Misdirected { to: u64 },
     #[error("is no member of this cluster")]
     NotAMember,
     /// A number no counter reaches, or a field this cluster does not use.
     #[error("sent a number or field that makes no sense")]
     Range,
-    /// Was a member once.
     #[error("was removed from this cluster")]
     Removed,
     /// A snapshot that is damaged, of another cluster or of a newer version.
     #[error("sent a snapshot that cannot be used here")]
     Snapshot,
-    /// Term 0 or absurdly far ahead.
+    /// The term is 0 or absurdly far ahead.
     #[error("is at term {term}, this node at {own}")]
-    Term {
-        /// Its term.
-        term: u64,
-        /// Ours.
-        own: u64,
-    },
+    Term { term: u64, own: u64 },
     /// More bytes than a message may have.
     #[error("sent a message of {0} bytes")]
     TooLarge(usize),
     /// Leads a term that has another leader.
     #[error("claims to lead term {term}, which node {leader} leads")]
-    TwoLeaders {
-        /// That term.
-        term: u64,
-        /// Its leader.
-        leader: u64,
-    },
+    TwoLeaders { term: u64, leader: u64 },
     /// A vote that was not asked for.
     #[error("sent a vote that was not asked for")]
     UnsolicitedVote,
 }
 
-/// What a message is judged by.
 pub(super) struct Judge<'a> {
     pub(super) id: NodeId,
     pub(super) state: &'a State,
@@ -313,13 +271,11 @@ impl Judge<'_> {
     }
 }
 
-/// What an entry says.
 pub(super) enum Content {
     /// A leader's first entry: that it leads.
     Empty,
     /// The second half of a change of voters.
     LeaveJoint,
-    /// A command of ours.
     Record(Box<LogRecord>),
 }
 
@@ -358,7 +314,6 @@ pub(super) fn content(entry: &Entry) -> Option<Content> {
     }
 }
 
-/// Whether raft must see it.
 fn votes_change(record: &LogRecord) -> bool {
     let kind = record.command.as_ref().and_then(|command| command.kind.as_ref());
     matches!(kind, Some(Kind::ChangeMembers(change)) if changes_conf(change))

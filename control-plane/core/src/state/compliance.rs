@@ -20,10 +20,9 @@ use super::{Answer, Index, State, Step, Store, refuse, rejected};
 /// A PENDING number goes back after so long.
 pub(crate) const DEADLINE_MS: u64 = 30 * 24 * 3_600_000;
 
-/// Most compliance records.
 pub(crate) const RECORDS_MAX: u64 = 5_000_000;
 
-/// Most numbers one approval makes ACTIVE.
+/// One approval makes at most this many numbers ACTIVE.
 pub(crate) const APPROVE_MAX: usize = 10_000;
 
 impl Record for Requirement {
@@ -44,7 +43,6 @@ impl Record for ComplianceRecord {
     }
 }
 
-/// Whether a number may be ACTIVE.
 pub(super) struct Check<'a> {
     pub tenant: u32,
     pub shelf: u32,
@@ -52,9 +50,7 @@ pub(super) struct Check<'a> {
     pub now_ms: u64,
 }
 
-/// It may not.
 pub(super) struct Unmet {
-    /// What is missing.
     pub missing: String,
     pub deadline_ms: u64,
 }
@@ -72,12 +68,10 @@ impl<S: Store> State<S> {
         self.tables.scan(None)
     }
 
-    /// A compliance record.
     pub fn compliance_record(&self, record_id: &str) -> Option<ComplianceRecord> {
         self.tables.get(record_id)
     }
 
-    /// Compliance records by id, after `after`.
     pub fn compliance_records(
         &self,
         after: Option<&str>,

@@ -11,7 +11,7 @@ pub struct GroupId(pub u16);
 const SEQUENCE_BITS: u32 = 48;
 
 impl GroupId {
-    /// Keeps what has no other group.
+    /// The root keeps what has no other group.
     pub const ROOT: Self = Self(0);
 
     /// What its sequence of reservations and port orders begins after.
@@ -19,7 +19,6 @@ impl GroupId {
         u64::from(self.0) << SEQUENCE_BITS
     }
 
-    /// Whose sequence number it is.
     pub(crate) fn of_sequence(sequence: u64) -> Self {
         Self(u16::try_from(sequence >> SEQUENCE_BITS).unwrap_or(u16::MAX))
     }

@@ -6,7 +6,7 @@
 
 use sha2::{Digest, Sha256};
 
-/// The running sum.
+/// The hash is a running sum over the rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct TableHash([u64; 4]);
 

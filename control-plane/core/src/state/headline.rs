@@ -14,15 +14,12 @@ use super::tables::{Meta, Record as _};
 pub struct Headline {
     /// Name of the cluster; empty before it has one.
     pub cluster_id: String,
-    /// Of the tables.
     pub revision: Revision,
-    /// Unix ms, as leaders stamped it.
+    /// Leaders stamp this in Unix milliseconds.
     pub log_time_ms: u64,
-    /// Newest commands the log may hold.
     pub feature_level: u32,
-    /// Who takes part.
     pub conf: Conf,
-    /// All that are or were members.
+    /// Former members are included.
     members: BTreeSet<u64>,
 }
 
@@ -46,7 +43,6 @@ impl Headline {
         }
     }
 
-    /// As [`super::State::is_removed`].
     pub fn is_removed(&self, id: u64) -> bool {
         !self.conf.voters.is_empty() && !self.conf.contains(id) && self.members.contains(&id)
     }

@@ -12,16 +12,15 @@ use super::{Answer, State, Store, refuse, rejected};
 
 /// Most voters: more only slow each write down.
 pub const VOTERS_MAX: usize = 7;
-/// Most members, learners included.
+/// Learners count towards the limit.
 pub const MEMBERS_MAX: usize = 16;
 
-/// Raft's configuration, as it is stored.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Conf {
     /// Voters; of the new set while a change is half done.
     #[prost(uint64, repeated, tag = "1")]
     pub voters: Vec<u64>,
-    /// They get the log only.
+    /// Learners get the log but do not vote.
     #[prost(uint64, repeated, tag = "2")]
     pub learners: Vec<u64>,
     /// Voters of the old set while a change is half done.
@@ -36,7 +35,6 @@ pub struct Conf {
 }
 
 impl Conf {
-    /// Between two sets of voters.
     pub fn is_joint(&self) -> bool {
         !self.voters_outgoing.is_empty()
     }
@@ -46,7 +44,7 @@ impl Conf {
         [&self.voters, &self.learners, &self.voters_outgoing].iter().any(|set| set.contains(&id))
     }
 
-    /// Whether raft can work with it.
+    /// Tells whether raft can work with this configuration.
     pub fn is_sound(&self) -> bool {
         let Self { voters, learners, voters_outgoing, learners_next, auto_leave } = self;
         let sets = [voters, learners, voters_outgoing, learners_next];
@@ -71,13 +69,12 @@ impl Record for ClusterMember {
     }
 }
 
-/// In the order of ids.
+/// Names sort in the order of their ids.
 fn name(id: u64) -> String {
     format!("{id:020}")
 }
 
 impl<S: Store> State<S> {
-    /// Who votes and who learns.
     pub fn conf(&self) -> Conf {
         self.tables.meta(Meta::Conf, |conf| Conf::decode(conf).unwrap_or_default())
     }
@@ -102,7 +99,6 @@ impl<S: Store> State<S> {
         })
     }
 
-    /// One of them.
     pub fn member(&self, id: u64) -> Option<ClusterMember> {
         self.tables.get::<ClusterMember>(&name(id))
     }

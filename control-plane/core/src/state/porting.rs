@@ -16,10 +16,9 @@ use super::reservations::sequence;
 use super::tables::Row;
 use super::{Answer, Expiry, State, Step, Store, refuse, rejected};
 
-/// Entries kept of an order's history.
 const HISTORY_MAX: usize = 32;
 
-/// Most port orders, ever.
+/// The limit counts every order that was ever made.
 pub(crate) const ORDERS_MAX: u64 = 5_000_000;
 
 /// An order. Its name is its sequence number.
@@ -35,7 +34,7 @@ pub(crate) struct PortRecord {
     pub state: i32,
     #[prost(string, tag = "5")]
     pub other_carrier: String,
-    /// 0: none.
+    /// 0 means none.
     #[prost(uint32, tag = "6")]
     pub shelf: u32,
     #[prost(message, repeated, tag = "7")]
@@ -63,7 +62,7 @@ impl PortRecord {
         )
     }
 
-    /// When it is completed by itself.
+    /// The order completes by itself at this log time.
     fn due(&self) -> Option<u64> {
         let waits = self.state() == PortState::FocConfirmed
             && self.direction() == PortDirection::In
@@ -102,7 +101,6 @@ fn history_entry(event: PortEvent, reason: &str, now_ms: u64) -> PortEntry {
 }
 
 impl<S: Store> State<S> {
-    /// A port order.
     pub fn port_order(&self, id: &str) -> Option<PortOrder> {
         let seq = sequence("port", id)?;
         Some(self.port_view(seq, self.tables.get(key::bytes(seq))?))

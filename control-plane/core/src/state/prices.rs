@@ -10,7 +10,6 @@ use super::{Answer, Index, State, Step, Store, refuse};
 
 /// Most lists of a trunk: a call may look into each.
 const TRUNK_LISTS_MAX: usize = 64;
-/// Most lists of a mesh.
 const LISTS_MAX: usize = 10_000;
 /// Most bytes of all lists: every POP has them in memory.
 const BYTES_MAX: u64 = 32_000_000;

@@ -14,7 +14,6 @@ pub(crate) const QUARANTINE_MS: u64 = 45 * 24 * 3_600_000;
 /// A reserved number is held so long.
 pub(crate) const RESERVATION_MS: u64 = 30 * 60_000;
 
-/// Most policies and requirements.
 pub(crate) const RULES_MAX: usize = 10_000;
 
 impl Record for NumberPolicy {
@@ -29,7 +28,6 @@ fn name(country: &str, kind: i32) -> String {
 }
 
 impl<S: Store> State<S> {
-    /// The policies, by country and type.
     pub fn number_policies(&self) -> impl Iterator<Item = NumberPolicy> + '_ {
         self.tables.scan(None)
     }

@@ -34,12 +34,12 @@ pub(crate) struct RequestRecord {
     /// Of the command, to tell a retry from a reused id.
     #[prost(bytes = "vec", tag = "3")]
     pub fingerprint: Vec<u8>,
-    /// Unless it came to numbers.
+    /// An outcome that consists of numbers is not stored here.
     #[prost(message, optional, tag = "4")]
     pub outcome: Option<Outcome>,
     #[prost(uint64, tag = "5")]
     pub kept_until_ms: u64,
-    /// Of an outcome that is numbers.
+    /// Only an outcome that consists of numbers uses this.
     #[prost(uint64, tag = "6")]
     pub revision: u64,
     #[prost(message, repeated, tag = "7")]
@@ -80,10 +80,9 @@ pub(crate) fn name(principal: &str, request_id: &str) -> RequestName {
     digest.first_chunk().copied().unwrap_or_default()
 }
 
-/// What is known of a request.
 pub(crate) enum Seen {
     New,
-    /// Answered before, with this.
+    /// The request was answered before, with this outcome.
     Same(Box<Outcome>),
     /// The id was used for something else.
     Other,

@@ -23,7 +23,7 @@ pub(crate) const EXTENSIONS_MAX: u32 = 2;
 pub(crate) struct ReservationRecord {
     #[prost(uint32, tag = "1")]
     pub tenant: u32,
-    /// In order.
+    /// The numbers are sorted.
     #[prost(uint64, repeated, tag = "2")]
     pub numbers: Vec<u64>,
     #[prost(uint64, tag = "3")]
@@ -44,7 +44,6 @@ pub(super) fn sequence(prefix: &str, id: &str) -> Option<u64> {
 }
 
 impl<S: Store> State<S> {
-    /// A reservation that holds numbers.
     pub fn reservation(&self, id: &str) -> Option<Reservation> {
         let seq = sequence("res", id)?;
         Some(self.reservation_view(seq, &self.tables.get(key::bytes(seq))?))

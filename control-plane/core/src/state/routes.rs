@@ -5,7 +5,6 @@ use proto::raft::{Done, Reason, outcome};
 
 use super::{Answer, State, Step, Store, refuse};
 
-/// Most routes of a mesh.
 pub(crate) const ROUTES_MAX: usize = 1_000_000;
 
 impl<S: Store> State<S> {

@@ -20,7 +20,6 @@ use super::store::{Memory, Overlay, Store};
 pub struct TableChange {
     /// Key: one byte for the table, then the record's name.
     pub key: Vec<u8>,
-    /// Encoded record.
     pub value: Option<Bytes>,
 }
 
@@ -28,16 +27,15 @@ pub struct TableChange {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("table {table:?}, entry {entry} in key order")]
 pub struct TableError {
-    /// First byte of the key.
+    /// The first byte of a key names its table.
     pub table: char,
-    /// Which entry.
     pub entry: usize,
 }
 
 /// What a table holds. Adding one: a byte never used before, and a line in `Index::load`.
 pub(crate) trait Record: Message + Default {
     const TABLE: u8;
-    /// Unique in its table.
+    /// The name is unique in its table.
     fn name(&self) -> String;
 }
 
@@ -71,13 +69,12 @@ impl Record for Trunk {
     }
 }
 
-/// Single values: `m` and a name.
+/// The key of a single value is `m` and its name.
 pub(crate) const META_TABLE: u8 = b'm';
 
 /// Audit rows: not hashed with the others, for their chain is a hash already.
 pub(crate) const AUDIT_TABLE: u8 = b'A';
 
-/// Single values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Meta {
     Cluster,
@@ -87,7 +84,7 @@ pub(crate) enum Meta {
     Generation,
     LogTime,
     Revision,
-    /// Names reservations and port orders.
+    /// Reservations and port orders take their ids from this.
     Sequence,
 }
 
@@ -200,7 +197,6 @@ impl<S: Store> Tables<S> {
         entries.filter_map(|(key, value)| Some((Name(key), R::decode(value.as_ref()).ok()?)))
     }
 
-    /// Everything of one table, as stored.
     pub(crate) fn raw<'a, R: Row>(
         &'a self,
     ) -> impl Iterator<Item = (Name<S::Bytes<'a>>, S::Bytes<'a>)> + use<'a, R, S> {
@@ -300,7 +296,7 @@ impl<S: Store> Tables<S> {
         self.changed.insert(key, Some(value));
     }
 
-    /// What `put_plain` stored.
+    /// Reads what `put_plain` stored.
     pub(crate) fn plain<M: Message + Default>(&self, key: &[u8]) -> Option<M> {
         M::decode(self.store.get(key)?.as_ref()).ok()
     }
@@ -316,7 +312,6 @@ impl<S: Store> Tables<S> {
         self.hash.to_bytes()
     }
 
-    /// Everything, by key.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (S::Bytes<'_>, S::Bytes<'_>)> {
         self.store.range(Bound::Unbounded, Bound::Unbounded)
     }
@@ -325,7 +320,6 @@ impl<S: Store> Tables<S> {
         &self.store
     }
 
-    /// Number of entries.
     pub(crate) fn len(&self) -> usize {
         self.store.len()
     }

@@ -149,7 +149,6 @@ async fn change(command: Numbers, to: To<'_>) -> Result<()> {
     show::one(number, printer)
 }
 
-/// What changes a range.
 async fn change_range(command: Numbers, (mesh, printer): To<'_>) -> Result<()> {
     let (changed, done) = match command {
         Numbers::Block { reason, range, filter } => {

@@ -11,7 +11,6 @@ use crate::docs::{self, CandidateDoc};
 use crate::table::{Layout, Printer, or_dash};
 use crate::values::{State, Type, moment, tags};
 
-/// A number.
 #[derive(Serialize, Debug, Clone, PartialEq, Eq)]
 pub(super) struct NumberDoc {
     e164: String,
@@ -109,14 +108,12 @@ pub(super) fn one(number: Option<Number>, printer: &Printer) -> Result<()> {
     printer.list(&NumberDoc::from(number), &HEAD, &rows)
 }
 
-/// Several.
 pub(super) fn many(numbers: Vec<Number>, printer: &Printer) -> Result<()> {
     let rows: Vec<Vec<String>> = numbers.iter().map(row).collect();
     let documents: Vec<NumberDoc> = numbers.into_iter().map(Into::into).collect();
     printer.list(&documents, &HEAD, &rows)
 }
 
-/// One reservation.
 pub(super) fn reservation(found: Option<Reservation>, printer: &Printer) -> Result<()> {
     let found = found.unwrap_or_default();
     let rows = [reservation_row(&found)];

@@ -33,7 +33,6 @@ const KEY_TTL: u32 = 300;
 /// a resolver that has forgotten them must ask the parent zone first (RFC 9199).
 const SERVER_TTL: u32 = 3_600;
 
-/// What is configured.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
     /// The SIP domain, and the zone.
@@ -42,13 +41,11 @@ pub struct Settings {
     pub servers: Vec<(Name, Vec<IpAddr>)>,
     /// Seconds, of all that tells of POPs; also of negative answers.
     pub ttl: u32,
-    /// Where clients are.
     pub regions: Regions,
     /// Shares of POPs among those of one priority.
     pub weights: BTreeMap<String, u16>,
 }
 
-/// SIP over what.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Transport {
     Udp,
@@ -163,12 +160,10 @@ impl Zone {
         Self { signer, ..self }
     }
 
-    /// Who signs.
     pub fn signer(&self) -> Option<&Arc<Signer>> {
         self.signer.as_ref()
     }
 
-    /// What is configured.
     pub const fn settings(&self) -> &Settings {
         &self.settings
     }

@@ -15,17 +15,14 @@ const EMPTY: Duration = Duration::from_secs(3);
 
 macro_rules! standings {
     ($($(#[$doc:meta])* $name:ident = $label:literal,)+) => {
-        /// What a POP says of itself.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum Standing {
             $($(#[$doc])* $name,)+
         }
 
         impl Standing {
-            /// All of them.
             pub const ALL: &'static [Self] = &[$(Self::$name,)+];
 
-            /// As its page says it.
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$name => $label,)+ }
             }
@@ -34,7 +31,6 @@ macro_rules! standings {
 }
 
 standings! {
-    /// Takes calls.
     Serving = "serving",
     /// Takes no new calls; those it has stay.
     Cordoned = "cordoned",
@@ -49,15 +45,12 @@ standings! {
 /// How the routes to the POP's prefixes are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Announcement {
-    /// There.
     Announced,
     /// There, for those who have no other way (65535:0, RFC 8326).
     Leaving,
-    /// Not there.
     Withdrawn,
 }
 
-/// The machine.
 #[derive(Debug, Default)]
 pub struct Announcer {
     /// Nothing is known at first: routes are then left as they are.

@@ -6,7 +6,7 @@ use bytes::{Buf, Bytes, BytesMut};
 
 /// A message may be so long: an extended UPDATE (RFC 8654) and headers, with room for mirroring.
 pub const MESSAGE_BYTES_MAX: usize = 256 * 1024;
-/// Version, length, type.
+/// The header holds version, length and type.
 const HEADER_BYTES: usize = 6;
 const PEER_HEADER_BYTES: usize = 42;
 const VERSION: u8 = 3;
@@ -14,7 +14,6 @@ const VERSION: u8 = 3;
 /// Why a stream is not BMP, or no longer: the connection is of no more use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// Not version 3.
     #[error("a message of BMP version {0}, not 3")]
     Version(u8),
     /// Shorter than its own header, or longer than any message.
@@ -28,21 +27,14 @@ pub enum FrameError {
 /// RFC 7854 §4.1: message types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// A route, as an UPDATE.
     RouteMonitoring,
-    /// Counters.
     StatisticsReport,
-    /// A BGP session ended.
     PeerDown,
-    /// A BGP session began.
     PeerUp,
-    /// The first message.
     Initiation,
-    /// The last one.
     Termination,
-    /// Messages as they came.
     RouteMirroring,
-    /// To be ignored.
+    /// Messages of unknown types are ignored.
     Unknown(u8),
 }
 
@@ -70,48 +62,38 @@ impl From<u8> for Kind {
 /// A BGP session of a router, as BMP names it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PeerKey {
-    /// Of the neighbor.
     pub address: IpAddr,
     /// Tells routing instances apart.
     pub distinguisher: u64,
 }
 
-/// Which table of a router's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rib {
-    /// As received.
+    /// The table holds routes as they were received.
     AdjInPre,
-    /// As accepted.
+    /// The table holds the routes that policy accepted.
     AdjInPost,
-    /// RFC 8671: as sent.
+    /// The table holds routes as they were sent (RFC 8671).
     AdjOut,
-    /// RFC 9069: as chosen.
+    /// The table holds the routes that the router chose (RFC 9069).
     Local,
-    /// A peer type nobody knows.
     Unknown,
 }
 
 /// RFC 7854 §4.2. Its timestamp is left alone: routers fill in boot times; order is the stream's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PeerHeader {
-    /// Which session.
     pub key: PeerKey,
-    /// Which table.
     pub rib: Rib,
-    /// The neighbor's AS.
     pub asn: u32,
     /// AS numbers have two bytes in this message (the A flag).
     pub short_asns: bool,
 }
 
-/// One BMP message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frame {
-    /// Type.
     pub kind: Kind,
-    /// Of the types that have one.
     pub peer: Option<PeerHeader>,
-    /// What follows the headers.
     pub body: Bytes,
 }
 

@@ -17,13 +17,12 @@ const SHAKY: Duration = Duration::from_secs(60);
 const FLAPS: usize = 2;
 pub(super) const FLAP_WINDOW: Duration = Duration::from_secs(600);
 const FLAPPING: f64 = 4.0;
-/// Less R than this is nothing.
+/// A penalty of less R than this is ignored.
 const NOTHING: f64 = 0.25;
 
 /// How urgently a way is to be left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum Drain {
-    /// Not at all.
     #[default]
     No,
     /// Somebody asks for it: it still carries.
@@ -34,10 +33,9 @@ pub enum Drain {
     Withdrawn,
 }
 
-/// Something BGP holds against a way.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Reason {
-    /// No route any more, since then.
+    /// There has been no route since then.
     Withdrawn(Instant),
     /// RFC 8326.
     GracefulShutdown,
@@ -54,7 +52,6 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// All, by their labels.
     pub const NAMES: &'static [&'static str] = &[
         "withdrawn",
         "graceful_shutdown",
@@ -65,7 +62,7 @@ impl Reason {
         "rpki_invalid",
     ];
 
-    /// As a label of metrics.
+    /// Metrics use this name as a label.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Withdrawn(_) => "withdrawn",
@@ -78,7 +75,6 @@ impl Reason {
         }
     }
 
-    /// For people.
     pub fn sentence(&self, now: Instant) -> String {
         match self {
             Self::Withdrawn(at) => {
@@ -123,22 +119,20 @@ impl Reason {
 /// What speaks against sending to an address by an upstream; nothing by default.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Hint {
-    /// In R.
     pub risk: f64,
     /// Copies are worth it.
     pub shaky: bool,
-    /// To be left while there is something else.
+    /// A drained way is avoided while there is another.
     pub drain: Drain,
     /// When the route became another one: what was measured before was measured elsewhere.
     pub changed: Option<Instant>,
     /// ASes between the upstream and the destination's own, both not counted; sorted.
     pub transit: Arc<[u32]>,
-    /// Why.
     pub reasons: Vec<Reason>,
 }
 
 impl Hint {
-    /// Is it worth telling, after `before`?
+    /// Tells whether the change from `before` is worth reporting.
     pub(super) fn differs(&self, before: &Self) -> bool {
         let flags =
             (self.shaky, self.drain, self.changed) != (before.shaky, before.drain, before.changed);
@@ -190,7 +184,7 @@ impl Hint {
         self.reasons.push(Reason::RpkiInvalid(origin, prefix));
     }
 
-    /// Does time alone change it?
+    /// Tells whether time alone changes the hint.
     pub(super) fn is_restless(&self) -> bool {
         self.shaky
             || self

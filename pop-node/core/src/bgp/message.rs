@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use super::frame::PeerHeader;
 use super::prefix::Prefix;
 
-/// A mark on a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Community {
     /// RFC 1997: an AS and a value of its.
@@ -29,7 +28,6 @@ impl fmt::Display for Community {
     }
 }
 
-/// Why a text is no community.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("neither two numbers of 16 bits nor three of 32, with colons between")]
 pub struct NotACommunity;
@@ -37,7 +35,7 @@ pub struct NotACommunity;
 impl std::str::FromStr for Community {
     type Err = NotACommunity;
 
-    /// As `65010:70` or `65010:1:2`.
+    /// Reads `65010:70` or `65010:1:2`.
     fn from_str(text: &str) -> Result<Self, NotACommunity> {
         let parts = text.split(':').map(str::parse).collect::<Result<Vec<u32>, _>>();
         match parts.map_err(|_| NotACommunity)?.as_slice() {
@@ -48,25 +46,21 @@ impl std::str::FromStr for Community {
     }
 }
 
-/// One route's destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Nlri {
-    /// Where to.
     pub prefix: Prefix,
     /// Tells several routes to it apart (RFC 7911); else 0.
     pub path_id: u32,
 }
 
-/// How a route goes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Attributes {
     /// AS_PATH, nearest first; sets are part of it.
     pub as_path: Vec<u32>,
     /// Its last AS; none if a set is last (RFC 6811 §2), or there is no path.
     pub origin: Option<u32>,
-    /// Next hop.
     pub next_hop: Option<IpAddr>,
-    /// Communities and large communities.
+    /// Large communities are included.
     pub communities: Vec<Community>,
 }
 
@@ -77,41 +71,29 @@ pub struct Update {
     pub withdrawn: Vec<Nlri>,
     /// Reachable by `attributes`; those that nobody cares for may be missing.
     pub announced: Vec<Nlri>,
-    /// Of all announced.
+    /// All announced routes share these.
     pub attributes: Attributes,
-    /// How many were withdrawn in all.
     pub withdrawn_total: u32,
-    /// How many were announced in all.
     pub announced_total: u32,
 }
 
-/// A BMP message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Message {
-    /// The router says who it is.
     Initiation {
-        /// sysName, shortened.
+        /// This is the router's sysName, shortened.
         name: Option<String>,
     },
-    /// The router ends the session.
     Termination,
-    /// A BGP session is established.
     PeerUp {
-        /// Which.
         peer: PeerHeader,
-        /// The router's own AS there.
         own_asn: u32,
     },
     /// A BGP session ended, or is not there.
     PeerDown {
-        /// Which.
         peer: PeerHeader,
     },
-    /// Routes.
     Routes {
-        /// Of which session.
         peer: PeerHeader,
-        /// Which.
         update: Update,
     },
     /// It cannot be read: what it says is unknown.

@@ -3,7 +3,6 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Addresses that share their first bits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Prefix {
     /// All other bits are zero.
@@ -27,17 +26,14 @@ impl Prefix {
         Some(Self { first, length })
     }
 
-    /// Of so many bits.
     pub const fn length(&self) -> u8 {
         self.length
     }
 
-    /// Of IPv6?
     pub const fn is_ipv6(&self) -> bool {
         self.first.is_ipv6()
     }
 
-    /// Its lowest and its highest address.
     pub fn range(&self) -> std::ops::RangeInclusive<IpAddr> {
         let last = match self.first {
             IpAddr::V4(v4) => {
@@ -65,7 +61,6 @@ impl fmt::Debug for Prefix {
     }
 }
 
-/// Why a text is no prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("not an address, a slash and a length")]
 pub struct NotAPrefix;

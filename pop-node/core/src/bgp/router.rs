@@ -32,10 +32,9 @@ macro_rules! ignored {
         }
 
         impl Ignored {
-            /// All of them.
             pub const ALL: &'static [Self] = &[$(Self::$name,)+];
 
-            /// As a label of metrics.
+            /// Metrics use this name as a label.
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$name => $label,)+ }
             }
@@ -56,11 +55,10 @@ ignored! {
     Malformed = "malformed",
     /// A route to an address of interest, and no room for it.
     NoRoom = "no_room",
-    /// Statistics, mirrored messages, unknown types.
+    /// This covers statistics, mirrored messages and unknown types.
     Other = "other",
-    /// Of a neighbor that is no upstream's.
+    /// The neighbor belongs to no upstream.
     OtherNeighbor = "other_neighbor",
-    /// A peer type nobody knows.
     UnknownPeerType = "unknown_peer_type",
 }
 
@@ -70,10 +68,10 @@ pub(super) struct NeighborState {
     pub(super) asn: u32,
     /// The router's AS there; `Some` while the BGP session is up.
     pub(super) own_asn: Option<u32>,
-    /// Spoken of in this BMP session.
+    /// The router has mentioned the neighbor in this BMP session.
     told: bool,
     pub(super) since: Instant,
-    /// Since when what is known of it waits to be told again by a session that lasts.
+    /// What is known of it has waited since then to be told again by a session that lasts.
     unconfirmed: Option<Instant>,
     pub(super) downs: u64,
     /// Nothing it says is believed until all is told anew.
@@ -107,7 +105,7 @@ impl NeighborState {
         if self.is_post() { &self.post } else { &self.pre }
     }
 
-    /// Is [`Self::table`] what the router accepted?
+    /// Tells whether [`Self::table`] holds what the router accepted.
     pub(super) fn is_post(&self) -> bool {
         !self.post.is_empty()
     }
@@ -141,7 +139,7 @@ impl NeighborState {
     }
 }
 
-/// Addresses of interest, and since when.
+/// Each address has been of interest since its instant.
 pub(super) type Interest = BTreeMap<IpAddr, Instant>;
 
 /// What is to be judged anew: prefixes, because wide ones cover all addresses each time they are told.
@@ -205,7 +203,7 @@ pub(super) struct Context<'a> {
 #[derive(Debug)]
 pub(super) struct Router {
     pub(super) session: Option<Session>,
-    /// When the session began, or ended.
+    /// The session began or ended then.
     pub(super) since: Instant,
     /// Of the present session, or of the last one.
     pub(super) began: Instant,
@@ -408,7 +406,6 @@ impl Router {
         }
     }
 
-    /// What time changes.
     pub(super) fn settle(&mut self, now: Instant, dirty: &mut Dirty) {
         let connected = self.session.is_some();
         for neighbor in self.neighbors.values_mut() {
@@ -463,7 +460,7 @@ enum What {
     Routes(Update),
 }
 
-/// How many routes found no room.
+/// Returns how many routes found no room.
 fn learn(
     table: &mut Table,
     update: Update,

@@ -10,9 +10,7 @@ use super::prefix::Prefix;
 /// many bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Vrp {
-    /// Which.
     pub prefix: Prefix,
-    /// Bits of the longest one.
     pub max_length: u8,
     /// By whom; 0: by nobody (RFC 6483 §4).
     pub asn: u32,
@@ -21,10 +19,8 @@ pub struct Vrp {
 /// What RPKI says of a route's origin (RFC 6811 §2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Validity {
-    /// Nothing.
     #[default]
     NotFound,
-    /// It is allowed.
     Valid,
     /// Others are allowed, it is not.
     Invalid,
@@ -56,17 +52,14 @@ impl Vrps {
         Self { all: BTreeSet::new(), complete }
     }
 
-    /// How many.
     pub fn len(&self) -> usize {
         self.all.len()
     }
 
-    /// None?
     pub fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 
-    /// Does one of this prefix matter?
     pub fn wants(&self, prefix: &Prefix) -> bool {
         self.complete.range(prefix.range()).next().is_some()
     }
@@ -76,7 +69,6 @@ impl Vrps {
         !addresses.is_subset(&self.complete)
     }
 
-    /// Adds or takes away one.
     pub(super) fn change(&mut self, vrp: Vrp, announced: bool) {
         if announced {
             self.all.insert(vrp);

@@ -29,7 +29,7 @@ const UNSUPPORTED_VERSION: u16 = 4;
 /// When to ask again and how long to believe (RFC 8210 §6).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
-    /// Ask for changes after so long.
+    /// The cache is asked for changes after this long.
     pub refresh: Duration,
     /// What was told is forgotten after so long.
     pub expire: Duration,
@@ -54,46 +54,35 @@ pub enum Pdu {
     Notify(State),
     /// Cache Response: what was asked for follows.
     Response {
-        /// Session ID.
         session: u16,
     },
-    /// IPv4 Prefix or IPv6 Prefix.
     Record {
-        /// Which.
         vrp: Vrp,
-        /// Or withdrawn.
         announced: bool,
     },
-    /// End of Data.
     End {
-        /// It is so up to there.
         state: State,
-        /// From when to when.
         timing: Timing,
     },
     /// Cache Reset: it cannot tell what changed since.
     Reset,
-    /// Error Report, with this code.
     Error(u16),
-    /// Router keys.
+    /// Router keys end up here.
     Other,
 }
 
-/// Which state of a cache's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct State {
-    /// Session ID.
     pub session: u16,
-    /// Serial number, wraps.
+    /// The serial number wraps.
     pub serial: u32,
 }
 
-/// What to ask.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Query {
-    /// Reset Query: everything.
+    /// A Reset Query asks for everything.
     All,
-    /// Serial Query: what changed since.
+    /// A Serial Query asks what has changed since this state.
     Since(State),
 }
 
@@ -103,19 +92,15 @@ pub enum Leave {
     /// The other end closed it, or it broke.
     #[error("closed by the cache, or broken")]
     Closed,
-    /// It reports an error.
     #[error("the cache reports error {0} (RFC 8210 §12)")]
     Error(u16),
-    /// Not RTR.
     #[error("what it says cannot be read as RTR (RFC 8210 §5)")]
     Malformed,
     /// It owes an answer.
     #[error("no answer, or no end of it")]
     Silent,
-    /// More records than anybody needs.
     #[error("more than 65536 records for addresses of interest")]
     TooMany,
-    /// The cache cannot be reached.
     #[error("cannot be reached")]
     Unreachable,
     /// A PDU that nothing asked for, of another session or version.
@@ -127,7 +112,6 @@ pub enum Leave {
 }
 
 impl Leave {
-    /// All, by their labels in metrics.
     pub const NAMES: &'static [&'static str] = &[
         "closed",
         "error",
@@ -139,7 +123,7 @@ impl Leave {
         "version",
     ];
 
-    /// As a label of metrics.
+    /// Metrics use this name as a label.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Closed => "closed",
@@ -156,43 +140,45 @@ impl Leave {
 
 #[derive(Debug, Clone)]
 enum Phase {
-    /// No connection.
     Away,
-    /// Nothing is owed.
     Idle,
     /// A query is under way.
-    Asked { query: Query, since: Instant },
+    Asked {
+        query: Query,
+        since: Instant,
+    },
     /// An answer comes: what it says of wanted prefixes.
-    Told { vrps: Vrps, session: u16, begun: Instant, heard: Instant },
+    Told {
+        vrps: Vrps,
+        session: u16,
+        begun: Instant,
+        heard: Instant,
+    },
 }
 
 /// What is known, for people and metrics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RtrReport {
-    /// Which of the caches is connected.
     pub cache: Option<usize>,
-    /// Protocol version.
     pub version: u8,
     /// What it told to the end, and when.
     pub told: Option<(State, Instant)>,
-    /// Records kept.
     pub records: usize,
     /// When they are forgotten unless told anew.
     pub expires: Option<Instant>,
 }
 
-/// The machine.
 #[derive(Debug)]
 pub struct Rtr {
     interest: Arc<BTreeSet<IpAddr>>,
     vrps: Arc<Vrps>,
-    /// Told to the end then.
+    /// The cache last completed an answer then.
     fresh: Option<Instant>,
     timing: Timing,
     /// Which of the caches is, or was, connected, and its version of the protocol.
     cache: usize,
     version: u8,
-    /// Since when that is not the newest.
+    /// What is known has been out of date since then.
     old: Option<Instant>,
     /// It answered in that version.
     agreed: bool,
@@ -205,7 +191,6 @@ pub struct Rtr {
 }
 
 impl Rtr {
-    /// Nothing known.
     pub fn new() -> Self {
         Self {
             interest: Arc::default(),
@@ -224,12 +209,10 @@ impl Rtr {
         }
     }
 
-    /// What is known, for [`super::Bgp::set_vrps`].
     pub const fn vrps(&self) -> &Arc<Vrps> {
         &self.vrps
     }
 
-    /// Protocol version of queries.
     pub const fn version(&self) -> u8 {
         self.version
     }
@@ -401,12 +384,10 @@ impl Rtr {
         self.fresh.map(|at| at + self.timing.expire)
     }
 
-    /// What to send, if anything.
     pub fn poll_query(&mut self) -> Option<Query> {
         self.query.take()
     }
 
-    /// Everything that is known.
     pub fn report(&self) -> RtrReport {
         RtrReport {
             cache: (!matches!(self.phase, Phase::Away)).then_some(self.cache),

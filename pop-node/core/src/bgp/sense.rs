@@ -21,7 +21,6 @@ const ALL_OF_TEN: usize = 9;
 pub enum Distrust {
     /// A message that cannot be read: what it said is missing.
     Malformed,
-    /// Withdrawals that mean nothing.
     OnlyWithdraws,
     /// The AS paths of all routes became longer or shorter at once.
     LengthsChanged,
@@ -30,7 +29,7 @@ pub enum Distrust {
 }
 
 impl Distrust {
-    /// As a label of metrics.
+    /// Metrics use this name as a label.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Malformed => "malformed",
@@ -40,7 +39,6 @@ impl Distrust {
         }
     }
 
-    /// For people.
     pub const fn sentence(self) -> &'static str {
         match self {
             Self::Malformed => "a message that cannot be read: what it said is missing",
@@ -53,7 +51,7 @@ impl Distrust {
     }
 }
 
-/// What a route is compared by.
+/// Routes are compared by this.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Trait {
     length: u16,
@@ -67,7 +65,6 @@ impl Trait {
     }
 }
 
-/// Follows one table of one session.
 #[derive(Debug, Default)]
 pub(super) struct Sense {
     announced: u64,

@@ -29,13 +29,11 @@ const CLEAN_EVERY: Duration = Duration::from_secs(60);
 /// A BGP neighbor of a router that is an upstream of ours.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Neighbor {
-    /// Only this router's; else any router's.
+    /// `None` matches the neighbor at any router.
     pub router: Option<IpAddr>,
-    /// The neighbor's address.
     pub address: IpAddr,
 }
 
-/// How the operator reads communities.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Policy {
     /// Routes with one of these are to be left.
@@ -44,25 +42,20 @@ pub struct Policy {
     pub cost: Vec<(Community, f64)>,
 }
 
-/// Facts of the configuration.
 #[derive(Debug, Clone, Default)]
 pub struct BgpConfig {
-    /// Routers that may connect.
     pub routers: Vec<IpAddr>,
     /// Of each upstream, in the order of our overlay addresses.
     pub upstreams: Vec<Vec<Neighbor>>,
-    /// Communities.
     pub policy: Policy,
 }
 
-/// A router's connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Session(pub u64);
 
 /// Why a connection is closed, by us or because it is of no use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Hangup {
-    /// The stream is no BMP.
     #[error(transparent)]
     Frame(#[from] FrameError),
     /// There are new addresses of interest: the router is to send all again.
@@ -74,22 +67,18 @@ pub enum Hangup {
     /// The other end closed it, or it broke.
     #[error("closed by the router, or broken")]
     Closed,
-    /// A message before Initiation.
     #[error("a message before Initiation (RFC 7854 §4.3)")]
     NotIntroduced,
     /// The router connected again.
     #[error("the router connected again")]
     Replaced,
-    /// The router said so.
     #[error("terminated by the router")]
     Terminated,
-    /// No router of the configuration.
     #[error("not a router of [bgp] routers")]
     Unknown,
 }
 
 impl Hangup {
-    /// All, by their labels in metrics.
     pub const NAMES: &'static [&'static str] = &[
         "asked_again",
         "closed",
@@ -101,7 +90,7 @@ impl Hangup {
         "unknown_router",
     ];
 
-    /// As a label of metrics.
+    /// Metrics use this name as a label.
     pub const fn name(self) -> &'static str {
         match self {
             Self::AskedAgain => "asked_again",
@@ -116,38 +105,27 @@ impl Hangup {
     }
 }
 
-/// What the station wants.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
     /// Close this session; it is over for the station already.
     Close(Session, Hangup),
     /// An alarm: what this router tells of this neighbor is not believed until it told all again.
-    Distrusted {
-        /// Which router.
-        router: IpAddr,
-        /// Its neighbor.
-        neighbor: IpAddr,
-        /// Why.
-        why: Distrust,
-    },
+    Distrusted { router: IpAddr, neighbor: IpAddr, why: Distrust },
     /// What speaks against sending to `address` by `upstream` is this now.
     Hint {
-        /// Counted from zero.
+        /// Upstreams are counted from zero.
         upstream: u8,
         /// Of another POP, or of a carrier.
         address: IpAddr,
-        /// All of it.
         hint: Hint,
     },
 }
 
-/// The machine.
 #[derive(Debug)]
 pub struct Bgp {
     config: BgpConfig,
     routers: BTreeMap<IpAddr, Router>,
     interest: Interest,
-    /// Who may originate which prefix.
     vrps: Arc<Vrps>,
     ways: BTreeMap<(IpAddr, u8), Way>,
     /// Ways whose hint is to be told.
@@ -165,7 +143,6 @@ pub struct Bgp {
 }
 
 impl Bgp {
-    /// Nobody connected yet.
     pub fn new(config: BgpConfig, now: Instant) -> Self {
         let routers = config.routers.iter().map(|address| (*address, Router::new(now))).collect();
         Self {
@@ -234,7 +211,6 @@ impl Bgp {
         Ok(session)
     }
 
-    /// A connection is no more.
     pub fn disconnect(&mut self, session: Session, now: Instant) {
         let mut routers = self.routers.values_mut();
         if let Some(router) = routers.find(|router| router.session == Some(session)) {
@@ -281,7 +257,6 @@ impl Bgp {
         heard
     }
 
-    /// Time has come.
     pub fn handle_timeout(&mut self, now: Instant) {
         if now < self.tick {
             return self.judge_some(now);
@@ -309,13 +284,11 @@ impl Bgp {
         self.judge_all(&dirty, now);
     }
 
-    /// When to call [`Self::handle_timeout`].
     pub fn poll_timeout(&self) -> Instant {
         // What waits is due already.
         if self.pending.is_empty() { self.tick } else { self.cleaned }
     }
 
-    /// What to do next.
     pub fn poll_event(&mut self) -> Option<Event> {
         if let Some((session, why)) = self.closing.pop() {
             return Some(Event::Close(session, why));

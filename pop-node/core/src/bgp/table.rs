@@ -17,7 +17,7 @@ use super::sense::{Distrust, Sense, Trait};
 
 /// Routes kept of one table: a few for each address of interest.
 const ROUTES_MAX: usize = 16_384;
-/// And of those to one prefix (RFC 7911).
+/// At most this many routes to one prefix are kept (RFC 7911).
 const PATHS_MAX: usize = 64;
 /// A dump comes in thousands of routes a second, afterwards a full table changes in tens.
 const WINDOW: Duration = Duration::from_secs(5);
@@ -65,7 +65,7 @@ impl RoutePath {
     }
 }
 
-/// FNV-1a.
+/// The variant is FNV-1a.
 struct Fnv(u64);
 
 impl Default for Fnv {
@@ -85,20 +85,20 @@ impl Fnv {
 #[derive(Debug)]
 pub(super) struct Route {
     pub(super) path: Arc<RoutePath>,
-    /// Announced and not withdrawn.
+    /// The route is announced and not withdrawn.
     pub(super) present: bool,
-    /// Of a session before this one.
+    /// The route comes from an earlier session.
     stale: bool,
-    /// When it became as it is.
+    /// The route last changed then.
     pub(super) since: Instant,
-    /// How often it went away; wraps.
+    /// The count wraps.
     pub(super) withdrawals: u32,
-    /// As it was a while ago.
+    /// The route looked like this a while ago.
     before: Trait,
 }
 
 impl Route {
-    /// True if it was there.
+    /// Returns whether the route was there.
     fn withdraw(&mut self, now: Instant) -> bool {
         let there = self.present;
         if there {
@@ -113,17 +113,15 @@ impl Route {
 /// What became of a route that was announced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Learned {
-    /// As it was: routers repeat themselves.
+    /// Nothing changed: routers repeat themselves.
     Same,
-    /// New, back, or another one.
+    /// The route is new, back or different.
     Changed,
-    /// Not kept.
     NoRoom,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Dump {
-    /// Nothing came yet.
     Awaited,
     /// Since `begun`; so many `routes` since `window`.
     Running {
@@ -139,7 +137,6 @@ pub(super) struct Table {
     routes: BTreeMap<Nlri, Route>,
     /// How many of them have a prefix of this family (IPv6?) and length.
     lengths: BTreeMap<(bool, u8), usize>,
-    /// How many of them are stale.
     stale: usize,
     dump: Dump,
     sense: Sense,
@@ -184,7 +181,6 @@ impl Table {
         }
     }
 
-    /// A route came.
     pub(super) fn announce(&mut self, nlri: Nlri, path: &Arc<RoutePath>, now: Instant) -> Learned {
         if let Some(route) = self.routes.get_mut(&nlri) {
             let moved = route.path.hash != path.hash;

@@ -18,7 +18,7 @@ use super::table::{Route, RoutePath};
 
 /// ASes of a path that standbys are compared by.
 const TRANSIT_MAX: usize = 16;
-/// Withdrawals remembered, to count flaps.
+/// This many withdrawals are remembered, to count flaps.
 const LOSSES_MAX: usize = 8;
 
 /// A route's place: router, neighbor, after its policy or before, destination.
@@ -60,11 +60,10 @@ pub(super) struct Way {
 pub(super) struct Elsewhere {
     /// By one of them there is a route, or nothing is known against one.
     pub(super) reachable: bool,
-    /// And RPKI does not speak against it.
+    /// RPKI does not speak against it either.
     pub(super) allowed: bool,
 }
 
-/// What the tables say of it.
 pub(super) enum Outlook {
     Unknown,
     Withdrawn { since: Instant },
@@ -180,7 +179,6 @@ impl Way {
         }
     }
 
-    /// What speaks against it.
     pub(super) fn hint(
         &self,
         outlook: &Outlook,

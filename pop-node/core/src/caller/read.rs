@@ -16,11 +16,10 @@ use crate::sip::{Headers, NameAddr, Request};
 /// Addresses of one header that are tried. RFC 3325 §9.1 allows two.
 const ADDRESSES_MAX: usize = 4;
 
-/// What [`identify`] found.
 pub struct Identified {
     /// The caller's number, also if it is withheld.
     pub number: Option<E164>,
-    /// For the half where the call leaves.
+    /// This goes to the half where the call leaves.
     pub caller: Box<Caller>,
     /// The body has a part that must be understood and is not (RFC 5621 §8).
     pub needs_unknown_part: bool,

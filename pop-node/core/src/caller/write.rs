@@ -14,13 +14,10 @@ use crate::sip::{HeaderName, Headers, NameAddr, Request, Text, Uri};
 
 /// A caller, to be introduced to a trunk.
 pub struct Introduction<'a> {
-    /// What came with the setup.
     pub caller: &'a Caller,
-    /// The number in it, checked.
+    /// This is the number of `caller`, once checked.
     pub number: Option<&'a E164>,
-    /// Who is called.
     pub called: &'a E164,
-    /// Where the call leaves.
     pub trunk: &'a Trunk,
 }
 

@@ -14,17 +14,11 @@ pub const PACKET_MS_MAX: usize = 200;
 /// Largest Opus packet we make (RFC 6716 §3.4: one frame has at most 1275 bytes).
 const OPUS_BYTES_MAX: usize = 1_276;
 
-/// Why a codec refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// The codec cannot work at this sample rate.
     #[error("{name} does not run at {rate} Hz", name = .codec.name())]
-    SampleRate {
-        /// The codec.
-        codec: Codec,
-        /// The rate asked for.
-        rate: u32,
-    },
+    SampleRate { codec: Codec, rate: u32 },
     /// There is neither decoder nor encoder for it.
     #[error("{name} is only relayed", name = .0.name())]
     Relayed(Codec),
@@ -80,12 +74,11 @@ impl Decoder {
         Ok(Self { codec, rate, decoding, concealer })
     }
 
-    /// The codec.
     pub const fn codec(&self) -> Codec {
         self.codec
     }
 
-    /// Samples per second it produces.
+    /// The rate is in samples per second.
     pub const fn rate(&self) -> u32 {
         self.rate
     }
@@ -205,12 +198,11 @@ impl Encoder {
         Ok(Self { codec, rate, encoding })
     }
 
-    /// The codec.
     pub const fn codec(&self) -> Codec {
         self.codec
     }
 
-    /// Samples per second it takes.
+    /// The rate is in samples per second.
     pub const fn rate(&self) -> u32 {
         self.rate
     }

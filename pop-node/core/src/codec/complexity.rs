@@ -9,7 +9,6 @@ const STEPS: [(u8, f64); 4] = [(10, 0.60), (5, 0.75), (2, 0.85), (0, f64::INFINI
 /// A better step is taken only this far below its limit.
 const MARGIN: f64 = 0.20;
 
-/// The complexity in use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Complexity {
     step: usize,

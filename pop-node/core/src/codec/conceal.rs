@@ -14,14 +14,13 @@
     reason = "history is longer than two of the longest pitch periods and the window; audio arithmetic"
 )]
 
-/// Compared to find the pitch.
+/// Windows of this length are compared to find the pitch.
 const WINDOW_MS: usize = 7;
-/// From the first made-up sample to silence.
+/// Made-up audio fades to silence within this time.
 const FADE_MS: usize = 50;
 /// Pitch periods that are repeated at most.
 const PERIODS: usize = 2;
 
-/// Conceals losses at one sample rate.
 #[derive(Debug, Clone)]
 pub struct Concealer {
     rate: usize,
@@ -35,16 +34,16 @@ struct Loss {
     pitch: usize,
     /// The end of `history` as it was, its last quarter period bent to lead to its own beginning.
     cycle: Vec<f32>,
-    /// Next sample of `cycle`.
+    /// The next sample of `cycle` has this index.
     at: usize,
-    /// Samples made up so far.
+    /// This many samples have been made up so far.
     made: usize,
     /// What the first repeated sample lacks to continue the last real one.
     step: f32,
 }
 
 impl Concealer {
-    /// For `rate` samples per second.
+    /// `rate` is in samples per second.
     pub fn new(rate: u32) -> Self {
         let rate = rate as usize;
         Self { rate, history: vec![0; rate / 20], loss: None }

@@ -101,7 +101,6 @@ impl NoiseSuppressor {
         }
     }
 
-    /// A frame is full.
     fn frame(&mut self, bypass: bool) {
         if bypass {
             self.cleaned.copy_from_slice(&self.before);
@@ -132,7 +131,6 @@ impl fmt::Debug for NoiseSuppressor {
     }
 }
 
-/// Noise to test with.
 #[cfg(test)]
 pub(crate) mod test_noise {
     /// As a machine hall: random samples, low-passed a little, with an RMS of `level`.

@@ -28,7 +28,6 @@ pub(crate) use opus_config::OPUS_PAUSE_BYTES;
 pub use opus_config::{EncoderConfig, opus_has_fec, opus_is_pause};
 pub use relayed::Relayed;
 
-/// A voice codec the mesh carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Codec {
     /// G.711 µ-law (RFC 3551 §4.5.14).
@@ -52,7 +51,7 @@ impl Codec {
         Self::ALL.into_iter().chain(Relayed::ALL.map(Self::Relayed))
     }
 
-    /// Is it never decoded here?
+    /// A relayed codec is never decoded here.
     pub const fn is_relayed(self) -> bool {
         matches!(self, Self::Relayed(_))
     }
@@ -67,7 +66,7 @@ impl Codec {
         self.clock_rate() == 8_000
     }
 
-    /// The encoding name of `a=rtpmap`.
+    /// `a=rtpmap` uses this encoding name.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Pcmu => "PCMU",
@@ -163,7 +162,6 @@ impl From<Codec> for proto::call::Codec {
     }
 }
 
-/// The peer named no codec.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("codec is unspecified")]
 pub struct CodecUnspecified;

@@ -10,7 +10,6 @@ const DEFAULT_DBOV: u8 = 70;
 /// Louder than this is no background noise; a peer that says so means something else.
 const LOUDEST_DBOV: u8 = 40;
 
-/// Makes noise of a level.
 #[derive(Debug, Clone)]
 pub struct ComfortNoise {
     /// White noise has a standard deviation of 1/√3 of this.

@@ -3,7 +3,7 @@
 /// How to encode; only Opus has choices.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EncoderConfig {
-    /// Bits per second.
+    /// The rate is in bits per second.
     pub bitrate: u32,
     /// libopus complexity, 0 to 10: CPU against quality.
     pub complexity: u8,

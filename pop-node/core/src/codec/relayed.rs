@@ -13,20 +13,19 @@ pub enum Relayed {
     G729,
     /// iLBC (RFC 3952).
     Ilbc,
-    /// AMR, bandwidth-efficient.
+    /// The payload is bandwidth-efficient.
     Amr,
-    /// AMR, octet-aligned.
+    /// The payload is octet-aligned.
     AmrAligned,
-    /// AMR-WB, bandwidth-efficient.
+    /// The payload is bandwidth-efficient.
     AmrWb,
-    /// AMR-WB, octet-aligned.
+    /// The payload is octet-aligned.
     AmrWbAligned,
     /// EVS (3GPP TS 26.445).
     Evs,
 }
 
 impl Relayed {
-    /// All of them.
     pub const ALL: [Self; 7] = [
         Self::G729,
         Self::Ilbc,

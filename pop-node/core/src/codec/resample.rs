@@ -9,7 +9,6 @@ use std::f64::consts::PI;
 /// Taps of the half-band filter: 60 dB from 0.29 to 0.21 of the high rate (3.4 to 4.6 kHz at 16).
 const TAPS: usize = 47;
 
-/// A filter of finite impulse response.
 #[derive(Debug, Clone)]
 pub(super) struct Filter {
     taps: Vec<f32>,

@@ -14,7 +14,6 @@ use proto::control::{NumberFormat, NumberOptions, Trunk};
 
 pub use read::Dialled;
 
-/// The rules of one trunk.
 #[derive(Clone, Copy, Debug)]
 pub struct DialPlan<'a> {
     options: &'a NumberOptions,
@@ -22,7 +21,6 @@ pub struct DialPlan<'a> {
 }
 
 impl<'a> DialPlan<'a> {
-    /// Those of this trunk.
     pub fn of(trunk: &'a Trunk) -> Self {
         static DEFAULTS: LazyLock<NumberOptions> = LazyLock::new(NumberOptions::default);
         let options = trunk.profile.as_ref().and_then(|profile| profile.numbers.as_ref());

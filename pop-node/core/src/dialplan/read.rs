@@ -18,17 +18,15 @@ const LOCAL_DIGITS: usize = 6;
 /// Shorter numbers are often dialled without the national prefix, and look foreign by chance.
 const FOREIGN_DIGITS: usize = 11;
 
-/// What stands where a number should.
 #[derive(Clone, Default)]
 pub struct Dialled {
-    /// Without escapes and parameters.
+    /// The text has no escapes or parameters.
     pub text: String,
     /// The digits of a `phone-context` that is a prefix. A domain says nothing that we could use.
     context: Option<String>,
 }
 
 impl Dialled {
-    /// A bare number.
     pub fn new(text: &str) -> Self {
         Self { text: text.to_owned(), context: None }
     }

@@ -11,7 +11,6 @@ const TRIAL_FACTOR_MAX: u32 = 10;
 /// Something that an address did, or did not do.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Sign {
-    /// A response to an INVITE.
     CallResponse(u16),
     CallFailed {
         fault: Fault,
@@ -37,14 +36,13 @@ enum Pings {
 
 #[derive(Debug, Default)]
 pub(super) struct Address {
-    /// Why it is down.
     pub(super) fault: Option<Fault>,
     pings: Pings,
-    /// Pings in a row.
+    /// This many pings in a row were answered.
     answered: u32,
     failed: u32,
     answered_at: Instant,
-    /// Its last response to an INVITE.
+    /// The address last responded to an INVITE then.
     heard: Option<Instant>,
     rests_until: Instant,
     trial_at: Instant,

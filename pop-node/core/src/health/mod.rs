@@ -23,7 +23,7 @@ pub use self::report::{AddressState, Change, Fault, TrunkHealth, TrunkState};
 
 /// Dead addresses of a trunk without an interval are pinged so often.
 const RECHECK: Duration = Duration::from_secs(10);
-/// And for so long after the last call that tried the trunk.
+/// Rechecks go on for this long after the last call that tried the trunk.
 const RECHECK_LIMIT: Duration = Duration::from_secs(86_400);
 /// Rounds begin at multiples of this many milliseconds: waking up costs more than a ping.
 const SLOT_MS: u64 = 250;

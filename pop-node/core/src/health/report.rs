@@ -7,7 +7,6 @@ use proto::id::TrunkId;
 
 use crate::sip::FailReason;
 
-/// Why an address is down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// No response came in time.
@@ -37,7 +36,6 @@ impl fmt::Display for Fault {
     }
 }
 
-/// What is known of one address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AddressState {
     /// It has not been heard yet.
@@ -56,14 +54,13 @@ pub enum TrunkState {
     Unknown,
     /// No address is down.
     Up,
-    /// Some are.
+    /// Some addresses are down.
     Degraded,
-    /// All are, or it has none.
+    /// All addresses are down, or the trunk has none.
     Down,
 }
 
 impl TrunkState {
-    /// The name for programs.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Unknown => "unknown",
@@ -77,9 +74,8 @@ impl TrunkState {
 /// What one POP knows of a trunk.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct TrunkHealth {
-    /// Of the trunk as a whole.
     pub state: TrunkState,
-    /// Those that its host had last.
+    /// The host last resolved to these addresses.
     pub addresses: Vec<(SocketAddr, AddressState)>,
 }
 
@@ -114,9 +110,7 @@ impl fmt::Display for TrunkHealth {
 /// An address of a trunk went down, or is back.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
-    /// Whose address it is.
     pub trunk: TrunkId,
-    /// The address.
     pub address: SocketAddr,
     /// Why it is down; `None` if it is back.
     pub fault: Option<Fault>,

@@ -16,7 +16,7 @@ macro_rules! reasons {
             /// All of them, in the order of their counters.
             pub const ALL: &'static [Self] = &[$(Self::$name),*];
 
-            /// The name in metrics.
+            /// Metrics use this name as a label.
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$name => $label),* }
             }
@@ -29,7 +29,6 @@ reasons! {
     AmbiguousSource = "ambiguous_source",
     /// The encoder or decoder refused it.
     CodecFailed = "codec_failed",
-    /// A datagram that came twice.
     DuplicateDatagram = "duplicate_datagram",
     /// A key that its phone sent both by INFO and in RTP.
     DuplicateKey = "duplicate_key",
@@ -47,17 +46,12 @@ reasons! {
     NoComfortNoise = "no_comfort_noise",
     /// The far side did not agree on telephone events.
     NoTelephoneEvent = "no_telephone_event",
-    /// A malformed overlay datagram or frame.
     MalformedDatagram = "malformed_datagram",
-    /// Malformed RTCP.
     MalformedRtcp = "malformed_rtcp",
-    /// Malformed redundant audio.
     MalformedRedundancy = "malformed_redundancy",
-    /// Malformed RTP.
     MalformedRtp = "malformed_rtp",
     /// Already in the playout buffer, or already played.
     PlayoutDuplicate = "playout_duplicate",
-    /// The playout buffer was full.
     PlayoutFull = "playout_full",
     /// Its time to be played was over.
     PlayoutLate = "playout_late",
@@ -81,9 +75,7 @@ reasons! {
     TooLarge = "too_large",
     /// Output waited too long to be fetched.
     TransmitFull = "transmit_full",
-    /// No such leg.
     UnknownLeg = "unknown_leg",
-    /// A payload type nobody agreed on.
     UnknownPayloadType = "unknown_payload_type",
     /// No such overlay stream (the call may have just ended).
     UnknownStream = "unknown_stream",
@@ -108,7 +100,6 @@ impl From<SrtpError> for DropReason {
     }
 }
 
-/// A counter for each reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Drops([u64; DropReason::ALL.len()]);
 
@@ -118,30 +109,20 @@ impl Default for Drops {
     }
 }
 
-/// Totals since start.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Counters {
-    /// RTP packets received from legs.
     pub rtp_received: u64,
-    /// RTP packets sent to legs.
     pub rtp_sent: u64,
-    /// RTCP packets received.
     pub rtcp_received: u64,
-    /// RTCP packets sent.
     pub rtcp_sent: u64,
-    /// Overlay datagrams received.
     pub datagrams_received: u64,
-    /// Overlay datagrams sent.
     pub datagrams_sent: u64,
     /// Overlay datagrams whose frames another path had brought before.
     pub copies_received: u64,
     /// Overlay datagrams passed on from one POP to another.
     pub datagrams_passed: u64,
-    /// Overlay frames received.
     pub frames_received: u64,
-    /// Overlay frames sent.
     pub frames_sent: u64,
-    /// Packets encoded by transcoding.
     pub transcoded: u64,
     /// Frames made up because theirs was missing at its time.
     pub concealed: u64,
@@ -153,11 +134,9 @@ pub struct Counters {
     pub suppression_skipped: u64,
     /// RTP packets received protected, and opened (SRTP).
     pub srtp_opened: u64,
-    /// RTP packets sent protected.
     pub srtp_protected: u64,
     /// RTCP packets received protected, and opened (SRTCP).
     pub srtcp_opened: u64,
-    /// RTCP packets sent protected.
     pub srtcp_protected: u64,
     /// Packets legs did not receive, as their 5 s ended.
     pub lost: u64,
@@ -170,7 +149,6 @@ pub struct Counters {
 }
 
 impl Counters {
-    /// How many were dropped for `reason`.
     pub fn dropped(&self, reason: DropReason) -> u64 {
         self.dropped.0.get(reason as usize).copied().unwrap_or(0)
     }
@@ -231,7 +209,6 @@ impl Counters {
         }
     }
 
-    /// Adds those of another media thread.
     pub fn add(&mut self, other: &Self) {
         let Self {
             rtp_received,

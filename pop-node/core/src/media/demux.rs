@@ -24,7 +24,7 @@ const ASKED_MAX: usize = 4_096;
 const ASKED_PER_SECOND_MAX: usize = 100_000;
 /// Nobody is asked again so soon for a stream that was nobody's.
 const ASKED_AGAIN: Duration = Duration::from_millis(200);
-/// Streams that are remembered for that.
+/// This many streams without a leg are remembered.
 const STRANGERS: usize = 1_024;
 /// Legs with the same SSRC that are asked.
 const NAMESAKES_MAX: usize = 64;
@@ -33,10 +33,8 @@ const QUARANTINE: Duration = Duration::from_secs(30);
 /// Streams in quarantine; the oldest go first.
 const RESTING_MAX: usize = 65_536;
 
-/// A source and its SSRC.
 type StreamKey = (SocketAddr, u32);
 
-/// Legs by something they have.
 #[derive(Debug)]
 struct Holders<K>(Map<K, Vec<LegId>>);
 
@@ -97,7 +95,7 @@ impl Asked {
         Ok(())
     }
 
-    /// It was nobody's.
+    /// Remembers that no leg was found for the stream.
     fn in_vain(&mut self, stream: StreamKey, reason: DropReason, now: Instant) {
         self.strangers.resize(STRANGERS, None);
         if let Some(place) = self.strangers.get_mut(Self::place(stream)) {
@@ -118,7 +116,6 @@ fn sole(
     }
 }
 
-/// What is known of one leg.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Known {
     rtp: Option<SocketAddr>,
@@ -129,7 +126,6 @@ struct Known {
     heard: Option<StreamKey>,
 }
 
-/// Whose a stream is.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Owner {
     pub(super) leg: LegId,
@@ -145,7 +141,7 @@ pub(super) struct Demux {
     ssrcs: Holders<u32>,
     /// Heard there, or named by SDP and trusted.
     at: Holders<SocketAddr>,
-    /// Merely named.
+    /// Legs have merely named these addresses.
     claims: Holders<SocketAddr>,
     rtcp: Holders<SocketAddr>,
     /// Legs at which nothing was heard since SDP named their address, or for a while.
@@ -213,7 +209,6 @@ impl Demux {
         }
     }
 
-    /// The leg is closed.
     pub(super) fn forget(&mut self, leg: LegId, now: Instant) {
         let Some(known) = self.legs.remove(&leg) else { return };
         self.take_out(leg, known);

@@ -13,11 +13,8 @@ use crate::rtp::xr::VoipMetrics;
 /// The quality of what a leg receives, from its beginning.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct QualityReport {
-    /// The codec of the leg.
     pub codec: Option<Codec>,
-    /// RTP packets received.
     pub received: u64,
-    /// RTP packets sent to the peer.
     pub sent: u64,
     /// Packets lost on the way to us (RFC 3550 A.3; duplicates make it too small, never negative).
     pub lost: u64,
@@ -39,13 +36,12 @@ pub struct QualityReport {
     pub playout_delay: Duration,
     /// Frames played from their packets, when this POP decodes.
     pub played: u64,
-    /// Frames made up for missing ones.
+    /// This many frames were made up for missing ones.
     pub concealed: u64,
     /// Lost frames played from a copy in a later packet.
     pub repaired: u64,
     /// Level of the voice, where this POP can hear it (not in relayed G.722 and Opus).
     pub level: Option<Level>,
-    /// The band it is rated in.
     pub band: Band,
     /// E-model rating (ITU-T G.107, G.107.1) of what the leg receives.
     pub r_factor: f64,
@@ -53,7 +49,6 @@ pub struct QualityReport {
     pub mos: f64,
     /// The last 5 s; at the end, what was left of them.
     pub point: Option<Point>,
-    /// What all such points came to.
     pub summary: Summary,
     /// What the leg's stream from another POP brings.
     pub stream: Option<Box<StreamReport>>,
@@ -78,29 +73,23 @@ impl QualityReport {
 /// What comes over the stream from another POP, from its beginning: that POP's leg and the hop.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StreamReport {
-    /// The other POP.
     pub peer: PopId,
-    /// Frames received.
     pub received: u64,
     /// Frames missing: lost on the hop, or before it.
     pub lost: u64,
     /// Frames that came too late to be played, when this POP decodes.
     pub late: u64,
-    /// BurstR of the losses.
     pub burst_ratio: f64,
-    /// Interarrival jitter.
     pub jitter: Duration,
-    /// Frames played, when this POP decodes.
+    /// Frames count as played only where this POP decodes.
     pub played: u64,
-    /// Frames made up for missing ones.
+    /// This many frames were made up for missing ones.
     pub concealed: u64,
     /// E-model rating, without the delay of the hop.
     pub r_factor: f64,
-    /// MOS estimated from it.
     pub mos: f64,
-    /// The last 5 s.
+    /// The point covers the last 5 s.
     pub point: Option<Point>,
-    /// What all such points came to.
     pub summary: Summary,
 }
 
@@ -111,8 +100,7 @@ pub struct HeardReport {
     pub loss: f64,
     /// Mouth to ear, as far as this POP knows: without the delay between POPs.
     pub delay: Duration,
-    /// E-model rating of the whole way.
+    /// The E-model rates the whole way.
     pub r_factor: f64,
-    /// MOS estimated from it.
     pub mos: f64,
 }

@@ -16,12 +16,12 @@ const CLOCK_RATE: u32 = 1_000;
 const PACKET_MS: u16 = 20;
 /// The last packet is sent three times (RFC 4733 §2.5.1.4).
 const END_REPEATS: u16 = 2;
-/// From the last packet of a key to the next key.
+/// This much time passes between the last packet of a key and the next key.
 const PAUSE: Duration = Duration::from_millis(40);
 /// Menus miss a shorter key, and a longer one holds the next ones up.
 const DURATION_MS_MIN: u16 = 60;
 const DURATION_MS_MAX: u16 = 5_000;
-/// In −dBm0.
+/// The volume is in −dBm0.
 const VOLUME: u8 = 10;
 /// Keys that wait to be played: a card number, its date and a PIN fit.
 const WAITING_MAX: usize = 32;
@@ -39,7 +39,7 @@ pub(super) struct Keys {
     relayed: [Option<Instant>; Key::FLASH as usize + 1],
     /// The timestamp of an event whose key had come by INFO already.
     doubled: Option<u32>,
-    /// When its timer is due.
+    /// The timer is due then.
     pub(super) armed: Option<Instant>,
 }
 

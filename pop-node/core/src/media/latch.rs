@@ -16,18 +16,13 @@ use crate::view::Block;
 /// A peer silent for so long may have moved.
 pub(super) const SILENCE: Duration = Duration::from_secs(3);
 
-/// What a packet's source means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Source {
-    /// The peer.
     Known,
-    /// The peer, who has moved here.
     Moved,
-    /// Somebody else.
     Refused,
 }
 
-/// The address of one peer.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Latch {
     signaled: Option<SocketAddr>,
@@ -53,17 +48,14 @@ impl Latch {
         }
     }
 
-    /// Where to send.
     pub(super) const fn current(&self) -> Option<SocketAddr> {
         self.current
     }
 
-    /// Is it where SDP said?
     pub(super) fn is_as_signaled(&self) -> bool {
         self.current == self.signaled
     }
 
-    /// A good packet came from `source`.
     pub(super) fn packet(&mut self, source: SocketAddr, now: Instant) -> Source {
         let known = self.current == Some(source);
         if !known && !self.may_be_at(source.ip()) {

@@ -43,7 +43,6 @@ impl Kind {
     }
 }
 
-/// What a leg is joined to.
 #[derive(Debug)]
 pub(super) enum FarEnd {
     Leg(LegId),
@@ -54,10 +53,9 @@ pub(super) enum FarEnd {
 #[derive(Debug)]
 pub(super) struct StreamEnd {
     pub(super) stream: Stream,
-    /// What we encode for it.
+    /// Audio for the stream is encoded in this format.
     pub(super) format: Format,
     pub(super) outgoing: Outgoing,
-    /// What comes from there.
     pub(super) reception: Reception,
     /// When the last frame came, or the leg's peer was first to hear any.
     pub(super) heard: Instant,
@@ -65,7 +63,6 @@ pub(super) struct StreamEnd {
     /// Percent of what we send that the far POP says are lost, and what we last told it.
     pub(super) expected_loss: u8,
     pub(super) told_loss: u8,
-    /// Where its frames gather.
     pub(super) link: LinkKey,
 }
 
@@ -119,13 +116,13 @@ pub(super) struct Leg {
     pub(super) far: Option<FarEnd>,
     /// Counts connections, so that a stream knows a new feed from an old one.
     pub(super) connection: u64,
-    /// From this leg to its far side.
+    /// This leads from the leg to its far side.
     pub(super) inward: Bridge,
-    /// From the overlay to this leg.
+    /// This leads from the overlay to the leg.
     pub(super) outward: Bridge,
     pub(super) feedback: Feedback,
     pub(super) secure: Security,
-    /// From the first key for the peer on.
+    /// This is set from the first key for the peer on.
     pub(super) keys: Option<Box<Keys>>,
     /// What is sent again with the next packet, where that was agreed on.
     pub(super) before: Option<Box<Before>>,
@@ -134,7 +131,7 @@ pub(super) struct Leg {
     heard: Option<Instant>,
     /// Packets sent at the last sender report.
     pub(super) reported_packets: u64,
-    /// When the next report is due.
+    /// The next report is due then.
     pub(super) report: Instant,
     /// When the shared port asks whether the peer is still heard.
     pub(super) look: Option<Instant>,
@@ -201,7 +198,6 @@ impl Leg {
         self.params = Some(params.clone());
     }
 
-    /// What comes from the peer.
     pub(super) fn codec(&self) -> Option<Codec> {
         self.spoken
     }

@@ -31,52 +31,49 @@ const MEASURED_MAX: usize = 512;
 /// Lanes of a peer: its media threads.
 const LANES_MAX: usize = 256;
 
-/// By which path of the route a datagram leaves.
+/// A datagram leaves by one of these paths of its route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum By {
     Primary,
     Copy,
 }
 
-/// What came with a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum News {
     /// Its frames are new.
     Fresh,
     /// They came by another path before.
     Copy,
-    /// The same datagram on the same path.
+    /// The datagram is sent again on the same path.
     Twice,
 }
 
-/// The link to one POP.
 #[derive(Debug)]
 pub(super) struct Link {
     ends: Relayed,
     lane: u8,
-    /// At most [`BURST_MAX`] datagrams and one.
+    /// It holds at most one datagram more than [`BURST_MAX`].
     packing: Packing,
     flush_delay: Duration,
     pub(super) route: Route,
     /// Bytes of a datagram that every direct path takes, if that is known.
     pub(super) room: Option<usize>,
     lane_sequence: u16,
-    /// Of each path used so far.
     sequences: Vec<(PathId, u16)>,
     again: VecDeque<(Instant, Bytes)>,
-    /// When the last burst left.
+    /// The last burst left then.
     flushed: Option<Instant>,
     busy: bool,
     due: Option<Instant>,
     sent: u64,
     received: BTreeMap<(PathId, u8), PathStats>,
     lanes: BTreeMap<u8, LaneWindow>,
-    /// Of the path in use.
+    /// This is measured on the path in use.
     pub(super) round_trip: Option<Duration>,
 }
 
 impl Link {
-    /// `sequence`: where the lane begins.
+    /// The lane begins at `sequence`.
     pub(super) fn new(
         ends: Relayed,
         datagram_bytes: usize,
@@ -192,12 +189,10 @@ impl Link {
         self.lane_sequence
     }
 
-    /// When something must leave.
     pub(super) fn due(&self) -> Option<Instant> {
         earlier(self.due, self.again.front().map(|(due, _)| *due))
     }
 
-    /// A datagram came.
     pub(super) fn receive(&mut self, header: &Header, now: Instant) -> News {
         let path = (header.path, header.lane);
         if self.received.len() < MEASURED_MAX || self.received.contains_key(&path) {
@@ -219,7 +214,6 @@ impl Link {
         self.received.values_mut().for_each(PathStats::restart);
     }
 
-    /// By which hop something leaves.
     pub(super) fn hop(&self, by: By) -> Option<&Hop> {
         match by {
             By::Primary => Some(&self.route.primary),
@@ -227,7 +221,7 @@ impl Link {
         }
     }
 
-    /// Of all paths together.
+    /// Sums up all paths.
     pub(super) fn stats(&self) -> LinkStats {
         let all = self.received.values().map(PathStats::stats);
         LinkStats { sent: self.sent, ..all.fold(LinkStats::default(), LinkStats::with) }
@@ -244,7 +238,6 @@ impl Link {
     }
 }
 
-/// Who sends and who gets.
 pub(super) const fn ends(from: PopTag, to: PopTag) -> Relayed {
     Relayed { from, to }
 }

@@ -13,12 +13,10 @@ use std::hash::{BuildHasher, Hash, Hasher};
 pub struct Map<K, V>(HashMap<K, V, Seed>);
 
 impl<K: Eq + Hash, V> Map<K, V> {
-    /// An empty map.
     pub fn new(seed: u64) -> Self {
         Self(HashMap::with_hasher(Seed(seed)))
     }
 
-    /// The value of a key.
     pub fn get(&self, key: &K) -> Option<&V> {
         self.0.get(key)
     }
@@ -33,7 +31,6 @@ impl<K: Eq + Hash, V> Map<K, V> {
         self.0.entry(key).or_insert(value)
     }
 
-    /// Has the key a value?
     pub fn contains_key(&self, key: &K) -> bool {
         self.0.contains_key(key)
     }
@@ -43,23 +40,19 @@ impl<K: Eq + Hash, V> Map<K, V> {
         self.0.insert(key, value)
     }
 
-    /// Takes a key out.
     pub fn remove(&mut self, key: &K) -> Option<V> {
         self.0.remove(key)
     }
 
-    /// How many keys.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// None?
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
-/// The hash of [`Map`].
 #[derive(Debug, Clone, Copy)]
 pub struct Seed(u64);
 

@@ -8,7 +8,6 @@ use super::timeline::Kept;
 /// Why nothing is heard from a peer that may send, or by one that should hear.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SilenceCause {
-    /// Nothing comes.
     NoPackets,
     /// Packets come, but from an address that may not send.
     WrongSource,
@@ -36,7 +35,7 @@ impl SilenceCause {
         Self::Muted,
     ];
 
-    /// The name in metrics and records.
+    /// Metrics and records use this name.
     pub const fn name(self) -> &'static str {
         match self {
             Self::NoPackets => "no_packets",
@@ -58,7 +57,7 @@ pub enum StreamChange {
     Ssrc,
     /// The sequence number jumps: the source began anew.
     Sequence,
-    /// Packets are longer or shorter.
+    /// Packets became longer or shorter.
     PacketTime,
 }
 
@@ -66,7 +65,7 @@ impl StreamChange {
     /// All of them, in the order of their counters.
     pub const ALL: [Self; 3] = [Self::Ssrc, Self::Sequence, Self::PacketTime];
 
-    /// The name in metrics.
+    /// Metrics use this name as a label.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Ssrc => "ssrc",
@@ -76,7 +75,7 @@ impl StreamChange {
     }
 }
 
-/// What is rated every 5 s.
+/// These are rated every 5 s.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rated {
     /// What a leg receives from its peer.
@@ -91,7 +90,7 @@ impl Rated {
     /// All of them, in the order of their counters.
     pub const ALL: [Self; 3] = [Self::Leg, Self::Stream, Self::Call];
 
-    /// The name in metrics.
+    /// Metrics use this name as a label.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Leg => "leg",
@@ -104,15 +103,15 @@ impl Rated {
 /// How satisfied users are (G.107 table B.1; 4.2 is the bar of this mesh).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rating {
-    /// MOS 4.2 and more.
+    /// MOS is 4.2 or more.
     Good,
-    /// From 4.0: satisfied.
+    /// MOS is at least 4.0: users are satisfied.
     Fair,
-    /// From 3.6: some dissatisfied.
+    /// MOS is at least 3.6: some users are dissatisfied.
     Poor,
-    /// From 2.6: most dissatisfied.
+    /// MOS is at least 2.6: most users are dissatisfied.
     Bad,
-    /// Below.
+    /// MOS is below 2.6.
     Unusable,
 }
 
@@ -120,7 +119,7 @@ impl Rating {
     /// All of them, in the order of their counters.
     pub const ALL: [Self; 5] = [Self::Good, Self::Fair, Self::Poor, Self::Bad, Self::Unusable];
 
-    /// The name in metrics.
+    /// Metrics use this name as a label.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Good => "good",
@@ -131,7 +130,6 @@ impl Rating {
         }
     }
 
-    /// By MOS.
     pub fn of(mos: f64) -> Self {
         match mos {
             mos if mos >= 4.2 => Self::Good,
@@ -146,19 +144,15 @@ impl Rating {
 /// What a stream was like for a while: 5 s, or more where points were merged.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Point {
-    /// When it ended.
     pub end: Instant,
-    /// How long it was.
     pub length: Duration,
-    /// Packets received.
     pub received: u64,
-    /// Packets lost.
     pub lost: u64,
     /// Packets that came too late to be played.
     pub late: u64,
     /// BurstR of the losses (G.107 §3.5).
     pub burst_ratio: f64,
-    /// Interarrival jitter at the end.
+    /// The jitter is read at the end of the interval.
     pub jitter: Duration,
     /// How much longer the way was than at the stream's beginning, in µs.
     pub delay_change: Option<i64>,
@@ -166,15 +160,11 @@ pub struct Point {
     pub round_trip: Option<Duration>,
     /// Frames played from packets, when this POP decodes.
     pub played: u64,
-    /// Frames made up.
     pub concealed: u64,
-    /// Level, where it was measured.
     pub level: Option<Level>,
-    /// Why nothing was heard.
     pub silence: Option<SilenceCause>,
     /// E-model rating; `None` when nothing was expected.
     pub r_factor: Option<f64>,
-    /// MOS estimated from it.
     pub mos: Option<f64>,
     /// MOS of what the leg's peer hears meanwhile, over the whole way, if it says what it loses.
     pub heard: Option<f64>,
@@ -228,7 +218,7 @@ impl Default for Summary {
 }
 
 impl Summary {
-    /// Of a leg at another POP.
+    /// Builds the summary of a leg at another POP.
     pub(crate) fn told(worst: Option<Point>, median_mos: Option<f64>) -> Self {
         let mut summary = Self { worst: worst.map(Kept::from), ..Self::default() };
         // One point in the middle stands for all.

@@ -6,21 +6,18 @@ use crate::codec::{Codec, alaw_decode, ulaw_decode};
 const SILENT_PEAK: u16 = 16;
 /// Samples from this on are clipped: the largest codes of both laws stand for it.
 const CLIPPED_PEAK: u16 = 32_000;
-/// Of a relayed packet each so many samples are looked at.
+/// One in this many samples of a relayed packet is looked at.
 const STRIDE: usize = 4;
 
 /// How loud a voice is. dBov is relative to full scale (a square wave of it has 0).
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Level {
-    /// Mean power in dBov.
     pub rms_dbov: f64,
-    /// Loudest sample in dBov.
     pub peak_dbov: f64,
     /// Share of the samples that are clipped, 0 to 1.
     pub clipped: f64,
 }
 
-/// Sums of samples.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Meter {
     samples: u64,
@@ -30,7 +27,6 @@ pub(super) struct Meter {
 }
 
 impl Meter {
-    /// Adds decoded audio.
     pub(super) fn add_pcm(&mut self, pcm: &[i16]) {
         self.add_all(pcm.iter().copied());
     }
@@ -55,7 +51,6 @@ impl Meter {
         }
     }
 
-    /// Adds what another has measured.
     pub(super) fn add(&mut self, other: Self) {
         self.samples += other.samples;
         self.squares = self.squares.saturating_add(other.squares);
@@ -63,12 +58,11 @@ impl Meter {
         self.peak = self.peak.max(other.peak);
     }
 
-    /// Nothing measured?
     pub(super) const fn is_empty(&self) -> bool {
         self.samples == 0
     }
 
-    /// Digital silence, and nothing else?
+    /// Only digital silence counts.
     pub(super) const fn is_silent(&self) -> bool {
         self.peak <= SILENT_PEAK
     }

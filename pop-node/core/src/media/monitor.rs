@@ -11,15 +11,14 @@ use crate::codec::Codec;
 use crate::quality::{Band, PathQuality};
 use crate::rtp::{Reception, Totals};
 
-/// Silence worth telling.
+/// A silence is reported once it has lasted this long.
 pub(super) const SILENT: Duration = Duration::from_secs(10);
 /// Speech of a packet is spoken before it is sent, and a codec looks ahead.
 const PACKET: Duration = Duration::from_millis(20);
 
-/// Since when and why nothing is heard.
+/// Nothing has been heard since this instant, for this cause.
 pub(super) type Silence = (Instant, SilenceCause);
 
-/// Frames of a decoder.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Frames {
     /// Packets sent on from the copies in later ones (RFC 2198).
@@ -40,7 +39,7 @@ pub(super) struct Surroundings {
 }
 
 impl Surroundings {
-    /// From the peer's mouth to what leaves here.
+    /// The delay runs from the peer's mouth to what leaves here.
     pub(super) fn delay(&self) -> Duration {
         self.round_trip.unwrap_or_default() / 2 + PACKET + self.playout
     }
@@ -54,19 +53,16 @@ impl Surroundings {
     }
 }
 
-/// The state.
 #[derive(Debug, Default)]
 pub(super) struct Monitor {
     /// Packets that came too late to be played.
     pub(super) late: u64,
     pub(super) frames: Frames,
     pub(super) summary: Summary,
-    /// The latest point.
     pub(super) point: Option<Kept>,
     meter: Meter,
-    /// Of all before.
     level: Option<Level>,
-    /// Since when the audio is digital silence.
+    /// The audio has been digital silence since then.
     pub(super) quiet: Option<Instant>,
     /// The last packets from a wrong source and of a wrong payload type; on an SRTP leg also
     /// plain ones and those of a wrong key.
@@ -89,7 +85,6 @@ pub(super) fn loss(totals: Totals, late: u64, recovered: u64) -> f64 {
 }
 
 impl Monitor {
-    /// A stream that begins now.
     pub(super) fn begin(now: Instant) -> Self {
         Self { ended: Some(now), ..Self::default() }
     }
@@ -140,7 +135,7 @@ impl Monitor {
         Some((heard, cause))
     }
 
-    /// The silence, if it is news.
+    /// Returns the silence unless it was reported before.
     pub(super) fn news(&mut self, silence: Option<Silence>) -> Option<Silence> {
         let cause = silence.map(|(_, cause)| cause);
         let before = std::mem::replace(&mut self.told, cause);
@@ -195,7 +190,6 @@ impl Monitor {
         self.point = Some(point.into());
     }
 
-    /// The latest level measured.
     pub(super) fn level(&self) -> Option<Level> {
         self.meter.level().or(self.level)
     }

@@ -25,12 +25,11 @@ pub(super) struct Placed {
     pub(super) fresh: bool,
 }
 
-/// Who feeds the stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Feed {
     /// A leg's RTP: its connection number and SSRC.
     Rtp(u64, u32),
-    /// Overlay frames: the connection number.
+    /// Overlay frames feed it, under this connection number.
     Overlay(u64),
 }
 
@@ -42,12 +41,11 @@ struct Source {
     timestamp_offset: u32,
 }
 
-/// State of the stream.
 #[derive(Debug)]
 pub(super) struct Outgoing {
     pub(super) ssrc: u32,
     clock_rate: u32,
-    /// Highest sequence number sent.
+    /// This is the highest sequence number sent.
     sequence: u16,
     /// Newest audio: its timestamp, units it lasts, and when it was sent.
     timestamp: u32,
@@ -217,7 +215,6 @@ impl Outgoing {
         self.events.get_or_insert_default().retime(packet, clock_rate, time)
     }
 
-    /// Counts a packet sent.
     #[allow(clippy::cast_possible_truncation, reason = "the counts wrap at 32 bits")]
     pub(super) fn count_sent(&mut self, payload_bytes: usize) {
         self.packets += 1;

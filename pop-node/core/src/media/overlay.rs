@@ -18,11 +18,8 @@ const DATAGRAM_BYTES_MAX: usize = 1_400;
 /// What was counted about the paths to a POP.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PathCounts {
-    /// Which POP.
     pub peer: PopId,
-    /// Datagrams sent to it.
     pub sent: u64,
-    /// Received from it, by path.
     pub received: Vec<(PathId, LinkStats)>,
 }
 
@@ -207,7 +204,6 @@ impl Media {
         Ok(())
     }
 
-    /// Every peer's link, by POP.
     pub fn links(&self) -> impl Iterator<Item = (&PopId, LinkStats)> {
         let sent = |peer| LinkStats { sent: self.sent(peer), ..LinkStats::default() };
         self.links.iter().map(move |(peer, link)| (peer, link.stats().with(sent(peer))))
@@ -218,7 +214,6 @@ impl Media {
         self.lanes.range(all_lanes(peer)).map(|(_, lane)| lane.stats().sent).sum()
     }
 
-    /// What was counted on each path.
     pub fn path_counts(&self) -> Vec<PathCounts> {
         let each = |(peer, link): (&PopId, &Link)| {
             let (_, received) = link.paths();

@@ -9,7 +9,6 @@ use proto::overlay::{Builder, Frame, HEADER_BYTES_MAX, PushError};
 
 use super::DropReason;
 
-/// Frames that wait for their burst.
 #[derive(Debug)]
 pub(super) struct Packing {
     /// Bytes of a datagram that every path takes.

@@ -17,7 +17,6 @@ const NUMBER_BITS: u32 = 48;
 pub struct Lane(pub u8);
 
 impl Lane {
-    /// The lane of a leg.
     #[allow(clippy::cast_possible_truncation, reason = "one byte is what is meant")]
     pub const fn of(leg: LegId) -> Self {
         Self((leg.0 >> NUMBER_BITS) as u8)
@@ -34,10 +33,8 @@ impl Lane {
     }
 }
 
-/// One agreed audio format.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Format {
-    /// The codec.
     pub codec: Codec,
     /// Its RTP payload type, the same in both directions.
     pub payload_type: u8,
@@ -59,24 +56,20 @@ pub struct TelephoneEvent {
 /// What **we** may do on a leg (RFC 3264 §5.1), as our own SDP says it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Direction {
-    /// Send and receive.
     #[default]
     SendRecv,
-    /// Send only: what arrives is dropped.
+    /// What arrives is dropped.
     SendOnly,
-    /// Receive only.
     RecvOnly,
-    /// Neither; RTCP goes on.
+    /// Only RTCP goes on.
     Inactive,
 }
 
 impl Direction {
-    /// May we send?
     pub const fn sends(self) -> bool {
         matches!(self, Self::SendRecv | Self::SendOnly)
     }
 
-    /// May the peer send to us?
     pub const fn receives(self) -> bool {
         matches!(self, Self::SendRecv | Self::RecvOnly)
     }
@@ -122,7 +115,7 @@ pub struct LegParams {
     pub copies: bool,
     /// The noise in the peer's voice is suppressed: it is decoded, also where no codec changes.
     pub suppress_noise: bool,
-    /// What we may do.
+    /// The direction is seen from our side.
     pub direction: Direction,
     /// Media of this leg is SRTP with these keys (RFC 3711), both ways, RTCP too.
     pub srtp: Option<Box<SrtpKeys>>,
@@ -153,21 +146,16 @@ impl LegParams {
     }
 }
 
-/// The other side of a leg.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Far {
-    /// Another leg at this POP.
     Leg(LegId),
-    /// A stream to another POP.
     Stream(Stream),
 }
 
 /// A pair of overlay streams, one each way.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stream {
-    /// The other POP.
     pub peer: PopId,
-    /// Whose datagrams carry them.
     pub lane: Lane,
     /// What the peer calls what we send.
     pub send: StreamId,

@@ -22,7 +22,7 @@ const PACKETS_MAX: usize = 64;
 const JUMP_MS: u32 = 2_000;
 /// The base is the minimum of one to two of these.
 const BASE_WINDOW: Duration = Duration::from_secs(4);
-/// Histogram of delays above the base.
+/// The histogram of delays above the base has bins of this width.
 const BIN_MS: u32 = 5;
 const BINS: usize = 48;
 /// Weight of a new delay: the histogram remembers some 5 s of 20 ms packets, and learns faster
@@ -38,29 +38,25 @@ struct Slot {
     is_noise: bool,
 }
 
-/// What is due.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Due<'a> {
-    /// The packet.
     Packet(&'a [u8]),
     /// A description of comfort noise (RFC 3389), good until the next packet.
     Noise(&'a [u8]),
     /// Nothing: it was lost, or is late. Known is how much is missing until the next packet, and
     /// that packet if it is here.
     Missing {
-        /// Units until the next packet's timestamp.
+        /// The next packet's timestamp is this many units away.
         gap: Option<u32>,
-        /// The next packet.
         next: Option<&'a [u8]>,
     },
 }
 
-/// Buffer and schedule of one stream.
 #[derive(Debug)]
 pub(super) struct Playout {
     clock_rate: u32,
     slots: VecDeque<Slot>,
-    /// Buffers for reuse.
+    /// These buffers wait to be reused.
     spare: Vec<Vec<u8>>,
     /// Timestamp heard last, as it came and unwrapped.
     heard: Option<(u32, i64)>,
@@ -69,7 +65,7 @@ pub(super) struct Playout {
     base: Base,
     histogram: [f32; BINS],
     weight: f32,
-    /// Wanted beyond what jitter asks for.
+    /// This delay is added to what jitter asks for.
     longer_ms: u32,
 }
 
@@ -99,7 +95,6 @@ impl Playout {
         i64::from(self.clock_rate / 1_000) * i64::from(ms)
     }
 
-    /// Takes a packet.
     pub(super) fn push(
         &mut self,
         timestamp: u32,
@@ -120,7 +115,6 @@ impl Playout {
         self.insert(timestamp, payload, false, self.longer_ms, now)
     }
 
-    /// Takes a description of comfort noise.
     pub(super) fn push_noise(
         &mut self,
         timestamp: u32,
@@ -225,7 +219,6 @@ impl Playout {
         }
     }
 
-    /// What is due next.
     pub(super) fn due(&self) -> Due<'_> {
         match (self.slots.front(), self.next) {
             (Some(slot), Some(next)) if slot.timestamp <= next => match slot.is_noise {

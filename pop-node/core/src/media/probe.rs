@@ -31,11 +31,9 @@ const ECHOES_MIN: usize = 3;
 /// What was heard of the peer of a test call.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Heard {
-    /// RTP packets that were taken.
     pub packets: u64,
     /// How much of their audio was more than digital silence.
     pub sound: Duration,
-    /// The level of that sound.
     pub level: Option<Level>,
     /// Our beeps came back, after this.
     pub echo: Option<Duration>,

@@ -29,7 +29,6 @@ fn middle(ntp: u64) -> u32 {
     (ntp >> 16) as u32
 }
 
-/// Why SRTCP was not opened.
 fn of_rtcp(error: SrtpError) -> DropReason {
     match error {
         SrtpError::Malformed => DropReason::MalformedRtcp,

@@ -25,7 +25,7 @@ pub(super) struct Timed {
 #[derive(Debug, Clone, Copy)]
 struct Segment {
     timestamp: u32,
-    /// Units of the segments before it.
+    /// The earlier segments lasted this many units.
     before: u64,
 }
 
@@ -40,7 +40,6 @@ impl Segment {
 struct Passing {
     comes: Segment,
     leaves: Segment,
-    /// What left last.
     last: Event,
 }
 

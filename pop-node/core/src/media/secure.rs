@@ -74,7 +74,6 @@ impl Secure {
         })
     }
 
-    /// Opens RTCP packets; gives them.
     pub(super) fn open_rtcp(&mut self, packet: &[u8], now: Instant) -> Result<Vec<u8>, SrtpError> {
         // RTCP is rare: it may be copied.
         let open = |inbound: &mut Inbound| {
@@ -123,7 +122,7 @@ fn in_flight(old: &mut Option<Box<Old>>, now: Instant) -> Option<&mut Old> {
 /// SRTP of a leg over its whole life.
 #[derive(Debug, Default)]
 pub(super) struct Security {
-    /// While media is protected.
+    /// This is set while media is protected.
     current: Option<Box<Secure>>,
     /// While it is plain again: its keys may return.
     parked: Option<Box<Secure>>,

@@ -5,7 +5,7 @@ use super::measure::Point;
 /// What is measured of each 5 s.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Measured {
-    /// Interarrival jitter, s.
+    /// Interarrival jitter is in seconds.
     Jitter,
     /// Round trip to the peer by RTCP, s.
     RoundTrip,
@@ -17,7 +17,6 @@ pub enum Measured {
     Concealed,
 }
 
-/// Bounds of each measure.
 const BOUNDS: usize = 8;
 
 impl Measured {

@@ -130,7 +130,6 @@ const KEPT_MAX: usize = 60;
 pub struct Timeline(VecDeque<Kept>);
 
 impl Timeline {
-    /// Adds the newest point.
     pub fn push(&mut self, point: Point) {
         if self.0.len() >= POINTS_MAX {
             self.thin();
@@ -159,7 +158,7 @@ impl Timeline {
         self.0.extend(newer);
     }
 
-    /// All points, oldest first.
+    /// The oldest point comes first.
     pub fn points(&self) -> impl Iterator<Item = Point> {
         self.0.iter().map(|&kept| kept.into())
     }

@@ -10,9 +10,7 @@ use crate::bgp::Reason;
 /// Why a route is as it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Why {
-    /// The first path that was there.
     First,
-    /// The path is no longer there.
     Gone,
     /// Silent for too long, or its connection broke.
     Down,
@@ -20,24 +18,23 @@ pub enum Why {
     Drained,
     /// Another path was better for long enough.
     Better,
-    /// More loss than copies can repair.
+    /// There is more loss than copies can repair.
     Lossy,
     /// Just switched: the old path goes on for a moment.
     Both,
     /// Silent: a copy goes another way, in case.
     Suspect,
-    /// Loss that a repeat repairs.
+    /// A repeat repairs the loss.
     SomeLoss,
-    /// Loss that needs another path.
+    /// The loss needs another path.
     Loss,
     /// BGP changed its route lately.
     Shaky,
-    /// Nothing is wrong.
     Clean,
 }
 
 impl Why {
-    /// As a label of metrics.
+    /// Metrics use this name as a label.
     pub const fn name(self) -> &'static str {
         match self {
             Self::First => "first",
@@ -56,16 +53,11 @@ impl Why {
     }
 }
 
-/// One change of a route.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Change {
-    /// When.
     pub at: Instant,
-    /// What it was.
     pub before: Option<Route>,
-    /// What it became.
     pub route: Route,
-    /// Why.
     pub why: Why,
     /// Why things are sent twice since then, or why not.
     pub repaired: Why,
@@ -86,16 +78,13 @@ impl Change {
     }
 }
 
-/// One path as it is now.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PathReport {
-    /// Towards the peer.
     pub sending: Candidate,
-    /// What BGP holds against it.
+    /// BGP holds this against the path.
     pub against: Vec<Reason>,
     /// Measured here, on what comes from the peer: datagrams and probes.
     pub receiving: super::LinkStats,
-    /// Its connection is there.
     pub connected: bool,
     /// Nothing comes on it though it should.
     pub silent: bool,
@@ -103,14 +92,11 @@ pub struct PathReport {
     pub used_by_peer: bool,
 }
 
-/// All paths to one POP.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PeerReport {
-    /// Which.
     pub peer: PopId,
     /// It and this one, in the order in which paths name their upstreams.
     pub ends: [PopId; 2],
-    /// How media is sent to it.
     pub route: Option<Route>,
     /// Why its last change came, since when.
     pub why: Option<(Why, Instant)>,
@@ -124,10 +110,9 @@ pub struct PeerReport {
     pub beside: Option<Hop>,
     /// What would be taken if it stays better, and when.
     pub contender: Option<(Hop, Instant)>,
-    /// Each path.
     pub paths: Vec<PathReport>,
-    /// What changed, oldest first.
+    /// The oldest change comes first.
     pub changes: Vec<Change>,
-    /// How often it changed, by reason.
+    /// Counts the changes by reason.
     pub totals: Vec<(Why, u64)>,
 }

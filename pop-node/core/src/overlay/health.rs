@@ -9,21 +9,17 @@ const CLEARED_AFTER: Duration = Duration::from_secs(1);
 /// One that was down must be heard so long.
 pub(super) const TRUSTED_AFTER: Duration = Duration::from_secs(3);
 
-/// What is believed of a path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Health {
-    /// It carries.
     Good,
-    /// Nothing was measured yet.
     Unmeasured,
     /// Silent since: media goes on another path, too.
     Suspect(Instant),
-    /// Given up at.
+    /// The path was given up then.
     Down(Instant),
 }
 
 impl Health {
-    /// For people.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Good => "good",
@@ -34,11 +30,10 @@ impl Health {
     }
 }
 
-/// Follows one path.
 #[derive(Debug, Clone)]
 pub(super) struct HealthTracker {
     health: Health,
-    /// Since when nothing speaks against the path.
+    /// Nothing has spoken against the path since then.
     clear_since: Option<Instant>,
 }
 
@@ -84,7 +79,7 @@ impl HealthTracker {
         };
     }
 
-    /// When time alone changes it.
+    /// Time alone changes the health then.
     pub(super) fn deadline(&self) -> Option<Instant> {
         match (self.health, self.clear_since) {
             (Health::Suspect(since), None) => Some(since + DOWN_AFTER),

@@ -10,13 +10,12 @@ use super::choice::Candidate;
 use super::route::{Hop, Route};
 use crate::bgp::Reason;
 
-/// Between two looks.
 const EVERY: Duration = Duration::from_secs(10);
-/// One hour of them.
+/// This many looks cover one hour.
 const LOOKS_MAX: usize = 360;
 /// Paths that have a number; more of them in an hour begin a new history.
 const HOPS_MAX: usize = 255;
-/// No path.
+/// This number stands for no path.
 const NONE: u8 = u8::MAX;
 /// Of round trips: up to 3.2 s.
 const RTT_UNIT_US: u32 = 50;
@@ -24,42 +23,36 @@ const RTT_UNIT_US: u32 = 50;
 /// One look at all paths to a POP.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Moment {
-    /// When.
     pub at: Instant,
-    /// How media was sent.
     pub route: Option<Route>,
-    /// Each path.
     pub paths: Vec<Seen>,
 }
 
-/// One path then.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Seen {
-    /// As [`super::Hop`] prints it.
+    /// The path is written as [`super::Hop`] prints it.
     pub path: String,
-    /// As [`super::Health::name`].
+    /// The state is a [`super::Health::name`].
     pub state: &'static str,
     /// Round trip in µs; 0: not measured.
     pub rtt_us: u32,
-    /// Lost, of 10,000.
+    /// This many of 10,000 were lost.
     pub loss: u16,
-    /// R (G.107) times two.
+    /// This is R (G.107) times two.
     pub r: u8,
     /// What BGP held against it, as [`Reason::name`].
     pub against: Vec<&'static str>,
 }
 
-/// One path of a look.
 #[derive(Debug, Clone, Copy)]
 struct Entry {
     hop: u8,
-    /// Of [`STATES`].
     state: u8,
-    /// [`RTT_UNIT_US`]; 0: not measured.
+    /// The unit is [`RTT_UNIT_US`]; 0 means not measured.
     rtt: u16,
     loss: u16,
     r: u8,
-    /// A bit for each of [`Reason::NAMES`].
+    /// Each of [`Reason::NAMES`] has a bit.
     against: u8,
 }
 
@@ -72,7 +65,6 @@ struct Look {
     copy: u8,
     /// In ms; 0: nothing is sent again.
     again: u8,
-    /// The direct path.
     direct: u8,
 }
 
@@ -121,7 +113,6 @@ impl Entry {
 pub(super) struct History {
     looks: VecDeque<Look>,
     entries: VecDeque<Entry>,
-    /// By number.
     hops: Vec<Hop>,
 }
 

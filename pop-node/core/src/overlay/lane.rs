@@ -6,7 +6,6 @@ const REMEMBERED: u16 = 512;
 const DROPOUT_MAX: u16 = 30_000;
 const WORDS: usize = REMEMBERED as usize / 64;
 
-/// A window over the lane sequence.
 #[derive(Debug, Clone, Default)]
 pub struct LaneWindow {
     newest: Option<u16>,
@@ -48,7 +47,7 @@ impl LaneWindow {
         self.mark(sequence, true);
     }
 
-    /// Sets a bit; what it was.
+    /// Sets a bit and returns what it was.
     fn mark(&mut self, sequence: u16, value: bool) -> bool {
         let bit = usize::from(sequence % REMEMBERED);
         let Some(word) = self.seen.get_mut(bit / 64) else { return false };

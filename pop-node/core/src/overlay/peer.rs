@@ -11,7 +11,7 @@ use super::route::Hop;
 use super::stats::{LinkStats, PathStats};
 use crate::bgp::Hint;
 
-/// Probes whose send time is remembered.
+/// The send times of this many probes are remembered.
 const SENT_MAX: usize = 64;
 /// Reports of the far end remembered: 10 s of four a second, and more of a suspect.
 const TOLD_MAX: usize = 128;
@@ -43,21 +43,19 @@ struct Told {
 #[derive(Debug)]
 pub(super) struct Path {
     pub(super) hop: Hop,
-    /// Its connection is there.
     pub(super) up: bool,
     /// We want to know this way through another POP; else only the peer does.
     pub(super) chosen: bool,
     pub(super) health: HealthTracker,
     /// What speaks against it from outside of the measurements.
     pub(super) against: Hint,
-    /// Probes that came.
     probes: PathStats,
     /// Media that came since the path is up, as the media threads count it.
     media: LinkStats,
     media_before: LinkStats,
     pub(super) heard_at: Option<Instant>,
     expected_within: Duration,
-    /// Nothing came in time; since when.
+    /// Nothing has come in time since then.
     pub(super) silent: Option<Instant>,
     /// The probe to echo: sequence and when it came.
     echo: Option<(u16, Instant)>,
@@ -149,7 +147,6 @@ impl Path {
         self.told.push_back(Told { at: now, heard });
     }
 
-    /// Totals of the media threads.
     pub(super) fn count_media(&mut self, totals: LinkStats) {
         self.media = totals;
     }

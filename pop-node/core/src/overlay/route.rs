@@ -4,22 +4,18 @@ use proto::id::PopId;
 use proto::overlay::PathId;
 use proto::time::Duration;
 
-/// One way to a POP.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Hop {
-    /// As both ends number it.
+    /// Both ends know the path by this number.
     pub path: PathId,
-    /// The POP between, if any.
     pub via: Option<PopId>,
 }
 
 impl Hop {
-    /// A direct one.
     pub const fn direct(path: PathId) -> Self {
         Self { path, via: None }
     }
 
-    /// Through `relay`.
     pub fn via(relay: PopId) -> Self {
         Self { path: PathId::via(&relay), via: Some(relay) }
     }

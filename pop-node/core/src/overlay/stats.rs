@@ -21,7 +21,6 @@ const BURST: u16 = 3;
 /// What was measured on the datagrams of one path, or of all paths of a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LinkStats {
-    /// Datagrams received.
     pub received: u64,
     /// Datagrams lost on the way to us, by sequence gaps; not those of outages of 5 s and more.
     pub lost: u64,
@@ -29,9 +28,7 @@ pub struct LinkStats {
     pub bursts: u64,
     /// Datagrams received twice on the same path.
     pub duplicate: u64,
-    /// Datagrams received after a later one.
     pub reordered: u64,
-    /// Datagrams sent.
     pub sent: u64,
     /// Interarrival jitter (as RFC 3550 A.8) by the send times in the datagrams.
     pub jitter: Duration,
@@ -70,7 +67,6 @@ pub struct PathStats {
 #[derive(Debug, Clone, Copy)]
 struct Position {
     highest: u16,
-    /// When that was sent.
     sent_us: u32,
     /// Bit n: `highest - n` was received.
     seen: u64,
@@ -147,7 +143,6 @@ impl PathStats {
         self.totals.sent += 1;
     }
 
-    /// The totals.
     pub fn stats(&self) -> LinkStats {
         let jitter = Duration::from_micros(u64::from(self.jitter >> 4));
         LinkStats { jitter, ..self.totals }

@@ -28,7 +28,7 @@ impl PeerReport {
         lines
     }
 
-    /// What changed, newest first.
+    /// The newest change comes first.
     pub fn history(&self, now: Instant) -> Vec<String> {
         let changes = self.changes.iter().rev();
         changes.map(|change| format!("{} ago: {}.", span(now - change.at), told(change))).collect()
@@ -114,7 +114,6 @@ impl PeerReport {
     }
 }
 
-/// One path on one line.
 fn describe(path: &PathReport, route: &Route, now: Instant) -> String {
     let hop = &path.sending.hop;
     let role = if *hop == route.primary {
@@ -174,7 +173,7 @@ fn figures(path: &Candidate) -> String {
     format!("{rtt}, jitter {jitter:.0} ms, loss {loss:.1} %, R {:.0}", path.r_factor())
 }
 
-/// A change, without its time.
+/// Describes a change without its time.
 fn told(change: &Change) -> String {
     let (route, primary) = (&change.route, &change.route.primary);
     let from = change.before.as_ref().map(|before| format!(" from {}", name(&before.primary)));
@@ -242,7 +241,6 @@ fn repairs(route: &Route) -> String {
     }
 }
 
-/// The same as an event.
 fn repairs_began(route: &Route) -> String {
     match (&route.copy, route.again) {
         (Some(copy), _) => format!("copies began on {}", name(copy)),
@@ -269,7 +267,7 @@ fn repaired_because(why: Why, primary: &Hop) -> String {
     }
 }
 
-/// Within a sentence.
+/// Names a hop for use within a sentence.
 fn name(hop: &Hop) -> String {
     let article = if hop.via.is_some() { "the " } else { "" };
     format!("{article}path {hop}")

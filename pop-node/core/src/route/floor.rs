@@ -16,7 +16,6 @@ const BATCH: Duration = Duration::from_secs(120);
 /// Most batches and rests; beyond, all measuring begins anew.
 const GAUGES_MAX: usize = 200_000;
 
-/// What is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Figure {
     AnswerPercent,
@@ -40,7 +39,6 @@ impl Figure {
     }
 }
 
-/// Why a trunk rests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Shortfall {
     figure: Figure,
@@ -51,11 +49,8 @@ pub struct Shortfall {
 /// A trunk begins to rest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Demotion {
-    /// The route that has the floor.
     pub route: String,
-    /// Which.
     pub trunk: TrunkId,
-    /// Why.
     pub shortfall: Shortfall,
 }
 

@@ -34,30 +34,24 @@ use crate::view::{Quote, View};
 /// More are not tried for one call.
 pub const CANDIDATES_MAX: usize = 8;
 
-/// One way out.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
-    /// The POP the call leaves at.
     pub pop: PopId,
-    /// The trunk it leaves by.
     pub trunk: TrunkId,
 }
 
-/// Who says where a number goes.
 #[derive(Debug, Clone, Copy)]
 pub enum Rule<'a> {
     /// It is ours, and its owner names these trunks.
     Number(&'a [RouteCandidate]),
     /// It is ours and takes no calls.
     Unallocated,
-    /// The route with the longest prefix.
+    /// The route with the longest prefix decides.
     Route(&'a Route),
-    /// Nobody.
     Missing,
 }
 
 impl<'a> Rule<'a> {
-    /// The one for this number.
     pub fn find(view: &'a View, to: &E164) -> Self {
         let takes_calls = [NumberState::Active, NumberState::PortingOut];
         match view.number(to.as_str()) {
@@ -77,7 +71,6 @@ fn longest_prefix<'a>(view: &'a View, to: &E164) -> Option<&'a Route> {
 /// Why a trunk that a rule names is not tried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeftOut {
-    /// It cannot be called.
     NoHost,
     /// The route uses it at other times.
     OutsideHours,
@@ -88,21 +81,15 @@ pub enum LeftOut {
 /// A trunk that a rule names, and what gave it its place.
 #[derive(Debug, Clone)]
 pub struct Way {
-    /// Which.
     pub trunk: TrunkId,
-    /// As the rule says.
     pub priority: u32,
-    /// As the rule says.
     pub weight: u32,
-    /// What it charges for the number.
     pub rate: Option<CallRate>,
-    /// Why it is not tried.
     pub left_out: Option<LeftOut>,
-    /// Why it comes last.
+    /// A trunk with a shortfall comes last.
     pub shortfall: Option<Shortfall>,
 }
 
-/// Where a call goes.
 #[derive(Debug, Clone, Default)]
 pub struct Plan {
     /// All trunks of the rule, best first.
@@ -118,9 +105,9 @@ pub struct Plan {
 pub(crate) struct Query<'a> {
     pub(crate) to: &'a E164,
     pub(crate) local: &'a PopId,
-    /// Decides among weights and shares.
+    /// This decides among weights and shares.
     pub(crate) random: u64,
-    /// For hours and prices.
+    /// Hours and prices depend on the time.
     pub(crate) unix_ms: u64,
     pub(crate) now: Instant,
 }
@@ -136,7 +123,7 @@ pub(crate) enum Sample {
 /// What routing knows beside the view: the time of day, and how calls went.
 #[derive(Debug, Default)]
 pub(crate) struct Router {
-    /// Unix ms at `Instant::ZERO`.
+    /// This is the Unix time at `Instant::ZERO`.
     origin_ms: u64,
     gauges: Gauges,
 }

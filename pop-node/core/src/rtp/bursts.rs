@@ -19,10 +19,9 @@ pub(super) struct Bursts {
     at: u64,
 }
 
-/// How losses come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct BurstMetrics {
-    /// Share lost within bursts, in 1/256.
+    /// The share that is lost within bursts is given in 1/256.
     pub burst_density: u8,
     /// Share lost outside of them, in 1/256.
     pub gap_density: u8,
@@ -58,7 +57,6 @@ impl Bursts {
         self.at = expected + u64::from(run);
     }
 
-    /// Of all packets until now.
     #[allow(
         clippy::cast_precision_loss,
         clippy::cast_possible_truncation,

@@ -5,13 +5,11 @@ use bytes::BufMut;
 /// A header without CSRCs and extension, as we write it.
 pub const HEADER_BYTES: usize = 12;
 
-/// Why bytes are no RTP packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RtpError {
     /// The header, its CSRCs or its extension do not fit.
     #[error("truncated header")]
     Truncated,
-    /// Version is not 2.
     #[error("version is not 2")]
     Version,
     /// The padding count is 0 or more than there is.
@@ -24,13 +22,11 @@ pub enum RtpError {
 pub struct Header {
     /// Marker: the beginning of a talkspurt or event.
     pub marker: bool,
-    /// Payload type, 7 bits.
+    /// The type has 7 bits.
     pub payload_type: u8,
-    /// Sequence number.
     pub sequence: u16,
     /// Timestamp in units of the clock rate.
     pub timestamp: u32,
-    /// Synchronisation source.
     pub ssrc: u32,
 }
 
@@ -62,7 +58,6 @@ impl Header {
         Ok((header, HEADER_BYTES + skipped))
     }
 
-    /// Appends the 12 bytes.
     pub fn write(&self, out: &mut impl BufMut) {
         out.put_u8(2 << 6);
         out.put_u8(u8::from(self.marker) << 7 | self.payload_type & 0x7f);
@@ -86,9 +81,8 @@ impl Header {
 /// A checked view of an RTP packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Packet<'a> {
-    /// Its header.
     pub header: Header,
-    /// Its payload, without padding.
+    /// Padding is left out.
     pub payload: &'a [u8],
 }
 

@@ -3,7 +3,6 @@
 /// Blocks of a packet at most, the newest included: more is nonsense.
 pub const BLOCKS_MAX: usize = 8;
 
-/// Why bytes are no redundant payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RedError {
     /// A header or block goes beyond the end.
@@ -14,14 +13,13 @@ pub enum RedError {
     TooManyBlocks,
 }
 
-/// One block.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Block {
     /// The payload type of the block's own format.
     pub payload_type: u8,
     /// Units of the clock it is older than the packet's timestamp; 0: the newest.
     pub age: u16,
-    /// Where it is in the payload.
+    /// The range indexes the payload.
     pub range: std::ops::Range<usize>,
 }
 
@@ -33,7 +31,6 @@ pub struct Blocks {
 }
 
 impl Blocks {
-    /// Reads the headers of a payload.
     pub fn parse(payload: &[u8]) -> Result<Self, RedError> {
         let mut blocks = Self::default();
         let mut lengths = [0; BLOCKS_MAX];
@@ -73,7 +70,7 @@ impl Blocks {
         self.blocks.get(self.count.checked_sub(1)?)
     }
 
-    /// The copies, oldest first.
+    /// The oldest copy comes first.
     pub fn copies(&self) -> &[Block] {
         self.blocks.get(..self.count.saturating_sub(1)).unwrap_or_default()
     }

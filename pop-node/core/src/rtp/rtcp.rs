@@ -6,16 +6,12 @@ use bytes::BufMut;
 
 use super::xr::{EXTENDED_REPORT, VoipMetrics, voip_metrics};
 
-/// Why bytes are no RTCP packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RtcpError {
-    /// A length goes beyond the end.
     #[error("truncated")]
     Truncated,
-    /// Version is not 2.
     #[error("version is not 2")]
     Version,
-    /// Nothing there.
     #[error("empty")]
     Empty,
 }
@@ -23,15 +19,15 @@ pub enum RtcpError {
 /// A reception report block (RFC 3550 §6.4.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ReportBlock {
-    /// The source reported on.
+    /// The report is about this source.
     pub ssrc: u32,
     /// Fraction lost since the previous report, in 1/256.
     pub fraction_lost: u8,
     /// Packets lost since the beginning, 24 bits signed.
     pub cumulative_lost: i32,
-    /// Extended highest sequence number received.
+    /// The number is extended by the count of its cycles.
     pub highest_sequence: u32,
-    /// Interarrival jitter in timestamp units.
+    /// The jitter is in timestamp units.
     pub jitter: u32,
     /// Middle 32 bits of the NTP time of the last sender report.
     pub last_sr: u32,
@@ -42,41 +38,34 @@ pub struct ReportBlock {
 /// What a sender tells of itself (RFC 3550 §6.4.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SenderInfo {
-    /// NTP timestamp, 32.32 bits.
+    /// The timestamp has 32.32 bits.
     pub ntp: u64,
-    /// The same time as RTP timestamp.
+    /// This is the same time as `ntp`.
     pub rtp_timestamp: u32,
-    /// Packets sent.
     pub packets: u32,
-    /// Payload octets sent.
+    /// Only payload counts.
     pub octets: u32,
 }
 
-/// One packet of a compound.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Rtcp {
     /// SR or RR (RFC 3550 §6.4).
     Report {
-        /// The reporter.
         ssrc: u32,
-        /// In a sender report.
+        /// Only a sender report has this.
         sender: Option<SenderInfo>,
-        /// At most 31.
+        /// A report holds at most 31 blocks.
         blocks: Vec<ReportBlock>,
     },
     /// BYE (RFC 3550 §6.6).
-    Bye {
-        /// The source that leaves, if named.
-        ssrc: Option<u32>,
-    },
+    Bye { ssrc: Option<u32> },
     /// An extended report (RFC 3611).
     Extended {
-        /// The reporter.
         ssrc: u32,
         /// Its VoIP metrics block, if it has one.
         voip: Option<Box<VoipMetrics>>,
     },
-    /// Any other, by packet type.
+    /// Any other packet keeps only its type.
     Other(u8),
 }
 

@@ -12,9 +12,7 @@ const MAX_MISORDER: u16 = 100;
 /// Loss since the previous report (RFC 3550 §6.4.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Interval {
-    /// Packets expected.
     pub expected: u32,
-    /// Packets received.
     pub received: u32,
 }
 
@@ -32,13 +30,11 @@ impl Interval {
 /// What was received, and how what was not came in runs: from the beginning, or between two times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Totals {
-    /// Packets received.
     pub received: u64,
-    /// Packets expected.
     pub expected: u64,
-    /// Runs of packets lost.
+    /// Packets were lost in this many runs.
     pub runs: u64,
-    /// Packets in these runs.
+    /// Those runs held this many packets.
     pub missed: u64,
 }
 
@@ -83,7 +79,7 @@ pub struct Reception {
     reported_expected: u64,
     reported_received: u64,
     clock_rate: u32,
-    /// In clock units, times 16 (A.8).
+    /// The jitter is in clock units, times 16 (A.8).
     jitter: u32,
     transit: Option<u32>,
     /// Runs of packets not received, the packets in them, and in the latest.
@@ -213,28 +209,23 @@ impl Reception {
         self.bursts.metrics(self.expected())
     }
 
-    /// Everything since the beginning.
     pub fn totals(&self) -> Totals {
         let (received, expected) = (self.received, self.expected());
         Totals { received, expected, runs: self.runs, missed: self.missed }
     }
 
-    /// Packets received.
     pub fn received(&self) -> u64 {
         self.received
     }
 
-    /// Packets expected.
     pub fn expected(&self) -> u64 {
         self.expected_before + self.source.map_or(0, Source::expected)
     }
 
-    /// Packets lost.
     pub fn lost(&self) -> u64 {
         self.expected().saturating_sub(self.received)
     }
 
-    /// Interarrival jitter.
     pub fn jitter(&self) -> Duration {
         match self.clock_rate {
             0 => Duration::ZERO,
@@ -254,7 +245,7 @@ impl Reception {
         self.source.map(|s| (s.ssrc, (s.cycles << 16) | u32::from(s.highest)))
     }
 
-    /// Loss since the last call.
+    /// Returns the loss since the last call.
     pub fn interval(&mut self) -> Interval {
         let (expected, received) = (self.expected(), self.received);
         let narrow = |n: u64| u32::try_from(n).unwrap_or(u32::MAX);

@@ -1,13 +1,11 @@
 //! telephone-event payloads (RFC 4733 §2.3): DTMF.
 
-/// One named telephone event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Event {
     /// Event code: 0–9, 10 `*`, 11 `#`, 12–15 A–D (RFC 4733 §3.2).
     pub code: u8,
-    /// The event is over.
     pub end: bool,
-    /// Power in −dBm0, 6 bits.
+    /// The power is in −dBm0 and has 6 bits.
     pub volume: u8,
     /// Length so far, in units of the timestamp clock.
     pub duration: u16,
@@ -25,7 +23,6 @@ impl Event {
         })
     }
 
-    /// The payload.
     pub fn encode(self) -> [u8; 4] {
         let [high, low] = self.duration.to_be_bytes();
         [self.code, u8::from(self.end) << 7 | self.volume & 0x3f, high, low]
@@ -46,9 +43,8 @@ impl Event {
 /// A key that was pressed and let go, however it travels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Key {
-    /// Its event code, up to [`Key::FLASH`].
+    /// Event codes go up to [`Key::FLASH`].
     pub code: u8,
-    /// How long it was held.
     pub duration_ms: u32,
 }
 

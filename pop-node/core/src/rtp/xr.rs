@@ -4,7 +4,6 @@ use bytes::BufMut;
 
 use super::bursts::GMIN;
 
-/// The packet type.
 pub(super) const EXTENDED_REPORT: u8 = 207;
 const VOIP_METRICS: u8 = 7;
 /// Words of the block after its first.
@@ -15,7 +14,7 @@ const UNAVAILABLE: u8 = 127;
 /// What a receiver says of the voice it hears (§4.7).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct VoipMetrics {
-    /// The source reported on.
+    /// The report is about this source.
     pub ssrc: u32,
     /// Share lost on the way, in 1/256.
     pub loss_rate: u8,
@@ -33,17 +32,15 @@ pub struct VoipMetrics {
     pub round_trip_ms: u16,
     /// From the socket to the ear and from the mouth to the socket, in ms.
     pub end_system_ms: u16,
-    /// Level of the voice in dBm0.
     pub signal_dbm0: Option<i8>,
-    /// R, 0 to 100 (G.107).
+    /// R goes from 0 to 100 (G.107).
     pub r_factor: Option<u8>,
-    /// MOS for listening, times 10.
+    /// This is the MOS for listening, times 10.
     pub mos_lq: Option<u8>,
-    /// MOS for conversation, times 10.
+    /// This is the MOS for conversation, times 10.
     pub mos_cq: Option<u8>,
     /// Present delay of the playout buffer in ms.
     pub playout_ms: u16,
-    /// Its most.
     pub playout_max_ms: u16,
 }
 

@@ -10,9 +10,7 @@ use bytes::Bytes;
 pub struct Origin {
     /// Login on the originating host, or `-`.
     pub username: String,
-    /// Session id.
     pub id: u64,
-    /// Version of this description.
     pub version: u64,
     /// Address of the originator; only a name, never sent to.
     pub address: String,
@@ -30,39 +28,29 @@ pub enum Connection {
 /// `a=` (RFC 8866 §5.13): a property or a name with a value.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Attribute {
-    /// Before the colon.
     pub name: String,
-    /// After the colon.
     pub value: Option<String>,
 }
 
 /// One `m=` section (RFC 8866 §5.14).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MediaDescription {
-    /// `audio`, `video`, …
     pub media: String,
     /// Port; 0 means refused or switched off.
     pub port: u16,
-    /// `RTP/AVP`, …
     pub protocol: String,
-    /// Payload types for RTP, opaque otherwise.
+    /// These are payload types for RTP, and opaque otherwise.
     pub formats: Vec<String>,
-    /// `c=` of this section.
     pub connection: Option<Connection>,
-    /// `a=` of this section, in order.
     pub attributes: Vec<Attribute>,
 }
 
 /// A whole description (RFC 8866 §5).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionDescription {
-    /// `o=`
     pub origin: Origin,
-    /// `s=`
     pub name: String,
-    /// `c=` of the session.
     pub connection: Option<Connection>,
-    /// `a=` of the session, in order.
     pub attributes: Vec<Attribute>,
     /// `m=` sections, in order: an answer has one for each (RFC 3264 §6).
     pub media: Vec<MediaDescription>,
@@ -78,12 +66,10 @@ impl fmt::Debug for Attribute {
 }
 
 impl Attribute {
-    /// `a=name`
     pub fn flag(name: &str) -> Self {
         Self { name: name.to_owned(), value: None }
     }
 
-    /// `a=name:value`
     pub fn with(name: &str, value: impl Into<String>) -> Self {
         Self { name: name.to_owned(), value: Some(value.into()) }
     }
@@ -160,7 +146,7 @@ impl SessionDescription {
         }
     }
 
-    /// For whoever must not have the keys in it (RFC 4568).
+    /// Removes the keys (RFC 4568), for readers who must not have them.
     pub fn without_keys(&self) -> Self {
         let mut plain = self.clone();
         for media in &mut plain.media {
@@ -169,7 +155,6 @@ impl SessionDescription {
         plain
     }
 
-    /// As sent on the wire.
     pub fn serialize(&self) -> Bytes {
         let mut text = String::with_capacity(512);
         // Writing to a String does not fail.

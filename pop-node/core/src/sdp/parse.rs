@@ -4,30 +4,25 @@ use std::net::IpAddr;
 
 use super::description::{Attribute, Connection, MediaDescription, Origin, SessionDescription};
 
-/// A longer description is refused.
 pub const BYTES_MAX: usize = 16 * 1024;
 const ATTRIBUTES_MAX: usize = 512;
 const FORMATS_MAX: usize = 64;
 const MEDIA_MAX: usize = 16;
 
-/// Why bytes are no description.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ParseError {
-    /// Nothing there.
     #[error("the session description is empty")]
     Empty,
-    /// A line is not `x=…`.
     #[error("line {line} of the session description is not of the form x=value")]
     Line {
-        /// Counted from 1.
+        /// Lines are counted from 1.
         line: usize,
     },
     /// The value of a line we need does not parse.
     #[error("the {kind}= line {line} of the session description does not parse")]
     Value {
-        /// The letter before `=`.
         kind: char,
-        /// Counted from 1.
+        /// Lines are counted from 1.
         line: usize,
     },
     /// `v=` is not 0 (RFC 8866 §5.1).

@@ -10,10 +10,9 @@ macro_rules! reasons {
         }
 
         impl Reason {
-            /// All of them, in declaration order.
             pub const ALL: &'static [Self] = &[$(Self::$variant,)+];
 
-            /// Label for metrics.
+            /// Metrics use this name as a label.
             pub const fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$variant => $name,)+
@@ -28,7 +27,7 @@ reasons! {
     AckUnmatched = "ack_unmatched";
     /// Answered 416: the scheme of the Request-URI is not sip, sips or tel.
     BadScheme = "bad_scheme";
-    /// Answered 505.
+    /// The answer is 505.
     BadVersion = "bad_version";
     /// Answered 481: CANCEL for no INVITE transaction of ours.
     CancelUnmatched = "cancel_unmatched";
@@ -44,13 +43,13 @@ reasons! {
     MalformedResponse = "malformed_response";
     /// No start line of SIP at all: dropped.
     NotSip = "not_sip";
-    /// Answered 503: too many transactions.
+    /// There are too many transactions; the answer is 503.
     Overload = "overload";
     /// A response to no transaction of ours: dropped.
     ResponseUnmatched = "response_unmatched";
     /// Answered 413 (the body) or 513 (the rest).
     TooLarge = "too_large";
-    /// Answered 483: Max-Forwards was 0.
+    /// Max-Forwards was 0; the answer is 483.
     TooManyHops = "too_many_hops";
     /// A response with more than one Via, or none: dropped (RFC 3261 §8.1.3.3).
     ViaCount = "via_count";
@@ -59,19 +58,17 @@ reasons! {
 /// What the endpoint did since it began.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counters {
-    /// Requests given to the transaction user.
+    /// Only requests that reach the transaction user count.
     pub requests_received: u64,
-    /// Responses given to the transaction user.
+    /// Only responses that reach the transaction user count.
     pub responses_received: u64,
-    /// Client transactions begun, CANCELs included.
+    /// Every client transaction counts, also that of a CANCEL.
     pub requests_sent: u64,
-    /// Retransmissions sent, of requests and responses.
+    /// Both requests and responses count.
     pub retransmissions_sent: u64,
-    /// Retransmissions received and absorbed.
     pub retransmissions_received: u64,
     /// Client transactions that ended by Timer B, F or the CANCEL guard.
     pub timeouts: u64,
-    /// Transactions hit by a transport error.
     pub transport_errors: u64,
     /// Final responses to INVITE that nobody acknowledged (Timer H or L).
     pub acks_missing: u64,
@@ -95,7 +92,6 @@ impl Default for Counters {
 }
 
 impl Counters {
-    /// How often `reason` happened.
     pub fn get(&self, reason: Reason) -> u64 {
         self.reasons.get(reason as usize).copied().unwrap_or_default()
     }

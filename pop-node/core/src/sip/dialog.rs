@@ -21,9 +21,7 @@ pub enum DialogState {
 /// What identifies a dialog at one end (RFC 3261 §12).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DialogId {
-    /// Call-ID.
     pub call_id: Text,
-    /// Our tag.
     pub local_tag: Text,
     /// The peer's tag; empty for a peer of RFC 2543 times.
     pub remote_tag: Text,
@@ -69,23 +67,21 @@ pub enum DialogError {
 /// One side's view of a dialog: all of it is data, to be moved elsewhere if need be.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Dialog {
-    /// Early or confirmed.
     pub state: DialogState,
-    /// Call-ID.
     pub call_id: Text,
     /// Our address, with our tag: From of our requests.
     pub local: NameAddr,
     /// The peer's address, with its tag if it has one: To of our requests.
     pub remote: NameAddr,
-    /// Contact we give.
+    /// This is our own Contact.
     pub contact: NameAddr,
-    /// Where requests go: the peer's Contact.
+    /// Requests go here, to the peer's Contact.
     pub remote_target: Uri,
-    /// Proxies to visit, first hop first.
+    /// The first hop comes first.
     pub route_set: Vec<NameAddr>,
-    /// CSeq of our last request.
+    /// Our last request had this CSeq.
     pub local_cseq: u32,
-    /// CSeq of the peer's last request.
+    /// The peer's last request had this CSeq.
     pub remote_cseq: Option<u32>,
     /// Where a peer behind NAT is reached, whatever the next hop says.
     pub mapped: Option<SocketAddr>,
@@ -147,7 +143,6 @@ impl Dialog {
         })
     }
 
-    /// Identifier.
     pub fn id(&self) -> DialogId {
         DialogId {
             call_id: self.call_id.clone(),
@@ -226,7 +221,6 @@ impl Dialog {
         response
     }
 
-    /// Our 2xx confirms the dialog.
     pub const fn confirm(&mut self) {
         self.state = DialogState::Confirmed;
     }

@@ -12,9 +12,7 @@ use super::Uri;
 pub enum Transport {
     /// A byte stream; messages are framed by Content-Length.
     Tcp,
-    /// The same inside TLS.
     Tls,
-    /// One message per datagram.
     Udp,
 }
 
@@ -48,7 +46,6 @@ impl Transport {
         matches!(self, Self::Tcp | Self::Tls)
     }
 
-    /// As written in a Via header.
     pub const fn as_via(self) -> &'static str {
         match self {
             Self::Tcp => "TCP",
@@ -57,7 +54,7 @@ impl Transport {
         }
     }
 
-    /// As written in a `transport` URI parameter.
+    /// The `transport` parameter of a URI uses this spelling.
     pub const fn as_param(self) -> &'static str {
         match self {
             Self::Tcp => "tcp",
@@ -85,11 +82,8 @@ impl TrunkTag {
 /// One direction of SIP traffic: our socket, the far address, and for TCP the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Flow {
-    /// The transport.
     pub transport: Transport,
-    /// Our listening address.
     pub local: SocketAddr,
-    /// The peer.
     pub remote: SocketAddr,
     /// TCP connection number given by the shell; 0 for UDP, or "reuse or open one to `remote`".
     pub connection: u64,
@@ -103,7 +97,6 @@ impl Flow {
         Self { transport, local, remote, connection: 0, trunk: TrunkTag::NONE }
     }
 
-    /// A UDP flow.
     pub const fn udp(local: SocketAddr, remote: SocketAddr) -> Self {
         Self::new(Transport::Udp, local, remote)
     }

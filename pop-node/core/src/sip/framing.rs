@@ -18,10 +18,7 @@ const MAX_HEAD_BYTES: usize = 32 * 1024;
 pub enum FramingError {
     /// Content-Length is missing, no number, or two differ.
     #[error("no usable Content-Length")]
-    ContentLength {
-        /// Start line and headers.
-        head: Bytes,
-    },
+    ContentLength { head: Bytes },
     /// A message longer than [`MAX_MESSAGE_BYTES`], or headers without end.
     #[error("message too large")]
     TooLarge {
@@ -50,7 +47,6 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// An empty stream.
     pub fn new() -> Self {
         Self::default()
     }

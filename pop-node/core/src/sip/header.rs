@@ -16,12 +16,12 @@ macro_rules! header_names {
         #[derive(Clone)]
         pub enum HeaderName {
             $($(#[$doc])* $variant,)+
-            /// Any other, as it was written.
+            /// Any other name is kept as it was written.
             Other(Text),
         }
 
         impl HeaderName {
-            /// Canonical spelling.
+            /// Returns the canonical spelling.
             pub fn as_str(&self) -> &str {
                 match self {
                     $(Self::$variant => $name,)+
@@ -175,9 +175,7 @@ impl fmt::Debug for HeaderName {
 /// One header line: name and value, unfolded and trimmed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Header {
-    /// The name.
     pub name: HeaderName,
-    /// The value's bytes.
     pub value: Bytes,
 }
 
@@ -191,12 +189,11 @@ pub struct Headers {
 }
 
 impl Headers {
-    /// No headers.
     pub const fn new() -> Self {
         Self { entries: Vec::new() }
     }
 
-    /// The first value of `name`.
+    /// Returns the first value of `name`.
     pub fn get(&self, name: &HeaderName) -> Option<&Bytes> {
         self.get_all(name).next()
     }
@@ -211,17 +208,14 @@ impl Headers {
         self.entries.iter().filter(move |entry| same(&entry.name, name)).map(|entry| &entry.value)
     }
 
-    /// True if `name` is present.
     pub fn has(&self, name: &HeaderName) -> bool {
         self.get(name).is_some()
     }
 
-    /// Adds at the end.
     pub fn push(&mut self, name: HeaderName, value: impl Into<HeaderValue>) {
         self.entries.push(Header { name, value: value.into().0 });
     }
 
-    /// Adds before all others.
     pub fn push_front(&mut self, name: HeaderName, value: impl Into<HeaderValue>) {
         self.entries.insert(0, Header { name, value: value.into().0 });
     }
@@ -243,28 +237,24 @@ impl Headers {
         }
     }
 
-    /// Removes the first value of `name`.
     pub fn remove_first(&mut self, name: &HeaderName) -> Option<Bytes> {
         let at = self.entries.iter().position(|entry| same(&entry.name, name))?;
         Some(self.entries.remove(at).value)
     }
 
-    /// Removes all of `name`.
+    /// Removes every value of `name`.
     pub fn remove(&mut self, name: &HeaderName) {
         self.entries.retain(|entry| !same(&entry.name, name));
     }
 
-    /// All entries in order.
     pub fn iter(&self) -> impl Iterator<Item = &Header> {
         self.entries.iter()
     }
 
-    /// Number of entries.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// True if there are none.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -276,52 +266,43 @@ impl Headers {
         }
     }
 
-    /// The topmost Via.
+    /// Returns the topmost Via.
     pub fn via(&self) -> Option<Via> {
         Via::parse(self.get(&HeaderName::Via)?).ok()
     }
 
-    /// From.
     pub fn from(&self) -> Option<NameAddr> {
         NameAddr::parse(self.get(&HeaderName::From)?).ok()
     }
 
-    /// To.
     pub fn to(&self) -> Option<NameAddr> {
         NameAddr::parse(self.get(&HeaderName::To)?).ok()
     }
 
-    /// The tag in From.
     pub fn from_tag(&self) -> Option<Text> {
         self.from()?.tag()
     }
 
-    /// The tag in To.
     pub fn to_tag(&self) -> Option<Text> {
         self.to()?.tag()
     }
 
-    /// Call-ID.
     pub fn call_id(&self) -> Option<Text> {
         Text::from_bytes(self.get(&HeaderName::CallId)?.clone()).ok()
     }
 
-    /// CSeq.
     pub fn cseq(&self) -> Option<CSeq> {
         CSeq::parse(self.get(&HeaderName::CSeq)?).ok()
     }
 
-    /// RAck.
     pub fn rack(&self) -> Option<RAck> {
         RAck::parse(self.get(&HeaderName::RAck)?).ok()
     }
 
-    /// RSeq.
     pub fn rseq(&self) -> Option<u32> {
         lex::number(self.get(&HeaderName::RSeq)?)
     }
 
-    /// Session-Expires.
     pub fn session_expires(&self) -> Option<SessionExpires> {
         SessionExpires::parse(self.get(&HeaderName::SessionExpires)?).ok()
     }
@@ -338,17 +319,17 @@ impl Headers {
         parse_contact(self.get(&HeaderName::Contact)?).ok()?
     }
 
-    /// All Contacts that are addresses.
+    /// Contacts that are no addresses are left out.
     pub fn contacts(&self) -> Vec<NameAddr> {
         self.addresses(&HeaderName::Contact)
     }
 
-    /// Route, topmost first.
+    /// The topmost comes first.
     pub fn routes(&self) -> Vec<NameAddr> {
         self.addresses(&HeaderName::Route)
     }
 
-    /// Record-Route, topmost first.
+    /// The topmost comes first.
     pub fn record_routes(&self) -> Vec<NameAddr> {
         self.addresses(&HeaderName::RecordRoute)
     }

@@ -17,12 +17,10 @@ macro_rules! methods {
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Method {
             $($(#[$doc])* $variant,)+
-            /// Any other token.
             Other(Text),
         }
 
         impl Method {
-            /// As on the wire.
             pub fn as_str(&self) -> &str {
                 match self {
                     $(Self::$variant => $name,)+
@@ -88,12 +86,9 @@ impl fmt::Display for Method {
     }
 }
 
-/// A request or a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// Request.
     Request(Request),
-    /// Response.
     Response(Response),
 }
 
@@ -106,7 +101,6 @@ impl Message {
         }
     }
 
-    /// The headers of either.
     pub const fn headers(&self) -> &Headers {
         match self {
             Self::Request(request) => &request.headers,
@@ -114,7 +108,6 @@ impl Message {
         }
     }
 
-    /// The body of either.
     pub const fn body(&self) -> &Bytes {
         match self {
             Self::Request(request) => &request.body,
@@ -126,13 +119,10 @@ impl Message {
 /// A request. `Debug` shows no numbers and no body.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Request {
-    /// Method.
     pub method: Method,
-    /// Request-URI.
     pub uri: Uri,
     /// Headers; Content-Length is derived from the body when writing.
     pub headers: Headers,
-    /// Body.
     pub body: Bytes,
 }
 
@@ -152,7 +142,6 @@ impl Request {
         self.headers.to_tag().is_some()
     }
 
-    /// The wire form.
     pub fn serialize(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(512 + self.body.len());
         out.put_slice(format!("{} {} SIP/2.0\r\n", self.method, self.uri).as_bytes());
@@ -164,13 +153,12 @@ impl Request {
 /// A response. `Debug` shows no numbers and no body.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Response {
-    /// Status code, 100 to 699.
+    /// The code is between 100 and 699.
     pub status: u16,
-    /// Reason phrase, any bytes.
+    /// The phrase may hold any bytes.
     pub reason: Bytes,
     /// Headers; Content-Length is derived from the body when writing.
     pub headers: Headers,
-    /// Body.
     pub body: Bytes,
 }
 
@@ -213,14 +201,12 @@ impl Response {
         self
     }
 
-    /// The same with another reason phrase.
     #[must_use]
     pub fn with_reason(mut self, reason: &'static str) -> Self {
         self.reason = Bytes::from_static(reason.as_bytes());
         self
     }
 
-    /// The same with one more header.
     #[must_use]
     pub fn with_header(mut self, name: HeaderName, value: &str) -> Self {
         self.headers.push(name, value);
@@ -232,17 +218,14 @@ impl Response {
         set_body(&mut self.headers, &mut self.body, content_type, body);
     }
 
-    /// 1xx.
     pub const fn is_provisional(&self) -> bool {
         self.status < 200
     }
 
-    /// 2xx.
     pub const fn is_success(&self) -> bool {
         self.status >= 200 && self.status < 300
     }
 
-    /// 200 to 699.
     pub const fn is_final(&self) -> bool {
         self.status >= 200
     }
@@ -252,7 +235,6 @@ impl Response {
         self.headers.cseq().map(|cseq: CSeq| cseq.method)
     }
 
-    /// The wire form.
     pub fn serialize(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(512 + self.body.len());
         out.put_slice(format!("SIP/2.0 {:03} ", self.status).as_bytes());
@@ -369,7 +351,7 @@ pub const fn reason_phrase(status: u16) -> &'static str {
     }
 }
 
-/// For codes without a phrase of their own.
+/// Codes without a phrase of their own get that of their class.
 const fn class_phrase(status: u16) -> &'static str {
     match status / 100 {
         1 => "Progress",

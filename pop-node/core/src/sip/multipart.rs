@@ -19,12 +19,9 @@ const TUNNELLED: [&str; 3] = ["application/isup", "application/qsig", "applicati
 const PARTS_MAX: usize = 16;
 const DEPTH_MAX: usize = 3;
 
-/// One part of a body.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Part {
-    /// Its Content-Type, Content-ID and so on.
     pub headers: Headers,
-    /// Any bytes.
     pub body: Bytes,
 }
 

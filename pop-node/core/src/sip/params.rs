@@ -16,7 +16,6 @@ pub struct Params(Vec<(Text, Option<Text>)>);
 const MAX_PARAMS: usize = 64;
 
 impl Params {
-    /// No parameters.
     pub const fn new() -> Self {
         Self(Vec::new())
     }
@@ -27,7 +26,6 @@ impl Params {
         Some(value.as_ref().map_or("", Text::as_str))
     }
 
-    /// The value of `name`, shared.
     pub fn get_text(&self, name: &str) -> Option<Text> {
         let (_, value) = self.0.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))?;
         Some(value.clone().unwrap_or_default())
@@ -49,17 +47,14 @@ impl Params {
         }
     }
 
-    /// Removes `name`.
     pub fn remove(&mut self, name: &str) {
         self.0.retain(|(key, _)| !key.eq_ignore_ascii_case(name));
     }
 
-    /// All of them, in order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
         self.0.iter().map(|(name, value)| (name.as_str(), value.as_ref().map(Text::as_str)))
     }
 
-    /// True if there are none.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

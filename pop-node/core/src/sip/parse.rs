@@ -24,13 +24,10 @@ pub const MAX_HEADERS: usize = 256;
 /// What is wrong with a message or a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    /// A body longer than [`MAX_MESSAGE_BYTES`].
     #[error("body too large")]
     BodyTooLarge,
-    /// Body shorter than Content-Length says.
     #[error("body shorter than Content-Length")]
     BodyTooShort,
-    /// CSeq does not parse.
     #[error("malformed CSeq")]
     CSeq,
     /// CSeq names another method than the start line.
@@ -39,7 +36,6 @@ pub enum Malformed {
     /// Call-ID is empty or has white space.
     #[error("malformed Call-ID")]
     CallId,
-    /// Contact does not parse.
     #[error("malformed Contact")]
     Contact,
     /// Content-Length is no number, or two differ.
@@ -48,10 +44,8 @@ pub enum Malformed {
     /// Text that must be UTF-8 is not.
     #[error("not UTF-8")]
     Encoding,
-    /// No empty line after the headers.
     #[error("no end of headers")]
     EndOfHeaders,
-    /// From does not parse.
     #[error("malformed From")]
     From,
     /// A header line has no name or no colon.
@@ -60,49 +54,36 @@ pub enum Malformed {
     /// Host or port of a URI or Via.
     #[error("malformed host or port")]
     HostOrPort,
-    /// Max-Forwards is no number.
     #[error("malformed Max-Forwards")]
     MaxForwards,
-    /// A mandatory header is missing.
     #[error("missing {0}")]
     Missing(&'static str),
     /// An address in a header other than those named here.
     #[error("malformed address")]
     NameAddr,
-    /// No SIP message at all.
     #[error("not a SIP message")]
     NotSip,
-    /// A URI or header parameter.
     #[error("malformed parameter")]
     Parameter,
     /// A header that may occur once occurs twice.
     #[error("repeated header")]
     Repeated,
-    /// Route or Record-Route does not parse.
     #[error("malformed Route or Record-Route")]
     Route,
-    /// Start line.
     #[error("malformed start line")]
     StartLine,
-    /// To does not parse.
     #[error("malformed To")]
     To,
-    /// Longer than [`MAX_MESSAGE_BYTES`].
     #[error("message too large")]
     TooLarge,
-    /// More than [`MAX_HEADERS`].
     #[error("too many headers")]
     TooManyHeaders,
-    /// Too many parameters in one value.
     #[error("too many parameters")]
     TooManyParameters,
-    /// A URI does not parse.
     #[error("malformed URI")]
     Uri,
-    /// Not SIP/2.0.
     #[error("SIP version not supported")]
     Version,
-    /// Via does not parse.
     #[error("malformed Via")]
     Via,
 }
@@ -123,7 +104,7 @@ impl Malformed {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{malformed}")]
 pub struct ParseError {
-    /// The first thing found wrong.
+    /// Only the first fault is reported.
     pub malformed: Malformed,
     /// True if the message was a response: never answered.
     pub is_response: bool,

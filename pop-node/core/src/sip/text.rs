@@ -21,7 +21,6 @@ impl Text {
         Self(Bytes::from_static(text.as_bytes()))
     }
 
-    /// Checks that `bytes` are UTF-8.
     pub fn from_bytes(bytes: Bytes) -> Result<Self, Malformed> {
         match std::str::from_utf8(&bytes) {
             Ok(_) => Ok(Self(bytes)),
@@ -34,13 +33,11 @@ impl Text {
         Self::from_bytes(whole.slice_ref(part))
     }
 
-    /// The string.
     pub fn as_str(&self) -> &str {
         // Every constructor checked the encoding.
         std::str::from_utf8(&self.0).unwrap_or_default()
     }
 
-    /// The bytes, shared.
     pub fn to_bytes(&self) -> Bytes {
         self.0.clone()
     }

@@ -12,12 +12,9 @@ use super::params::Params;
 use super::parse::Malformed;
 use super::text::Text;
 
-/// The scheme of a URI.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Scheme {
-    /// `sip:`
     Sip,
-    /// `sips:`
     Sips,
     /// `tel:` (RFC 3966)
     Tel,
@@ -31,19 +28,16 @@ pub enum Scheme {
 /// `Debug` hides the user part, `Display` is the wire form.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Uri {
-    /// Scheme.
     pub scheme: Scheme,
-    /// User part, escapes kept, without password.
+    /// The user part keeps its escapes and has no password.
     pub user: Option<Text>,
-    /// Password, seen only in old phones.
+    /// Only old phones send a password.
     pub password: Option<Text>,
     /// Host name, IPv4 address or bracketed IPv6 address; empty for `tel:` and others.
     pub host: Text,
-    /// Port, if written.
     pub port: Option<u16>,
-    /// Parameters (`transport`, `lr`, `user`, `maddr`…).
     pub params: Params,
-    /// What follows `?`.
+    /// These follow the `?`.
     pub headers: Option<Text>,
 }
 
@@ -79,7 +73,7 @@ impl Uri {
         self
     }
 
-    /// User part, escapes kept.
+    /// The user part keeps its escapes.
     pub fn user(&self) -> Option<&str> {
         self.user.as_deref()
     }

@@ -18,19 +18,16 @@ use super::uri::{self, Uri};
 pub struct NameAddr {
     /// Display name as written, with its quotes if it had any.
     pub display: Option<Bytes>,
-    /// The address.
     pub uri: Uri,
     /// Header parameters (`tag`, `expires`, `q`…), not those of the URI.
     pub params: Params,
 }
 
 impl NameAddr {
-    /// A bare address.
     pub const fn new(uri: Uri) -> Self {
         Self { display: None, uri, params: Params::new() }
     }
 
-    /// The same with a tag.
     #[must_use]
     pub fn with_tag(mut self, tag: Text) -> Self {
         self.params.set("tag", Some(tag));
@@ -57,7 +54,6 @@ impl NameAddr {
         Some(String::from_utf8_lossy(&out).into_owned())
     }
 
-    /// Parses one value.
     pub fn parse(value: &Bytes) -> Result<Self, Malformed> {
         let bytes = trim(value);
         match find_outside(bytes, |byte| byte == b'<') {
@@ -134,13 +130,9 @@ fn find_closing_quote(bytes: &[u8]) -> Option<usize> {
 /// One hop of the way back (RFC 3261 §20.42).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Via {
-    /// `UDP`, `TCP`, `TLS`…
     pub transport: Text,
-    /// sent-by host.
     pub host: Text,
-    /// sent-by port, if written.
     pub port: Option<u16>,
-    /// `branch`, `received`, `rport`, `maddr`…
     pub params: Params,
 }
 
@@ -212,14 +204,11 @@ impl Via {
 /// CSeq: number and method (RFC 3261 §20.16).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CSeq {
-    /// Sequence number.
     pub number: u32,
-    /// Method of the request.
     pub method: Method,
 }
 
 impl CSeq {
-    /// Parses the value.
     pub fn parse(value: &Bytes) -> Result<Self, Malformed> {
         let bytes = trim(value);
         let end = bytes.iter().position(|b| lex::is_space(*b)).ok_or(Malformed::CSeq)?;
@@ -233,14 +222,11 @@ impl CSeq {
 /// RAck: which reliable provisional response a PRACK is for (RFC 3262 §7.2).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RAck {
-    /// RSeq of the response.
     pub rseq: u32,
-    /// CSeq of the response.
     pub cseq: CSeq,
 }
 
 impl RAck {
-    /// Parses the value.
     pub fn parse(value: &Bytes) -> Result<Self, Malformed> {
         let bytes = trim(value);
         let end = bytes.iter().position(|b| lex::is_space(*b)).ok_or(Malformed::Parameter)?;
@@ -253,9 +239,7 @@ impl RAck {
 /// Who refreshes a session: the client or the server of the transaction that says so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Refresher {
-    /// Who sent the request.
     Uac,
-    /// Who answered it.
     Uas,
 }
 
@@ -264,7 +248,6 @@ pub enum Refresher {
 pub struct SessionExpires {
     /// The session interval; what does not fit counts as the longest.
     pub seconds: u32,
-    /// Who refreshes, if it is said.
     pub refresher: Option<Refresher>,
 }
 
@@ -303,7 +286,6 @@ impl fmt::Display for RAck {
 }
 
 impl NameAddr {
-    /// The wire form.
     pub fn to_bytes(&self) -> Bytes {
         let mut out = Vec::with_capacity(96);
         if let Some(display) = &self.display {

@@ -211,7 +211,7 @@ impl Cipher {
     }
 }
 
-/// In a time that does not depend on where they differ.
+/// The time taken does not depend on where they differ.
 fn same(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && a.iter().zip(b).fold(0, |all, (a, b)| all | (a ^ b)) == 0
 }

@@ -40,9 +40,9 @@ impl HmacSha1 {
 struct Message {
     state: [u32; 5],
     block: [u8; BLOCK],
-    /// Bytes of `block`, less than all.
+    /// This many bytes of `block` are filled, never all.
     used: usize,
-    /// Hashed and in `block`.
+    /// This counts what was hashed and what waits in `block`.
     bytes: usize,
 }
 

@@ -21,7 +21,6 @@ const TRIED_BYTES_MAX: usize = 2_048;
 /// The first bit beside an SRTCP index (RFC 3711 §3.4).
 const ENCRYPTED: u32 = 1 << 31;
 
-/// What was received of one SSRC.
 #[derive(Debug, Clone, Copy)]
 struct Stream {
     ssrc: u32,
@@ -37,7 +36,7 @@ impl Streams {
         self.0.iter().find(|stream| stream.ssrc == ssrc).map(|stream| &stream.window)
     }
 
-    /// Of an authentic packet.
+    /// The packet must have been authenticated.
     fn mark_seen(&mut self, Place { ssrc, index }: Place) {
         let known = self.0.iter().position(|stream| stream.ssrc == ssrc);
         if let Some(before) = known.and_then(|at| self.0.get_mut(..=at)) {
@@ -71,7 +70,6 @@ impl SessionKey {
     }
 }
 
-/// The receiving side of a leg.
 #[derive(Debug)]
 pub struct Inbound {
     /// The key that the last packet named, and the others.
@@ -79,12 +77,11 @@ pub struct Inbound {
     spares: Vec<SessionKey>,
     streams: Streams,
     rtcp_streams: Streams,
-    /// The roll-over counter to try next.
+    /// This roll-over counter is tried next.
     rollover: u32,
 }
 
 impl Inbound {
-    /// With the session keys of the peer's master key.
     pub fn new(master: &MasterKey) -> Self {
         Self {
             key: SessionKey::new(master),

@@ -20,7 +20,7 @@ pub struct MasterKey {
 /// A master key identifier (RFC 3711 §3.1).
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Mki {
-    /// As it stands in each packet.
+    /// Each packet carries these bytes.
     pub(super) bytes: Vec<u8>,
     /// Further keys of the same line, which the peer may change to.
     pub(super) spares: Vec<MasterKey>,
@@ -45,7 +45,6 @@ impl MasterKey {
         Some(Self { profile, key, salt, mki: None })
     }
 
-    /// What it is for.
     pub const fn profile(&self) -> Profile {
         self.profile
     }
@@ -55,7 +54,7 @@ impl MasterKey {
         self.mki.as_ref().map_or(&[][..], |mki| mki.bytes.as_slice())
     }
 
-    /// Key and salt in one piece.
+    /// Returns key and salt in one piece.
     pub(super) fn bytes(&self) -> Vec<u8> {
         let key = self.key.iter().take(self.profile.key_bytes());
         key.chain(self.salt.iter().take(self.profile.salt_bytes())).copied().collect()
@@ -94,7 +93,7 @@ impl KeySource {
         Self { secret, count: 0 }
     }
 
-    /// A key nobody had before.
+    /// No key is given twice.
     pub fn next(&mut self, profile: Profile) -> MasterKey {
         let (key, rest) = (self.block(), self.block());
         let mut salt = [0; 14];

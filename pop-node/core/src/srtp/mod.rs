@@ -49,7 +49,7 @@ pub enum Profile {
 }
 
 impl Profile {
-    /// Strongest first.
+    /// The strongest comes first.
     pub const ALL: [Self; 6] = [
         Self::AeadAes256Gcm,
         Self::AeadAes128Gcm,
@@ -64,7 +64,7 @@ impl Profile {
     pub const OFFERED: [Self; 3] =
         [Self::AeadAes256Gcm, Self::AeadAes128Gcm, Self::AesCm128HmacSha1Tag80];
 
-    /// The name in `a=crypto`.
+    /// `a=crypto` uses this name.
     pub const fn name(self) -> &'static str {
         match self {
             Self::AeadAes256Gcm => "AEAD_AES_256_GCM",
@@ -93,7 +93,6 @@ impl Profile {
         }
     }
 
-    /// Bytes of the master salt.
     pub const fn salt_bytes(self) -> usize {
         if self.is_gcm() { 12 } else { 14 }
     }
@@ -118,7 +117,7 @@ impl Profile {
 pub struct SrtpKeys {
     /// Ours: what we send is protected with it.
     pub send: MasterKey,
-    /// The peer's.
+    /// This is the peer's key.
     pub receive: MasterKey,
 }
 

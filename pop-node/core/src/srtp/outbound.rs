@@ -23,7 +23,6 @@ pub struct Outbound {
 }
 
 impl Outbound {
-    /// With the session keys of a master key.
     pub fn new(master: &MasterKey) -> Self {
         let profile = master.profile();
         Self {
@@ -99,7 +98,6 @@ fn fill(to: &mut [u8], from: impl Iterator<Item = u8>) {
     to.iter_mut().zip(from).for_each(|(to, from)| *to = from);
 }
 
-/// The roll-over counter of an index.
 pub(super) fn rollover(index: u64) -> [u8; 4] {
     let [_, _, a, b, c, d, _, _] = index.to_be_bytes();
     [a, b, c, d]

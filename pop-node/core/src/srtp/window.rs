@@ -1,6 +1,6 @@
 //! Which packet indices of one stream were there (RFC 3711 §3.3.1, §3.3.2).
 
-/// Indices remembered below the highest.
+/// This many indices below the highest are remembered.
 const SIZE: u64 = 128;
 
 /// The 48-bit index of a stream: the highest, and which of the `SIZE` before it came.
@@ -12,7 +12,7 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// Of a stream whose first index this is.
+    /// `index` is the first of its stream.
     pub(super) const fn at(index: u64) -> Self {
         Self { highest: index, seen: 1 }
     }
@@ -37,7 +37,6 @@ impl Window {
         age < SIZE && self.seen >> age & 1 == 0
     }
 
-    /// It was there.
     pub(super) const fn insert(&mut self, index: u64) {
         if index > self.highest {
             let ahead = index - self.highest;

@@ -43,7 +43,6 @@ impl Acl {
         }
     }
 
-    /// Takes it out again.
     pub(super) fn remove(&mut self, id: &TrunkId, trunk: &Trunk) {
         for block in trunk.sources.iter().filter_map(|source| Block::parse(source)) {
             let network = block.network(block.address);
@@ -111,7 +110,6 @@ impl Block {
         (length <= width).then_some(Self { address, v6, length: length + 128 - width })
     }
 
-    /// One host.
     pub fn host(address: IpAddr) -> Self {
         let (address, v6) = bits(address);
         Self { address, v6, length: 128 }

@@ -10,9 +10,9 @@ use proto::prices::Amount;
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Policy {
     pub(crate) given: RoutePolicy,
-    /// By trunk.
+    /// The keys are trunks.
     pub(crate) hours: BTreeMap<String, Hours>,
-    /// By currency.
+    /// The keys are currencies.
     pub(crate) worth: BTreeMap<String, Amount>,
 }
 

@@ -12,16 +12,13 @@ use proto::prices::{Amount, Prefix, Rate};
 /// What the lists of a trunk say of a number.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Quote {
-    /// It costs this.
     Priced(CallRate),
     /// The carrier takes no calls there.
     Blocked,
-    /// Nothing.
     Unpriced,
 }
 
 impl Quote {
-    /// The rate, if there is one.
     pub fn into_rate(self) -> Option<CallRate> {
         match self {
             Self::Priced(rate) => Some(rate),
@@ -39,7 +36,7 @@ struct Table {
     /// As it came, for the copy on disk.
     list: PriceList,
     terms: Vec<RateTerms>,
-    /// By prefix.
+    /// The rows are sorted by prefix.
     rows: Vec<Row>,
 }
 

@@ -46,7 +46,7 @@ pub(super) enum Greeted {
 
 struct Slot {
     attempt: u32,
-    /// `None`: it ended.
+    /// This is `None` once the task has ended.
     task: Option<mpsc::Sender<Resumed>>,
 }
 

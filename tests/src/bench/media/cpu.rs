@@ -76,7 +76,6 @@ fn quiet(program: &str, arguments: &[&str]) {
         .status();
 }
 
-/// Whether the program is installed.
 pub(in crate::bench) fn installed(program: &str) -> bool {
     ["/usr/bin", "/usr/sbin", "/bin"].iter().any(|dir| Path::new(dir).join(program).exists())
 }

@@ -142,7 +142,6 @@ pub(super) struct Report {
 }
 
 impl Report {
-    /// Lost, %.
     #[allow(clippy::cast_precision_loss, reason = "packets of a few seconds")]
     pub(super) fn lost_percent(&self) -> f64 {
         100.0 * (self.sent.saturating_sub(self.received)) as f64 / self.sent.max(1) as f64
@@ -161,7 +160,6 @@ impl Report {
 pub(super) struct Run {
     /// Before the window: latching, caches.
     pub(super) warm: Duration,
-    /// The window.
     pub(super) window: Duration,
     /// Number of the first packet: a run again must not look like a replay.
     pub(super) first: u32,

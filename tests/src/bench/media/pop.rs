@@ -33,7 +33,6 @@ pub(super) enum Way {
     SharedPort,
     /// One POP, a port for each leg, SRTP on the callers'.
     Encrypted,
-    /// Two POPs.
     TwoPops,
     /// One POP with two media threads, each with a port for all of its legs.
     TwoThreads,

@@ -193,7 +193,6 @@ pub fn last_reads(plan: &Plan) -> Vec<Request> {
 pub struct Client {
     /// Its operation, while open.
     pub open: Option<usize>,
-    /// Tries of it.
     pub tries: u32,
     /// Names the timer that counts.
     pub timer: u64,

@@ -44,16 +44,13 @@ pub enum Fault {
 pub enum PopFault {
     /// Its beats do not reach a node.
     Cut {
-        /// Which POP.
         pop: usize,
-        /// Which node.
         node: usize,
         /// For this time.
         lasts: Micros,
     },
     /// It beats no more, or for this time not.
     Dies {
-        /// Which POP.
         pop: usize,
         /// `None`: for good.
         lasts: Option<Micros>,
@@ -145,11 +142,9 @@ pub struct Plan {
     pub nodes: usize,
     /// Clients, each asking one thing at a time.
     pub clients: usize,
-    /// Watchers.
     pub watchers: usize,
     /// Numbers of the inventory, in two pools.
     pub numbers: usize,
-    /// Trunks.
     pub trunks: usize,
     /// Clients ask until then; then everything heals.
     pub load: Micros,
@@ -174,7 +169,6 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// The plan of a seed.
     pub fn draw(seed: u64) -> Self {
         let mut rng = Rng::split(seed, "plan");
         let nodes = if rng.below(5) == 0 { 5 } else { 3 };

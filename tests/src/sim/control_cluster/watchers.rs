@@ -17,7 +17,6 @@ pub enum Item {
     Broken,
 }
 
-/// A watcher.
 #[derive(Debug, Default)]
 pub struct Watcher {
     /// At this node.

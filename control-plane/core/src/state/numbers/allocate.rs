@@ -19,7 +19,6 @@ struct Grant<'a> {
 }
 
 impl<S: Store> State<S> {
-    /// One number.
     pub(crate) fn allocate_number(
         &mut self,
         allocate: &AllocateNumber,
@@ -50,7 +49,7 @@ impl<S: Store> State<S> {
         }
     }
 
-    /// Several, all or none.
+    /// Allocates all of the numbers or none.
     pub(crate) fn allocate_numbers(
         &mut self,
         allocate: &AllocateNumbers,

@@ -11,16 +11,14 @@ use super::key;
 use super::record::ShelfKey;
 use crate::state::{State, Store};
 
-/// What to look for.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CallerIdQuery<'a> {
-    /// Whose numbers.
     pub tenant: &'a str,
-    /// "+" and digits.
+    /// The number is written as "+" and digits.
     pub destination: &'a str,
     /// Countries (ISO 3166-1 alpha-2) in order of preference, the destination's first.
     pub countries: Vec<&'a str>,
-    /// Empty: LOCAL, NATIONAL and MOBILE.
+    /// An empty list means LOCAL, NATIONAL and MOBILE.
     pub types: Vec<NumberType>,
 }
 

@@ -10,14 +10,12 @@ use super::key;
 use super::record::{Block, BlockRecord, NumberRecord};
 use crate::state::{Index, State, Store};
 
-/// Numbers by state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct NumberCounts {
     states: Counts,
 }
 
 impl NumberCounts {
-    /// How many are in this state.
     pub fn of(&self, state: NumberState) -> u64 {
         let at = |place: usize| self.states.get(place).copied().unwrap_or_default();
         match state {
@@ -28,7 +26,6 @@ impl NumberCounts {
         }
     }
 
-    /// How many there are.
     pub fn total(&self) -> u64 {
         self.states.iter().sum()
     }
@@ -48,7 +45,6 @@ impl<S: Store> State<S> {
         all
     }
 
-    /// The same for each pool.
     pub fn pool_counts(&self) -> BTreeMap<String, NumberCounts> {
         let mut pools: BTreeMap<String, NumberCounts> = BTreeMap::new();
         for (shelf, counts) in &self.index.numbers.counts {

@@ -10,7 +10,6 @@ use super::store::{Found, parse, parse_all};
 use crate::state::tables::Meta;
 use crate::state::{Answer, State, Step, Store, rejected};
 
-/// A range to import.
 pub(super) struct Run<'a> {
     pub first: u64,
     pub last: u64,
@@ -49,7 +48,6 @@ impl<S: Store> State<S> {
         self.import(&runs, now_ms, step)
     }
 
-    /// Ranges.
     pub(crate) fn import_blocks(
         &mut self,
         import: &ImportBlocks,

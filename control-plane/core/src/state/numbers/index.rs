@@ -13,16 +13,13 @@ use crate::state::{Expiry, Index};
 /// Numbers by state, at the place of the state's tag. The place of ABSENT counts untouched ones.
 pub(crate) type Counts = [u64; STATES];
 
-/// As many as `NumberState` has values.
+/// `NumberState` has this many values.
 pub(crate) const STATES: usize = 12;
 
-/// Of the inventory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct NumberIndex {
-    /// By value, and by id.
     pub shelves: BTreeMap<ShelfKey, u32>,
     pub shelf_keys: BTreeMap<u32, ShelfKey>,
-    /// By id.
     pub tenants: BTreeMap<u32, String>,
     /// Shelf → numbers that are AVAILABLE, touched or not.
     pub free: BTreeMap<u32, Ranges>,
@@ -35,13 +32,13 @@ pub(crate) struct NumberIndex {
     /// Compliance record → numbers that refer to it.
     pub compliance_uses: BTreeMap<String, u64>,
     pub blocks: u64,
-    /// Numbers in blocks.
+    /// This many numbers are in blocks.
     pub inventory: u64,
-    /// Numbers with a record.
+    /// This many numbers have a record.
     pub touched: u64,
 }
 
-/// What a tenant's quotas are about.
+/// A tenant's quotas are checked against this.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Usage {
     pub numbers: u64,

@@ -15,12 +15,11 @@ pub(crate) fn parse(e164: &str) -> Option<u64> {
     (1..=HIGHEST).contains(&number).then_some(number)
 }
 
-/// "+" and digits.
 pub(crate) fn text(number: u64) -> String {
     format!("+{number}")
 }
 
-/// For messages.
+/// Redacts the number for use in messages.
 pub(crate) fn shown(number: u64) -> String {
     redact(&text(number), 4)
 }
@@ -34,7 +33,6 @@ pub(crate) fn from_bytes(name: &[u8]) -> Option<u64> {
     name.try_into().ok().map(u64::from_be_bytes)
 }
 
-/// How many digits.
 pub(crate) fn length(number: u64) -> u32 {
     number.checked_ilog10().map_or(1, |log| log + 1)
 }

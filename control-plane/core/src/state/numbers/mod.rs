@@ -30,7 +30,6 @@ pub(crate) const INVENTORY_MAX: u64 = 1_000_000_000;
 /// Most numbers with a record of their own: each replica holds them in memory, some 200 bytes each.
 pub(crate) const TOUCHED_MAX: u64 = 20_000_000;
 
-/// Most blocks.
 pub(crate) const BLOCKS_MAX: u64 = 2_000_000;
 
 /// Most combinations of pool, country, area, type and carrier.

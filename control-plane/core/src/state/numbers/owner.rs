@@ -169,7 +169,6 @@ impl<S: Store> State<S> {
         self.change(&found, record, step)
     }
 
-    /// Routes and tags.
     pub(crate) fn update_number(
         &mut self,
         update: &UpdateNumber,

@@ -53,7 +53,6 @@ impl Owners {
         self.0.get(&head)?.within(window).next_back().map(|range| *range.end())
     }
 
-    /// The lowest one.
     pub(crate) fn lowest(&self, head: u64, window: RangeInclusive<u64>) -> Option<u64> {
         self.0.get(&head)?.within(window).next().map(|range| *range.start())
     }
@@ -68,7 +67,6 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// As a plain set of keys.
         #[test]
         fn behaves_as_a_set(
             steps in proptest::collection::vec((any::<bool>(), 1u64..4, 1u64..20), 1..60),

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 /// Ranges that neither overlap nor touch, by their first number.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Ranges {
-    /// First → last, both inside.
+    /// Maps the first number of each range to its last, which is included.
     map: BTreeMap<u64, u64>,
 }
 
@@ -50,7 +50,7 @@ impl Ranges {
         }
     }
 
-    /// What is in both, in order.
+    /// Yields the intersection in order.
     pub(crate) fn within(
         &self,
         window: RangeInclusive<u64>,

@@ -16,7 +16,7 @@ pub(crate) struct NumberRecord {
     /// Owner or last owner; 0 for none.
     #[prost(uint32, tag = "3")]
     pub tenant: u32,
-    /// Grows with each change.
+    /// The version grows with each change.
     #[prost(uint64, tag = "4")]
     pub version: u64,
     #[prost(uint64, tag = "5")]
@@ -27,10 +27,10 @@ pub(crate) struct NumberRecord {
     pub tags: Vec<Tag>,
     #[prost(string, tag = "8")]
     pub reason: String,
-    /// Of RESERVED.
+    /// Only a RESERVED number has one.
     #[prost(uint64, tag = "9")]
     pub reservation: u64,
-    /// Of PORTING_IN, PORTING_OUT, PORTED_OUT.
+    /// Only a PORTING_IN, PORTING_OUT or PORTED_OUT number has one.
     #[prost(uint64, tag = "10")]
     pub order: u64,
     #[prost(message, optional, tag = "11")]
@@ -62,7 +62,7 @@ impl NumberRecord {
     }
 }
 
-/// Somebody's, and not only once.
+/// Tells whether a number in this state has an owner now.
 pub(crate) fn owned(state: NumberState) -> bool {
     state == NumberState::Reserved || in_use(state)
 }
@@ -79,7 +79,7 @@ pub(crate) fn in_use(state: NumberState) -> bool {
     )
 }
 
-/// Takes calls: what watchers see.
+/// Watchers see only the numbers that take calls.
 pub(crate) fn takes_calls(state: NumberState) -> bool {
     matches!(state, NumberState::Active | NumberState::PortingOut)
 }
@@ -104,7 +104,6 @@ impl Row for BlockRecord {
     const BYTE: u8 = b'b';
 }
 
-/// A block and where it is.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Block {
     pub first: u64,

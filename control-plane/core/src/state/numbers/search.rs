@@ -12,20 +12,13 @@ use crate::state::{State, Store};
 /// Blocks, ranges and numbers looked at for one page at most.
 const WORK_MAX: usize = 20_000;
 
-/// Which numbers to list.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct NumberQuery<'a> {
-    /// Only this pool.
     pub pool: Option<&'a str>,
-    /// Only this country.
     pub country: Option<&'a str>,
-    /// Only this area.
     pub area: Option<&'a str>,
-    /// Only this type.
     pub kind: Option<NumberType>,
-    /// Only of this carrier.
     pub carrier: Option<&'a str>,
-    /// Only this state.
     pub state: Option<NumberState>,
     /// Only of this owner or last owner.
     pub tenant: Option<&'a str>,
@@ -33,9 +26,8 @@ pub struct NumberQuery<'a> {
     pub prefix: Option<&'a str>,
     /// Only numbers that, or whose block, have this tag; with any value if its value is empty.
     pub tag: Option<&'a Tag>,
-    /// Where the page before ended.
+    /// The previous page ended here.
     pub after: Option<&'a str>,
-    /// At most so many.
     pub limit: usize,
 }
 
@@ -48,7 +40,6 @@ pub struct NumberPage {
     pub next: Option<String>,
 }
 
-/// One page in the making.
 struct Page<'a> {
     query: NumberQuery<'a>,
     shelf: Shelf,
@@ -69,7 +60,6 @@ impl Page<'_> {
 }
 
 impl<S: Store> State<S> {
-    /// A number ("+" and digits).
     pub fn number(&self, e164: &str) -> Option<Number> {
         let found = self.look_up(key::parse(e164)?)?;
         Some(self.view(found.number, found.shelf, &found.record))

@@ -21,7 +21,6 @@ pub(crate) struct Transition<'a> {
     pub(crate) name: &'a str,
 }
 
-/// A number of the inventory.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Found {
     pub number: u64,
@@ -36,14 +35,13 @@ impl Found {
         self.record.state()
     }
 
-    /// "+49•••56 is ACTIVE (generation 3)"
+    /// Gives a text such as "+49•••56 is ACTIVE (generation 3)".
     pub(crate) fn says(&self) -> String {
         let name = self.state().as_str_name();
         let name = name.strip_prefix("NUMBER_STATE_").unwrap_or(name);
         format!("{} is {name} (generation {})", shown(self.number), self.record.generation)
     }
 
-    /// Refuses all states but these.
     pub(crate) fn must_be(&self, states: &[NumberState], so: &str) -> Result<(), Rejected> {
         if states.contains(&self.state()) {
             return Ok(());
@@ -75,7 +73,7 @@ pub(crate) fn parse(e164: &str) -> Result<u64, Rejected> {
     })
 }
 
-/// Several, none twice.
+/// Refuses a number that is listed twice.
 pub(crate) fn parse_all(e164: &[String]) -> Result<Vec<u64>, Rejected> {
     let mut seen = BTreeSet::new();
     let mut numbers = Vec::with_capacity(e164.len());
@@ -91,7 +89,6 @@ pub(crate) fn parse_all(e164: &[String]) -> Result<Vec<u64>, Rejected> {
 }
 
 impl<S: Store> State<S> {
-    /// The block a number is in.
     pub(crate) fn block_of(&self, number: u64) -> Option<Block> {
         let name = key::bytes(number);
         let mut before = self.tables.range::<BlockRecord>(Bound::Unbounded, Bound::Included(&name));
@@ -208,7 +205,6 @@ impl<S: Store> State<S> {
         self.view(old.number, old.shelf, &record)
     }
 
-    /// As clients see it.
     pub(crate) fn view(&self, number: u64, shelf: u32, record: &NumberRecord) -> Number {
         let shelf = self.index.numbers.shelf(shelf).map(ShelfKey::to_shelf).unwrap_or_default();
         let until_ms = match record.state() {

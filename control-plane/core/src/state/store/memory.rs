@@ -8,7 +8,6 @@ use bytes::Bytes;
 use super::Store;
 use super::packed::Packed;
 
-/// All records in memory.
 #[derive(Debug, Clone, Default)]
 pub struct Memory(BTreeMap<Packed, Packed>);
 

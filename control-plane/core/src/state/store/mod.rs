@@ -25,10 +25,8 @@ pub trait Store {
     where
         Self: 'a;
 
-    /// A value that was replaced.
     type Old: AsRef<[u8]>;
 
-    /// The value of a key.
     fn get(&self, key: &[u8]) -> Option<Self::Bytes<'_>>;
 
     /// Entries between two keys, from both ends. The bounds are never crossed.
@@ -44,10 +42,8 @@ pub trait Store {
     /// Removes, and gives what was there.
     fn delete(&mut self, key: &[u8]) -> Option<Self::Old>;
 
-    /// How many entries there are.
     fn len(&self) -> usize;
 
-    /// Whether there are none.
     fn is_empty(&self) -> bool {
         self.len() == 0
     }

@@ -28,7 +28,7 @@ impl<'s, S: Store> Overlay<'s, S> {
     }
 }
 
-/// From below, or written over it.
+/// A value comes from the store below or was written over it.
 pub(crate) enum Seen<'a, B> {
     Below(B),
     Written(&'a [u8]),

@@ -4,7 +4,7 @@ use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::fmt;
 
-/// What fits inside.
+/// This many bytes fit without an allocation.
 const INLINE: usize = 22;
 
 /// Immutable bytes, 24 bytes long; up to 22 of them inside. Ordered as slices are.

@@ -11,7 +11,6 @@ use super::DAY;
 
 pub(super) type Result<T = ()> = std::result::Result<T, Reason>;
 
-/// A line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Line {
     pub state: NumberState,

@@ -46,24 +46,18 @@ const SETTLE_PACKETS: u32 = 8;
 /// What the transcoder did, for the counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct TranscodeStats {
-    /// Frames played from their packets.
     pub(super) played: u64,
-    /// Frames made up.
     pub(super) concealed: u64,
     /// Lost frames played from their copy in the next packet.
     pub(super) repaired: u64,
-    /// Packets too late to be played.
     pub(super) late: u64,
-    /// Packets the codec refused.
     pub(super) failed: u64,
     /// Frames of 10 ms whose noise was suppressed, and such that were left as they were.
     pub(super) suppressed: u64,
     pub(super) suppression_skipped: u64,
-    /// Level of what was decoded.
     pub(super) meter: Meter,
 }
 
-/// A packet that leaves.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Encoded<'a> {
     pub(super) payload: &'a [u8],
@@ -76,9 +70,9 @@ pub(super) struct Encoded<'a> {
 /// How much CPU a transcoder may take.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Effort {
-    /// Of Opus, 0 to 10.
+    /// The complexity of Opus goes from 0 to 10.
     pub(super) complexity: u8,
-    /// Is there enough to suppress noise?
+    /// There is enough CPU to suppress noise.
     pub(super) affords_extras: bool,
 }
 
@@ -95,7 +89,7 @@ enum Resampler {
     Down(Down),
 }
 
-/// One direction of one call.
+/// A transcoder serves one direction of one call.
 #[derive(Debug)]
 pub(super) struct Transcoder {
     from: Codec,
@@ -106,7 +100,7 @@ pub(super) struct Transcoder {
     suppressor: Option<(Box<NoiseSuppressor>, bool)>,
     resampler: Resampler,
     encoder: Encoder,
-    /// Decoded, at the decoder's rate.
+    /// The samples have the decoder's rate.
     decoded: Vec<i16>,
     /// Ready to encode, at the encoder's rate.
     ready: Vec<i16>,
@@ -174,7 +168,6 @@ fn ptime_ms(format: &Format) -> u32 {
 }
 
 impl Transcoder {
-    /// Noise is suppressed or not.
     pub(super) fn new(
         from: Codec,
         to: &Format,
@@ -219,7 +212,6 @@ impl Transcoder {
         })
     }
 
-    /// How much CPU there is now.
     pub(super) fn set_effort(&mut self, Effort { complexity, affords_extras }: Effort) {
         self.encoder.set_complexity(complexity);
         if let Some((_, is_skipped)) = &mut self.suppressor {
@@ -227,7 +219,6 @@ impl Transcoder {
         }
     }
 
-    /// See [`Encoder::expect_loss`].
     pub(super) fn expect_loss(&mut self, percent: u8) {
         if std::mem::replace(&mut self.expected_loss, percent) == percent {
             return;
@@ -244,7 +235,6 @@ impl Transcoder {
         self.from == from && same && self.to.fmtp == to.fmtp
     }
 
-    /// Counts since the last call.
     pub(super) fn take_stats(&mut self) -> TranscodeStats {
         std::mem::take(&mut self.stats)
     }

@@ -15,14 +15,14 @@ const PENALTY: f64 = 1_000.0;
 const HALF_LIFE: Duration = Duration::from_secs(60);
 const SUPPRESS: f64 = 3_000.0;
 const REUSE: f64 = 1_500.0;
-/// Paths remembered; a pair has fewer.
+/// No pair of POPs has this many paths.
 const PATHS_MAX: usize = 64;
 
 #[derive(Debug, Clone)]
 struct Record {
     left: Instant,
     penalty: f64,
-    /// When it had that penalty.
+    /// The path had that penalty then.
     at: Instant,
     suppressed: bool,
 }

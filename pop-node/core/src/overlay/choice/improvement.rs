@@ -25,7 +25,6 @@ pub(super) const HOPELESS_FOR: Duration = Duration::from_secs(1);
 pub(super) struct Better(BTreeMap<Hop, Instant>);
 
 impl Better {
-    /// Looks at all `others` that carry.
     pub(super) fn observe(&mut self, current: &Candidate, others: &[&Candidate], now: Instant) {
         let better = others.iter().filter(|other| other.is_better(current));
         let since = |hop: &Hop| self.0.get(hop).copied().unwrap_or(now);

@@ -36,7 +36,7 @@ const REST_OF_THE_WAY: Duration = Duration::from_millis(100);
 const RELAY_COST: f64 = 1.5;
 /// R by which a standby is less wanted for each upstream it shares with the primary.
 const SHARED_UPSTREAM: f64 = 6.0;
-/// And for each AS between.
+/// Each AS that two paths share in transit costs this.
 const SHARED_TRANSIT: f64 = 2.0;
 /// After a switch that nothing forced, the old path carries copies: playout and 200 ms.
 const BOTH_FOR: Duration = Duration::from_millis(300);
@@ -46,19 +46,16 @@ const AGAIN_AFTER: Duration = Duration::from_millis(20);
 /// What is known of a path in the direction we send.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Candidate {
-    /// Which.
     pub hop: Hop,
-    /// Is it there?
     pub health: Health,
-    /// Its connection is.
     pub connected: bool,
     /// Both ends hear it at this moment, trusted or not.
     pub heard: bool,
     /// A probe came by it in the last 0.4 s: nobody has to guess whether it is there.
     pub fresh: bool,
-    /// Round trip; `None`: not measured yet.
+    /// This is `None` until it is measured.
     pub rtt: Option<Duration>,
-    /// Interarrival jitter at the far end.
+    /// The far end measures this.
     pub jitter: Duration,
     /// One-way delay above the shortest of late.
     pub queueing: Duration,
@@ -72,7 +69,7 @@ pub struct Candidate {
     pub shaky: bool,
     /// The operator or the upstream wants it empty, or its route is gone.
     pub drain: Drain,
-    /// ASes between, as BGP tells; sorted.
+    /// BGP names these ASes in between; they are sorted.
     pub transit: Arc<[u32]>,
 }
 
@@ -84,7 +81,6 @@ impl Candidate {
         PathQuality::new(Codec::Pcmu, delay, self.loss).r_factor()
     }
 
-    /// What paths are compared by.
     pub fn score(&self) -> f64 {
         let relay = if self.hop.via.is_some() { RELAY_COST } else { 0.0 };
         self.r_factor() - relay - self.risk
@@ -138,7 +134,6 @@ pub struct Choice {
 }
 
 impl Choice {
-    /// The route in use.
     pub const fn route(&self) -> Option<&Route> {
         self.route.as_ref()
     }
@@ -176,7 +171,6 @@ impl Choice {
         switched.or(changed.then_some(why))
     }
 
-    /// Chooses the primary.
     fn primary(&mut self, candidates: &[Candidate], now: Instant) -> Option<Why> {
         let Some(route) = &self.route else {
             let first = best(candidates.iter()).or_else(|| candidates.first())?;
@@ -289,7 +283,6 @@ impl Choice {
     }
 }
 
-/// The best of those that carry.
 fn best<'a>(candidates: impl Iterator<Item = &'a Candidate>) -> Option<&'a Candidate> {
     let carrying = candidates.filter(|candidate| candidate.carries());
     carrying.max_by(|a, b| a.score().total_cmp(&b.score()).then(b.hop.cmp(&a.hop)))

@@ -36,12 +36,10 @@ const RELAY_FORGOTTEN: Duration = Duration::from_secs(10);
 pub(super) const PATHS_MAX: usize = 32;
 const COMMANDS_MAX: usize = 4_096;
 
-/// Facts of this POP.
 #[derive(Debug, Clone)]
 pub struct PathsConfig {
-    /// Our id.
     pub own: PopId,
-    /// Spreads probes.
+    /// The seed spreads probes over time.
     pub seed: u64,
 }
 
@@ -52,21 +50,13 @@ pub enum PathCommand {
     Probe {
         /// The POP at the other end of the connection.
         to: PopId,
-        /// Which connection.
         path: PathId,
-        /// The datagram.
         bytes: Bytes,
     },
     /// Media for a POP goes so from now on.
-    Route {
-        /// Which.
-        peer: PopId,
-        /// How.
-        route: Route,
-    },
+    Route { peer: PopId, route: Route },
 }
 
-/// The machine.
 #[derive(Debug)]
 pub struct Paths {
     config: PathsConfig,
@@ -75,12 +65,11 @@ pub struct Paths {
     random: u64,
     planned: Option<Instant>,
     oversleeps: u64,
-    /// Peers with calls.
+    /// This many peers have calls.
     busy: u32,
 }
 
 impl Paths {
-    /// Without peers.
     pub fn new(config: PathsConfig) -> Self {
         let random = config.seed | 1;
         let (peers, commands) = (BTreeMap::new(), VecDeque::new());
@@ -288,7 +277,6 @@ impl Paths {
         paths.for_each(|path| path.forgive(now - planned, now));
     }
 
-    /// Time has come.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.wake(now);
         self.planned = None;
@@ -304,7 +292,6 @@ impl Paths {
         }
     }
 
-    /// When to call [`Self::handle_timeout`].
     pub fn poll_timeout(&mut self) -> Option<Instant> {
         let mut next = None;
         for peer in self.peers.values() {
@@ -314,7 +301,6 @@ impl Paths {
         next
     }
 
-    /// What to do next.
     pub fn poll_command(&mut self) -> Option<PathCommand> {
         self.commands.pop_front()
     }

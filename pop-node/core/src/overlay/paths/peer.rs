@@ -15,7 +15,7 @@ use crate::overlay::peer::Path;
 const CALLS_WITHIN: Duration = Duration::from_secs(2);
 /// A probe may be overtaken on other paths by so much.
 const OVERTAKEN_MAX_US: u32 = 5_000_000;
-/// Changes remembered for each peer.
+/// The limit applies to each peer.
 const CHANGES_MAX: usize = 64;
 /// A POP is out of sight when no path brought anything for so long. Only others' word beside it has
 /// consequences, so three missed probes are enough.
@@ -37,7 +37,7 @@ pub(super) struct Peer {
     pub(super) sent: u64,
     pub(super) calls_at: Option<Instant>,
     pub(super) full_report: Instant,
-    /// Decide again at the latest.
+    /// The route is decided again by then at the latest.
     pub(super) decide: Instant,
     /// Which paths are late was looked at then.
     pub(super) listened: Instant,
@@ -104,7 +104,6 @@ impl Peer {
         self.changes.push_back(change);
     }
 
-    /// When something is due.
     pub(super) fn next(&self) -> Option<Instant> {
         let mut next = (!self.paths.is_empty()).then_some(self.decide);
         for path in self.paths.values().filter(|path| path.up) {

@@ -16,7 +16,7 @@ const STANDBY: Duration = Duration::from_millis(50);
 const SUSPECT: Duration = Duration::from_millis(100);
 /// Without calls: of the path they would take.
 const IDLE: Duration = Duration::from_millis(250);
-/// Of any other.
+/// Any other path is probed at this interval.
 const SLOW: Duration = Duration::from_secs(1);
 /// Peers with calls from which on fast probes become rarer, so that they cost no more together.
 const FAST_PEERS: u32 = 30;

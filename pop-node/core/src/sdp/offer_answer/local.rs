@@ -19,13 +19,12 @@ const DYNAMIC: std::ops::RangeInclusive<u8> = 96..=127;
 /// What one of our descriptions shall say.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
-    /// In order of preference.
+    /// The preferred codec comes first.
     pub codecs: Vec<Codec>,
     /// Whether we take telephone events (RFC 4733).
     pub telephone_event: bool,
     /// Whether comfort noise (RFC 3389) is of use to us.
     pub comfort_noise: bool,
-    /// What we are ready to do.
     pub direction: Direction,
     /// Milliseconds of audio per packet we would like.
     pub ptime_ms: u32,
@@ -35,27 +34,24 @@ pub struct Description {
     pub redundant: bool,
 }
 
-/// Our side of one offer/answer session.
 #[derive(Debug, Clone)]
 pub struct LocalSession {
-    /// `o=` session id.
+    /// The `o=` line carries this id.
     pub id: u64,
     /// Where we receive RTP; RTCP one port above.
     pub address: IpAddr,
-    /// RTP port.
     pub port: u16,
     codecs: BTreeMap<Codec, u8>,
     /// The same in our last offer; an answer does not change these.
     offered_codecs: BTreeMap<Codec, u8>,
     /// What the other party of the call says of codecs that are only relayed.
     pub(crate) fmtp: BTreeMap<Relayed, String>,
-    /// By clock rate.
+    /// Maps clock rates to payload types.
     telephone_events: BTreeMap<u32, u8>,
     /// The same in our last offer; an answer does not change these.
     offered_events: BTreeMap<u32, u8>,
-    /// Redundant audio of Opus.
+    /// Redundant audio of Opus has this payload type.
     redundant: Option<u8>,
-    /// The same in our last offer.
     offered_redundant: Option<u8>,
     used: BTreeSet<u8>,
     /// Which section of `sent` is in use.
@@ -70,7 +66,7 @@ pub struct LocalSession {
 /// A session as it goes on at another POP. Keys are not in it: the next offer has new ones.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Carried {
-    /// Our last description.
+    /// We sent this description last.
     pub sent: SessionDescription,
     /// Which of its sections is in use.
     pub section: usize,
@@ -171,12 +167,10 @@ impl LocalSession {
         SessionDescription::parse(self.sent.as_ref()?).ok()
     }
 
-    /// Which section carries our audio.
     pub const fn section(&self) -> usize {
         self.section
     }
 
-    /// Whether media is encrypted.
     pub const fn security(&self) -> &Security {
         &self.security
     }
@@ -224,7 +218,6 @@ impl LocalSession {
         events.map(|(&clock_rate, &payload_type)| TelephoneEvent { payload_type, clock_rate })
     }
 
-    /// The same of a codec.
     pub fn offered_codec(&self, codec: Codec) -> Option<u8> {
         self.offered_codecs.get(&codec).copied()
     }

@@ -25,7 +25,6 @@ pub const fn reversed(direction: Direction) -> Direction {
     }
 }
 
-/// From its two halves.
 pub const fn direction(sends: bool, receives: bool) -> Direction {
     match (sends, receives) {
         (true, true) => Direction::SendRecv,
@@ -35,7 +34,6 @@ pub const fn direction(sends: bool, receives: bool) -> Direction {
     }
 }
 
-/// What both allow.
 pub const fn both(a: Direction, b: Direction) -> Direction {
     direction(a.sends() && b.sends(), a.receives() && b.receives())
 }

@@ -11,18 +11,14 @@ use crate::srtp::Crypto;
 /// A codec with the payload type the peer gave it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Negotiated {
-    /// The codec.
     pub codec: Codec,
-    /// Its RTP payload type.
     pub payload_type: u8,
-    /// Its `a=fmtp`.
     pub fmtp: Option<String>,
 }
 
 /// A format of redundant audio (RFC 2198).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Redundant {
-    /// Its RTP payload type.
     pub payload_type: u8,
     /// The clock, the one of what it carries.
     pub clock_rate: u32,
@@ -33,9 +29,7 @@ pub struct Redundant {
 /// Where media goes that is described by a host name (RFC 8866 §5.7).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NamedHost {
-    /// The name.
     pub host: String,
-    /// The port of RTP.
     pub port: u16,
     /// Where RTCP goes; the unspecified address stands for that of the host.
     pub rtcp: Option<SocketAddr>,
@@ -44,7 +38,7 @@ pub struct NamedHost {
 /// The audio stream of a peer's offer or answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemoteMedia {
-    /// Which `m=` section, from 0.
+    /// The `m=` sections are counted from 0.
     pub section: usize,
     /// Codecs we carry, in the peer's order; never empty.
     pub codecs: Vec<Negotiated>,
@@ -56,9 +50,7 @@ pub struct RemoteMedia {
     pub redundant: Vec<Redundant>,
     /// Where the peer wants RTP; `None`: nowhere (`0.0.0.0`, RFC 3264 §8.4), or at a name.
     pub rtp: Option<SocketAddr>,
-    /// That name.
     pub named: Option<Box<NamedHost>>,
-    /// Where the peer wants RTCP.
     pub rtcp: Option<SocketAddr>,
     /// The peer takes RTCP on the RTP port (RFC 5761).
     pub rtcp_mux: bool,
@@ -70,7 +62,6 @@ pub struct RemoteMedia {
     pub direction: Direction,
     /// Milliseconds of audio per packet the peer wants.
     pub ptime_ms: Option<u32>,
-    /// The most it takes (`a=maxptime`).
     pub max_ptime_ms: Option<u32>,
     /// The section is of the profile SAVP: without keys it is of no use.
     pub secure: bool,
@@ -95,7 +86,6 @@ pub enum NegotiationError {
     /// The media address is malformed or missing.
     #[error("the media address is neither an IP address nor a host name")]
     NoAddress,
-    /// No audio section in use.
     #[error("there is no audio stream over RTP")]
     NoAudio,
     /// None of its codecs is one of ours.
@@ -104,7 +94,6 @@ pub enum NegotiationError {
 }
 
 impl NegotiationError {
-    /// All of them.
     pub const ALL: [Self; 6] = [
         Self::Encrypted,
         Self::Plain,
@@ -114,7 +103,7 @@ impl NegotiationError {
         Self::NoCommonCodec,
     ];
 
-    /// The name in metrics.
+    /// Metrics use this name as a label.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Encrypted => "encrypted",

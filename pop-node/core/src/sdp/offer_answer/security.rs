@@ -4,7 +4,6 @@
 use super::{NegotiationError, RemoteMedia};
 use crate::srtp::{Crypto, KeySource, Profile, SrtpKeys};
 
-/// What a trunk wants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Policy {
     /// Our offers are plain; what the peer offers encrypted is answered so.
@@ -12,7 +11,6 @@ pub enum Policy {
     Accept,
     /// Our offers can be answered encrypted or plain (RFC 8643).
     Offer,
-    /// Nothing but encrypted media.
     Require,
 }
 
@@ -72,7 +70,6 @@ impl Security {
         self.agreed = None;
     }
 
-    /// The profile of our first offer.
     pub(super) const fn protocol(&self) -> &'static str {
         if self.insists() { "RTP/SAVP" } else { "RTP/AVP" }
     }

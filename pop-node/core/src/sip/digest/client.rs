@@ -10,7 +10,6 @@ use crate::sip::{HeaderName, Headers, Request, Response};
 pub const RETRIES_MAX: u8 = 4;
 /// More realms are not answered in one request.
 const REALMS_MAX: usize = 4;
-/// The headers that carry answers.
 pub(in crate::sip) const CREDENTIALS: [HeaderName; 2] =
     [HeaderName::Authorization, HeaderName::ProxyAuthorization];
 /// The headers that ask for them, in the same order.
@@ -18,7 +17,6 @@ const CHALLENGES: [HeaderName; 2] = [HeaderName::WwwAuthenticate, HeaderName::Pr
 
 /// What a realm asks, read from its challenge or from our answer to it.
 struct Challenge {
-    /// Where the answer goes.
     header: HeaderName,
     realm: String,
     nonce: String,
@@ -26,7 +24,7 @@ struct Challenge {
     algorithm: Algorithm,
     has_qop: bool,
     is_stale: bool,
-    /// How often the nonce was used.
+    /// The nonce was used this often.
     count: u32,
 }
 

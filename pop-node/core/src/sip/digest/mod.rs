@@ -18,24 +18,20 @@ use super::lex;
 use super::message::{Request, Response};
 use super::uri::Uri;
 
-/// What a request's credentials are worth.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// None for our realm: challenge.
+    /// There are none for our realm, so the request is challenged.
     Missing,
     /// Right user and password, but the nonce is too old or of a former life: challenge with
     /// stale=true.
     Stale,
-    /// Right.
     Valid {
-        /// Who it is.
         username: String,
     },
     /// Wrong user or password: challenge, or refuse.
     Wrong,
 }
 
-/// The hash of a challenge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Algorithm {
     /// RFC 2617, still what most carriers speak.
@@ -52,7 +48,6 @@ impl Algorithm {
         }
     }
 
-    /// By the name it has in headers.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::from_param(Some(name))
     }
@@ -217,12 +212,9 @@ fn equal_in_constant_time(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && a.iter().zip(b).fold(0, |diff, (a, b)| diff | (a ^ b)) == 0
 }
 
-/// What a UAC answers with.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
-    /// User name.
     pub username: String,
-    /// Password.
     pub password: String,
 }
 
@@ -288,7 +280,6 @@ fn quote(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-/// `Digest name=value, name="value"…`.
 struct AuthParams(Vec<(String, String)>);
 
 impl AuthParams {

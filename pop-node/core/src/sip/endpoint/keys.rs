@@ -24,7 +24,6 @@ impl From<Text> for Hashed {
 /// Client transactions: the branch we made, and the method (a CANCEL shares its INVITE's branch).
 pub(super) type ClientKey = (Hashed, Method);
 
-/// Server transactions.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ServerKey {
     /// Branch with the magic cookie, sent-by, method.

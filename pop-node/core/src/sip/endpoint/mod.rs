@@ -48,7 +48,7 @@ enum Client {
 struct ClientEntry {
     machine: Client,
     key: ClientKey,
-    /// A CANCEL: its outcome concerns nobody.
+    /// The outcome of a CANCEL concerns nobody.
     hidden: bool,
     label: Text,
     armed: Option<Instant>,
@@ -77,7 +77,6 @@ enum Owner {
     Server(ServerTx),
 }
 
-/// What machines write to.
 #[derive(Debug)]
 struct Outbox {
     values: TimerValues,
@@ -99,7 +98,6 @@ impl Outbox {
 /// The transaction layer: feed messages and time, then drain events and transmits.
 #[derive(Debug)]
 pub struct Endpoint {
-    /// What our Via says.
     pub(crate) advertised: Advertised,
     pub(crate) large: LargeRequests,
     max_transactions: usize,
@@ -121,7 +119,6 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// An idle endpoint.
     pub fn new(config: Config, _now: Instant) -> Self {
         // A zero interval would retransmit forever without time passing.
         let tick = proto::time::Duration::from_millis(1);
@@ -147,27 +144,22 @@ impl Endpoint {
         }
     }
 
-    /// The next event.
     pub fn poll_event(&mut self) -> Option<Event> {
         self.events.pop_front()
     }
 
-    /// The next bytes to send.
     pub fn poll_transmit(&mut self) -> Option<Transmit> {
         self.out.transmits.pop_front()
     }
 
-    /// The earliest deadline.
     pub fn poll_timeout(&self) -> Option<Instant> {
         proto::time::earlier(self.deadlines.first().map(|(at, _)| *at), self.large.poll_timeout())
     }
 
-    /// What happened since the start.
     pub const fn counters(&self) -> &Counters {
         &self.out.counters
     }
 
-    /// Transactions alive.
     pub fn transactions(&self) -> usize {
         self.clients.len() + self.servers.len()
     }

@@ -35,7 +35,6 @@ impl Endpoint {
         }
     }
 
-    /// Fires all timers that are due.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.fall_back_when_due(now);
         while let Some((at, owner)) = self.deadlines.first().copied()
@@ -108,7 +107,6 @@ impl Endpoint {
         }
     }
 
-    /// The same for a server machine.
     pub(super) fn settle_server(&mut self, tx: ServerTx) {
         let Some(entry) = self.servers.get_mut(&tx) else { return };
         let (ended, next) = match &entry.machine {

@@ -16,7 +16,7 @@ impl Tokens {
         Self { seed, drawn: 0 }
     }
 
-    /// 16 hex digits.
+    /// A token has 16 hex digits.
     pub(super) fn draw(&mut self) -> String {
         self.drawn += 1;
         self.derive(&[b"draw", &self.drawn.to_be_bytes()])

@@ -17,10 +17,8 @@ pub struct ClientTx(pub(super) u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServerTx(pub(super) u64);
 
-/// How an endpoint is set up.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Timer base values.
     pub timers: TimerValues,
     /// Seed of branches, tags and tokens; secret, different at each start.
     pub seed: u64,
@@ -49,7 +47,6 @@ impl Default for Config {
 pub struct Invited {
     /// Its Request-URI, Route and credentials, at least.
     pub request: Request,
-    /// Where it went.
     pub flow: Flow,
     /// It is a re-INVITE (RFC 3261 §14).
     pub in_dialog: bool,
@@ -57,7 +54,6 @@ pub struct Invited {
     pub label: Text,
 }
 
-/// Too many transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("too many SIP transactions")]
 pub struct Overloaded;
@@ -71,68 +67,51 @@ pub enum FailReason {
     Transport,
 }
 
-/// What the transaction user must know.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A new request, never ACK or CANCEL. An INVITE has been answered 100 already.
     Request {
-        /// Answer with [`Endpoint::respond`](super::Endpoint::respond).
+        /// The user answers with [`Endpoint::respond`](super::Endpoint::respond).
         tx: ServerTx,
-        /// Where it came from.
         flow: Flow,
         /// The request; its topmost Via is stamped.
         request: Request,
     },
     /// The caller cancelled: answer the INVITE `tx` with 487. The CANCEL has been answered.
     Cancelled {
-        /// The INVITE's transaction.
+        /// This is the transaction of the INVITE.
         tx: ServerTx,
-        /// The CANCEL.
         request: Request,
     },
     /// The ACK to the 2xx of `tx`, once.
     Ack {
-        /// The INVITE's transaction.
+        /// This is the transaction of the INVITE.
         tx: ServerTx,
-        /// Where it came from.
         flow: Flow,
         /// The ACK, perhaps with the answer SDP.
         request: Request,
     },
     /// A response, provisional or final. A 2xx to INVITE must be answered with
     /// [`Endpoint::send_ack`](super::Endpoint::send_ack); the 2xx of another fork comes as a further event.
-    Response {
-        /// The transaction.
-        tx: ClientTx,
-        /// The response.
-        response: Response,
-    },
+    Response { tx: ClientTx, response: Response },
     /// No final response will come.
-    ClientFailed {
-        /// The transaction.
-        tx: ClientTx,
-        /// Why.
-        reason: FailReason,
-    },
+    ClientFailed { tx: ClientTx, reason: FailReason },
     /// Our 2xx to the INVITE of `tx` was never acknowledged: send BYE (RFC 3261 §13.3.1.4).
     AckMissing {
-        /// The INVITE's transaction.
+        /// This is the transaction of the INVITE.
         tx: ServerTx,
     },
     /// Our reliable provisional response to the INVITE of `tx` was never acknowledged: refuse the
     /// INVITE with 5xx (RFC 3262 §3).
     PrackMissing {
-        /// The INVITE's transaction.
+        /// This is the transaction of the INVITE.
         tx: ServerTx,
     },
 }
 
-/// Bytes to send.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Transmit {
-    /// Where to.
     pub flow: Flow,
-    /// One message.
     pub bytes: Bytes,
 }
 

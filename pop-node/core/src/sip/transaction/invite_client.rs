@@ -17,15 +17,22 @@ const MAX_FORKS: usize = 8;
 
 #[derive(Debug)]
 enum State {
-    /// No response yet.
-    Calling { interval: Duration, cancel_wanted: bool },
+    Calling {
+        interval: Duration,
+        cancel_wanted: bool,
+    },
     /// A provisional response came.
-    Proceeding { cancelled: bool },
+    Proceeding {
+        cancelled: bool,
+    },
     /// A 2xx came; more of it, or of other forks, may follow.
-    Accepted { forks: Vec<Fork> },
+    Accepted {
+        forks: Vec<Fork>,
+    },
     /// Another final response came and was acknowledged.
-    Completed { ack: Bytes },
-    /// To be forgotten.
+    Completed {
+        ack: Bytes,
+    },
     Terminated,
 }
 
@@ -36,18 +43,16 @@ struct Fork {
     ack: Option<(Flow, Bytes)>,
 }
 
-/// What a response meant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sip) enum Heard {
-    /// New to the user.
+    /// The response is new to the user.
     News,
     /// New to the user, and the CANCEL that waited for it may go out now.
     NewsAndCancel,
-    /// A retransmission, dealt with.
+    /// The response was a retransmission and has been dealt with.
     Repeat,
 }
 
-/// The machine.
 #[derive(Debug)]
 pub(in crate::sip) struct InviteClient {
     state: State,

@@ -11,14 +11,24 @@ use crate::sip::flow::Flow;
 enum State {
     /// No final response yet; the last provisional one is repeated on demand, and by itself until
     /// its PRACK comes if it is reliable.
-    Proceeding { last: Bytes, cancelled: bool, reliable: Option<Reliable> },
+    Proceeding {
+        last: Bytes,
+        cancelled: bool,
+        reliable: Option<Reliable>,
+    },
     /// A 2xx was sent and is repeated until its ACK comes.
-    Accepted { response: Bytes, interval: Duration, acked: bool },
+    Accepted {
+        response: Bytes,
+        interval: Duration,
+        acked: bool,
+    },
     /// A 3xx–6xx was sent and is repeated until its ACK comes.
-    Completed { response: Bytes, interval: Duration },
+    Completed {
+        response: Bytes,
+        interval: Duration,
+    },
     /// The ACK came; repeats of it are absorbed.
     Confirmed,
-    /// To be forgotten.
     Terminated,
 }
 
@@ -33,13 +43,12 @@ struct Reliable {
 /// What never came, and the user must hear of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sip) enum Missing {
-    /// The ACK to our 2xx.
+    /// The ACK is for our 2xx.
     Ack,
     /// The PRACK to our reliable provisional response.
     Prack,
 }
 
-/// The machine.
 #[derive(Debug)]
 pub(in crate::sip) struct InviteServer {
     state: State,
@@ -55,7 +64,6 @@ impl InviteServer {
         Self { state, timers: Timers::default(), path }
     }
 
-    /// The INVITE came again.
     pub(in crate::sip) fn handle_repeat(&self, ctx: &mut Context<'_>) {
         ctx.counters.retransmissions_received += 1;
         match &self.state {

@@ -64,9 +64,9 @@ pub enum Timer {
 /// The base values (RFC 3261 §17, table 4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimerValues {
-    /// Round-trip estimate; default 500 ms.
+    /// T1 estimates the round trip and is 500 ms by default.
     pub t1: Duration,
-    /// Longest retransmit interval; default 4 s.
+    /// T2 is the longest interval of retransmissions, 4 s by default.
     pub t2: Duration,
     /// Longest life of a message in the network; default 5 s.
     pub t4: Duration,

@@ -10,17 +10,16 @@ use crate::sip::message::Response;
 
 #[derive(Debug)]
 enum State {
-    /// No response yet.
-    Trying { interval: Duration },
+    Trying {
+        interval: Duration,
+    },
     /// A provisional response came: retransmits slow down to T2.
     Proceeding,
     /// A final response came; its retransmits are absorbed.
     Completed,
-    /// To be forgotten.
     Terminated,
 }
 
-/// The machine.
 #[derive(Debug)]
 pub(in crate::sip) struct NonInviteClient {
     state: State,

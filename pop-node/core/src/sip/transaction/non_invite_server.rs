@@ -8,17 +8,18 @@ use crate::sip::flow::Flow;
 
 #[derive(Debug)]
 enum State {
-    /// No response yet.
     Trying,
     /// A provisional response was sent.
-    Proceeding { last: Bytes },
+    Proceeding {
+        last: Bytes,
+    },
     /// A final response was sent and is repeated on demand.
-    Completed { response: Bytes },
-    /// To be forgotten.
+    Completed {
+        response: Bytes,
+    },
     Terminated,
 }
 
-/// The machine.
 #[derive(Debug)]
 pub(in crate::sip) struct NonInviteServer {
     state: State,
@@ -34,7 +35,6 @@ impl NonInviteServer {
         Self { state: State::Trying, timers, path }
     }
 
-    /// The request came again.
     pub(in crate::sip) fn handle_repeat(&self, ctx: &mut Context<'_>) {
         ctx.counters.retransmissions_received += 1;
         match &self.state {
