@@ -12,6 +12,7 @@ pub mod media;
 pub mod overlay;
 pub mod pop;
 pub mod quality;
+mod random;
 pub mod route;
 pub mod rtp;
 pub mod sdp;

@@ -23,6 +23,7 @@ use super::session::Session;
 use super::{Begun, Call, CallKey, EndCause, Half, Leg, Link, Opening, Side, State};
 use crate::media::Direction;
 use crate::pop::core::Core;
+use crate::sip::answers::ALLOW;
 use crate::sip::{Dialog, FailReason, Flow, HeaderName, Method, Response};
 
 /// The POP before may have sent requests its capsule knows nothing of, and may send some yet: ours
@@ -349,7 +350,7 @@ impl Session {
         };
         let Some(body) = body else { return self.lost(EndCause::NoMedia, 488, half, core, now) };
         let mut request = self.dialog.request(Method::Invite);
-        request.headers.push(HeaderName::Allow, super::ALLOW);
+        request.headers.push(HeaderName::Allow, ALLOW);
         self.liveness.put(&mut request.headers);
         request.set_body(SDP, body);
         self.invite(Draft::of_move(request), half, core, now);

@@ -8,10 +8,11 @@ use proto::call::Media;
 
 use super::leg::FarMedia;
 use super::reinvite::answer_description;
-use super::{Half, Offer, info, media, other_request, plain};
+use super::{Half, Offer, info, media};
 use crate::media::Direction;
 use crate::pop::Refusal;
 use crate::pop::core::Core;
+use crate::sip::answers::{other_request, plain};
 use crate::sip::{HeaderName, Method, Request, Response};
 
 /// Seconds after which an offer that came too soon may be made again (RFC 3311 §5.2).

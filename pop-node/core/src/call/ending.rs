@@ -5,9 +5,10 @@
 
 use proto::time::Instant;
 
-use super::{Half, Input, State, is_of, plain};
+use super::{Half, Input, State, is_of};
 use crate::pop::core::Core;
 use crate::pop::index::Handle;
+use crate::sip::answers::plain;
 use crate::sip::digest::RETRIES_MAX;
 use crate::sip::{ClientTx, Dialog, FailReason, HeaderName, Method, Request, Response, ServerTx};
 

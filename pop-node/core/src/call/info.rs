@@ -11,11 +11,12 @@ use proto::call::call_message::Kind;
 use proto::control::DtmfMode;
 use proto::time::{Duration, Instant};
 
+use super::Half;
 use super::session::Session;
-use super::{Half, plain};
 use crate::media::MediaCommand;
 use crate::pop::core::Core;
 use crate::rtp::telephone_event::{Event, Key};
+use crate::sip::answers::plain;
 use crate::sip::digest::RETRIES_MAX;
 use crate::sip::{ClientTx, HeaderName, Method, Request, Response};
 

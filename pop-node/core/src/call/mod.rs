@@ -47,6 +47,12 @@ use proto::call::{CallSetup, Capsule, MediaLoss};
 use proto::id::{CallId, LegId};
 use proto::time::Instant;
 
+use crate::media::MediaCommand;
+use crate::pop::core::{Core, Resolved};
+use crate::pop::{CallStream, Phase};
+use crate::sip::answers::plain;
+use crate::sip::{ClientTx, FailReason, Flow, HeaderName, Request, Response, ServerTx, Text};
+
 pub(crate) use adopt::{Arrived, Taking};
 pub(crate) use capsule::{Kept, Name, Place};
 pub(crate) use cdr::Record;
@@ -59,14 +65,6 @@ pub(crate) use leg::{Leg, Opening, SDP};
 pub(crate) use media::{security, trunk_codecs};
 pub(crate) use reliable::Reliable;
 pub(crate) use resort::LAST_CHANCE;
-
-use crate::media::MediaCommand;
-use crate::pop::CallStream;
-use crate::pop::Phase;
-use crate::pop::core::{Core, Resolved};
-use crate::sip::{
-    ClientTx, FailReason, Flow, HeaderName, Method, Request, Response, ServerTx, Text,
-};
 
 /// A half of a call at this POP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -263,45 +261,11 @@ impl Call {
     }
 }
 
-/// The methods we take (RFC 3261 §20.5).
-pub(crate) const ALLOW: &str = "INVITE, ACK, CANCEL, BYE, OPTIONS, UPDATE, INFO, PRACK";
-/// The bodies that an INVITE may have.
-const ACCEPT: &str = "application/sdp, multipart/mixed";
-
-/// A response without more to say; 405 names what is allowed (RFC 3261 §21.4.6).
-pub(crate) fn plain(request: &Request, status: u16) -> Response {
-    let response = Response::to_request(request, status);
-    match status {
-        405 => response.with_header(HeaderName::Allow, ALLOW),
-        415 => response.with_header(HeaderName::Accept, ACCEPT),
-        _ => response,
-    }
-}
-
-/// 200 to OPTIONS (RFC 3261 §11.2).
-pub(crate) fn capabilities(request: &Request) -> Response {
-    Response::to_request(request, 200)
-        .with_header(HeaderName::Allow, ALLOW)
-        .with_header(HeaderName::Accept, ACCEPT)
-        .with_header(HeaderName::Supported, timer::SUPPORTED)
-}
-
 /// 422 (RFC 4028 §6).
 pub(crate) fn too_short(request: &Request, timing: &crate::pop::Timing) -> Response {
     let mut response = plain(request, 422);
     response.headers.push(HeaderName::MinSe, timer::min_se(timing));
     response
-}
-
-/// What a request gets that is served nowhere in particular.
-pub(crate) fn other_request(request: &Request) -> Response {
-    match &request.method {
-        Method::Options => capabilities(request),
-        // For no reliable response of ours (RFC 3262 §3).
-        Method::Prack => plain(request, 481),
-        Method::Other(_) => plain(request, 501),
-        _ => plain(request, 405),
-    }
 }
 
 /// The status of a message between POPs, as one of SIP.
@@ -324,12 +288,4 @@ fn is_of(dialog: &crate::sip::Dialog, request: &Request) -> bool {
 /// The tag of a response's To: which fork it is of.
 fn fork(response: &Response) -> Text {
     response.headers.to_tag().unwrap_or_default()
-}
-
-/// The next value of a small mixing generator: enough for weights, never for secrets.
-pub(crate) const fn splitmix(state: u64) -> u64 {
-    let mut z = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
 }

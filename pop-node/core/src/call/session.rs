@@ -7,14 +7,14 @@ use proto::time::{Duration, Instant, earlier};
 
 use super::adopt::{JUMPS_MAX, Move, jump};
 use super::capsule::Name;
-use super::cause;
 use super::info::Infos;
 use super::liveness::Liveness;
 use super::reinvite::{Exchange, Mismatch};
-use super::{EndCause, Half, Input, State, ending, is_of, other_request, plain, reason, status};
+use super::{EndCause, Half, Input, State, cause, ending, is_of, reason, status};
 use crate::media::Direction;
 use crate::pop::Refusal;
 use crate::pop::core::Core;
+use crate::sip::answers::{other_request, plain};
 use crate::sip::{Dialog, Flow, Method, Request, ServerTx, Transport};
 
 #[derive(Debug)]

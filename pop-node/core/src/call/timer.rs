@@ -5,13 +5,11 @@
 use proto::time::Duration;
 
 use crate::pop::Timing;
+use crate::sip::answers::SUPPORTED;
 use crate::sip::{HeaderName, Headers, Refresher, SessionExpires};
 
 /// No session interval is shorter (RFC 4028 §5).
 pub(crate) const MIN_SE_S: u32 = 90;
-
-/// The extensions we know, as tags of Supported.
-pub(crate) const SUPPORTED: &str = "timer, 100rel";
 
 /// What an INVITE or UPDATE of ours asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

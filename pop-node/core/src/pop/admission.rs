@@ -18,18 +18,16 @@ use super::matching::Caller;
 use super::routing::{hindrance, why_unread};
 use crate::call::{
     Begun, Call, CallKey, Called, Cdr, CdrRole, Details, Early, EndCause, Half, Hunt, Leg, Offer,
-    Opening, Record, Reliable, Side, plain, security, timer, too_short, trunk_codecs,
+    Opening, Record, Reliable, Side, security, timer, too_short, trunk_codecs,
 };
 use crate::caller::{Identified, emergency, identify};
 use crate::dialplan::DialPlan;
 use crate::media::Lane;
 use crate::route::{Candidate, Query};
 use crate::sdp::offer_answer::Policy;
+use crate::sip::answers::{busy, plain};
 use crate::sip::digest::{Algorithm, Verdict, Verifier};
 use crate::sip::{Dialog, Flow, HeaderName, Request, Response, ServerTx};
-
-/// Seconds after which a refused caller may try again (RFC 3261 §21.5.4).
-const RETRY_AFTER_S: u32 = 5;
 
 /// An INVITE on its way through admission.
 struct Arrival {
@@ -225,13 +223,6 @@ fn refuse(
     core.counters.refuse(refusal);
     core.respond(arrival.tx, response, now);
     None
-}
-
-/// 503, and when to come again.
-pub(super) fn busy(request: &Request) -> Response {
-    let mut response = plain(request, 503);
-    response.headers.push(HeaderName::RetryAfter, RETRY_AFTER_S);
-    response
 }
 
 /// Digest (RFC 3261 §22.2): of trunks that have credentials for it.

@@ -18,9 +18,10 @@ use super::tls::Handshakes;
 use super::{
     CallStream, Initiator, LinkState, PopCommand, PopConfig, PopCounters, Refusal, ResolveError,
 };
-use crate::call::{Begin, CallKey, Farewells, Link, splitmix};
+use crate::call::{Begin, CallKey, Farewells, Link};
 use crate::health::Health;
 use crate::media::{Lane, MediaCommand};
+use crate::random::splitmix;
 use crate::route::Router;
 use crate::sip::{self, ClientTx, Endpoint, Flow, Request, Response, ServerTx, Text, Transport};
 use crate::srtp::KeySource;

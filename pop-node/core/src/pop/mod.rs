@@ -37,6 +37,14 @@ use proto::control::{Change, Resource, ResourceKey, change, resource, resource_k
 use proto::id::{CallId, Epoch, PopId, Revision};
 use proto::time::{Instant, earlier};
 
+use self::core::{Core, Mail};
+use self::index::Handle;
+use crate::call::{Call, CallKey, Input, Name, farewell_answered, stray_answer};
+use crate::media::{MediaEvent, SilenceCause};
+use crate::sip::answers::{busy, other_request, plain};
+use crate::sip::{self, Event, Flow, Method, Request, ServerTx};
+use crate::view::{Gap, View, ViewUpdate};
+
 pub use commands::{
     CallGuard, CallStream, CallSummary, CallTimeline, GuardFigures, Guardian, Initiator,
     LegTimeline, LinkState, Phase, PopCommand, ResolveError, StreamEvent,
@@ -48,15 +56,6 @@ pub use records::Which;
 pub use routing::{Prospect, RouteAnswer, RouteQuestion};
 pub use tls::TlsPeer;
 pub use trunk_test::{Check, Grade, TestOrder, TestRefusal, TestReport, TestState, TestVerdict};
-
-use self::core::{Core, Mail};
-use self::index::Handle;
-use crate::call::{
-    Call, CallKey, Input, Name, farewell_answered, other_request, plain, stray_answer,
-};
-use crate::media::{MediaEvent, SilenceCause};
-use crate::sip::{self, Event, Flow, Method, Request, ServerTx};
-use crate::view::{Gap, View, ViewUpdate};
 
 /// A POP: SIP, routing, calls and their records, without IO.
 #[derive(Debug)]
@@ -453,7 +452,7 @@ impl Pop {
             }
             // Who asks before it calls takes its calls elsewhere (RFC 3261 §11.2).
             Method::Options if self.core.unwilling().is_some() => {
-                self.core.respond(tx, admission::busy(&request), now);
+                self.core.respond(tx, busy(&request), now);
             }
             method => {
                 if *method != Method::Options {

@@ -7,9 +7,10 @@ use proto::time::Instant;
 
 use super::core::Core;
 use super::{Notice, Pop, PopCommand, Refusal};
-use crate::call::{Called, splitmix};
+use crate::call::Called;
 use crate::dialplan::{DialPlan, Dialled};
 use crate::health::{TrunkHealth, TrunkState};
+use crate::random::splitmix;
 use crate::route::{Candidate, Plan, Query, Rule, Sample};
 use crate::sip::Uri;
 

@@ -19,7 +19,7 @@ pub(super) fn by_weight(ways: &[RouteCandidate], random: u64) -> Vec<&RouteCandi
         let same = left.iter().take_while(|way| way.priority == priority).count();
         let group = left.iter().take(same);
         let total: u64 = group.clone().map(|way| u64::from(way.weight)).sum();
-        state = crate::call::splitmix(state);
+        state = crate::random::splitmix(state);
         let mut point = if total == 0 { 0 } else { state % total };
         let index = group
             .map(|way| u64::from(way.weight))

@@ -11,6 +11,7 @@
 //! Scripts: `testdata/sip/*.txt`; torture messages: RFC 4475.
 
 mod advertised;
+pub(crate) mod answers;
 mod counters;
 mod dialog;
 pub mod digest;

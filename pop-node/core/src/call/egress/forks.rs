@@ -10,9 +10,10 @@ use proto::time::Instant;
 
 use crate::call::early::{self, Exchanged};
 use crate::call::leg::{Agreed, Negotiation, SDP};
-use crate::call::{Half, Offer, fork, plain};
+use crate::call::{Half, Offer, fork};
 use crate::media::Direction;
 use crate::pop::core::Core;
+use crate::sip::answers::plain;
 use crate::sip::digest::RETRIES_MAX;
 use crate::sip::{ClientTx, Dialog, HeaderName, Method, RAck, Request, Response, Text};
 

@@ -7,6 +7,7 @@ use crate::call::failover::Wait;
 use crate::call::stray_answer;
 use crate::caller::{Introduction, emergency};
 use crate::dialplan::DialPlan;
+use crate::sip::answers::ALLOW;
 use crate::sip::digest::RETRIES_MAX;
 
 #[derive(Debug)]
@@ -366,7 +367,7 @@ fn invite(wanted: &Wanted, host: &str, half: &Half, core: &Core) -> Request {
     headers.push(HeaderName::CallId, call_id.clone());
     headers.push(HeaderName::CSeq, &CSeq { number: 1, method: Method::Invite });
     headers.push(HeaderName::Contact, &core.contact(flow));
-    headers.push(HeaderName::Allow, crate::call::ALLOW);
+    headers.push(HeaderName::Allow, ALLOW);
     Wish::new(&core.config.timing).put(headers);
     request
 }

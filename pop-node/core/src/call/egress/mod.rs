@@ -26,21 +26,20 @@ use super::liveness::Liveness;
 use super::reinvite::Exchange;
 use super::session::Session;
 use super::timer::{Terms, Wish};
-use super::{
-    Begin, Begun, EndCause, Half, Input, Leg, Link, Opening, Record, Side, State, media, plain,
-};
-pub(crate) use inviting::Inviting;
-
+use super::{Begin, Begun, EndCause, Half, Input, Leg, Link, Opening, Record, Side, State, media};
 use crate::codec::Codec;
 use crate::pop::Refusal;
 use crate::pop::core::Core;
 use crate::pop::guard::is_lost;
 use crate::pop::index::Handle;
 use crate::sdp::offer_answer::Description;
+use crate::sip::answers::plain;
 use crate::sip::{
     CSeq, ClientTx, Dialog, FailReason, Flow, HeaderName, Method, NameAddr, Request, Response,
     Text, Transport, Uri,
 };
+
+pub(crate) use inviting::Inviting;
 
 /// INVITEs to one address, not counting those that answer a challenge.
 const INVITES_MAX: u32 = 4;

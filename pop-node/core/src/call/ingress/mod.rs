@@ -13,8 +13,6 @@ use proto::call::call_message::Kind;
 use proto::call::{CallAnswer, CallCancel, CallProgress, CallSetup, Media};
 use proto::time::Instant;
 
-pub(crate) use self::ringing::Early;
-use super::cause;
 use super::failover::{self, Attempt, Ways};
 use super::info::Infos;
 use super::leg::{FarMedia, SDP};
@@ -23,7 +21,7 @@ use super::reinvite::{Exchange, full_offer};
 use super::reliable::{Held, Reliable};
 use super::session::Session;
 use super::timer::{self, Terms, Wish};
-use super::{Begin, EndCause, Half, Input, Link, State, early, is_of, media, plain, status};
+use super::{Begin, EndCause, Half, Input, Link, State, cause, early, is_of, media, status};
 use crate::codec::Codec;
 use crate::media::Lane;
 use crate::pop::Refusal;
@@ -32,7 +30,10 @@ use crate::pop::index::Handle;
 use crate::route::{Candidate, Sample};
 use crate::sdp::SessionDescription;
 use crate::sdp::offer_answer::RemoteMedia;
+use crate::sip::answers::{ALLOW, plain};
 use crate::sip::{Dialog, HeaderName, Method, Request, Response, ServerTx};
+
+pub(crate) use self::ringing::Early;
 
 /// An offer that a request carries.
 #[derive(Debug)]
@@ -378,7 +379,7 @@ impl Hunt {
         // A wish too short was refused at admission.
         let agreed = timer::answer(&self.request.headers, &timing).unwrap_or_default();
         let mut response = self.dialog.respond(&self.request, 200);
-        response.headers.push(HeaderName::Allow, super::ALLOW);
+        response.headers.push(HeaderName::Allow, ALLOW);
         timer::put_answer(agreed, &mut response.headers);
         if let Some(body) = body {
             response.set_body(SDP, body);

@@ -11,9 +11,10 @@ use super::{Hunt, Offer};
 use crate::call::leg::{FarMedia, SDP};
 use crate::call::reinvite::{answer_description, full_offer};
 use crate::call::reliable::{Held, Reliable};
-use crate::call::{ALLOW, Half, State, early, media, plain};
+use crate::call::{Half, State, early, media};
 use crate::media::Direction;
 use crate::pop::core::Core;
+use crate::sip::answers::{ALLOW, plain};
 use crate::sip::{HeaderName, Request, Response, ServerTx};
 
 /// How far offer and answer with the caller have come.

@@ -15,19 +15,21 @@ use proto::call::call_message::Kind;
 use proto::call::{Media, MediaUpdate, MediaUpdateAnswer, MediaUpdateReject};
 use proto::time::{Duration, Instant};
 
-pub(super) use self::realign::Mismatch;
 use super::leg::{FarMedia, Leg, SDP};
 use super::session::Session;
 use super::timer::{self, Terms};
-use super::{EndCause, Half, Offer, Side, State, media, plain, too_short};
+use super::{EndCause, Half, Offer, Side, State, media, too_short};
 use crate::media::Direction;
 use crate::pop::Refusal;
 use crate::pop::core::Core;
 use crate::pop::index::Handle;
 use crate::sdp::SessionDescription;
 use crate::sdp::offer_answer::{Description, RemoteMedia, both, reversed};
+use crate::sip::answers::plain;
 use crate::sip::digest::RETRIES_MAX;
 use crate::sip::{ClientTx, FailReason, HeaderName, Method, Request, Response, ServerTx};
+
+pub(super) use self::realign::Mismatch;
 
 /// An UPDATE must be answered before its client gives up (Timer F, RFC 3261 §17.1.2.2).
 const UPDATE_LIMIT: Duration = Duration::from_secs(25);

@@ -1,6 +1,7 @@
 //! The near peer asks: INVITE and UPDATE with an offer, and what the other half says to it.
 
 use super::*;
+use crate::sip::answers::ALLOW;
 
 impl Session {
     /// A re-INVITE of the near peer.
@@ -130,7 +131,7 @@ impl Session {
             return too_short(request, &core.config.timing);
         };
         let mut response = self.dialog.respond(request, 200);
-        response.headers.push(HeaderName::Allow, crate::call::ALLOW);
+        response.headers.push(HeaderName::Allow, ALLOW);
         timer::put_answer(answer, &mut response.headers);
         self.liveness.agree(answer.map(Terms::as_server), half, core, now);
         response

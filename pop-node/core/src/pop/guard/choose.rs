@@ -11,7 +11,7 @@ use proto::id::{CallId, Epoch, PopId, TrunkId};
 
 use super::Accepted;
 use super::outlook::lacks_tls;
-use crate::call::splitmix;
+use crate::random::splitmix;
 use crate::view::View;
 
 /// A POP that has no half of the call.

@@ -20,7 +20,12 @@ impl Story {
     /// With options of one trunk, as an operator writes them.
     pub(super) fn new(trunk: &str, options: &str) -> Self {
         let mut resources = numbers::resources();
-        let second = |id: &str| RouteCandidate { trunk_id: id.into(), priority: 1, weight: 1 };
+        let second = |id: &str| RouteCandidate {
+            trunk_id: id.into(),
+            priority: 1,
+            weight: 1,
+            ..<_>::default()
+        };
         for kind in resources.iter_mut().filter_map(|resource| resource.kind.as_mut()) {
             match kind {
                 Kind::Trunk(found) if found.trunk_id == trunk => {
