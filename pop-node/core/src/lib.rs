@@ -2,6 +2,7 @@
 //!
 //! No clock, socket, disk, RNG or environment: randomness is a seed given to `new`.
 
+mod admission;
 pub mod bgp;
 pub mod call;
 pub mod caller;
@@ -13,6 +14,7 @@ pub mod overlay;
 pub mod pop;
 pub mod quality;
 mod random;
+mod resources;
 pub mod route;
 pub mod rtp;
 pub mod sdp;

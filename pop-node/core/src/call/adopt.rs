@@ -20,9 +20,9 @@ use super::leg::SDP;
 use super::liveness::Liveness;
 use super::reinvite::{Draft, Exchange, full_offer};
 use super::session::Session;
-use super::{Begun, Call, CallKey, EndCause, Half, Leg, Link, Opening, Side, State};
+use super::{Begun, Call, Half, Leg, Opening, Side, State};
 use crate::media::Direction;
-use crate::pop::core::Core;
+use crate::resources::{CallKey, EndCause, Link, Resources};
 use crate::sip::answers::ALLOW;
 use crate::sip::{Dialog, FailReason, Flow, HeaderName, Method, Response};
 
@@ -72,8 +72,8 @@ pub(crate) struct Move {
 
 /// A guardian that takes a half over may come after one that did so and was lost before it could say
 /// so: each jumps as often as it stands in the list.
-pub(super) fn rank(guardians: &[(PopId, Epoch)], core: &Core) -> u32 {
-    let place = guardians.iter().position(|(id, _)| *id == core.config.id).unwrap_or_default();
+pub(super) fn rank(guardians: &[(PopId, Epoch)], resources: &Resources) -> u32 {
+    let place = guardians.iter().position(|(id, _)| *id == resources.config.id).unwrap_or_default();
     u32::try_from(place + 1).map_or(JUMPS_MAX, |rank| rank.min(JUMPS_MAX))
 }
 
@@ -119,10 +119,15 @@ pub(crate) struct Taking {
 impl Call {
     /// The half of a capsule, at this POP; `None` if there is no port, no trunk or no SIP address
     /// of ours for it.
-    pub(crate) fn adopt(kept: Kept, taking: Taking, core: &mut Core, now: Instant) -> Option<Self> {
+    pub(crate) fn adopt(
+        kept: Kept,
+        taking: Taking,
+        resources: &mut Resources,
+        now: Instant,
+    ) -> Option<Self> {
         let Taking { key, leg, from, at, asked, until, far, place } = taking;
         // Its own is needed in any case, should the peer have to follow after all.
-        let home = core.flow_to(&kept.trunk, kept.transport, kept.remote)?;
+        let home = resources.flow_to(&kept.trunk, kept.transport, kept.remote)?;
         let local = place.as_ref().map_or(home.local, |place| place.sip);
         let flow = Flow { local, ..home };
         let (call_id, tag) = (kept.dialog.call_id.clone(), kept.dialog.local.tag());
@@ -132,28 +137,28 @@ impl Call {
         let peer = told.map_or(flow.remote.ip(), |told| told.ip());
         let trunk = kept.trunk.clone();
         let opening = Opening { id: leg, trunk, flow, call_id, tag, media, peer };
-        let mut leg = Leg::open(key, opening, core, now)?;
-        let rank = rank(&kept.guardians, core);
+        let mut leg = Leg::open(key, opening, resources, now)?;
+        let rank = rank(&kept.guardians, resources);
         leg.note_far(&kept.far.to_proto());
         leg.resume(kept.carried, kept.described);
         leg.skip_versions(rank);
         let mut dialog = kept.dialog;
-        dialog.contact = core.contact_in(&dialog, None, &flow);
+        dialog.contact = resources.contact_in(&dialog, None, &flow);
         jump(&mut dialog, rank);
         // A connection that the peer opened ended at the POP before (RFC 3261 §18.4).
-        leg.reconnect(&dialog, core, now);
+        leg.reconnect(&dialog, resources, now);
         let Name { call_id, side } = kept.name;
         let begun = Begun { key, call_id, side, link: None, peer_leg: None };
         let mut record = kept.record;
         record.moved_from = Some(from.clone());
         record.peer = far;
-        let mut half = Half::new(begun, leg, record, core);
+        let mut half = Half::new(begun, leg, record, resources);
         half.far = Some(kept.far);
         let passed_on = kept.passed_on || until.is_some();
         let timer = (kept.terms, kept.min_se_s, kept.updates, passed_on);
-        let mut liveness = Liveness::resume(timer, &half, core, now);
+        let mut liveness = Liveness::resume(timer, &half, resources, now);
         if !asked {
-            liveness.await_turn(at, &half, core, now);
+            liveness.await_turn(at, &half, resources, now);
         }
         let moving = Move {
             from,
@@ -214,10 +219,10 @@ impl Call {
     }
 
     /// Its other half is as it was, and has heard that this one is at another POP.
-    pub(crate) fn follow(&mut self, peer: PopId, core: &mut Core, now: Instant) {
+    pub(crate) fn follow(&mut self, peer: PopId, resources: &mut Resources, now: Instant) {
         self.half.record.peer = Some(peer);
         if let State::Talking(session) = &mut self.state {
-            session.exchange.forget_far(core, now);
+            session.exchange.forget_far(resources, now);
         }
     }
 
@@ -244,15 +249,15 @@ impl Call {
     pub(crate) fn pair(
         &mut self,
         other: (CallKey, proto::id::LegId),
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) {
         let State::Talking(session) = &mut self.state else { return };
         session.orphaned = None;
-        session.exchange.forget_far(core, now);
+        session.exchange.forget_far(resources, now);
         // Its POP may live: the half there is not its own any more.
-        self.half.part(Kind::Moved(CallMoved {}), core);
-        self.half.recount(core, |half| {
+        self.half.part(Kind::Moved(CallMoved {}), resources);
+        self.half.recount(resources, |half| {
             half.link = Some(Link::Local(other.0));
             half.peer_leg = Some(other.1);
             // Of one that came here, too, its own POP before is told.
@@ -261,9 +266,9 @@ impl Call {
         if let Some(far) = self.half.far
             && self.half.leg.agreed.is_some()
         {
-            self.half.connect(far, core);
+            self.half.connect(far, resources);
         }
-        session.settled(&self.half, core, now);
+        session.settled(&self.half, resources, now);
     }
 }
 
@@ -281,12 +286,12 @@ impl Session {
     }
 
     /// The peer may believe the leg to be at a POP that did not keep it: it is called back.
-    pub(super) fn call_back(&mut self, half: &mut Half, core: &Core, now: Instant) {
+    pub(super) fn call_back(&mut self, half: &mut Half, resources: &Resources, now: Instant) {
         // That one jumped, perhaps twice.
         half.leg.skip_versions(JUMPS_MAX);
         jump(&mut self.dialog, JUMPS_MAX);
         let direction = half.leg.remote.as_ref().map(|remote| remote.direction);
-        let from = core.config.id.clone();
+        let from = resources.config.id.clone();
         self.moving = Some(Box::new(Move::new(from, direction.unwrap_or_default(), now)));
     }
 
@@ -295,25 +300,27 @@ impl Session {
         mut self: Box<Self>,
         is_ours: bool,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         let moving = self.moving.as_mut().filter(|moving| !moving.opened);
         match (is_ours, moving) {
-            (true, Some(moving)) if moving.in_place.is_some() => self.go_on(half, core, now),
-            (false, Some(moving)) if moving.in_place.is_some() => self.go_home(half, core, now),
+            (true, Some(moving)) if moving.in_place.is_some() => self.go_on(half, resources, now),
+            (false, Some(moving)) if moving.in_place.is_some() => {
+                self.go_home(half, resources, now)
+            }
             (true, Some(moving)) => {
                 moving.opened = true;
                 match moving.at {
-                    Some(at) if at <= now => self.call_over(half, core, now),
+                    Some(at) if at <= now => self.call_over(half, resources, now),
                     _ => State::Talking(self),
                 }
             }
-            (false, Some(_)) if half.leg.open_another(core, now) => State::Talking(self),
-            (false, Some(_)) => self.lost(EndCause::NoMedia, 503, half, core, now),
+            (false, Some(_)) if half.leg.open_another(resources, now) => State::Talking(self),
+            (false, Some(_)) => self.lost(EndCause::NoMedia, 503, half, resources, now),
             (true, None) => State::Talking(self),
             // The peer was told the port already.
-            (false, None) => self.end(EndCause::NoMedia, 503, half, core, now),
+            (false, None) => self.end(EndCause::NoMedia, 503, half, resources, now),
         }
     }
 
@@ -321,22 +328,22 @@ impl Session {
     pub(super) fn call_over(
         mut self: Box<Self>,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         let Some(moving) = &mut self.moving else { return State::Talking(self) };
         if moving.in_place.is_some() {
-            return self.go_home(half, core, now);
+            return self.go_home(half, resources, now);
         }
         if moving.aborted {
-            return self.lost(EndCause::TakeoverAborted, 503, half, core, now);
+            return self.lost(EndCause::TakeoverAborted, 503, half, resources, now);
         }
         let turn = *moving.turn.get_or_insert(now);
         // A POP that has the half yet does not wait for longer in all.
         let since = if moving.asked { moving.since } else { turn };
         let is_late = moving.until.is_some_and(|until| until <= now) || since + LIMIT <= now;
         if is_late || moving.tries >= TRIES_MAX {
-            return self.lost(EndCause::NotMoved, 408, half, core, now);
+            return self.lost(EndCause::NotMoved, 408, half, resources, now);
         }
         if !matches!(self.exchange, Exchange::Idle) {
             moving.at = Some(now + RETRY);
@@ -348,12 +355,14 @@ impl Session {
             true => Some(half.leg.offer(full_offer(half, self.wish))),
             false => half.leg.offer_again(),
         };
-        let Some(body) = body else { return self.lost(EndCause::NoMedia, 488, half, core, now) };
+        let Some(body) = body else {
+            return self.lost(EndCause::NoMedia, 488, half, resources, now);
+        };
         let mut request = self.dialog.request(Method::Invite);
         request.headers.push(HeaderName::Allow, ALLOW);
         self.liveness.put(&mut request.headers);
         request.set_body(SDP, body);
-        self.invite(Draft::of_move(request), half, core, now);
+        self.invite(Draft::of_move(request), half, resources, now);
         if matches!(self.exchange, Exchange::Idle) {
             // No room for a transaction now.
             self.call_over_later(now + RETRY);
@@ -372,7 +381,7 @@ impl Session {
         mut self: Box<Self>,
         response: &Response,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         let status = response.status;
@@ -381,20 +390,20 @@ impl Session {
             .retry_after()
             .map(|after| Duration::from_secs(after.into()).min(RETRY_MAX));
         let at = match status {
-            491 => now + glare(half, core, now),
+            491 => now + glare(half, resources, now),
             500 => {
                 jump(&mut self.dialog, 1);
                 now + retry.unwrap_or(RETRY)
             }
             480 | 486 | 502..=504 | 600 => now + retry.unwrap_or(RETRY * 2),
             415 | 488 | 606 if self.moving.as_ref().is_some_and(|moving| !moving.wide) => now,
-            415 | 488 | 606 => return self.lost(EndCause::NoMedia, status, half, core, now),
-            401 | 407 => return self.lost(EndCause::NotMoved, status, half, core, now),
+            415 | 488 | 606 => return self.lost(EndCause::NoMedia, status, half, resources, now),
+            401 | 407 => return self.lost(EndCause::NotMoved, status, half, resources, now),
             // The dialog is gone at the peer (RFC 3261 §12.2.1.2).
-            408 | 481 => return self.lost(EndCause::DialogLost, status, half, core, now),
+            408 | 481 => return self.lost(EndCause::DialogLost, status, half, resources, now),
             _ => match retry {
                 Some(after) => now + after,
-                None => return self.lost(EndCause::NotMoved, status, half, core, now),
+                None => return self.lost(EndCause::NotMoved, status, half, resources, now),
             },
         };
         if let Some(moving) = &mut self.moving {
@@ -409,13 +418,13 @@ impl Session {
         mut self: Box<Self>,
         reason: FailReason,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         if reason != FailReason::Transport {
-            return self.lost(EndCause::PeerVanished, 408, half, core, now);
+            return self.lost(EndCause::PeerVanished, 408, half, resources, now);
         }
-        half.leg.reconnect(&self.dialog, core, now);
+        half.leg.reconnect(&self.dialog, resources, now);
         self.call_over_later(now + RETRY);
         State::Talking(self)
     }
@@ -425,7 +434,7 @@ impl Session {
     pub(super) fn arrived(
         &mut self,
         half: &Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> Option<Direction> {
         if half.unjoined().is_some() {
@@ -434,15 +443,21 @@ impl Session {
             return Some(moving.direction);
         }
         let moving = self.moving.take()?;
-        core.arrivals.push(moving.arrived(200, half, now));
+        resources.arrivals.push(moving.arrived(200, half, now));
         Some(moving.direction)
     }
 
     /// The call is over while the peer was called over: the POP that has the half yet need not keep it,
     /// and those that would have taken it, too, must not.
-    pub(super) fn over_here(&mut self, status: u16, half: &Half, core: &mut Core, now: Instant) {
-        if let Some(moving) = self.moving.take_if(|moving| moving.from != core.config.id) {
-            core.arrivals.push(moving.arrived(status, half, now));
+    pub(super) fn over_here(
+        &mut self,
+        status: u16,
+        half: &Half,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
+        if let Some(moving) = self.moving.take_if(|moving| moving.from != resources.config.id) {
+            resources.arrivals.push(moving.arrived(status, half, now));
         }
     }
 
@@ -450,12 +465,12 @@ impl Session {
     pub(super) fn abort_move(
         mut self: Box<Self>,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         match &mut self.moving {
             Some(moving) if moving.at.is_some() => {
-                self.lost(EndCause::TakeoverAborted, 503, half, core, now)
+                self.lost(EndCause::TakeoverAborted, 503, half, resources, now)
             }
             Some(moving) => {
                 moving.aborted = true;
@@ -471,21 +486,21 @@ impl Session {
         cause: EndCause,
         status: u16,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         let Some(moving) = self.moving.take() else {
-            return self.end(cause, status, half, core, now);
+            return self.end(cause, status, half, resources, now);
         };
-        if moving.from == core.config.id && !matches!(status, 408 | 481) {
+        if moving.from == resources.config.id && !matches!(status, 408 | 481) {
             // Only called back: what it refuses changes nothing (RFC 3261 §14.1).
             return State::Talking(self);
         }
-        core.arrivals.push(moving.arrived(status, half, now));
+        resources.arrivals.push(moving.arrived(status, half, now));
         match (moving.asked, moving.until) {
-            (false, _) => self.end(cause, status, half, core, now),
-            (true, None) => self.leave(half, core, now),
-            (true, Some(_)) => self.dismiss(half, core, now),
+            (false, _) => self.end(cause, status, half, resources, now),
+            (true, None) => self.leave(half, resources, now),
+            (true, Some(_)) => self.dismiss(half, resources, now),
         }
     }
 
@@ -495,24 +510,24 @@ impl Session {
         cause: EndCause,
         status: u16,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         if self.moving.as_ref().is_some_and(|moving| moving.asked) {
-            return self.lost(cause, status, half, core, now);
+            return self.lost(cause, status, half, resources, now);
         }
-        self.end(cause, status, half, core, now)
+        self.end(cause, status, half, resources, now)
     }
 
     /// The half goes on elsewhere: nobody is told, and no record written.
     pub(super) fn leave(
         mut self: Box<Self>,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
-        self.exchange.refuse_pending(core, now);
-        half.leave(core, now);
+        self.exchange.refuse_pending(resources, now);
+        half.leave(resources, now);
         State::Over
     }
 }
@@ -547,8 +562,8 @@ impl Move {
 
 /// How long after 491 (RFC 3261 §14.1): longer for whoever chose the Call-ID, which is the side that
 /// called.
-fn glare(half: &Half, core: &Core, now: Instant) -> Duration {
-    let spread = |range| core.spread(half.key, now, Duration::from_millis(range));
+fn glare(half: &Half, resources: &Resources, now: Instant) -> Duration {
+    let spread = |range| resources.ids.spread(half.key, now, Duration::from_millis(range));
     match half.side {
         Side::Egress => Duration::from_millis(2_100) + spread(1_900),
         Side::Ingress => spread(2_000),

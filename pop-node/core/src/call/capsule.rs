@@ -19,9 +19,10 @@ use proto::time::{Duration, Instant};
 use super::leg::FarMedia;
 use super::session::Session;
 use super::timer::Terms;
-use super::{Half, Record, Side, media};
+use super::{Half, Side, media};
 use crate::codec::Codec;
 use crate::media::{Direction, Lane};
+use crate::resources::{Details, Record};
 use crate::sdp::SessionDescription;
 use crate::sdp::offer_answer::{Carried, Description, RemoteMedia};
 use crate::sip::{Dialog, DialogState, NameAddr, Text, Transport, Uri};
@@ -326,7 +327,7 @@ fn read_record(record: RecordState, their_now: u64, at: Instant) -> Option<Recor
         attempts: record.attempts,
         moved_from: None,
         other_from: None,
-        details: super::Details {
+        details: Details {
             side_in: record.side_in.clone(),
             side_out: record.side_out.clone(),
             rate: record.rate.clone(),

@@ -2,8 +2,6 @@
 
 use proto::call::{CallReject, Cause};
 
-use super::EndCause;
-use crate::pop::Refusal;
 use crate::sip::{HeaderName, Headers, Response};
 
 /// Values of one message that are passed on.
@@ -74,32 +72,6 @@ pub(crate) fn put_refusal(refusal: &CallReject, response: &mut Response) {
 pub(crate) fn q850(causes: &[Cause]) -> Option<u8> {
     let cause = causes.iter().find(|cause| cause.protocol.eq_ignore_ascii_case("Q.850"))?;
     u8::try_from(cause.number).ok().filter(|number| (1..=127).contains(number))
-}
-
-/// The Q.850 cause of a call whose peers gave none; of a status by RFC 3398 §8.2.6.1.
-pub(crate) const fn q850_of(cause: EndCause, status: u16) -> u8 {
-    match (cause, status) {
-        (EndCause::CalleeHungUp | EndCause::CallerHungUp | EndCause::CallerCancelled, _) => 16,
-        (EndCause::RingTimeout, _) => 19,
-        (EndCause::NoRoute, _) => 3,
-        (EndCause::Overload, _) => 34,
-        (EndCause::NoMedia, _) | (_, 488 | 606) => 65,
-        (EndCause::Refused(Refusal::BadNumber), _) | (_, 484) => 28,
-        (EndCause::AckMissing | EndCause::PeerVanished | EndCause::SessionExpired, _)
-        | (_, 408 | 504) => 102,
-        (_, 404 | 485 | 604) => 1,
-        (_, 486 | 600) => 17,
-        (_, 480) => 18,
-        (_, 401..=403 | 407 | 603) => 21,
-        (_, 410) => 22,
-        (_, 482 | 483) => 25,
-        (_, 502) => 38,
-        (_, 200 | 400 | 481 | 500 | 503) => 41,
-        (_, 405) => 63,
-        (_, 406 | 415 | 501) => 79,
-        (_, 413 | 414 | 416 | 420 | 421 | 423 | 505 | 513) => 127,
-        _ => 31,
-    }
 }
 
 #[cfg(test)]

@@ -10,8 +10,7 @@ use super::leg::FarMedia;
 use super::reinvite::answer_description;
 use super::{Half, Offer, info, media};
 use crate::media::Direction;
-use crate::pop::Refusal;
-use crate::pop::core::Core;
+use crate::resources::{Refusal, Resources};
 use crate::sip::answers::{other_request, plain};
 use crate::sip::{HeaderName, Method, Request, Response};
 
@@ -30,11 +29,11 @@ pub(super) fn answer_offer(
     request: &Request,
     wish: Direction,
     half: &mut Half,
-    core: &mut Core,
+    resources: &mut Resources,
 ) -> Result<Exchanged, u16> {
     let agreed = half.leg.agreed.ok_or(500_u16)?;
     let offer = Offer::of(request, &half.leg.allowed, half.leg.insists_on_srtp())
-        .inspect_err(|_| core.counters.refuse(Refusal::BadOffer))?
+        .inspect_err(|_| resources.counters.refuse(Refusal::BadOffer))?
         .ok_or(400_u16)?;
     // Before a callee has described its media, ours stays as it is.
     let far =
@@ -44,7 +43,7 @@ pub(super) fn answer_offer(
     if what.codecs.is_empty() {
         return Err(488);
     }
-    let answer = half.leg.answer(&offer.description, offer.remote.clone(), what, core);
+    let answer = half.leg.answer(&offer.description, offer.remote.clone(), what, resources);
     Ok(Exchanged { offer, answer })
 }
 

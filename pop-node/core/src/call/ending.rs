@@ -6,8 +6,7 @@
 use proto::time::Instant;
 
 use super::{Half, Input, State, is_of};
-use crate::pop::core::Core;
-use crate::pop::index::Handle;
+use crate::resources::{Handle, Resources};
 use crate::sip::answers::plain;
 use crate::sip::digest::RETRIES_MAX;
 use crate::sip::{ClientTx, Dialog, FailReason, HeaderName, Method, Request, Response, ServerTx};
@@ -39,12 +38,12 @@ pub(super) fn end(
     unacknowledged: Option<ServerTx>,
     reason: Option<String>,
     half: &mut Half,
-    core: &mut Core,
+    resources: &mut Resources,
     now: Instant,
 ) -> State {
     match unacknowledged {
         Some(tx) => State::Ending(Box::new(Ending { dialog, reason, wait: Wait::Ack(tx) })),
-        None => bye(dialog, reason, half, core, now),
+        None => bye(dialog, reason, half, resources, now),
     }
 }
 
@@ -52,15 +51,17 @@ fn bye(
     mut dialog: Dialog,
     reason: Option<String>,
     half: &mut Half,
-    core: &mut Core,
+    resources: &mut Resources,
     now: Instant,
 ) -> State {
     let mut request = dialog.request(Method::Bye);
     if let Some(reason) = &reason {
         request.headers.push(HeaderName::Reason, reason.as_str());
     }
-    let flow = half.leg.dialog_flow(&dialog, core, now);
-    let Some(tx) = core.request(half.key, request.clone(), flow, now) else { return State::Over };
+    let flow = half.leg.dialog_flow(&dialog, resources, now);
+    let Some(tx) = resources.request(half.key, request.clone(), flow, now) else {
+        return State::Over;
+    };
     let wait = Wait::Bye { tx, request: Box::new(request), retries: 0, moved: false };
     State::Ending(Box::new(Ending { dialog, reason, wait }))
 }
@@ -70,30 +71,30 @@ impl Ending {
         self: Box<Self>,
         half: &mut Half,
         input: Input,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         match (input, &self.wait) {
             (Input::Ack { tx, .. } | Input::AckMissing { tx }, Wait::Ack(waited))
                 if tx == *waited =>
             {
-                bye(self.dialog, self.reason, half, core, now)
+                bye(self.dialog, self.reason, half, resources, now)
             }
             (Input::Failed { tx, reason: FailReason::Transport }, Wait::Bye { tx: sent, .. })
                 if tx == *sent =>
             {
-                self.moved(half, core, now)
+                self.moved(half, resources, now)
             }
             (Input::Failed { tx, .. }, Wait::Bye { tx: sent, .. }) if tx == *sent => State::Over,
             (Input::Response { tx, response }, Wait::Bye { tx: sent, .. })
                 if tx == *sent && response.is_final() =>
             {
-                self.answered(&response, half, core, now)
+                self.answered(&response, half, resources, now)
             }
             (Input::Request { tx, request, .. }, _) => {
                 let crossing = request.method == Method::Bye && is_of(&self.dialog, &request);
                 let status = if crossing { 200 } else { 481 };
-                core.respond(tx, plain(&request, status), now);
+                resources.respond(tx, plain(&request, status), now);
                 // Whoever says BYE will not send the ACK we wait for.
                 let done = crossing && matches!(self.wait, Wait::Ack(_));
                 if done { State::Over } else { State::Ending(self) }
@@ -128,17 +129,22 @@ impl Ending {
     }
 
     /// The connection died: once more over a new one.
-    fn moved(mut self: Box<Self>, half: &mut Half, core: &mut Core, now: Instant) -> State {
+    fn moved(
+        mut self: Box<Self>,
+        half: &mut Half,
+        resources: &mut Resources,
+        now: Instant,
+    ) -> State {
         let Wait::Bye { request, retries, moved: false, .. } = self.wait else {
             return State::Over;
         };
-        if !half.leg.reconnect(&self.dialog, core, now) {
+        if !half.leg.reconnect(&self.dialog, resources, now) {
             return State::Over;
         }
         let mut request = request;
         self.dialog.renumber(&mut request);
-        let flow = half.leg.dialog_flow(&self.dialog, core, now);
-        let Some(tx) = core.request(half.key, (*request).clone(), flow, now) else {
+        let flow = half.leg.dialog_flow(&self.dialog, resources, now);
+        let Some(tx) = resources.request(half.key, (*request).clone(), flow, now) else {
             return State::Over;
         };
         self.wait = Wait::Bye { tx, request, retries, moved: true };
@@ -149,7 +155,7 @@ impl Ending {
         mut self: Box<Self>,
         response: &Response,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         let Wait::Bye { request, retries, tx, moved } = &self.wait else {
@@ -159,13 +165,13 @@ impl Ending {
         if !matches!(response.status, 401 | 407) || retries >= RETRIES_MAX {
             return State::Over;
         }
-        let Some(mut again) = half.leg.authorized(request, response, core) else {
+        let Some(mut again) = half.leg.authorized(request, response, resources) else {
             return State::Over;
         };
         self.dialog.renumber(&mut again);
-        core.index.remove(&Handle::Client(*tx));
-        let flow = half.leg.dialog_flow(&self.dialog, core, now);
-        let Some(tx) = core.request(half.key, again.clone(), flow, now) else {
+        resources.index.remove(&Handle::Client(*tx));
+        let flow = half.leg.dialog_flow(&self.dialog, resources, now);
+        let Some(tx) = resources.request(half.key, again.clone(), flow, now) else {
             return State::Over;
         };
         self.wait = Wait::Bye { tx, request: Box::new(again), retries: retries + 1, moved };

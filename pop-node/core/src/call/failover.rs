@@ -11,7 +11,8 @@ use proto::e164::E164;
 use proto::profile::failover as defaults;
 use proto::time::{Duration, Instant};
 
-use super::{EndCause, cause};
+use super::cause;
+use crate::resources::EndCause;
 use crate::route::Candidate;
 
 /// The reason of a reject by a POP that did not try a trunk, because it is down.

@@ -11,8 +11,8 @@ use proto::time::{Duration, Instant};
 use super::{Half, Side, media};
 use crate::codec::Codec;
 use crate::media::{HeardReport, Level, Point, QualityReport, SilenceCause, Summary};
-use crate::pop::core::Core;
 use crate::quality::Band;
+use crate::resources::Resources;
 
 /// A leg that did not become worse is told of again after this.
 const AGAIN: Duration = Duration::from_secs(30);
@@ -42,13 +42,18 @@ impl Told {
 
 impl Half {
     /// The regular report of the leg.
-    pub(crate) fn measured(&mut self, report: Box<QualityReport>, core: &mut Core, now: Instant) {
+    pub(crate) fn measured(
+        &mut self,
+        report: Box<QualityReport>,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
         if self.link.is_some()
             && self.is_recorded_elsewhere()
             && let Some(told) = Told::next(self.told, &report, now)
         {
             self.told = Some(told);
-            self.tell(Kind::Leg(write(&report, now)), core);
+            self.tell(Kind::Leg(write(&report, now)), resources);
         }
         self.leg.measured(report);
     }

@@ -6,38 +6,33 @@ use proto::id::{PopId, TrunkId};
 use proto::time::Instant;
 
 use super::adopt::{jump, rank};
-use super::{CdrRole, EndCause, Kept, Side, leg};
-use crate::pop::core::Core;
-use crate::sip::digest::{Credentials, RETRIES_MAX};
+use super::{Kept, Side, leg};
+use crate::resources::{CdrRole, EndCause, Farewell, Resources};
+use crate::sip::digest::RETRIES_MAX;
 use crate::sip::{
     ClientTx, Dialog, Flow, HeaderName, Invited, Method, NameAddr, Request, Response,
 };
 
-/// BYEs that their trunks may challenge; never more than transactions.
-pub(crate) type Farewells = BTreeMap<ClientTx, Farewell>;
-
-#[derive(Debug)]
-pub(crate) struct Farewell {
-    bye: Request,
-    flow: Flow,
-    credentials: Credentials,
-    retries: u8,
-}
-
 /// Ends a half that cannot go on, here or anywhere: BYE to its peer, and its record.
-pub(crate) fn farewell(kept: Kept, from: PopId, cause: EndCause, core: &mut Core, now: Instant) {
+pub(crate) fn farewell(
+    kept: Kept,
+    from: PopId,
+    cause: EndCause,
+    resources: &mut Resources,
+    now: Instant,
+) {
     let (transport, remote) = (kept.transport, kept.remote);
     let mut dialog = kept.dialog;
-    jump(&mut dialog, rank(&kept.guardians, core));
-    if let Some(flow) = core.flow_to(&kept.trunk, transport, remote) {
+    jump(&mut dialog, rank(&kept.guardians, resources));
+    if let Some(flow) = resources.flow_to(&kept.trunk, transport, remote) {
         let mut bye = dialog.request(Method::Bye);
         bye.headers.push(HeaderName::Reason, super::reason(503, cause.name()));
         let next = dialog.next_address();
         let flow = Flow { remote: next.unwrap_or(remote), ..flow };
-        say(bye, flow, &kept.trunk, core, now);
+        say(bye, flow, &kept.trunk, resources, now);
     }
     let Kept { name, record, far, codec, peer, .. } = kept;
-    let mut cdr = record.close(core.config.id.clone(), name.call_id, (cause, 200), now);
+    let mut cdr = record.close(resources.config.id.clone(), name.call_id, (cause, 200), now);
     (cdr.moved_from, cdr.peer) = (Some(from), peer);
     (cdr.role, cdr.codec_in, cdr.codec_out) = match (name.side, &cdr.peer) {
         // The record of a call of one POP is that of where it came in.
@@ -46,13 +41,19 @@ pub(crate) fn farewell(kept: Kept, from: PopId, cause: EndCause, core: &mut Core
         (Side::Ingress, Some(_)) => (CdrRole::Ingress, Some(codec), Some(far.codec)),
         (Side::Ingress, None) => (CdrRole::Local, Some(codec), Some(far.codec)),
     };
-    core.records.add(cdr, BTreeMap::new(), now);
+    resources.records.add(cdr, BTreeMap::new(), now);
 }
 
 /// A 2xx to an INVITE that no call waits for: another fork of an answered one, or the winner against our
 /// CANCEL. It makes a dialog, so it is acknowledged and ended (RFC 3261 §13.2.2.4, §15).
-pub(crate) fn stray_answer(tx: ClientTx, response: &Response, core: &mut Core, now: Instant) {
-    let Some(Invited { mut request, flow, in_dialog, label }) = core.endpoint.invited(tx) else {
+pub(crate) fn stray_answer(
+    tx: ClientTx,
+    response: &Response,
+    resources: &mut Resources,
+    now: Instant,
+) {
+    let Some(Invited { mut request, flow, in_dialog, label }) = resources.endpoint.invited(tx)
+    else {
         return;
     };
     for name in [HeaderName::From, HeaderName::CallId, HeaderName::CSeq] {
@@ -61,44 +62,49 @@ pub(crate) fn stray_answer(tx: ClientTx, response: &Response, core: &mut Core, n
     // A dialog needs a Contact of ours, but neither ACK nor BYE shows it.
     request.headers.push(HeaderName::Contact, &NameAddr::new(request.uri.clone()));
     let Ok(mut dialog) = Dialog::uac(&request, response) else { return };
-    core.counters.stray_answers += 1;
+    resources.counters.stray_answers += 1;
     if in_dialog {
         // The dialog is whoever's took the half over, or a BYE has ended it already.
         dialog.route_set = request.headers.routes();
-        return core.endpoint.send_ack(tx, dialog.ack(dialog.local_cseq), flow, now);
+        return resources.endpoint.send_ack(tx, dialog.ack(dialog.local_cseq), flow, now);
     }
     let Ok(trunk) = TrunkId::new(&label) else { return };
-    let options = core.view.trunk(&trunk).map(leg::sip_options).unwrap_or_default();
+    let options = resources.view.trunk(&trunk).map(leg::sip_options).unwrap_or_default();
     dialog.locate_callee(flow.remote, options.nat());
     let flow = dialog.next_flow(flow);
-    core.endpoint.send_ack(tx, dialog.ack(dialog.local_cseq), flow, now);
+    resources.endpoint.send_ack(tx, dialog.ack(dialog.local_cseq), flow, now);
     // The BYE must be above the PRACKs of its early dialog, which is forgotten (RFC 3261 §12.2.2).
     jump(&mut dialog, 1);
-    say(dialog.request(Method::Bye), flow, &trunk, core, now);
+    say(dialog.request(Method::Bye), flow, &trunk, resources, now);
 }
 
-fn say(bye: Request, flow: Flow, trunk: &TrunkId, core: &mut Core, now: Instant) {
+fn say(bye: Request, flow: Flow, trunk: &TrunkId, resources: &mut Resources, now: Instant) {
     // Its answer may come from an address that no trunk lists.
-    core.peers.meet(flow.remote.ip());
-    core.peers.part(flow.remote.ip(), now);
+    resources.peers.meet(flow.remote.ip());
+    resources.peers.part(flow.remote.ip(), now);
     // Without room for a transaction the peer's session timer has to do it.
-    let Ok(tx) = core.endpoint.request(bye.clone(), flow, now) else { return };
-    if let Some(credentials) = core.view.trunk(trunk).and_then(leg::credentials) {
-        core.farewells.insert(tx, Farewell { bye, flow, credentials, retries: 0 });
+    let Ok(tx) = resources.endpoint.request(bye.clone(), flow, now) else { return };
+    if let Some(credentials) = resources.view.trunk(trunk).and_then(leg::credentials) {
+        resources.farewells.insert(tx, Farewell { bye, flow, credentials, retries: 0 });
     }
 }
 
 /// A response to a request of no call: to a challenge the BYE is said again (RFC 3261 §22.2).
-pub(crate) fn farewell_answered(tx: ClientTx, response: &Response, core: &mut Core, now: Instant) {
+pub(crate) fn farewell_answered(
+    tx: ClientTx,
+    response: &Response,
+    resources: &mut Resources,
+    now: Instant,
+) {
     if !response.is_final() {
         return;
     }
-    let Some(said) = core.farewells.remove(&tx) else { return };
+    let Some(said) = resources.farewells.remove(&tx) else { return };
     if matches!(response.status, 401 | 407)
         && said.retries < RETRIES_MAX
-        && let Some(bye) = leg::authorize(&said.bye, response, &said.credentials, core)
-        && let Ok(tx) = core.endpoint.request(bye.clone(), said.flow, now)
+        && let Some(bye) = leg::authorize(&said.bye, response, &said.credentials, resources)
+        && let Ok(tx) = resources.endpoint.request(bye.clone(), said.flow, now)
     {
-        core.farewells.insert(tx, Farewell { bye, retries: said.retries + 1, ..said });
+        resources.farewells.insert(tx, Farewell { bye, retries: said.retries + 1, ..said });
     }
 }

@@ -9,12 +9,12 @@ use proto::time::Instant;
 
 use super::far_leg::Told;
 use super::leg::{Agreed, FarMedia, Leg};
-use super::{CallKey, Cdr, CdrRole, EndCause, Link, Name, Record, Side, media};
+use super::{Name, Side, media};
 use crate::codec::Codec;
 use crate::media::Direction;
-use crate::pop::LegTimeline;
-use crate::pop::core::Core;
-use crate::pop::records::Which;
+use crate::resources::{
+    CallKey, Cdr, CdrRole, EndCause, LegTimeline, Link, Record, Resources, Which,
+};
 
 /// What a half begins with.
 #[derive(Debug)]
@@ -53,9 +53,9 @@ pub(crate) struct Half {
 
 impl Half {
     /// A half at its beginning.
-    pub(crate) fn new(begun: Begun, leg: Leg, record: Record, core: &mut Core) -> Self {
+    pub(crate) fn new(begun: Begun, leg: Leg, record: Record, resources: &mut Resources) -> Self {
         let Begun { key, call_id, side, link, peer_leg } = begun;
-        let receive = core.new_stream_id();
+        let receive = resources.ids.new_stream_id();
         let half = Self {
             key,
             call_id,
@@ -72,7 +72,7 @@ impl Half {
             is_test: false,
             finished: false,
         };
-        core.live_calls += usize::from(half.counts());
+        resources.add_calls(usize::from(half.counts()));
         half
     }
 
@@ -82,20 +82,20 @@ impl Half {
     }
 
     /// Changes what may make it a call of its own, or none.
-    pub(crate) fn recount(&mut self, core: &mut Core, change: impl FnOnce(&mut Self)) {
-        core.live_calls = core.live_calls.saturating_sub(usize::from(self.counts()));
+    pub(crate) fn recount(&mut self, resources: &mut Resources, change: impl FnOnce(&mut Self)) {
+        resources.remove_calls(usize::from(self.counts()));
         change(self);
-        core.live_calls += usize::from(self.counts());
+        resources.add_calls(usize::from(self.counts()));
     }
 
     /// It goes on at another POP: no word to anybody, no record.
-    pub(crate) fn leave(&mut self, core: &mut Core, now: Instant) {
+    pub(crate) fn leave(&mut self, resources: &mut Resources, now: Instant) {
         if std::mem::replace(&mut self.finished, true) {
             return;
         }
-        self.drop_link(core);
-        self.leg.close(core, now);
-        core.live_calls = core.live_calls.saturating_sub(usize::from(self.counts()));
+        self.drop_link(resources);
+        self.leg.close(resources, now);
+        resources.remove_calls(usize::from(self.counts()));
     }
 
     /// The POP of the other half, if another.
@@ -115,36 +115,36 @@ impl Half {
     }
 
     /// The other half calls the media it receives so; 0: as before.
-    pub(crate) fn rejoin(&mut self, send: StreamId, core: &mut Core) {
+    pub(crate) fn rejoin(&mut self, send: StreamId, resources: &mut Resources) {
         // It may be at a POP that was told nothing.
         self.told = None;
         if let Some(far) = self.far.filter(|far| send != StreamId(0) && far.send != send) {
             self.far = Some(FarMedia { send, ..far });
         }
         if let Some(far) = self.far.filter(|_| self.leg.agreed.is_some()) {
-            self.connect(far, core);
+            self.connect(far, resources);
         }
     }
 
     /// Tells the other half.
-    pub(crate) fn tell(&self, kind: Kind, core: &mut Core) {
+    pub(crate) fn tell(&self, kind: Kind, resources: &mut Resources) {
         if let Some(link) = &self.link {
-            core.send(link, kind);
+            resources.send(link, kind);
         }
     }
 
     /// The last word to the other half.
-    pub(crate) fn part(&mut self, kind: Kind, core: &mut Core) {
+    pub(crate) fn part(&mut self, kind: Kind, resources: &mut Resources) {
         if let Some(link) = self.link.take() {
-            core.send(&link, kind);
-            core.close_link(link);
+            resources.send(&link, kind);
+            resources.close_link(link);
         }
     }
 
     /// The other half is gone, or had the last word.
-    pub(crate) fn drop_link(&mut self, core: &mut Core) {
+    pub(crate) fn drop_link(&mut self, resources: &mut Resources) {
         if let Some(link) = self.link.take() {
-            core.close_link(link);
+            resources.close_link(link);
         }
     }
 
@@ -153,28 +153,33 @@ impl Half {
         &mut self,
         status: u16,
         reason: &str,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) {
         let (reason, leg) = (reason.to_owned(), self.latest_report(now));
         let bye = CallBye { status: u32::from(status), reason, leg, ..CallBye::default() };
-        self.part(Kind::Bye(bye), core);
+        self.part(Kind::Bye(bye), resources);
     }
 
     /// Ends the other half because our peer hung up, with the causes that it gave.
-    pub(crate) fn pass_bye(&mut self, bye: &crate::sip::Request, core: &mut Core, now: Instant) {
+    pub(crate) fn pass_bye(
+        &mut self,
+        bye: &crate::sip::Request,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
         let (causes, leg) = (super::cause::read(&bye.headers), self.latest_report(now));
         self.record.details.q850 = super::cause::q850(&causes);
-        self.part(Kind::Bye(CallBye { causes, leg, ..CallBye::default() }), core);
+        self.part(Kind::Bye(CallBye { causes, leg, ..CallBye::default() }), resources);
     }
 
     /// Takes over what the other half said of its media, and joins the leg with it.
-    pub(crate) fn connect(&mut self, far: FarMedia, core: &mut Core) {
+    pub(crate) fn connect(&mut self, far: FarMedia, resources: &mut Resources) {
         self.far = Some(far);
         let link = self.link.as_ref().filter(|_| self.is_joined());
         let joined = link.and_then(|l| far.far(l, (self.leg.id, self.receive), self.peer_leg));
         if let Some(to) = joined {
-            self.leg.connect(to, core);
+            self.leg.connect(to, resources);
         }
     }
 
@@ -229,18 +234,24 @@ impl Half {
     }
 
     /// The call is over for its users: closes the leg, hands in the record.
-    pub(crate) fn finish(&mut self, cause: EndCause, status: u16, core: &mut Core, now: Instant) {
+    pub(crate) fn finish(
+        &mut self,
+        cause: EndCause,
+        status: u16,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
         if std::mem::replace(&mut self.finished, true) {
             return;
         }
-        self.drop_link(core);
+        self.drop_link(resources);
         // If its POP is lost it may never hear of this.
-        core.guard.note_end(Name::of(self).other(), cause);
-        self.leg.close(core, now);
+        resources.guard.note_end(Name::of(self).other(), cause);
+        self.leg.close(resources, now);
         if self.record.answered.is_some() {
-            core.records.past.add(self.call_id, self.timeline(), (now, cause));
+            resources.records.past.add(self.call_id, self.timeline(), (now, cause));
         }
-        core.live_calls = core.live_calls.saturating_sub(usize::from(self.counts()));
+        resources.remove_calls(usize::from(self.counts()));
         if !self.counts() {
             // The ingress half at this POP writes the record for both.
             return;
@@ -249,8 +260,8 @@ impl Half {
         if let Some(leg) = self.peer_leg {
             missing.insert(leg, Which::Out);
         }
-        let cdr = self.closed_record(core.config.id.clone(), (cause, status), now);
-        core.records.add(cdr, missing, now);
+        let cdr = self.closed_record(resources.config.id.clone(), (cause, status), now);
+        resources.records.add(cdr, missing, now);
     }
 
     /// The record as it is before the last reports of the legs here.

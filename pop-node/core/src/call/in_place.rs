@@ -11,7 +11,7 @@ use super::adopt::Move;
 use super::session::Session;
 use super::{Half, State};
 use crate::codec::Codec;
-use crate::pop::core::Core;
+use crate::resources::Resources;
 use crate::sdp::offer_answer::RemoteMedia;
 
 /// For BGP to bring the peer's packets here; longer than it takes from one router to the next ones.
@@ -39,52 +39,58 @@ impl Session {
     pub(super) fn go_on(
         mut self: Box<Self>,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         let place = self.moving.as_mut().and_then(|moving| moving.in_place.as_mut());
         let session = place.filter(|place| !place.leaves).and_then(|place| place.session.take());
-        if !session.is_some_and(|(theirs, codec)| half.leg.go_on(theirs, codec, core)) {
-            return self.go_home(half, core, now);
+        if !session.is_some_and(|(theirs, codec)| half.leg.go_on(theirs, codec, resources)) {
+            return self.go_home(half, resources, now);
         }
         if let Some(moving) = &mut self.moving {
             (moving.opened, moving.at) = (true, Some(now + PATIENCE));
         }
         if let Some(far) = half.far {
-            half.connect(far, core);
+            half.connect(far, resources);
         }
         State::Talking(self)
     }
 
     /// The first packet of the peer.
-    pub(super) fn heard(&mut self, half: &Half, core: &mut Core, now: Instant) {
+    pub(super) fn heard(&mut self, half: &Half, resources: &mut Resources, now: Instant) {
         let Some(moving) = &mut self.moving else { return };
         if let Some(place) = moving.in_place.as_mut().filter(|place| !place.leaves) {
             (place.heard, moving.at) = (true, None);
         }
-        self.settled(half, core, now);
+        self.settled(half, resources, now);
     }
 
     /// It is here once the peer is heard and the other half knows where it is: until then another
     /// guardian may have to take both.
-    pub(super) fn settled(&mut self, half: &Half, core: &mut Core, now: Instant) {
+    pub(super) fn settled(&mut self, half: &Half, resources: &mut Resources, now: Instant) {
         if self.moving.as_ref().is_some_and(|moving| moving.followed) {
-            self.arrived(half, core, now);
+            self.arrived(half, resources, now);
             return;
         }
         let place = self.moving.as_ref().and_then(|moving| moving.in_place.as_ref());
         if place.is_some_and(|place| place.heard && !place.leaves) && half.is_joined() {
-            self.arrived(half, core, now);
-            self.liveness.hurry(half, core, now);
+            self.arrived(half, resources, now);
+            self.liveness.hurry(half, resources, now);
         }
     }
 
     /// The POP before is back, or its addresses were not to be had: the peer is called over from `at` on.
-    pub(super) fn leave_place(&mut self, at: Instant, half: &Half, core: &Core, now: Instant) {
+    pub(super) fn leave_place(
+        &mut self,
+        at: Instant,
+        half: &Half,
+        resources: &Resources,
+        now: Instant,
+    ) {
         if !half.leg.is_away() {
             return;
         }
-        let from = half.record.moved_from.as_ref().unwrap_or(&core.config.id).clone();
+        let from = half.record.moved_from.as_ref().unwrap_or(&resources.config.id).clone();
         let direction = half.leg.remote.as_ref().map(|remote| remote.direction);
         let new = Move::new(from, direction.unwrap_or_default(), now);
         let moving = self.moving.get_or_insert_with(|| Box::new(new));
@@ -96,7 +102,7 @@ impl Session {
     pub(super) fn go_home(
         mut self: Box<Self>,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         if let Some(moving) = &mut self.moving {
@@ -105,14 +111,14 @@ impl Session {
                 Some(at) => at.max(now),
                 // An emergency call waits for nobody.
                 None if half.record.to.short_code().is_some() => now,
-                None => core.pace(half.leg.trunk.clone(), now),
+                None => resources.pace(half.leg.trunk.clone(), now),
             };
             (moving.opened, moving.at) = (false, Some(at));
             (moving.since, moving.turn) = (now, None);
-            self.liveness.await_turn(at, half, core, now);
+            self.liveness.await_turn(at, half, resources, now);
         }
-        half.leg.go_home(&self.dialog, core, now);
-        self.dialog.contact = core.contact_in(&self.dialog, None, &half.leg.flow);
+        half.leg.go_home(&self.dialog, resources, now);
+        self.dialog.contact = resources.contact_in(&self.dialog, None, &half.leg.flow);
         State::Talking(self)
     }
 }

@@ -14,7 +14,7 @@ use proto::time::{Duration, Instant};
 use super::Half;
 use super::session::Session;
 use crate::media::MediaCommand;
-use crate::pop::core::Core;
+use crate::resources::Resources;
 use crate::rtp::telephone_event::{Event, Key};
 use crate::sip::answers::plain;
 use crate::sip::digest::RETRIES_MAX;
@@ -132,10 +132,15 @@ fn write(Key { code, duration_ms }: Key) -> CallInfo {
 
 impl Session {
     /// An INFO of the near peer.
-    pub(super) fn informed(&mut self, request: &Request, half: &Half, core: &mut Core) -> Response {
+    pub(super) fn informed(
+        &mut self,
+        request: &Request,
+        half: &Half,
+        resources: &mut Resources,
+    ) -> Response {
         let (response, info) = take(request);
         if let Some(info) = info {
-            half.tell(Kind::Info(info), core);
+            half.tell(Kind::Info(info), resources);
         }
         response
     }
@@ -145,7 +150,7 @@ impl Session {
         &mut self,
         info: CallInfo,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) {
         let leg = &half.leg;
@@ -154,43 +159,57 @@ impl Session {
         match read(&info.body) {
             // Few peers take a hook flash as an event: RFC 4733 has none.
             Some(key) if !leg.treatment.sends_info(has_events && key.code != Key::FLASH) => {
-                core.media(MediaCommand::PlayKey { leg: leg.id, key });
+                resources.media(MediaCommand::PlayKey { leg: leg.id, key });
             }
-            Some(key) if !self.infos.admit(key, Way::Info, now) => core.counters.infos_dropped += 1,
-            None if leg.treatment.dtmf == DtmfMode::Rtp => core.counters.infos_dropped += 1,
-            Some(_) | None => self.queue_info(info, half, core, now),
+            Some(key) if !self.infos.admit(key, Way::Info, now) => {
+                resources.counters.infos_dropped += 1
+            }
+            None if leg.treatment.dtmf == DtmfMode::Rtp => resources.counters.infos_dropped += 1,
+            Some(_) | None => self.queue_info(info, half, resources, now),
         }
     }
 
     /// A telephone event of the other party, for a near peer that takes keys by INFO.
-    pub(super) fn pass_key(&mut self, key: Key, half: &mut Half, core: &mut Core, now: Instant) {
+    pub(super) fn pass_key(
+        &mut self,
+        key: Key,
+        half: &mut Half,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
         if self.infos.admit(key, Way::Event, now) {
-            self.queue_info(write(key), half, core, now);
+            self.queue_info(write(key), half, resources, now);
         } else {
-            core.counters.infos_dropped += 1;
+            resources.counters.infos_dropped += 1;
         }
     }
 
     /// Sends an INFO to the near peer, after those that wait.
-    fn queue_info(&mut self, info: CallInfo, half: &mut Half, core: &mut Core, now: Instant) {
+    fn queue_info(
+        &mut self,
+        info: CallInfo,
+        half: &mut Half,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
         let known = TYPES.contains(&info.content_type.as_str()) && info.body.len() <= BODY_MAX;
         if !known || self.infos.waiting.len() >= WAITING_MAX {
-            core.counters.infos_dropped += 1;
+            resources.counters.infos_dropped += 1;
             return;
         }
         self.infos.waiting.push_back(info);
         if self.infos.sent.is_none() {
-            self.send_info(half, core, now);
+            self.send_info(half, resources, now);
         }
     }
 
-    fn send_info(&mut self, half: &mut Half, core: &mut Core, now: Instant) {
+    fn send_info(&mut self, half: &mut Half, resources: &mut Resources, now: Instant) {
         self.infos.sent = None;
         let Some(info) = self.infos.waiting.pop_front() else { return };
         let Some(kind) = TYPES.iter().find(|known| **known == info.content_type) else { return };
         let mut request = self.dialog.request(Method::Info);
         request.set_body(kind, info.body.into());
-        self.transmit_info(request, 0, half, core, now);
+        self.transmit_info(request, 0, half, resources, now);
     }
 
     fn transmit_info(
@@ -198,13 +217,13 @@ impl Session {
         request: Request,
         retries: u8,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) {
-        let flow = half.leg.dialog_flow(&self.dialog, core, now);
-        let tx = core.request(half.key, request.clone(), flow, now);
+        let flow = half.leg.dialog_flow(&self.dialog, resources, now);
+        let tx = resources.request(half.key, request.clone(), flow, now);
         self.infos.sent = tx.map(|tx| Box::new(Sent { tx, request, retries }));
-        core.counters.infos_dropped += u64::from(self.infos.sent.is_none());
+        resources.counters.infos_dropped += u64::from(self.infos.sent.is_none());
     }
 
     /// The one sent has a final response (`None`: will have none).
@@ -212,23 +231,23 @@ impl Session {
         &mut self,
         response: Option<&Response>,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) {
         if let Some(challenge) = response.filter(|response| matches!(response.status, 401 | 407))
             && let Some(sent) = self.infos.sent.take_if(|sent| sent.retries < RETRIES_MAX)
-            && let Some(mut again) = half.leg.authorized(&sent.request, challenge, core)
+            && let Some(mut again) = half.leg.authorized(&sent.request, challenge, resources)
         {
             self.dialog.renumber(&mut again);
-            return self.transmit_info(again, sent.retries + 1, half, core, now);
+            return self.transmit_info(again, sent.retries + 1, half, resources, now);
         }
         match response.map(|response| response.status) {
             Some(status) if status < 200 => return,
             Some(200..300) => {}
-            Some(408 | 481) | None => self.liveness.doubt(half, core, now),
-            Some(_) => core.counters.infos_dropped += 1,
+            Some(408 | 481) | None => self.liveness.doubt(half, resources, now),
+            Some(_) => resources.counters.infos_dropped += 1,
         }
-        self.send_info(half, core, now);
+        self.send_info(half, resources, now);
     }
 }
 

@@ -11,8 +11,8 @@ use proto::time::{Duration, Instant, earlier};
 
 use super::resort::Resort;
 use super::timer::{Terms, Wish};
-use super::{EndCause, Half, State};
-use crate::pop::core::Core;
+use super::{Half, State};
+use crate::resources::{EndCause, Resources};
 use crate::sip::digest::RETRIES_MAX;
 use crate::sip::{
     ClientTx, FailReason, HeaderName, Headers, Method, Refresher, Request, Response, SessionExpires,
@@ -83,11 +83,11 @@ impl Liveness {
         wish: Wish,
         peer: &Headers,
         half: &Half,
-        core: &Core,
+        resources: &Resources,
         now: Instant,
     ) -> Self {
         let mut liveness = Self::with(wish, peer.has_token(&HeaderName::Allow, "UPDATE"));
-        liveness.agree(terms, half, core, now);
+        liveness.agree(terms, half, resources, now);
         liveness
     }
 
@@ -111,17 +111,17 @@ impl Liveness {
     pub(super) fn resume(
         (terms, min_se_s, updates, passed_on): (Option<Terms>, u32, bool, bool),
         half: &Half,
-        core: &Core,
+        resources: &Resources,
         now: Instant,
     ) -> Self {
-        let mut wish = Wish::new(&core.config.timing);
+        let mut wish = Wish::new(&resources.config.timing);
         wish.min_se = wish.min_se.max(min_se_s);
         wish.seconds = wish.seconds.max(min_se_s);
         let mut liveness = Self::with(wish, updates);
         if passed_on {
             liveness.resort = Resort::Spent;
         }
-        liveness.agree(terms, half, core, now);
+        liveness.agree(terms, half, resources, now);
         liveness
     }
 
@@ -136,36 +136,48 @@ impl Liveness {
     }
 
     /// A refresh came to these terms, or to none.
-    pub(super) fn agree(&mut self, terms: Option<Terms>, half: &Half, core: &Core, now: Instant) {
+    pub(super) fn agree(
+        &mut self,
+        terms: Option<Terms>,
+        half: &Half,
+        resources: &Resources,
+        now: Instant,
+    ) {
         self.terms = terms;
         self.refresh_at = None;
         self.expires_at = None;
         if let Some(Terms { interval, ours }) = terms {
             self.expires_at = Some(now + (interval - EXPIRY_MARGIN.min(interval / 3)));
             // At half of it, or a little before: calls that began together part.
-            let early = core.spread(half.key, now, interval / 20);
+            let early = resources.ids.spread(half.key, now, interval / 20);
             self.refresh_at = ours.then(|| now + (interval / 2 - early));
         }
-        self.seen(half, core, now);
+        self.seen(half, resources, now);
     }
 
     /// The terms are those of another POP, which may have been about to refresh: the peer waits no
     /// longer than it would have (RFC 4028 §10).
-    pub(super) fn hurry(&mut self, half: &Half, core: &Core, now: Instant) {
+    pub(super) fn hurry(&mut self, half: &Half, resources: &Resources, now: Instant) {
         if let Some(Terms { interval, ours: true }) = self.terms {
-            self.refresh_at = Some(now + core.spread(half.key, now, interval / 8));
+            self.refresh_at = Some(now + resources.ids.spread(half.key, now, interval / 8));
         }
     }
 
     /// The peer is called over at `turn`, which refreshes the session, and cannot reach us before: until then
     /// nothing is overdue. But it may count on a refresh of ours (RFC 4028 §10); INVITEs have to wait.
-    pub(super) fn await_turn(&mut self, turn: Instant, half: &Half, core: &Core, now: Instant) {
+    pub(super) fn await_turn(
+        &mut self,
+        turn: Instant,
+        half: &Half,
+        resources: &Resources,
+        now: Instant,
+    ) {
         if turn <= now {
             return;
         }
-        self.agree(self.terms, half, core, turn);
+        self.agree(self.terms, half, resources, turn);
         if let Some(Terms { interval, ours: true }) = self.terms.filter(|_| self.updates) {
-            let soon = now + core.spread(half.key, now, interval / 8);
+            let soon = now + resources.ids.spread(half.key, now, interval / 8);
             if soon < turn {
                 self.refresh_at = Some(soon);
             }
@@ -173,22 +185,22 @@ impl Liveness {
     }
 
     /// The peer gave a sign of life.
-    pub(super) fn seen(&mut self, half: &Half, core: &Core, now: Instant) {
+    pub(super) fn seen(&mut self, half: &Half, resources: &Resources, now: Instant) {
         if let Resort::Asked(_, cause) = &mut self.resort {
             *cause = None;
         }
-        let probes = self.terms.is_none().then_some(core.config.timing.probe_interval);
+        let probes = self.terms.is_none().then_some(resources.config.timing.probe_interval);
         let seconds = half.leg.sip.keep_alive_seconds;
         let keep_alive = (seconds != 0).then(|| Duration::from_secs(seconds.into()));
         self.probe_at = probes.into_iter().chain(keep_alive).min().map(|every| {
-            let early = core.spread(half.key, now, every / 4);
+            let early = resources.ids.spread(half.key, now, every / 4);
             now + (every - early)
         });
     }
 
     /// The media of the peer fell silent, or it did not answer something else: ask it.
-    pub(super) fn doubt(&mut self, half: &Half, core: &Core, now: Instant) {
-        let soon = now + core.spread(half.key, now, core.config.timing.probe_spread);
+    pub(super) fn doubt(&mut self, half: &Half, resources: &Resources, now: Instant) {
+        let soon = now + resources.ids.spread(half.key, now, resources.config.timing.probe_spread);
         let at = self.probed.map_or(soon, |probed| soon.max(probed + PROBE_GAP));
         self.probe_at = Some(self.probe_at.map_or(at, |planned| planned.min(at)));
     }
@@ -262,28 +274,28 @@ impl super::session::Session {
     pub(super) fn look_after(
         mut self: Box<Self>,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         let Some(due) = self.liveness.due(now) else { return State::Talking(self) };
         if due == Due::Expired {
-            return self.end(EndCause::SessionExpired, 408, half, core, now);
+            return self.end(EndCause::SessionExpired, 408, half, resources, now);
         }
         if due == Due::Forsaken {
-            return self.forsaken(half, core, now);
+            return self.forsaken(half, resources, now);
         }
         let is_free = self.exchange.first_unacknowledged().is_none();
         let sent = match due {
             Due::Refresh if self.liveness.refreshes_by_invite() => {
                 self.liveness.later(due, now);
                 if !self.calls_over() {
-                    self.refresh_by_invite(half, core, now);
+                    self.refresh_by_invite(half, resources, now);
                 }
                 return State::Talking(self);
             }
-            Due::Refresh => is_free && self.ask(Method::Update, half, core, now),
+            Due::Refresh => is_free && self.ask(Method::Update, half, resources, now),
             Due::Probe | Due::Expired | Due::Forsaken => {
-                is_free && self.ask(Method::Options, half, core, now)
+                is_free && self.ask(Method::Options, half, resources, now)
             }
         };
         if !sent {
@@ -292,26 +304,32 @@ impl super::session::Session {
         State::Talking(self)
     }
 
-    fn ask(&mut self, method: Method, half: &mut Half, core: &mut Core, now: Instant) -> bool {
+    fn ask(
+        &mut self,
+        method: Method,
+        half: &mut Half,
+        resources: &mut Resources,
+        now: Instant,
+    ) -> bool {
         let mut request = self.dialog.request(method.clone());
         match method {
             Method::Update => self.liveness.put(&mut request.headers),
             _ => request.headers.push(HeaderName::Accept, super::SDP),
         }
-        core.counters.probes += 1;
+        resources.counters.probes += 1;
         self.liveness.probed = Some(now);
-        self.send_question((request, 0, false), half, core, now)
+        self.send_question((request, 0, false), half, resources, now)
     }
 
     fn send_question(
         &mut self,
         (request, retries, moved): (Request, u8, bool),
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> bool {
-        let flow = half.leg.dialog_flow(&self.dialog, core, now);
-        let tx = core.request(half.key, request.clone(), flow, now);
+        let flow = half.leg.dialog_flow(&self.dialog, resources, now);
+        let tx = resources.request(half.key, request.clone(), flow, now);
         self.liveness.question = tx.map(|tx| Box::new(Question { tx, request, retries, moved }));
         self.liveness.question.is_some()
     }
@@ -321,16 +339,16 @@ impl super::session::Session {
         mut self: Box<Self>,
         response: &Response,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         if !response.is_final() {
             return State::Talking(self);
         }
         let Some(question) = self.liveness.question.take() else { return State::Talking(self) };
-        match self.judge(*question, response, half, core, now) {
+        match self.judge(*question, response, half, resources, now) {
             Verdict::Alive => State::Talking(self),
-            Verdict::Gone(cause, status) => self.end(cause, status, half, core, now),
+            Verdict::Gone(cause, status) => self.end(cause, status, half, resources, now),
         }
     }
 
@@ -339,11 +357,11 @@ impl super::session::Session {
         Question { request, retries, moved, .. }: Question,
         response: &Response,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> Verdict {
         let refresh = request.method == Method::Update;
-        self.liveness.seen(half, core, now);
+        self.liveness.seen(half, resources, now);
         match response.status {
             408 if !refresh && sends_media(half, now) => {}
             408 => return Verdict::Gone(EndCause::PeerVanished, 408),
@@ -351,16 +369,16 @@ impl super::session::Session {
             200..=299 if refresh => {
                 self.dialog.update_from_response(response);
                 let terms = Terms::as_client(&response.headers);
-                self.liveness.agree(terms, half, core, now);
+                self.liveness.agree(terms, half, resources, now);
             }
             401 | 407 | 422 if retries < RETRIES_MAX => {
                 let again = match response.status {
                     422 => self.liveness.raise(&request, response),
-                    _ => half.leg.authorized(&request, response, core),
+                    _ => half.leg.authorized(&request, response, resources),
                 };
                 if let Some(mut again) = again {
                     self.dialog.renumber(&mut again);
-                    self.send_question((again, retries + 1, moved), half, core, now);
+                    self.send_question((again, retries + 1, moved), half, resources, now);
                 }
                 if refresh {
                     self.liveness.later(Due::Refresh, now);
@@ -382,23 +400,25 @@ impl super::session::Session {
         mut self: Box<Self>,
         reason: FailReason,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         let Some(question) = self.liveness.question.take() else { return State::Talking(self) };
         let Question { mut request, retries, moved, .. } = *question;
         let is_probe = request.method == Method::Options;
-        if reason == FailReason::Transport && !moved && half.leg.reconnect(&self.dialog, core, now)
+        if reason == FailReason::Transport
+            && !moved
+            && half.leg.reconnect(&self.dialog, resources, now)
         {
             self.dialog.renumber(&mut request);
-            if self.send_question((request, retries, true), half, core, now) {
+            if self.send_question((request, retries, true), half, resources, now) {
                 return State::Talking(self);
             }
         }
         if is_probe && sends_media(half, now) {
-            self.liveness.seen(half, core, now);
+            self.liveness.seen(half, resources, now);
             return State::Talking(self);
         }
-        self.give_up(EndCause::PeerVanished, half, core, now)
+        self.give_up(EndCause::PeerVanished, half, resources, now)
     }
 }

@@ -21,7 +21,6 @@
 mod adopt;
 mod capsule;
 pub(crate) mod cause;
-mod cdr;
 mod details;
 mod early;
 mod egress;
@@ -43,39 +42,24 @@ mod session;
 pub(crate) mod timer;
 
 use proto::call::call_message::Kind;
-use proto::call::{CallSetup, Capsule, MediaLoss};
-use proto::id::{CallId, LegId};
+use proto::call::{Capsule, MediaLoss};
 use proto::time::Instant;
 
 use crate::media::MediaCommand;
-use crate::pop::core::{Core, Resolved};
-use crate::pop::{CallStream, Phase};
+use crate::resources::{Begin, Refusal, Resolved, Resources, Timing};
 use crate::sip::answers::plain;
 use crate::sip::{ClientTx, FailReason, Flow, HeaderName, Request, Response, ServerTx, Text};
 
+pub use crate::resources::{Called, Cdr, CdrRole, Details, EndCause};
 pub(crate) use adopt::{Arrived, Taking};
 pub(crate) use capsule::{Kept, Name, Place};
-pub(crate) use cdr::Record;
-pub use cdr::{Called, Cdr, CdrRole, EndCause};
-pub use details::Details;
-pub(crate) use farewell::{Farewells, farewell, farewell_answered, stray_answer};
+pub(crate) use farewell::{farewell, farewell_answered, stray_answer};
 pub(crate) use half::{Begun, Half};
 pub(crate) use ingress::{Early, Hunt, Offer};
 pub(crate) use leg::{Leg, Opening, SDP};
 pub(crate) use media::{security, trunk_codecs};
 pub(crate) use reliable::Reliable;
 pub(crate) use resort::LAST_CHANCE;
-
-/// A half of a call at this POP.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct CallKey(pub(crate) u64);
-
-/// How to reach the other half.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Link {
-    Local(CallKey),
-    Remote(CallStream),
-}
 
 /// Which half.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -145,18 +129,15 @@ pub(crate) enum Input {
     Timeout,
 }
 
-/// The other half asks for a leg here.
-#[derive(Debug)]
-pub(crate) struct Begin {
-    pub(crate) key: CallKey,
-    /// To the half that asks.
-    pub(crate) back: Link,
-    /// Ours.
-    pub(crate) leg: LegId,
-    /// Of the half that asks, at the same POP.
-    pub(crate) peer_leg: Option<LegId>,
-    pub(crate) call_id: CallId,
-    pub(crate) setup: CallSetup,
+/// How far a call is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Phase {
+    /// No answer yet.
+    SettingUp,
+    /// Answered.
+    Answered,
+    /// Over for the user; last SIP messages are under way.
+    Ending,
 }
 
 #[derive(Debug)]
@@ -178,29 +159,36 @@ pub(crate) struct Call {
 
 impl Call {
     /// A call that came in: tries the first candidate.
-    pub(crate) fn ingress(half: Half, hunt: Hunt, core: &mut Core, now: Instant) -> Self {
+    pub(crate) fn ingress(half: Half, hunt: Hunt, resources: &mut Resources, now: Instant) -> Self {
         let mut call = Self { half, state: State::Over };
-        call.state = Box::new(hunt).start(&mut call.half, core, now);
+        call.state = Box::new(hunt).start(&mut call.half, resources, now);
         call
     }
 
     /// A call that shall leave here; `None` if it was rejected at once.
-    pub(crate) fn egress(begin: Begin, core: &mut Core, now: Instant) -> Option<Self> {
-        let (half, state) = egress::begin(begin, core, now)?;
+    pub(crate) fn egress(begin: Begin, resources: &mut Resources, now: Instant) -> Option<Self> {
+        let (half, state) = egress::begin(begin, resources, now)?;
         Some(Self { half, state })
     }
 
     /// So much of what the other half sends is lost on its way to our peer's ear.
-    pub(crate) fn tell_loss(&self, percent: u8, core: &mut Core) {
-        self.half.tell(Kind::Loss(MediaLoss { percent: percent.into() }), core);
+    pub(crate) fn tell_loss(&self, percent: u8, resources: &mut Resources) {
+        self.half.tell(Kind::Loss(MediaLoss { percent: percent.into() }), resources);
     }
 
-    pub(crate) fn handle(&mut self, input: Input, core: &mut Core, now: Instant) {
+    pub(crate) fn handle(&mut self, input: Input, resources: &mut Resources, now: Instant) {
         let half = &mut self.half;
+        if let Input::Request { tx, flow, request } = &input
+            && flow.is_weaker_than(&half.leg.flow)
+        {
+            // The answer could carry the keys of the media.
+            resources.counters.refuse(Refusal::Insecure);
+            return resources.respond(*tx, plain(request, 403), now);
+        }
         // The same in all states: it is for the media plane.
         if let Input::Far(Kind::Loss(MediaLoss { percent })) = input {
             let percent = u8::try_from(percent.min(100)).unwrap_or(100);
-            return core.media(MediaCommand::ExpectLoss { leg: half.leg.id, percent });
+            return resources.media(MediaCommand::ExpectLoss { leg: half.leg.id, percent });
         }
         // And this for the record.
         match &input {
@@ -214,12 +202,12 @@ impl Call {
             half.leg.note_far(far);
         }
         self.state = match std::mem::replace(&mut self.state, State::Over) {
-            State::Hunting(hunt) => hunt.handle(half, input, core, now),
-            State::Opening(opening) => opening.handle(half, input, core, now),
-            State::Resolving(resolving) => resolving.handle(half, input, core, now),
-            State::Inviting(inviting) => inviting.handle(half, input, core, now),
-            State::Talking(session) => session.handle(half, input, core, now),
-            State::Ending(ending) => ending.handle(half, input, core, now),
+            State::Hunting(hunt) => hunt.handle(half, input, resources, now),
+            State::Opening(opening) => opening.handle(half, input, resources, now),
+            State::Resolving(resolving) => resolving.handle(half, input, resources, now),
+            State::Inviting(inviting) => inviting.handle(half, input, resources, now),
+            State::Talking(session) => session.handle(half, input, resources, now),
+            State::Ending(ending) => ending.handle(half, input, resources, now),
             State::Over => State::Over,
         };
         if let State::Talking(session) = &mut self.state {
@@ -262,7 +250,7 @@ impl Call {
 }
 
 /// 422 (RFC 4028 §6).
-pub(crate) fn too_short(request: &Request, timing: &crate::pop::Timing) -> Response {
+pub(crate) fn too_short(request: &Request, timing: &Timing) -> Response {
     let mut response = plain(request, 422);
     response.headers.push(HeaderName::MinSe, timer::min_se(timing));
     response

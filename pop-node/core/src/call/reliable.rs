@@ -5,7 +5,7 @@
 use proto::call::{CallAnswer, CallProgress};
 use proto::time::Instant;
 
-use crate::pop::core::Core;
+use crate::resources::Resources;
 use crate::sip::{HeaderName, Request, Response, ServerTx};
 
 /// Towards a caller that takes them.
@@ -54,8 +54,14 @@ impl Reliable {
         }
     }
 
-    pub(super) fn send(&mut self, tx: ServerTx, response: Response, core: &mut Core, now: Instant) {
-        if core.endpoint.respond_reliably(tx, response, self.next, now) {
+    pub(super) fn send(
+        &mut self,
+        tx: ServerTx,
+        response: Response,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
+        if resources.endpoint.respond_reliably(tx, response, self.next, now) {
             self.waiting = Some(self.next);
             self.next = self.next.saturating_add(1);
         }
@@ -67,11 +73,11 @@ impl Reliable {
         &mut self,
         (tx, invite): (ServerTx, &Request),
         prack: &Request,
-        core: &mut Core,
+        resources: &mut Resources,
     ) -> Option<Option<Held>> {
         let rack = prack.headers.rack()?;
         let is_ours = Some(rack.rseq) == self.waiting && invite.headers.cseq() == Some(rack.cseq);
-        if !is_ours || !core.endpoint.acknowledge(tx, rack.rseq) {
+        if !is_ours || !resources.endpoint.acknowledge(tx, rack.rseq) {
             return None;
         }
         self.waiting = None;

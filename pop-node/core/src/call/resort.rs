@@ -8,8 +8,8 @@
 use proto::time::{Duration, Instant};
 
 use super::session::Session;
-use super::{EndCause, Half, State, ending, reason};
-use crate::pop::core::Core;
+use super::{Half, State, ending, reason};
+use crate::resources::{EndCause, Resources};
 
 /// For a guardian to call the peer over, and for its word about that.
 pub(crate) const LAST_CHANCE: Duration = Duration::from_secs(10);
@@ -31,17 +31,17 @@ impl Session {
         mut self: Box<Self>,
         cause: EndCause,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         match self.liveness.resort {
             Resort::Left => {
                 self.liveness.resort = Resort::Asked(now + LAST_CHANCE, Some(cause));
-                core.unanswered.push(half.key);
+                resources.unanswered.push(half.key);
                 State::Talking(self)
             }
             Resort::Asked(..) => State::Talking(self),
-            Resort::Spent => self.end(cause, 408, half, core, now),
+            Resort::Spent => self.end(cause, 408, half, resources, now),
         }
     }
 
@@ -49,20 +49,20 @@ impl Session {
     pub(super) fn forsaken(
         mut self: Box<Self>,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         let cause = match self.liveness.resort {
             Resort::Asked(_, Some(cause)) => cause,
             Resort::Asked(_, None) => {
                 self.liveness.resort = Resort::Left;
-                self.call_back(half, core, now);
+                self.call_back(half, resources, now);
                 return State::Talking(self);
             }
             // It was offered with the other half of its call.
             Resort::Left | Resort::Spent => EndCause::PeerVanished,
         };
-        self.end(cause, 408, half, core, now)
+        self.end(cause, 408, half, resources, now)
     }
 
     /// We were asked to take the half, and it comes to nothing. Its POP writes the record, and does not
@@ -70,12 +70,12 @@ impl Session {
     pub(super) fn dismiss(
         mut self: Box<Self>,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
-        self.exchange.refuse_pending(core, now);
-        half.leave(core, now);
+        self.exchange.refuse_pending(resources, now);
+        half.leave(resources, now);
         let told = reason(408, EndCause::PeerVanished.name());
-        ending::end(self.dialog, None, Some(told), half, core, now)
+        ending::end(self.dialog, None, Some(told), half, resources, now)
     }
 }

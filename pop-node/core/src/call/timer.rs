@@ -4,7 +4,7 @@
 
 use proto::time::Duration;
 
-use crate::pop::Timing;
+use crate::resources::Timing;
 use crate::sip::answers::SUPPORTED;
 use crate::sip::{HeaderName, Headers, Refresher, SessionExpires};
 

@@ -9,58 +9,43 @@
 //!
 //! Stories: `pop/tests`.
 
-mod addresses;
-mod admission;
-mod commands;
-mod config;
-pub(crate) mod core;
-mod counters;
 pub(crate) mod guard;
-pub(crate) mod index;
-mod matching;
-mod past;
-mod peers;
 mod pings;
-mod ports;
-pub(crate) mod records;
-mod routing;
 mod streams;
+mod summary;
 #[cfg(test)]
 mod tests;
-mod tls;
 mod trunk_test;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use proto::control::{Change, Resource, ResourceKey, change, resource, resource_key};
-use proto::id::{CallId, Epoch, PopId, Revision};
+use proto::id::{Epoch, PopId, Revision};
 use proto::time::{Instant, earlier};
 
-use self::core::{Core, Mail};
-use self::index::Handle;
-use crate::call::{Call, CallKey, Input, Name, farewell_answered, stray_answer};
+use crate::admission;
+use crate::call::{Call, Input, Name, farewell_answered, stray_answer};
 use crate::media::{MediaEvent, SilenceCause};
-use crate::sip::answers::{busy, other_request, plain};
+use crate::resources::{CallKey, Handle, Mail, Resources};
 use crate::sip::{self, Event, Flow, Method, Request, ServerTx};
 use crate::view::{Gap, View, ViewUpdate};
 
-pub use commands::{
-    CallGuard, CallStream, CallSummary, CallTimeline, GuardFigures, Guardian, Initiator,
-    LegTimeline, LinkState, Phase, PopCommand, ResolveError, StreamEvent,
+pub use crate::admission::{Prospect, RouteAnswer, RouteQuestion};
+pub use crate::call::Phase;
+pub use crate::resources::{
+    Advertise, CallStream, CallTimeline, Heritage, Initiator, LegTimeline, Limits, LinkState,
+    MediaAddresses, Notice, PopCommand, PopConfig, PopCounters, Refusal, ResolveError, Secret,
+    StreamEvent, Timing, TlsPeer, Which,
 };
-pub use config::{Advertise, Heritage, Limits, MediaAddresses, PopConfig, Secret, Timing};
-pub use counters::{PopCounters, Refusal};
-pub use guard::{Accepted, Notice, Obstacle, Takeover};
-pub use records::Which;
-pub use routing::{Prospect, RouteAnswer, RouteQuestion};
-pub use tls::TlsPeer;
+pub use guard::{Accepted, Guardian, Obstacle, Takeover};
+pub use summary::{CallGuard, CallSummary, GuardFigures};
 pub use trunk_test::{Check, Grade, TestOrder, TestRefusal, TestReport, TestState, TestVerdict};
 
 /// A POP: SIP, routing, calls and their records, without IO.
 #[derive(Debug)]
 pub struct Pop {
-    core: Core,
+    resources: Resources,
     /// Boxed: a map's nodes are half empty.
     calls: BTreeMap<CallKey, Box<Call>>,
     deadlines: BTreeSet<(Instant, CallKey)>,
@@ -72,7 +57,7 @@ impl Pop {
     /// A POP without a view: it knows no trunk and is silent to all until it has one.
     pub fn new(config: PopConfig, now: Instant) -> Self {
         Self {
-            core: Core::new(config, now),
+            resources: Resources::new(config, now),
             calls: BTreeMap::new(),
             deadlines: BTreeSet::new(),
             tests: trunk_test::Tests::default(),
@@ -84,35 +69,62 @@ impl Pop {
     /// even to say that its message is malformed.
     pub fn handle_sip(&mut self, flow: Flow, bytes: &[u8], now: Instant) {
         if self.knows(flow.remote.ip(), now) {
-            let Core { endpoint, view, .. } = &mut self.core;
-            endpoint.receive(flow, bytes, &|| matching::is_behind_nat(view, flow.remote.ip()), now);
+            let Resources { endpoint, view, .. } = &mut self.resources;
+            endpoint.receive(
+                flow,
+                bytes,
+                &|| admission::is_behind_nat(view, flow.remote.ip()),
+                now,
+            );
             self.settle(now);
         } else {
-            self.core.counters.refuse(Refusal::UnknownSource);
+            self.resources.counters.refuse(Refusal::UnknownSource);
         }
     }
 
     /// Whether the address is of a trunk or a live call; before there is a view, none is.
     pub fn knows(&self, ip: IpAddr, now: Instant) -> bool {
-        self.core.view.acl().knows(ip) || self.core.peers.knows(ip, now) || self.pings.awaits(ip)
+        self.resources.view.acl().knows(ip)
+            || self.resources.peers.knows(ip, now)
+            || self.pings.awaits(ip)
     }
 
     /// A send on `flow`, or its connection, failed.
     pub fn handle_transport_error(&mut self, flow: Flow, now: Instant) {
-        self.core.tls.peers.remove(&flow.connection);
-        self.core.endpoint.handle_transport_error(flow, now);
+        self.resources.tls.remove_peer(&flow);
+        self.resources.endpoint.handle_transport_error(flow, now);
         self.settle(now);
+    }
+
+    /// Says who sends on a connection, until `Pop::handle_transport_error` reports its end.
+    pub fn handle_tls_peer(&mut self, flow: Flow, peer: TlsPeer) {
+        self.resources.tls.add_peer(&flow, peer);
+    }
+
+    /// Says in words how a handshake with a trunk went; `None` if no connection came about.
+    pub fn handle_tls_outcome(&mut self, flow: Flow, outcome: Option<Result<String, String>>) {
+        self.resources.tls.note_outcome(flow.trunk, outcome, &self.resources.view);
+    }
+
+    /// Tells the time of day, by which hours of routes and dates of prices go.
+    pub fn set_wall_clock(&mut self, unix_ms: u64, now: Instant) {
+        self.resources.router.set_wall_clock(unix_ms, now);
+    }
+
+    /// Says what would become of a call, without placing it.
+    pub fn explain_route(&self, question: &RouteQuestion, now: Instant) -> RouteAnswer {
+        admission::explain_route(&self.resources, question, now)
     }
 
     /// What the control plane sent. On a gap nothing changes: a snapshot is needed. Calls in
     /// progress keep what they were set up with.
     pub fn handle_view(&mut self, update: ViewUpdate, now: Instant) -> Result<Revision, Gap> {
         let pops = touches_pops(&update);
-        let revision = self.core.view.apply(update)?;
+        let revision = self.resources.view.apply(update)?;
         if pops {
             self.watch_trunks(now);
-            self.core.index_addresses();
-            self.core.guard.view_changed(&self.core.view);
+            self.resources.index_addresses();
+            self.resources.guard.view_changed(&self.resources.view);
             self.settle(now);
         }
         Ok(revision)
@@ -121,11 +133,11 @@ impl Pop {
     /// Takes a whole view, as read from disk or built elsewhere; gives the old one back, which may
     /// be long to drop.
     pub fn restore_view(&mut self, view: View, now: Instant) -> View {
-        let old = std::mem::replace(&mut self.core.view, view);
+        let old = std::mem::replace(&mut self.resources.view, view);
         self.watch_trunks(now);
-        self.core.index_addresses();
-        self.core.guard.view_changed(&self.core.view);
-        self.core.guard.renew();
+        self.resources.index_addresses();
+        self.resources.guard.view_changed(&self.resources.view);
+        self.resources.guard.renew();
         self.settle(now);
         old
     }
@@ -140,13 +152,13 @@ impl Pop {
     /// A link came up or went down; a POP never heard of counts as up.
     pub fn handle_link(&mut self, peer: PopId, state: LinkState, now: Instant) {
         // First of all, or a call that hunts would choose the lost POP again.
-        self.core.links.insert(peer.clone(), state);
+        self.resources.set_link(peer.clone(), state);
         if state == LinkState::Down {
-            for key in self.core.index.with_peer(&peer) {
+            for key in self.resources.index.with_peer(&peer) {
                 self.deliver(key, Input::FarLost, now);
             }
         } else {
-            for key in self.core.index.awaiting(&peer) {
+            for key in self.resources.index.awaiting(&peer) {
                 self.deliver(key, Input::LinkUp, now);
             }
             self.guard_link(&peer);
@@ -159,18 +171,18 @@ impl Pop {
         self.tests.handle_media_event(&event);
         match event {
             MediaEvent::LegQuality { leg, report, last: true } => {
-                self.core.records.report(leg, *report);
+                self.resources.records.report(leg, *report);
             }
             MediaEvent::LegQuality { leg, report, last: false } => {
-                let key = self.core.index.find(&Handle::Leg(leg));
+                let key = self.resources.index.find(&Handle::Leg(leg));
                 if let Some(call) = key.and_then(|key| self.calls.get_mut(&key)) {
-                    call.half.measured(report, &mut self.core, now);
+                    call.half.measured(report, &mut self.resources, now);
                 }
             }
             MediaEvent::Lossy { leg, percent } => {
-                let key = self.core.index.find(&Handle::Leg(leg));
+                let key = self.resources.index.find(&Handle::Leg(leg));
                 if let Some(call) = key.and_then(|key| self.calls.get(&key)) {
-                    call.tell_loss(percent, &mut self.core);
+                    call.tell_loss(percent, &mut self.resources);
                 }
             }
             // Whoever is muted is there, and the stream of another POP is not the peer's.
@@ -188,7 +200,7 @@ impl Pop {
                 self.deliver_to(&Handle::Leg(leg), Input::Opened, now);
             }
             MediaEvent::PortTaken { leg } => {
-                self.core.counters.ports_taken += 1;
+                self.resources.counters.ports_taken += 1;
                 self.deliver_to(&Handle::Leg(leg), Input::PortTaken, now);
             }
             MediaEvent::FirstPacket { leg } => {
@@ -207,12 +219,12 @@ impl Pop {
         now: Instant,
     ) {
         let handle = Handle::Query(query);
-        let Some(key) = self.core.index.find(&handle) else {
+        let Some(key) = self.resources.index.find(&handle) else {
             return self.ping_resolved(query, result, now);
         };
-        self.core.index.remove(&handle);
+        self.resources.index.remove(&handle);
         let leg = self.calls.get_mut(&key).map(|call| &mut call.half.leg);
-        if !leg.is_some_and(|leg| leg.locate_media(query, &result, &mut self.core)) {
+        if !leg.is_some_and(|leg| leg.locate_media(query, &result, &mut self.resources)) {
             self.deliver(key, Input::Resolved(result), now);
         }
         self.settle(now);
@@ -220,33 +232,33 @@ impl Pop {
 
     /// Our name.
     pub fn id(&self) -> &PopId {
-        &self.core.config.id
+        &self.resources.config.id
     }
 
     /// The epoch of a new registration.
     pub fn set_epoch(&mut self, epoch: Epoch, now: Instant) {
-        if self.core.guard.registered && self.core.config.epoch == epoch {
+        if self.resources.guard.registered && self.resources.config.epoch == epoch {
             return;
         }
         self.close_feeds();
-        self.core.config.epoch = epoch;
-        self.core.ports.begin_at(epoch);
-        self.core.fenced = false;
-        self.core.guard.registered = true;
-        self.core.guard.restarted = (epoch.0 > 1).then_some(now);
+        self.resources.config.epoch = epoch;
+        self.resources.ports.begin_at(epoch);
+        self.resources.set_fenced(false);
+        self.resources.guard.registered = true;
+        self.resources.guard.restarted = (epoch.0 > 1).then_some(now);
         for (key, call) in &self.calls {
             let answered = call.phase() == Phase::Answered;
-            self.core.guard.touch(Name::of(&call.half), *key, answered);
+            self.resources.guard.touch(Name::of(&call.half), *key, answered);
         }
-        self.core.guard.renew();
+        self.resources.guard.renew();
         self.settle(now);
     }
 
     /// Time has come.
     pub fn handle_timeout(&mut self, now: Instant) {
-        self.core.endpoint.handle_timeout(now);
-        self.core.records.handle_timeout(now);
-        self.tests.handle_timeout(&mut self.core, now);
+        self.resources.endpoint.handle_timeout(now);
+        self.resources.records.handle_timeout(now);
+        self.tests.handle_timeout(&mut self.resources, now);
         self.ping_due(now);
         while let Some((at, key)) = self.deadlines.first().copied()
             && at <= now
@@ -261,61 +273,41 @@ impl Pop {
     /// When to call `handle_timeout`.
     pub fn poll_timeout(&self) -> Option<Instant> {
         let calls = earlier(self.deadlines.first().map(|(at, _)| *at), self.tests.poll_timeout());
-        let parts = earlier(self.core.endpoint.poll_timeout(), self.core.records.poll_timeout());
-        let parts = earlier(parts, earlier(self.core.health.next_round(), self.pings.deadline()));
-        earlier(earlier(calls, self.core.guard.deadline()), parts)
+        let parts =
+            earlier(self.resources.endpoint.poll_timeout(), self.resources.records.poll_timeout());
+        let parts =
+            earlier(parts, earlier(self.resources.health.next_round(), self.pings.deadline()));
+        earlier(earlier(calls, self.resources.guard.deadline()), parts)
     }
 
     /// The next effect to execute.
     pub fn poll_command(&mut self) -> Option<PopCommand> {
-        self.core.commands.pop_front()
+        self.resources.poll_command()
     }
 
     /// Totals of calls and refusals.
     pub fn counters(&self) -> &PopCounters {
-        &self.core.counters
+        &self.resources.counters
     }
 
     /// Totals of the SIP endpoint.
     pub fn sip_counters(&self) -> &sip::Counters {
-        self.core.endpoint.counters()
+        self.resources.endpoint.counters()
     }
 
     /// SIP transactions alive.
     pub fn transactions(&self) -> usize {
-        self.core.endpoint.transactions()
+        self.resources.endpoint.transactions()
     }
 
     /// Media ports in use.
     pub fn ports_used(&self) -> usize {
-        self.core.ports.used()
+        self.resources.ports.used()
     }
 
     /// The view calls are routed by.
     pub fn view(&self) -> &View {
-        &self.core.view
-    }
-
-    /// All calls, oldest first; a local call once.
-    pub fn calls(&self) -> Vec<CallSummary> {
-        self.halves().map(|call| summary(self, call)).collect()
-    }
-
-    /// What the legs of a call at this POP received over time, also if it ended lately.
-    pub fn timeline(&self, call: CallId) -> Option<CallTimeline> {
-        if let Some(past) = self.core.records.past.get(call) {
-            return Some(past.clone());
-        }
-        let halves = self.calls.values().filter(|half| half.half.call_id == call);
-        let mut legs: Vec<_> = halves.map(|call| call.half.timeline()).collect();
-        legs.sort_by_key(|leg| leg.which);
-        (!legs.is_empty()).then_some(CallTimeline { ended: None, legs })
-    }
-
-    /// Guarding in figures.
-    pub fn guarding(&self) -> GuardFigures {
-        let (held, held_bytes) = self.core.guard.wards();
-        GuardFigures { held, held_bytes, unguarded: self.core.guard.unguarded() }
+        &self.resources.view
     }
 
     /// Calls not yet over for their users.
@@ -326,19 +318,12 @@ impl Pop {
     /// Nothing left: no call, transaction, media port, counted address, unwritten record or
     /// command. Trunks may still be watched.
     pub fn is_idle(&self) -> bool {
-        let core = &self.core;
+        let resources = &self.resources;
         self.calls.is_empty()
             && self.deadlines.is_empty()
-            && core.endpoint.transactions() == self.pings.under_way()
-            && core.index.is_empty()
-            && core.guard.is_idle()
-            && core.ports.used() == 0
-            && core.trunk_calls.is_empty()
-            && core.peers.is_idle()
-            && core.farewells.is_empty()
-            && core.records.is_empty()
-            && core.mail.is_empty()
-            && core.commands.is_empty()
+            && resources.endpoint.transactions() == self.pings.under_way()
+            && resources.guard.is_idle()
+            && resources.is_idle()
     }
 
     fn halves(&self) -> impl Iterator<Item = &Call> {
@@ -351,13 +336,13 @@ impl Pop {
     fn settle(&mut self, now: Instant) {
         self.take_over(now);
         loop {
-            if let Some(event) = self.core.endpoint.poll_event() {
+            if let Some(event) = self.resources.endpoint.poll_event() {
                 self.event(event, now);
-            } else if let Some(mail) = self.core.mail.pop_front() {
+            } else if let Some(mail) = self.resources.poll_mail() {
                 self.mail(mail, now);
-            } else if !self.core.arrivals.is_empty() {
+            } else if !self.resources.arrivals.is_empty() {
                 self.arrive(now);
-            } else if let Some(key) = self.core.unanswered.pop() {
+            } else if let Some(key) = self.resources.unanswered.pop() {
                 self.rescue(key, now);
             } else {
                 break;
@@ -369,7 +354,7 @@ impl Pop {
         self.notice_health();
         self.drain(now);
         self.feed(now);
-        self.core.collect();
+        self.resources.collect();
     }
 
     fn event(&mut self, mut event: Event, now: Instant) {
@@ -394,71 +379,44 @@ impl Pop {
             }
             Event::ClientFailed { tx, reason } => {
                 self.deliver_to(&Handle::Client(tx), Input::Failed { tx, reason }, now);
-                self.core.index.remove(&Handle::Client(tx));
-                self.core.farewells.remove(&tx);
+                self.resources.index.remove(&Handle::Client(tx));
+                self.resources.farewells.remove(&tx);
             }
-            Event::Response { tx, response } => match self.core.index.find(&Handle::Client(tx)) {
-                Some(key) => {
-                    let is_last = response.is_final() && response.method() != Some(Method::Invite);
-                    self.deliver(key, Input::Response { tx, response }, now);
-                    if is_last {
-                        self.core.index.remove(&Handle::Client(tx));
+            Event::Response { tx, response } => {
+                match self.resources.index.find(&Handle::Client(tx)) {
+                    Some(key) => {
+                        let is_last =
+                            response.is_final() && response.method() != Some(Method::Invite);
+                        self.deliver(key, Input::Response { tx, response }, now);
+                        if is_last {
+                            self.resources.index.remove(&Handle::Client(tx));
+                        }
                     }
+                    None if response.is_success() && response.method() == Some(Method::Invite) => {
+                        stray_answer(tx, &response, &mut self.resources, now);
+                    }
+                    None => farewell_answered(tx, &response, &mut self.resources, now),
                 }
-                None if response.is_success() && response.method() == Some(Method::Invite) => {
-                    stray_answer(tx, &response, &mut self.core, now);
-                }
-                None => farewell_answered(tx, &response, &mut self.core, now),
-            },
+            }
         }
     }
 
     fn request(&mut self, tx: ServerTx, flow: Flow, request: Request, now: Instant) {
-        let Some(tag) = request.headers.to_tag() else {
-            return self.outside(tx, flow, request, now);
-        };
-        let call_id = request.headers.call_id().unwrap_or_default();
-        match self.core.index.find(&Handle::Dialog(call_id, tag)) {
-            Some(key)
-                if self
-                    .calls
-                    .get(&key)
-                    .is_some_and(|call| flow.is_weaker_than(&call.half.leg.flow)) =>
+        let tag = request.headers.to_tag();
+        if tag.is_none() && request.method == Method::Invite {
+            if let Some((key, call)) = admission::admit(&mut self.resources, tx, flow, request, now)
             {
-                // The answer could carry the keys of the media.
-                self.core.counters.refuse(Refusal::Insecure);
-                self.core.respond(tx, plain(&request, 403), now);
+                self.keep(key, Box::new(call));
             }
+            return;
+        }
+        let dialog =
+            tag.map(|tag| Handle::Dialog(request.headers.call_id().unwrap_or_default(), tag));
+        match dialog.and_then(|dialog| self.resources.index.find(&dialog)) {
             Some(key) => self.deliver(key, Input::Request { tx, flow, request }, now),
             None => {
-                self.core.counters.refuse(Refusal::NoDialog);
-                self.core.respond(tx, plain(&request, 481), now);
-            }
-        }
-    }
-
-    /// A request outside of any dialog.
-    fn outside(&mut self, tx: ServerTx, flow: Flow, request: Request, now: Instant) {
-        match &request.method {
-            Method::Invite => {
-                if let Some((key, call)) = admission::admit(&mut self.core, tx, flow, request, now)
-                {
-                    self.keep(key, Box::new(call));
-                }
-            }
-            Method::Bye | Method::Info | Method::Prack | Method::Update => {
-                self.core.counters.refuse(Refusal::NoDialog);
-                self.core.respond(tx, plain(&request, 481), now);
-            }
-            // Who asks before it calls takes its calls elsewhere (RFC 3261 §11.2).
-            Method::Options if self.core.unwilling().is_some() => {
-                self.core.respond(tx, busy(&request), now);
-            }
-            method => {
-                if *method != Method::Options {
-                    self.core.counters.refuse(Refusal::MethodNotAllowed);
-                }
-                self.core.respond(tx, other_request(&request), now);
+                let response = admission::answer_outside(&mut self.resources, &request);
+                self.resources.respond(tx, response, now);
             }
         }
     }
@@ -467,19 +425,19 @@ impl Pop {
         match mail {
             Mail::Begin(begin) => {
                 let key = begin.key;
-                if let Some(call) = Call::egress(*begin, &mut self.core, now) {
+                if let Some(call) = Call::egress(*begin, &mut self.resources, now) {
                     self.keep(key, Box::new(call));
                 }
             }
             Mail::Message(key, kind) if !self.calls.contains_key(&key) => {
-                self.tests.mail(key, kind, &mut self.core, now);
+                self.tests.mail(key, kind, &mut self.resources, now);
             }
             Mail::Message(key, kind) => self.deliver(key, Input::Far(kind), now),
         }
     }
 
     fn deliver_to(&mut self, handle: &Handle, input: Input, now: Instant) {
-        if let Some(key) = self.core.index.find(handle) {
+        if let Some(key) = self.resources.index.find(handle) {
             self.deliver(key, input, now);
         }
     }
@@ -492,16 +450,16 @@ impl Pop {
         if call.half.is_test {
             self.deliver_to_test(&mut call, input, now);
         } else {
-            call.handle(input, &mut self.core, now);
+            call.handle(input, &mut self.resources, now);
         }
         self.keep(key, call);
     }
 
     fn keep(&mut self, key: CallKey, call: Box<Call>) {
         let answered = call.phase() == Phase::Answered && !call.half.is_test;
-        self.core.guard.touch(Name::of(&call.half), key, answered);
+        self.resources.guard.touch(Name::of(&call.half), key, answered);
         if call.is_over() {
-            self.core.index.forget(key);
+            self.resources.index.forget(key);
             return;
         }
         if let Some(at) = call.deadline() {
@@ -526,28 +484,5 @@ fn touches_pops(update: &ViewUpdate) -> bool {
     match update {
         ViewUpdate::Snapshot { .. } => true,
         ViewUpdate::Event(event) => event.changes.iter().any(is_pop),
-    }
-}
-
-fn summary(pop: &Pop, call: &Call) -> CallSummary {
-    let guardians = pop.guardians_of(call);
-    let record = &call.half.record;
-    CallSummary {
-        call_id: call.half.call_id,
-        role: call.half.role(),
-        phase: call.phase(),
-        trunk_in: record.trunk_in.clone(),
-        trunk_out: record.trunk_out.clone(),
-        peer: record.peer.clone(),
-        started: record.started,
-        answered: record.answered,
-        guard: CallGuard {
-            obstacle: pop.obstacle(call, &guardians),
-            guardians,
-            moved_from: record.moved_from.clone(),
-            arriving: call.is_moving(),
-            orphan: call.is_orphan(),
-        },
-        mos: call.half.leg.quality.as_ref().and_then(|quality| quality.point?.mos),
     }
 }

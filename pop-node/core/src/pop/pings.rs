@@ -10,10 +10,10 @@ use proto::id::TrunkId;
 use proto::profile::failover::first_response_time;
 use proto::time::Instant;
 
-use super::core::{Core, Resolved};
-use super::{Notice, Pop, PopCommand, ResolveError};
-use crate::call::{CallKey, SDP, failover};
+use super::Pop;
+use crate::call::{SDP, failover};
 use crate::health::{Fault, Sign, TrunkHealth};
+use crate::resources::{CallKey, Notice, ResolveError, Resolved, Resources};
 use crate::sip::{
     CSeq, ClientTx, Event, Flow, HeaderName, Method, NameAddr, Request, Transport, Uri,
 };
@@ -74,17 +74,17 @@ impl Pings {
 impl Pop {
     /// What this POP knows of a trunk's addresses.
     pub fn trunk_health(&self, trunk: &TrunkId, now: Instant) -> TrunkHealth {
-        self.core.health.report(trunk, now)
+        self.resources.health.report(trunk, now)
     }
 
     /// The same of all trunks that it watches.
     pub fn watched_trunks(&self, now: Instant) -> Vec<(TrunkId, TrunkHealth)> {
-        self.core.health.trunks().map(|id| (id.clone(), self.trunk_health(id, now))).collect()
+        self.resources.health.trunks().map(|id| (id.clone(), self.trunk_health(id, now))).collect()
     }
 
     /// Follows a view whose trunks may have changed.
     pub(super) fn watch_trunks(&mut self, now: Instant) {
-        let Core { view, health, config, .. } = &mut self.core;
+        let Resources { view, health, config, .. } = &mut self.resources;
         let ours = view.trunks().filter(|(_, trunk)| {
             !trunk.host.is_empty() && trunk.pop_ids.iter().any(|pop| pop == config.id.as_str())
         });
@@ -92,8 +92,8 @@ impl Pop {
     }
 
     pub(super) fn notice_health(&mut self) {
-        while let Some(change) = self.core.health.poll_change() {
-            self.core.commands.push_back(PopCommand::Notice(Notice::Health(change)));
+        while let Some(change) = self.resources.health.poll_change() {
+            self.resources.notice(Notice::Health(change));
         }
     }
 
@@ -104,27 +104,26 @@ impl Pop {
         {
             self.end_ping(tx, Err(Fault::Silent), now);
         }
-        while let Some(trunk) = self.core.health.poll_round(now) {
+        while let Some(trunk) = self.resources.health.poll_round(now) {
             // Some peers send calls to whoever pings them.
-            if self.core.closed().is_none() {
+            if self.resources.closed().is_none() {
                 self.begin_round(trunk, now);
             }
         }
     }
 
     fn begin_round(&mut self, id: TrunkId, now: Instant) {
-        let Some(trunk) = self.core.view.trunk(&id) else { return };
+        let Some(trunk) = self.resources.view.trunk(&id) else { return };
         let (transport, port) = (Transport::of(trunk), u16::try_from(trunk.port).unwrap_or(0));
         if let Ok(ip) = trunk.host.parse() {
             let port = if port == 0 { transport.default_port() } else { port };
             self.ping_found(&id, vec![SocketAddr::new(ip, port)], now);
         } else if self.pings.queries.len() < PINGS_MAX {
             let host = trunk.host.clone();
-            let query = self.core.number();
+            let query = self.resources.look_up(host, port, transport);
             self.pings.queries.insert(query, id);
-            self.core.commands.push_back(PopCommand::Resolve { query, host, port, transport });
         } else {
-            self.core.counters.pings_skipped += 1;
+            self.resources.counters.pings_skipped += 1;
         }
     }
 
@@ -144,11 +143,11 @@ impl Pop {
     }
 
     fn ping_found(&mut self, trunk: &TrunkId, mut found: Vec<SocketAddr>, now: Instant) {
-        let Some(transport) = self.core.view.trunk(trunk).map(Transport::of) else { return };
-        found.retain(|remote| self.core.local_sip(transport, remote.ip()).is_some());
-        for address in self.core.health.choose_pinged(trunk, &found) {
+        let Some(transport) = self.resources.view.trunk(trunk).map(Transport::of) else { return };
+        found.retain(|remote| self.resources.local_sip(transport, remote.ip()).is_some());
+        for address in self.resources.health.choose_pinged(trunk, &found) {
             if self.ping(trunk, address, None, now).is_none() {
-                self.core.counters.pings_skipped += 1;
+                self.resources.counters.pings_skipped += 1;
             }
         }
     }
@@ -161,19 +160,19 @@ impl Pop {
         test: Option<CallKey>,
         now: Instant,
     ) -> Option<()> {
-        let core = &mut self.core;
-        let trunk = core.view.trunk(id).filter(|_| self.pings.under_way() < PINGS_MAX)?;
+        let resources = &mut self.resources;
+        let trunk = resources.view.trunk(id).filter(|_| self.pings.under_way() < PINGS_MAX)?;
         let patience = first_response_time(failover::options(Some(trunk)));
-        let deadline = now + patience.unwrap_or(core.config.timing.first_response);
+        let deadline = now + patience.unwrap_or(resources.config.timing.first_response);
         let port = u16::try_from(trunk.port).ok().filter(|port| *port != 0);
         let to = match trunk.host.parse::<IpAddr>() {
             Ok(_) => Uri::sip(None, address),
             Err(_) => Uri::sip_host(None, &trunk.host, port),
         };
-        let flow = core.flow_to(id, Transport::of(trunk), address)?;
-        let request = options(to, &flow, core);
-        let tx = core.endpoint.request(request, flow, now).ok()?;
-        core.counters.pings_sent += 1;
+        let flow = resources.flow_to(id, Transport::of(trunk), address)?;
+        let request = options(to, &flow, resources);
+        let tx = resources.endpoint.request(request, flow, now).ok()?;
+        resources.counters.pings_sent += 1;
         self.pings.add(tx, Ping { trunk: id.clone(), address, sent: now, deadline, test });
         Some(())
     }
@@ -195,28 +194,29 @@ impl Pop {
         let Some(Ping { trunk, address, sent, test, .. }) = self.pings.remove(tx) else {
             return false;
         };
-        self.core.endpoint.forget(tx);
+        self.resources.endpoint.forget(tx);
         if let Some(test) = test {
             self.tests.note_ping(test, address, outcome);
         } else {
             let sign = outcome
                 .map_or_else(|fault| Sign::PingFailed { fault, sent }, |_| Sign::PingAnswered);
-            self.core.health.note(&trunk, address, sign, now);
+            self.resources.health.note(&trunk, address, sign, now);
         }
         true
     }
 }
 
-fn options(to: Uri, flow: &Flow, core: &mut Core) -> Request {
+fn options(to: Uri, flow: &Flow, resources: &mut Resources) -> Request {
     let mut request = Request::new(Method::Options, to.clone().with_transport(flow.transport));
-    let from = NameAddr::new(core.own_uri(None, flow)).with_tag(core.endpoint.new_token());
+    let from =
+        NameAddr::new(resources.own_uri(None, flow)).with_tag(resources.endpoint.new_token());
     let headers = &mut request.headers;
     headers.push(HeaderName::From, &from);
     headers.push(HeaderName::To, &NameAddr::new(to));
-    headers.push(HeaderName::CallId, core.endpoint.new_token());
+    headers.push(HeaderName::CallId, resources.endpoint.new_token());
     headers.push(HeaderName::CSeq, &CSeq { number: 1, method: Method::Options });
-    headers.push(HeaderName::Contact, &core.contact(flow));
+    headers.push(HeaderName::Contact, &resources.contact(flow));
     headers.push(HeaderName::Accept, SDP);
-    core.apply_scheme(&mut request, flow);
+    resources.apply_scheme(&mut request, flow);
     request
 }

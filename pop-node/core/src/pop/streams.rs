@@ -6,10 +6,10 @@ use proto::call::guard_message::Kind as Guarding;
 use proto::id::CallId;
 use proto::time::Instant;
 
-use super::index::Handle;
-use super::{CallStream, Initiator, Pop, PopCommand, Refusal, StreamEvent};
-use crate::call::{Begin, Call, Input, Link};
+use super::Pop;
+use crate::call::{Call, Input};
 use crate::media::Lane;
+use crate::resources::{Begin, CallStream, Handle, Initiator, Link, Refusal, StreamEvent};
 
 impl Pop {
     /// Something happened to a call stream.
@@ -17,11 +17,11 @@ impl Pop {
         if self.guard_stream(&stream, &event, now) {
             return self.settle(now);
         }
-        let key = self.core.index.find(&Handle::Stream(stream.clone()));
+        let key = self.resources.index.find(&Handle::Stream(stream.clone()));
         match (event, key) {
             (StreamEvent::Message(message), Some(key)) => match message.kind {
                 Some(kind) => self.deliver(key, Input::Far(kind), now),
-                None => self.core.counters.refuse(Refusal::BadPeerMessage),
+                None => self.resources.counters.refuse(Refusal::BadPeerMessage),
             },
             (StreamEvent::Message(message), None) => self.first(stream, message.kind, now),
             (StreamEvent::Closed | StreamEvent::Failed, Some(key)) => {
@@ -34,20 +34,20 @@ impl Pop {
 
     /// Whether it is one with capsules.
     fn guard_stream(&mut self, stream: &CallStream, event: &StreamEvent, now: Instant) -> bool {
-        let fed = self.core.guard.fed(stream);
-        if fed.is_none() && !self.core.guard.is_incoming(stream) {
+        let fed = self.resources.guard.fed(stream);
+        if fed.is_none() && !self.resources.guard.is_incoming(stream) {
             return false;
         }
         match (event, fed) {
             (StreamEvent::Message(message), _) => match &message.kind {
                 Some(Kind::Guard(guard)) => self.handle_guard(stream, guard.clone(), now),
-                _ => self.core.counters.refuse(Refusal::BadPeerMessage),
+                _ => self.resources.counters.refuse(Refusal::BadPeerMessage),
             },
             (StreamEvent::Closed | StreamEvent::Failed, Some(guardian)) => {
                 self.feed_lost(&guardian, now);
             }
             (StreamEvent::Closed | StreamEvent::Failed, None) => {
-                self.core.guard.incoming_lost(stream);
+                self.resources.guard.incoming_lost(stream);
             }
             (StreamEvent::Opened, _) => {}
         }
@@ -61,7 +61,7 @@ impl Pop {
             // Our call is over; this crossed its end.
             return;
         }
-        let core = &mut self.core;
+        let resources = &mut self.resources;
         let setup = match kind {
             Some(Kind::Setup(setup)) => *setup,
             Some(Kind::Rejoin(rejoin)) => return self.rejoined(stream, &rejoin, now),
@@ -85,26 +85,26 @@ impl Pop {
             ) => return,
             // The shell's own.
             Some(Kind::Hello(_) | Kind::Ack(_) | Kind::Guard(_)) | None => {
-                return core.counters.refuse(Refusal::BadPeerMessage);
+                return resources.counters.refuse(Refusal::BadPeerMessage);
             }
         };
         let Some(call_id) = CallId::from_slice(&setup.call_id) else {
-            core.counters.refuse(Refusal::BadPeerMessage);
-            core.commands.push_back(PopCommand::CloseStream { stream });
+            resources.counters.refuse(Refusal::BadPeerMessage);
+            resources.close_stream(stream);
             return;
         };
         let Ok(lane) = u8::try_from(setup.lane) else {
-            core.counters.refuse(Refusal::BadPeerMessage);
-            core.commands.push_back(PopCommand::CloseStream { stream });
+            resources.counters.refuse(Refusal::BadPeerMessage);
+            resources.close_stream(stream);
             return;
         };
-        let (key, leg) = (core.new_key(), core.new_leg(Lane(lane)));
-        core.index.add(Handle::Stream(stream.clone()), key);
+        let (key, leg) = (resources.ids.new_key(), resources.ids.new_leg(Lane(lane)));
+        resources.index.add(Handle::Stream(stream.clone()), key);
         let back = Link::Remote(stream);
         let begin = Begin { key, back, leg, peer_leg: None, call_id, setup };
-        match Call::egress(begin, core, now) {
+        match Call::egress(begin, resources, now) {
             Some(call) => self.keep(key, Box::new(call)),
-            None => core.index.forget(key),
+            None => resources.index.forget(key),
         }
     }
 }

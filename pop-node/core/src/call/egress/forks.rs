@@ -12,7 +12,7 @@ use crate::call::early::{self, Exchanged};
 use crate::call::leg::{Agreed, Negotiation, SDP};
 use crate::call::{Half, Offer, fork};
 use crate::media::Direction;
-use crate::pop::core::Core;
+use crate::resources::Resources;
 use crate::sip::answers::plain;
 use crate::sip::digest::RETRIES_MAX;
 use crate::sip::{ClientTx, Dialog, HeaderName, Method, RAck, Request, Response, Text};
@@ -71,7 +71,7 @@ impl Forks {
         invite: &Request,
         response: &Response,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> bool {
         let (tag, headers) = (fork(response), &response.headers);
@@ -107,12 +107,12 @@ impl Forks {
         half.leg.reuse_credentials(
             &mut signed,
             &self.signed.as_ref().unwrap_or(invite).headers,
-            core,
+            resources,
         );
         self.signed = Some(signed.clone());
-        let flow = half.leg.dialog_flow(&fork.dialog, core, now);
+        let flow = half.leg.dialog_flow(&fork.dialog, resources, now);
         // Without room for a transaction, the callee sends it again.
-        let Some(tx) = core.request(half.key, signed, flow, now) else { return false };
+        let Some(tx) = resources.request(half.key, signed, flow, now) else { return false };
         (fork.rseq, fork.prack) = (Some(rseq), Some(Prack { tx, request, retries: 0 }));
         true
     }
@@ -123,17 +123,17 @@ impl Forks {
         tx: ClientTx,
         challenge: &Response,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) {
         let Some(fork) = self.forks.get_mut(&fork(challenge)) else { return };
         if let Some(prack) = fork.prack.take_if(|prack| prack.tx == tx)
             && prack.retries < RETRIES_MAX
-            && let Some(mut request) = half.leg.authorized(&prack.request, challenge, core)
+            && let Some(mut request) = half.leg.authorized(&prack.request, challenge, resources)
         {
             fork.dialog.renumber(&mut request);
-            let flow = half.leg.dialog_flow(&fork.dialog, core, now);
-            let sent = core.request(half.key, request.clone(), flow, now);
+            let flow = half.leg.dialog_flow(&fork.dialog, resources, now);
+            let sent = resources.request(half.key, request.clone(), flow, now);
             fork.prack = sent.map(|tx| Prack { tx, request, retries: prack.retries + 1 });
         }
     }
@@ -143,7 +143,7 @@ impl Forks {
         &mut self,
         response: &Response,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
     ) -> Option<Agreed> {
         if response.body.is_empty() && !response.is_final() {
             return None;
@@ -154,8 +154,8 @@ impl Forks {
             let Update { offer, negotiation } = update.as_ref();
             let what = negotiation.described.clone()?;
             self.offered.get_or_insert_with(|| Box::new(half.leg.save_negotiation()));
-            half.leg.restore_negotiation(negotiation.clone(), core);
-            half.leg.answer(&offer.description, offer.remote.clone(), what, core);
+            half.leg.restore_negotiation(negotiation.clone(), resources);
+            half.leg.answer(&offer.description, offer.remote.clone(), what, resources);
             return half.leg.agreed;
         }
         let body = match response.body.is_empty() {
@@ -163,9 +163,9 @@ impl Forks {
             false => response.body.clone(),
         };
         if let Some(offered) = self.offered.take() {
-            half.leg.restore_negotiation(*offered, core);
+            half.leg.restore_negotiation(*offered, resources);
         }
-        let agreed = half.leg.accept_answer(&body, core)?;
+        let agreed = half.leg.accept_answer(&body, resources)?;
         if let Some(fork) = fork {
             fork.answer = Some(body);
         }
@@ -178,7 +178,7 @@ impl Forks {
         request: &Request,
         wish: Direction,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
     ) -> Response {
         match request.method {
             Method::Update => {}
@@ -202,8 +202,8 @@ impl Forks {
         }
         let offered = self.offered.get_or_insert_with(|| Box::new(half.leg.save_negotiation()));
         let before = fork.update.as_ref().map_or(&**offered, |update| &update.negotiation);
-        half.leg.restore_negotiation(before.clone(), core);
-        match early::answer_offer(request, wish, half, core) {
+        half.leg.restore_negotiation(before.clone(), resources);
+        match early::answer_offer(request, wish, half, resources) {
             Ok(Exchanged { offer, answer }) => {
                 fork.update =
                     Some(Box::new(Update { offer, negotiation: half.leg.save_negotiation() }));

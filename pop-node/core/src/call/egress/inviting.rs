@@ -36,16 +36,17 @@ impl Inviting {
         host: String,
         mut addresses: VecDeque<SocketAddr>,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
-        if turns(&addresses, half, core) {
-            return Preparing::again(wanted, host, addresses, core, now);
+        if turns(&addresses, half, resources) {
+            return Preparing::again(wanted, host, addresses, resources, now);
         }
-        let Some((tx, request)) = attempt(&wanted, &host, &mut addresses, half, core, now) else {
-            return reject(EndCause::Unreachable, 503, half, core, now);
+        let Some((tx, request)) = attempt(&wanted, &host, &mut addresses, half, resources, now)
+        else {
+            return reject(EndCause::Unreachable, 503, half, resources, now);
         };
-        let timing = core.config.timing;
+        let timing = resources.config.timing;
         State::Inviting(Box::new(Self {
             wanted,
             host,
@@ -55,7 +56,7 @@ impl Inviting {
             challenges: 0,
             timer: Wish::new(&timing),
             forks: Forks::default(),
-            wait: servers::wait(half, core, now),
+            wait: servers::wait(half, resources, now),
         }))
     }
 
@@ -63,57 +64,57 @@ impl Inviting {
         mut self: Box<Self>,
         half: &mut Half,
         input: Input,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         if let Some(cause) = gave_up(&input) {
-            servers::cancel(self.tx, &input, half, core, now);
-            return give_up(cause, half, core, now);
+            servers::cancel(self.tx, &input, half, resources, now);
+            return give_up(cause, half, resources, now);
         }
-        servers::observe(self.tx, &input, &mut self.wait, half, core, now);
+        servers::observe(self.tx, &input, &mut self.wait, half, resources, now);
         match input {
             Input::Response { tx, response } if tx == self.tx => match response.status {
                 ..200 => {
-                    self.provisional(&response, half, core, now);
+                    self.provisional(&response, half, resources, now);
                     State::Inviting(self)
                 }
-                200..=299 => self.answered(&response, half, core, now),
-                _ => self.refused(&response, half, core, now),
+                200..=299 => self.answered(&response, half, resources, now),
+                _ => self.refused(&response, half, resources, now),
             },
             Input::Response { tx, response } if matches!(response.status, 401 | 407) => {
-                self.forks.answer_challenge(tx, &response, half, core, now);
+                self.forks.answer_challenge(tx, &response, half, resources, now);
                 State::Inviting(self)
             }
             Input::Failed { tx, reason } if tx == self.tx => {
                 // RFC 3261 §8.1.3.1
                 let status = if reason == FailReason::Timeout { 408 } else { 503 };
-                self.next_address(Failure::Unreachable(status), half, core, now)
+                self.next_address(Failure::Unreachable(status), half, resources, now)
             }
             Input::Timeout if self.deadline() <= now => {
-                core.abandon(self.tx, now);
+                resources.abandon(self.tx, now);
                 if self.wait.is_heard() {
-                    return reject(EndCause::RingTimeout, 480, half, core, now);
+                    return reject(EndCause::RingTimeout, 480, half, resources, now);
                 }
-                self.next_address(Failure::Unreachable(408), half, core, now)
+                self.next_address(Failure::Unreachable(408), half, resources, now)
             }
             Input::Shutdown => {
-                core.abandon(self.tx, now);
-                reject(EndCause::Shutdown, 503, half, core, now)
+                resources.abandon(self.tx, now);
+                reject(EndCause::Shutdown, 503, half, resources, now)
             }
             // The callee may not say BYE before the answer, but its answer may have been lost on
             // the way to us: both are over then (RFC 5407 §3.1).
             Input::Request { tx, request, .. } if request.method == Method::Bye => {
-                core.respond(tx, plain(&request, 200), now);
-                core.abandon(self.tx, now);
-                reject(EndCause::CalleeHungUp, 480, half, core, now)
+                resources.respond(tx, plain(&request, 200), now);
+                resources.abandon(self.tx, now);
+                reject(EndCause::CalleeHungUp, 480, half, resources, now)
             }
             Input::Request { tx, request, .. } => {
-                let response = self.respond(&request, half, core);
-                core.respond(tx, response, now);
+                let response = self.respond(&request, half, resources);
+                resources.respond(tx, response, now);
                 State::Inviting(self)
             }
             Input::Far(_) => {
-                core.counters.refuse(Refusal::BadPeerMessage);
+                resources.counters.refuse(Refusal::BadPeerMessage);
                 State::Inviting(self)
             }
             Input::Aborted
@@ -140,9 +141,15 @@ impl Inviting {
         }
     }
 
-    fn provisional(&mut self, response: &Response, half: &mut Half, core: &mut Core, now: Instant) {
+    fn provisional(
+        &mut self,
+        response: &Response,
+        half: &mut Half,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
         if response.status == 100
-            || !self.forks.acknowledge(&self.request, response, half, core, now)
+            || !self.forks.acknowledge(&self.request, response, half, resources, now)
             || response.status == 199
         {
             return;
@@ -151,31 +158,38 @@ impl Inviting {
         // RFC 3261 §8.1.3.2: an unknown one counts as 183.
         let status =
             if matches!(response.status, 180..=182) { response.status.into() } else { 183 };
-        let media =
-            self.forks.follow(response, half, core).map(|agreed| self.join(agreed, half, core));
-        half.tell(Kind::Progress(CallProgress { status, media, invited: None }), core);
+        let media = self
+            .forks
+            .follow(response, half, resources)
+            .map(|agreed| self.join(agreed, half, resources));
+        half.tell(Kind::Progress(CallProgress { status, media, invited: None }), resources);
     }
 
     /// The response to a request in an early dialog. The other half hears of a new offer if more than the
     /// address changes.
-    fn respond(&mut self, request: &Request, half: &mut Half, core: &mut Core) -> Response {
+    fn respond(
+        &mut self,
+        request: &Request,
+        half: &mut Half,
+        resources: &mut Resources,
+    ) -> Response {
         let before = half.leg.agreed;
         let response =
-            self.forks.respond(request, media::direction(&self.wanted.media), half, core);
+            self.forks.respond(request, media::direction(&self.wanted.media), half, resources);
         if let Some(agreed) = half.leg.agreed.filter(|agreed| before != Some(*agreed)) {
-            let media = Some(self.join(agreed, half, core));
+            let media = Some(self.join(agreed, half, resources));
             half.tell(
                 Kind::Progress(CallProgress { status: 183, media, ..CallProgress::default() }),
-                core,
+                resources,
             );
         }
         response
     }
 
     /// Joins our leg with the other half and says what it needs to know.
-    fn join(&self, agreed: Agreed, half: &mut Half, core: &mut Core) -> Media {
+    fn join(&self, agreed: Agreed, half: &mut Half, resources: &mut Resources) -> Media {
         let far = FarMedia::with(&self.wanted.media, agreed.codec);
-        half.connect(far, core);
+        half.connect(far, resources);
         half.media(agreed, agreed.codec)
     }
 
@@ -183,41 +197,41 @@ impl Inviting {
         mut self: Box<Self>,
         response: &Response,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         // From now on, further answers to this INVITE are strays.
-        core.index.remove(&Handle::Client(self.tx));
+        resources.index.remove(&Handle::Client(self.tx));
         let Ok(mut dialog) = Dialog::uac(&self.request, response) else {
-            stray_answer(self.tx, response, core, now);
-            return reject(EndCause::Rejected, 502, half, core, now);
+            stray_answer(self.tx, response, resources, now);
+            return reject(EndCause::Rejected, 502, half, resources, now);
         };
         dialog.locate_callee(half.leg.flow.remote, half.leg.sip.nat());
         // A large INVITE may have gone by TCP. The dialog stays there if the callee asks for that.
         if half.leg.flow.transport == Transport::Udp
             && dialog.next_hop().transport() == Some(Transport::Tcp)
-            && let Some(invited) = core.endpoint.invited(self.tx)
+            && let Some(invited) = resources.endpoint.invited(self.tx)
         {
             half.leg.flow.transport = invited.flow.transport;
         }
-        let flow = half.leg.dialog_flow(&dialog, core, now);
-        core.endpoint.send_ack(self.tx, dialog.ack(dialog.local_cseq), flow, now);
+        let flow = half.leg.dialog_flow(&dialog, resources, now);
+        resources.endpoint.send_ack(self.tx, dialog.ack(dialog.local_cseq), flow, now);
         self.forks.carry_on(&mut dialog);
-        let Some(agreed) = self.forks.follow(response, half, core) else {
+        let Some(agreed) = self.forks.follow(response, half, resources) else {
             let reason = crate::sip::reason_phrase(488).to_owned();
             half.part(
                 Kind::Reject(CallReject { status: 488, reason, ..CallReject::default() }),
-                core,
+                resources,
             );
-            half.finish(EndCause::NoMedia, 488, core, now);
-            return crate::call::ending::end(dialog, None, None, half, core, now);
+            half.finish(EndCause::NoMedia, 488, resources, now);
+            return crate::call::ending::end(dialog, None, None, half, resources, now);
         };
         half.record.answered = Some(now);
-        let media = self.join(agreed, half, core);
-        half.tell(Kind::Answer(CallAnswer { media: Some(media) }), core);
+        let media = self.join(agreed, half, resources);
+        half.tell(Kind::Answer(CallAnswer { media: Some(media) }), resources);
         let wish = media::direction(&self.wanted.media);
         let terms = Terms::as_client(&response.headers);
-        let liveness = Liveness::new(terms, self.timer, &response.headers, half, core, now);
+        let liveness = Liveness::new(terms, self.timer, &response.headers, half, resources, now);
         let (exchange, infos) = (Exchange::Idle, Infos::default());
         let (moving, orphaned) = (None, None);
         let session =
@@ -229,15 +243,15 @@ impl Inviting {
         mut self: Box<Self>,
         response: &Response,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
-        core.index.remove(&Handle::Client(self.tx));
+        resources.index.remove(&Handle::Client(self.tx));
         self.forks.end();
         if matches!(response.status, 401 | 407)
             && self.challenges < RETRIES_MAX
-            && let Some(again) = half.leg.authorized(&self.request, response, core)
-            && let Some(tx) = send(&again, half, core, now)
+            && let Some(again) = half.leg.authorized(&self.request, response, resources)
+            && let Some(tx) = send(&again, half, resources, now)
         {
             self.challenges += 1;
             (self.tx, self.request) = (tx, again);
@@ -245,33 +259,33 @@ impl Inviting {
         }
         if response.status == 422
             && let Some(timer) = self.timer.raised(&response.headers)
-            && let Some(again) = self.with_timer(timer, half, core)
-            && let Some(tx) = send(&again, half, core, now)
+            && let Some(again) = self.with_timer(timer, half, resources)
+            && let Some(tx) = send(&again, half, resources, now)
         {
             (self.timer, self.tx, self.request) = (timer, tx, again);
             return State::Inviting(self);
         }
         if let Some(mut again) = emergency::without_location(&self.request, response.status) {
-            half.leg.reuse_credentials(&mut again, &self.request.headers, core);
-            if let Some(tx) = send(&again, half, core, now) {
+            half.leg.reuse_credentials(&mut again, &self.request.headers, resources);
+            if let Some(tx) = send(&again, half, resources, now) {
                 (self.tx, self.request) = (tx, again);
                 return State::Inviting(self);
             }
         }
         let refusal = servers::refusal(response);
-        if servers::leads_to_next(&refusal, &self.wait, &self.wanted, core, now) {
-            return self.next_address(Failure::Refused(refusal), half, core, now);
+        if servers::leads_to_next(&refusal, &self.wait, &self.wanted, resources, now) {
+            return self.next_address(Failure::Refused(refusal), half, resources, now);
         }
-        Failure::Refused(refusal).end(half, core, now)
+        Failure::Refused(refusal).end(half, resources, now)
     }
 
     /// Our INVITE again, for another session interval (RFC 4028 §7.3).
-    fn with_timer(&self, timer: Wish, half: &Half, core: &mut Core) -> Option<Request> {
+    fn with_timer(&self, timer: Wish, half: &Half, resources: &mut Resources) -> Option<Request> {
         let CSeq { number, method } = self.request.headers.cseq()?;
         let mut again = self.request.clone();
         again.headers.set(HeaderName::CSeq, &CSeq { number: number.checked_add(1)?, method });
         timer.put(&mut again.headers);
-        half.leg.reuse_credentials(&mut again, &self.request.headers, core);
+        half.leg.reuse_credentials(&mut again, &self.request.headers, resources);
         // A server that raises it again and again would have us forever.
         (number < INVITES_MAX + u32::from(self.challenges)).then_some(again)
     }
@@ -280,38 +294,44 @@ impl Inviting {
         mut self: Box<Self>,
         failure: Failure,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
-        core.index.remove(&Handle::Client(self.tx));
-        if turns(&self.addresses, half, core) {
-            return Preparing::again(self.wanted, self.host, self.addresses, core, now);
+        resources.index.remove(&Handle::Client(self.tx));
+        if turns(&self.addresses, half, resources) {
+            return Preparing::again(self.wanted, self.host, self.addresses, resources, now);
         }
-        let sent = attempt(&self.wanted, &self.host, &mut self.addresses, half, core, now);
+        let sent = attempt(&self.wanted, &self.host, &mut self.addresses, half, resources, now);
         let Some((tx, request)) = sent else {
-            return failure.end(half, core, now);
+            return failure.end(half, resources, now);
         };
         (self.tx, self.request) = (tx, request);
         self.challenges = 0;
-        self.timer = Wish::new(&core.config.timing);
+        self.timer = Wish::new(&resources.config.timing);
         self.forks = Forks::default();
-        self.wait = servers::wait(half, core, now);
+        self.wait = servers::wait(half, resources, now);
         State::Inviting(self)
     }
 }
 
 /// Sends an INVITE. Its transaction remembers the trunk, for a 2xx that comes when the call is gone.
-fn send(invite: &Request, half: &Half, core: &mut Core, now: Instant) -> Option<ClientTx> {
-    let tx = core.request(half.key, invite.clone(), half.leg.flow, now)?;
-    core.endpoint.label(tx, Text::from(half.leg.trunk.as_str()));
+fn send(
+    invite: &Request,
+    half: &Half,
+    resources: &mut Resources,
+    now: Instant,
+) -> Option<ClientTx> {
+    let tx = resources.request(half.key, invite.clone(), half.leg.flow, now)?;
+    resources.endpoint.label(tx, Text::from(half.leg.trunk.as_str()));
     Some(tx)
 }
 
 /// The next address is of the other family than our media: the port there is opened first.
-fn turns(addresses: &VecDeque<SocketAddr>, half: &mut Half, core: &mut Core) -> bool {
+fn turns(addresses: &VecDeque<SocketAddr>, half: &mut Half, resources: &mut Resources) -> bool {
     let transport = half.leg.flow.transport;
-    let next = addresses.iter().find(|remote| core.local_sip(transport, remote.ip()).is_some());
-    next.is_some_and(|remote| half.leg.face(remote.ip(), core))
+    let next =
+        addresses.iter().find(|remote| resources.local_sip(transport, remote.ip()).is_some());
+    next.is_some_and(|remote| half.leg.face(remote.ip(), resources))
 }
 
 /// Sends the INVITE to the first address we have a socket for.
@@ -320,14 +340,14 @@ fn attempt(
     host: &str,
     addresses: &mut VecDeque<SocketAddr>,
     half: &mut Half,
-    core: &mut Core,
+    resources: &mut Resources,
     now: Instant,
 ) -> Option<(ClientTx, Request)> {
     while let Some(remote) = addresses.pop_front() {
         let transport = half.leg.flow.transport;
-        let Some(flow) = core.flow_to(&wanted.trunk, transport, remote) else { continue };
+        let Some(flow) = resources.flow_to(&wanted.trunk, transport, remote) else { continue };
         half.leg.flow = flow;
-        half.leg.meet(remote.ip(), core, now);
+        half.leg.meet(remote.ip(), resources, now);
         half.leg.restart_security();
         let body = half.leg.offer(Description {
             codecs: media::preferred(&wanted.codecs, &half.leg.allowed),
@@ -338,27 +358,27 @@ fn attempt(
             opus: media::opus(&wanted.media),
             redundant: false,
         });
-        let mut request = invite(wanted, host, half, core);
+        let mut request = invite(wanted, host, half, resources);
         request.set_body(SDP, body);
-        let (number, trunk) = (wanted.from.as_ref(), core.view.trunk(&wanted.trunk)?);
+        let (number, trunk) = (wanted.from.as_ref(), resources.view.trunk(&wanted.trunk)?);
         DialPlan::of(trunk).address(&mut request, &wanted.to);
         Introduction { caller: &wanted.caller, number, called: &wanted.to, trunk }
             .write(&mut request);
-        core.apply_scheme(&mut request, &flow);
-        let tx = send(&request, half, core, now)?;
-        half.record_invite(&request, core);
+        resources.apply_scheme(&mut request, &flow);
+        let tx = send(&request, half, resources, now)?;
+        half.record_invite(&request, resources);
         return Some((tx, request));
     }
     None
 }
 
-fn invite(wanted: &Wanted, host: &str, half: &Half, core: &Core) -> Request {
+fn invite(wanted: &Wanted, host: &str, half: &Half, resources: &Resources) -> Request {
     let Leg { flow, call_id, tag, .. } = &half.leg;
     let to = match host.parse::<IpAddr>() {
         Ok(_) => Uri::sip(None, flow.remote),
         Err(_) => Uri::sip_host(None, host, wanted.port),
     };
-    let from = NameAddr::new(core.own_uri(None, flow));
+    let from = NameAddr::new(resources.own_uri(None, flow));
     let mut request = Request::new(Method::Invite, to.clone().with_transport(flow.transport));
     let headers = &mut request.headers;
     headers.push(HeaderName::MaxForwards, wanted.max_forwards);
@@ -366,8 +386,8 @@ fn invite(wanted: &Wanted, host: &str, half: &Half, core: &Core) -> Request {
     headers.push(HeaderName::To, &NameAddr::new(to));
     headers.push(HeaderName::CallId, call_id.clone());
     headers.push(HeaderName::CSeq, &CSeq { number: 1, method: Method::Invite });
-    headers.push(HeaderName::Contact, &core.contact(flow));
+    headers.push(HeaderName::Contact, &resources.contact(flow));
     headers.push(HeaderName::Allow, ALLOW);
-    Wish::new(&core.config.timing).put(headers);
+    Wish::new(&resources.config.timing).put(headers);
     request
 }

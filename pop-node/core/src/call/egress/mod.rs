@@ -26,12 +26,10 @@ use super::liveness::Liveness;
 use super::reinvite::Exchange;
 use super::session::Session;
 use super::timer::{Terms, Wish};
-use super::{Begin, Begun, EndCause, Half, Input, Leg, Link, Opening, Record, Side, State, media};
+use super::{Begun, Half, Input, Leg, Opening, Side, State, media};
 use crate::codec::Codec;
-use crate::pop::Refusal;
-use crate::pop::core::Core;
 use crate::pop::guard::is_lost;
-use crate::pop::index::Handle;
+use crate::resources::{Begin, Details, EndCause, Handle, Link, Record, Refusal, Resources};
 use crate::sdp::offer_answer::Description;
 use crate::sip::answers::plain;
 use crate::sip::{
@@ -87,21 +85,25 @@ impl Wanted {
 }
 
 /// Takes a setup, or rejects it and gives `None`.
-pub(super) fn begin(begin: Begin, core: &mut Core, now: Instant) -> Option<(Half, State)> {
+pub(super) fn begin(
+    begin: Begin,
+    resources: &mut Resources,
+    now: Instant,
+) -> Option<(Half, State)> {
     let Begin { key, back, leg, peer_leg, call_id, setup } = begin;
-    if servers::is_passed_over(&setup, core, now) {
-        core.reject(back, 503, super::failover::TRUNK_DOWN);
+    if servers::is_passed_over(&setup, resources, now) {
+        resources.reject(back, 503, super::failover::TRUNK_DOWN);
         return None;
     }
-    let (wanted, trunk) = match check(&back, setup, core) {
+    let (wanted, trunk) = match check(&back, setup, resources) {
         Ok(checked) => checked,
         Err((status, refusal)) => {
-            core.counters.refuse(refusal);
-            core.reject(back, status, refusal.name());
+            resources.counters.refuse(refusal);
+            resources.reject(back, status, refusal.name());
             return None;
         }
     };
-    core.counters.calls_out += 1;
+    resources.counters.calls_out += 1;
     let transport = Transport::of(&trunk);
     // The remote address is set before anything is sent.
     let nowhere = SocketAddr::new(IpAddr::from([0, 0, 0, 0]), 0);
@@ -110,19 +112,19 @@ pub(super) fn begin(begin: Begin, core: &mut Core, now: Instant) -> Option<(Half
         id: leg,
         trunk: wanted.trunk.clone(),
         flow,
-        call_id: core.endpoint.new_token(),
+        call_id: resources.endpoint.new_token(),
         tag: None,
         media: None,
         peer: literal(&trunk.host).unwrap_or(nowhere.ip()),
     };
-    let Some(mut leg) = Leg::open(key, opening, core, now) else {
-        core.counters.refuse(Refusal::NoPort);
-        core.reject(back, 503, Refusal::NoPort.name());
+    let Some(mut leg) = Leg::open(key, opening, resources, now) else {
+        resources.counters.refuse(Refusal::NoPort);
+        resources.reject(back, 503, Refusal::NoPort.name());
         return None;
     };
     leg.note_far(&wanted.media);
     // The other POP has the call: its timer for a dead candidate stops, ours run now.
-    core.send(&back, Kind::Progress(CallProgress { status: 100, media: None, invited: None }));
+    resources.send(&back, Kind::Progress(CallProgress { status: 100, media: None, invited: None }));
     let peer = match &back {
         Link::Remote(stream) => Some(stream.peer.clone()),
         Link::Local(_) => None,
@@ -139,11 +141,11 @@ pub(super) fn begin(begin: Begin, core: &mut Core, now: Instant) -> Option<(Half
         attempts: 1,
         moved_from: None,
         other_from: None,
-        details: super::Details { withheld: wanted.caller.withheld, ..<_>::default() },
+        details: Details { withheld: wanted.caller.withheld, ..<_>::default() },
     };
     let begun = Begun { key, call_id, side: Side::Egress, link: Some(back), peer_leg };
-    let half = Half::new(begun, leg, record, core);
-    let deadline = now + core.config.timing.first_response;
+    let half = Half::new(begun, leg, record, resources);
+    let deadline = now + resources.config.timing.first_response;
     let (host, port) = (trunk.host, u16::try_from(trunk.port).unwrap_or(0));
     let opening = Preparing { wanted, host, port, addresses: VecDeque::new(), deadline };
     Some((half, State::Opening(Box::new(opening))))
@@ -153,28 +155,29 @@ pub(super) fn begin(begin: Begin, core: &mut Core, now: Instant) -> Option<(Half
 fn check(
     back: &Link,
     setup: CallSetup,
-    core: &Core,
+    resources: &Resources,
 ) -> Result<(Wanted, control::Trunk), (u16, Refusal)> {
-    if let Some(refusal) = core.closed() {
+    if let Some(refusal) = resources.closed() {
         return Err((503, refusal));
     }
     if let Link::Remote(stream) = back {
         // A POP that is not in the view is none of the mesh, or not yet.
-        if is_lost(&core.view, &stream.peer, Epoch(setup.epoch)) {
+        if is_lost(&resources.view, &stream.peer, Epoch(setup.epoch)) {
             return Err((503, Refusal::StaleEpoch));
         }
-        if core.is_overloaded() {
+        if resources.is_overloaded() {
             return Err((503, Refusal::Overload));
         }
     }
     let wanted = Wanted::of(setup).ok_or((500, Refusal::BadPeerMessage))?;
     let is_here = |trunk: &&control::Trunk| {
-        !trunk.host.is_empty() && trunk.pop_ids.iter().any(|pop| pop == core.config.id.as_str())
+        !trunk.host.is_empty()
+            && trunk.pop_ids.iter().any(|pop| pop == resources.config.id.as_str())
     };
-    let trunk = core.view.trunk(&wanted.trunk).filter(is_here);
+    let trunk = resources.view.trunk(&wanted.trunk).filter(is_here);
     // The other POP's view may be ahead of ours: it should try another way.
     let trunk = trunk.cloned().ok_or((503, Refusal::NoRoute))?;
-    if core.is_full(&wanted.trunk) {
+    if resources.is_full(&wanted.trunk) {
         return Err((503, Refusal::TrunkFull));
     }
     if media::preferred(&wanted.codecs, &media::trunk_codecs(&trunk)).is_empty() {
@@ -193,24 +196,30 @@ fn call_out(
     host: String,
     port: u16,
     half: &mut Half,
-    core: &mut Core,
+    resources: &mut Resources,
     now: Instant,
 ) -> State {
     wanted.port = (port != 0).then_some(port);
     if let Some(address) = literal(&host) {
         let address =
             SocketAddr::new(address, wanted.port.unwrap_or(half.leg.flow.transport.default_port()));
-        let addresses = servers::choose(vec![address], half, core, now);
-        return Inviting::start(wanted, host, addresses, half, core, now);
+        let addresses = servers::choose(vec![address], half, resources, now);
+        return Inviting::start(wanted, host, addresses, half, resources, now);
     }
     let host = host.trim_matches(['[', ']']).to_owned();
-    core.resolve(half.key, host.clone(), port, half.leg.flow.transport);
-    let deadline = now + core.config.timing.first_response;
+    resources.resolve(half.key, host.clone(), port, half.leg.flow.transport);
+    let deadline = now + resources.config.timing.first_response;
     State::Resolving(Box::new(Resolving { wanted, host, deadline }))
 }
 
 /// Ends the half with a verdict for the other one.
-fn reject(cause: EndCause, status: u16, half: &mut Half, core: &mut Core, now: Instant) -> State {
+fn reject(
+    cause: EndCause,
+    status: u16,
+    half: &mut Half,
+    resources: &mut Resources,
+    now: Instant,
+) -> State {
     let reason = match cause {
         EndCause::Overload | EndCause::Unreachable | EndCause::Unresolved => cause.name(),
         EndCause::Shutdown => Refusal::ShuttingDown.name(),
@@ -218,15 +227,15 @@ fn reject(cause: EndCause, status: u16, half: &mut Half, core: &mut Core, now: I
     };
     let reason = reason.to_owned();
     let reject = CallReject { status: u32::from(status), reason, ..CallReject::default() };
-    half.part(Kind::Reject(reject), core);
-    half.finish(cause, status, core, now);
+    half.part(Kind::Reject(reject), resources);
+    half.finish(cause, status, resources, now);
     State::Over
 }
 
 /// The other half gave up or is gone.
-fn give_up(cause: EndCause, half: &mut Half, core: &mut Core, now: Instant) -> State {
-    half.drop_link(core);
-    half.finish(cause, 487, core, now);
+fn give_up(cause: EndCause, half: &mut Half, resources: &mut Resources, now: Instant) -> State {
+    half.drop_link(resources);
+    half.finish(cause, 487, resources, now);
     State::Over
 }
 
@@ -258,10 +267,10 @@ impl Preparing {
         wanted: Wanted,
         host: String,
         addresses: VecDeque<SocketAddr>,
-        core: &Core,
+        resources: &Resources,
         now: Instant,
     ) -> State {
-        let deadline = now + core.config.timing.first_response;
+        let deadline = now + resources.config.timing.first_response;
         State::Opening(Box::new(Self { wanted, host, port: 0, addresses, deadline }))
     }
 
@@ -273,31 +282,31 @@ impl Preparing {
         self: Box<Self>,
         half: &mut Half,
         input: Input,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         if let Some(cause) = gave_up(&input) {
-            return give_up(cause, half, core, now);
+            return give_up(cause, half, resources, now);
         }
         match input {
             Input::Opened if self.addresses.is_empty() => {
-                call_out(self.wanted, self.host, self.port, half, core, now)
+                call_out(self.wanted, self.host, self.port, half, resources, now)
             }
             Input::Opened => {
-                Inviting::start(self.wanted, self.host, self.addresses, half, core, now)
+                Inviting::start(self.wanted, self.host, self.addresses, half, resources, now)
             }
-            Input::PortTaken if half.leg.open_another(core, now) => State::Opening(self),
+            Input::PortTaken if half.leg.open_another(resources, now) => State::Opening(self),
             Input::PortTaken => {
-                core.counters.refuse(Refusal::NoPort);
-                reject(EndCause::Overload, 503, half, core, now)
+                resources.counters.refuse(Refusal::NoPort);
+                reject(EndCause::Overload, 503, half, resources, now)
             }
-            Input::Shutdown => reject(EndCause::Shutdown, 503, half, core, now),
+            Input::Shutdown => reject(EndCause::Shutdown, 503, half, resources, now),
             Input::Timeout if self.deadline <= now => {
-                reject(EndCause::Overload, 503, half, core, now)
+                reject(EndCause::Overload, 503, half, resources, now)
             }
             // Of a server that was given up.
             Input::Request { tx, request, .. } => {
-                core.respond(tx, plain(&request, 481), now);
+                resources.respond(tx, plain(&request, 481), now);
                 State::Opening(self)
             }
             _ => State::Opening(self),
@@ -323,21 +332,21 @@ impl Resolving {
         self: Box<Self>,
         half: &mut Half,
         input: Input,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         if let Some(cause) = gave_up(&input) {
-            return give_up(cause, half, core, now);
+            return give_up(cause, half, resources, now);
         }
         match input {
             Input::Resolved(Ok(addresses)) => {
-                let addresses = servers::choose(addresses, half, core, now);
-                Inviting::start(self.wanted, self.host, addresses, half, core, now)
+                let addresses = servers::choose(addresses, half, resources, now);
+                Inviting::start(self.wanted, self.host, addresses, half, resources, now)
             }
-            Input::Resolved(Err(_)) => reject(EndCause::Unresolved, 503, half, core, now),
-            Input::Shutdown => reject(EndCause::Shutdown, 503, half, core, now),
+            Input::Resolved(Err(_)) => reject(EndCause::Unresolved, 503, half, resources, now),
+            Input::Shutdown => reject(EndCause::Shutdown, 503, half, resources, now),
             Input::Timeout if self.deadline <= now => {
-                reject(EndCause::Unresolved, 408, half, core, now)
+                reject(EndCause::Unresolved, 408, half, resources, now)
             }
             _ => State::Resolving(self),
         }

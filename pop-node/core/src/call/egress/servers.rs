@@ -11,9 +11,9 @@ use proto::time::Instant;
 
 use super::Wanted;
 use crate::call::failover::{self, Circumstances, Ringing, Wait};
-use crate::call::{EndCause, Half, Input, State, cause};
+use crate::call::{Half, Input, State, cause};
 use crate::health::{Fault, Sign};
-use crate::pop::core::Core;
+use crate::resources::{EndCause, Resources};
 use crate::sip::{ClientTx, Response, reason_phrase};
 
 /// More addresses of one trunk are not tried for one call.
@@ -28,16 +28,16 @@ pub(super) enum Failure {
 
 impl Failure {
     /// Ends the half, because no other server is tried.
-    pub(super) fn end(self, half: &mut Half, core: &mut Core, now: Instant) -> State {
+    pub(super) fn end(self, half: &mut Half, resources: &mut Resources, now: Instant) -> State {
         match self {
             Self::Unreachable(status) => {
-                super::reject(EndCause::Unreachable, status, half, core, now)
+                super::reject(EndCause::Unreachable, status, half, resources, now)
             }
             Self::Refused(refusal) => {
                 let status = crate::call::status(refusal.status, 500);
                 half.record.details.q850 = cause::q850(&refusal.causes);
-                half.part(Kind::Reject(refusal), core);
-                half.finish(EndCause::Rejected, status, core, now);
+                half.part(Kind::Reject(refusal), resources);
+                half.finish(EndCause::Rejected, status, resources, now);
                 State::Over
             }
         }
@@ -45,10 +45,11 @@ impl Failure {
 }
 
 /// Whether the other half should try its other ways first.
-pub(super) fn is_passed_over(setup: &CallSetup, core: &mut Core, now: Instant) -> bool {
+pub(super) fn is_passed_over(setup: &CallSetup, resources: &mut Resources, now: Instant) -> bool {
     let is_passed = setup.has_alternative
-        && TrunkId::new(&setup.trunk_id).is_ok_and(|trunk| core.health.is_avoided(&trunk, now));
-    core.counters.trunks_passed_over += u64::from(is_passed);
+        && TrunkId::new(&setup.trunk_id)
+            .is_ok_and(|trunk| resources.health.is_avoided(&trunk, now));
+    resources.counters.trunks_passed_over += u64::from(is_passed);
     is_passed
 }
 
@@ -56,19 +57,19 @@ pub(super) fn is_passed_over(setup: &CallSetup, core: &mut Core, now: Instant) -
 pub(super) fn choose(
     mut addresses: Vec<SocketAddr>,
     half: &Half,
-    core: &mut Core,
+    resources: &mut Resources,
     now: Instant,
 ) -> VecDeque<SocketAddr> {
-    addresses.retain(|remote| core.local_sip(half.leg.flow.transport, remote.ip()).is_some());
-    core.health.order(&half.leg.trunk, &mut addresses, now);
+    addresses.retain(|remote| resources.local_sip(half.leg.flow.transport, remote.ip()).is_some());
+    resources.health.order(&half.leg.trunk, &mut addresses, now);
     addresses.truncate(ADDRESSES_MAX);
     addresses.into()
 }
 
 /// The waiting times of an INVITE that is sent now.
-pub(super) fn wait(half: &Half, core: &Core, now: Instant) -> Wait {
+pub(super) fn wait(half: &Half, resources: &Resources, now: Instant) -> Wait {
     let (options, timing) =
-        (failover::options(core.view.trunk(&half.leg.trunk)), &core.config.timing);
+        (failover::options(resources.view.trunk(&half.leg.trunk)), &resources.config.timing);
     let first_response = first_response_time(options).unwrap_or(timing.first_response);
     Wait::new(first_response, Ringing::new(options, timing.ring_limit, now), now)
 }
@@ -79,7 +80,7 @@ pub(super) fn observe(
     input: &Input,
     wait: &mut Wait,
     half: &Half,
-    core: &mut Core,
+    resources: &mut Resources,
     now: Instant,
 ) {
     let (trunk, sent) = (&half.leg.trunk, wait.began);
@@ -88,7 +89,7 @@ pub(super) fn observe(
             wait.note_response(response.status, now);
             let asked = (response.status == 503).then(|| response.headers.retry_after()).flatten();
             asked
-                .and_then(|asked| rest_time(failover::options(core.view.trunk(trunk)), asked))
+                .and_then(|asked| rest_time(failover::options(resources.view.trunk(trunk)), asked))
                 .map_or(Sign::CallResponse(response.status), Sign::RetryAfter)
         }
         Input::Failed { tx, reason } if *tx == invite => {
@@ -99,18 +100,24 @@ pub(super) fn observe(
         }
         _ => return,
     };
-    core.health.note(trunk, half.leg.flow.remote, sign, now);
+    resources.health.note(trunk, half.leg.flow.remote, sign, now);
 }
 
 /// Gives the INVITE up, with the causes that the caller gave.
-pub(super) fn cancel(tx: ClientTx, input: &Input, half: &mut Half, core: &mut Core, now: Instant) {
+pub(super) fn cancel(
+    tx: ClientTx,
+    input: &Input,
+    half: &mut Half,
+    resources: &mut Resources,
+    now: Instant,
+) {
     if let Input::Far(Kind::Cancel(cancel)) = input
         && let Some(reason) = cause::write(&cancel.causes)
     {
         half.record.details.q850 = cause::q850(&cancel.causes);
-        core.endpoint.set_cancel_reason(tx, reason);
+        resources.endpoint.set_cancel_reason(tx, reason);
     }
-    core.abandon(tx, now);
+    resources.abandon(tx, now);
 }
 
 /// A final response as the other half is told it.
@@ -133,11 +140,11 @@ pub(super) fn leads_to_next(
     refusal: &CallReject,
     wait: &Wait,
     wanted: &Wanted,
-    core: &Core,
+    resources: &Resources,
     now: Instant,
 ) -> bool {
     let is_urgent = failover::is_urgent(&wanted.caller, &wanted.to);
     let call = Circumstances { has_rung: wait.ringing.has_rung(now), is_urgent };
-    let options = failover::options(core.view.trunk(&wanted.trunk));
+    let options = failover::options(resources.view.trunk(&wanted.trunk));
     refusal.status == 503 && failover::leads_on(refusal, call, options)
 }

@@ -7,21 +7,25 @@ use proto::time::Instant;
 
 use super::Hunt;
 use crate::call::failover::{self, Attempt, Circumstances, Ringing, TRUNK_DOWN};
-use crate::call::{EndCause, Half, State, cause, status};
-use crate::pop::Refusal;
-use crate::pop::core::Core;
+use crate::call::{Half, State, cause, status};
+use crate::resources::{EndCause, Refusal, Resources};
 use crate::route::Candidate;
 
 impl Hunt {
-    pub(super) fn begin_attempt(&mut self, candidate: &Candidate, core: &Core, now: Instant) {
-        let options = failover::options(core.view.trunk(&candidate.trunk));
+    pub(super) fn begin_attempt(
+        &mut self,
+        candidate: &Candidate,
+        resources: &Resources,
+        now: Instant,
+    ) {
+        let options = failover::options(resources.view.trunk(&candidate.trunk));
         self.setup.has_alternative = !self.candidates.is_empty();
         let is_other =
-            |way: &Candidate| way.trunk != candidate.trunk && !core.is_out_of_reach(&way.pop);
+            |way: &Candidate| way.trunk != candidate.trunk && !resources.is_out_of_reach(&way.pop);
         let has_other_trunk = self.candidates.iter().any(is_other);
         self.ways.attempt = Some(Attempt {
             candidate: candidate.clone(),
-            ringing: Ringing::new(options, core.config.timing.ring_limit, now),
+            ringing: Ringing::new(options, resources.config.timing.ring_limit, now),
             progress_limit: has_other_trunk.then(|| now + progress_time(options)),
             refusal: None,
         });
@@ -31,55 +35,55 @@ impl Hunt {
         self: Box<Self>,
         causes: Vec<Cause>,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         half.record.details.q850 = cause::q850(&causes);
-        half.part(Kind::Cancel(CallCancel { causes }), core);
-        self.refuse(EndCause::CallerCancelled, 487, half, core, now)
+        half.part(Kind::Cancel(CallCancel { causes }), resources);
+        self.refuse(EndCause::CallerCancelled, 487, half, resources, now)
     }
 
     pub(super) fn timeout(
         mut self: Box<Self>,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         if self.deadline().is_none_or(|deadline| deadline > now) {
             return State::Hunting(self);
         }
         // Without an attempt, it was a link that did not come.
-        let Some(attempt) = &self.ways.attempt else { return self.next(half, core, now) };
-        self.cancel_far(half, core);
+        let Some(attempt) = &self.ways.attempt else { return self.next(half, resources, now) };
+        self.cancel_far(half, resources);
         if self.silence_limit.is_some() {
-            return self.failed((EndCause::Unreachable, 408), half, core, now);
+            return self.failed((EndCause::Unreachable, 408), half, resources, now);
         }
-        let options = failover::options(core.view.trunk(&attempt.candidate.trunk));
+        let options = failover::options(resources.view.trunk(&attempt.candidate.trunk));
         let is_urgent = self.is_urgent(half);
         if !attempt.ringing.has_begun() || options.next_after_ringing || is_urgent {
             // This trunk has had the call, and would take as long again from another POP.
             if !is_urgent {
                 self.candidates.retain(|way| way.trunk != attempt.candidate.trunk);
             }
-            return self.failed((EndCause::RingTimeout, 480), half, core, now);
+            return self.failed((EndCause::RingTimeout, 480), half, resources, now);
         }
-        self.refuse(EndCause::RingTimeout, 480, half, core, now)
+        self.refuse(EndCause::RingTimeout, 480, half, resources, now)
     }
 
     pub(super) fn rejected(
         mut self: Box<Self>,
         mut reject: CallReject,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
-        half.drop_link(core);
+        half.drop_link(resources);
         let is_urgent = self.is_urgent(half);
         let Some(attempt) = &mut self.ways.attempt else { return State::Hunting(self) };
         if reject.reason == TRUNK_DOWN && self.setup.has_alternative {
             self.ways.down.push_back(attempt.candidate.clone());
             half.record.attempts = half.record.attempts.saturating_sub(1);
-            return self.next(half, core, now);
+            return self.next(half, resources, now);
         }
         let status = status(reject.status, 500);
         reject.status = status.into();
@@ -88,19 +92,19 @@ impl Hunt {
         if lacks_codec || cause != EndCause::Rejected {
             // It is not the trunk that says so, so its options have no say.
             let cause = if status == 488 { EndCause::Rejected } else { cause };
-            return self.failed((cause, status), half, core, now);
+            return self.failed((cause, status), half, resources, now);
         }
         let has_rung = attempt.ringing.has_rung(now);
         let call = Circumstances { has_rung, is_urgent };
-        let options = failover::options(core.view.trunk(&attempt.candidate.trunk));
+        let options = failover::options(resources.view.trunk(&attempt.candidate.trunk));
         if failover::leads_on(&reject, call, options) {
             attempt.refusal = Some(reject);
-            return self.failed((EndCause::Rejected, status), half, core, now);
+            return self.failed((EndCause::Rejected, status), half, resources, now);
         }
-        let caller = failover::options(core.view.trunk(&half.leg.trunk));
+        let caller = failover::options(resources.view.trunk(&half.leg.trunk));
         let status = failover::status_for_caller(EndCause::Rejected, status, caller);
         (self.failure, self.ways.refusal) = ((EndCause::Rejected, status), Some(reject));
-        self.refuse(EndCause::Rejected, status, half, core, now)
+        self.refuse(EndCause::Rejected, status, half, resources, now)
     }
 
     fn is_urgent(&self, half: &Half) -> bool {

@@ -21,12 +21,10 @@ use super::reinvite::{Exchange, full_offer};
 use super::reliable::{Held, Reliable};
 use super::session::Session;
 use super::timer::{self, Terms, Wish};
-use super::{Begin, EndCause, Half, Input, Link, State, cause, early, is_of, media, status};
+use super::{Half, Input, State, cause, early, is_of, media, status};
 use crate::codec::Codec;
 use crate::media::Lane;
-use crate::pop::Refusal;
-use crate::pop::core::{Core, Mail};
-use crate::pop::index::Handle;
+use crate::resources::{Begin, EndCause, Handle, Link, Refusal, Resources};
 use crate::route::{Candidate, Sample};
 use crate::sdp::SessionDescription;
 use crate::sdp::offer_answer::RemoteMedia;
@@ -98,64 +96,69 @@ impl Hunt {
     pub(super) fn start(
         mut self: Box<Self>,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
-        core.counters.calls_in += 1;
+        resources.counters.calls_in += 1;
         self.dialog.locate_sender(&self.request, half.leg.flow, half.leg.sip.nat());
-        self.next(half, core, now)
+        self.next(half, resources, now)
     }
 
     /// Tries the next candidate, or tells the caller that there is none.
-    fn next(mut self: Box<Self>, half: &mut Half, core: &mut Core, now: Instant) -> State {
-        half.leg.disconnect(core);
+    fn next(
+        mut self: Box<Self>,
+        half: &mut Half,
+        resources: &mut Resources,
+        now: Instant,
+    ) -> State {
+        half.leg.disconnect(resources);
         half.far = None;
         half.peer_leg = None;
         if let Some(reliable) = &mut self.reliable {
             reliable.forget_held();
         }
         self.ways.attempt = None;
-        if let Some(candidate) = self.choose(half, core) {
-            self.begin_attempt(&candidate, core, now);
+        if let Some(candidate) = self.choose(half, resources) {
+            self.begin_attempt(&candidate, resources, now);
             let Candidate { pop, trunk, .. } = candidate;
             half.record.attempts += 1;
-            half.record_attempt(&trunk, core, now);
-            half.receive = core.new_stream_id();
+            half.record_attempt(&trunk, resources, now);
+            half.receive = resources.ids.new_stream_id();
             let mut setup = self.setup.clone();
             setup.trunk_id = trunk.as_str().to_owned();
             setup.media = Some(self.media(half));
-            if pop == core.config.id {
+            if pop == resources.config.id {
                 half.record.peer = None;
-                self.begin_here(setup, half, core);
+                self.begin_here(setup, half, resources);
             } else {
                 half.record.peer = Some(pop.clone());
-                let link = core.open_stream(half.key, pop);
-                core.send(&link, Kind::Setup(Box::new(setup)));
+                let link = resources.open_stream(half.key, pop);
+                resources.send(&link, Kind::Setup(Box::new(setup)));
                 half.link = Some(link);
             }
-            self.silence_limit = Some(now + core.config.timing.first_response);
+            self.silence_limit = Some(now + resources.config.timing.first_response);
             return State::Hunting(self);
         }
-        let limit = *self.link_limit.get_or_insert(now + core.config.timing.link_wait);
+        let limit = *self.link_limit.get_or_insert(now + resources.config.timing.link_wait);
         if self.linkless.is_empty() || limit <= now {
             let (cause, status) = self.failure;
-            return self.refuse(cause, status, half, core, now);
+            return self.refuse(cause, status, half, resources, now);
         }
         self.waiting = true;
         for Candidate { pop, .. } in &self.linkless {
-            core.index.add(Handle::Awaited(pop.clone(), half.key), half.key);
+            resources.index.add(Handle::Awaited(pop.clone(), half.key), half.key);
         }
         State::Hunting(self)
     }
 
     /// The next candidate that can be reached; others are kept for when there is none.
-    fn choose(&mut self, half: &Half, core: &mut Core) -> Option<Candidate> {
+    fn choose(&mut self, half: &Half, resources: &mut Resources) -> Option<Candidate> {
         if std::mem::replace(&mut self.waiting, false) {
             for Candidate { pop, .. } in &self.linkless {
-                core.index.remove(&Handle::Awaited(pop.clone(), half.key));
+                resources.index.remove(&Handle::Awaited(pop.clone(), half.key));
             }
         }
-        let is_down = |candidate: &Candidate| core.is_out_of_reach(&candidate.pop);
+        let is_down = |candidate: &Candidate| resources.is_out_of_reach(&candidate.pop);
         while let Some(candidate) =
             self.candidates.pop_front().or_else(|| self.ways.down.pop_front())
         {
@@ -169,8 +172,8 @@ impl Hunt {
         Some(self.linkless.remove(at))
     }
 
-    fn begin_here(&self, setup: CallSetup, half: &mut Half, core: &mut Core) {
-        let (key, leg) = (core.new_key(), core.new_leg(Lane::of(half.leg.id)));
+    fn begin_here(&self, setup: CallSetup, half: &mut Half, resources: &mut Resources) {
+        let (key, leg) = (resources.ids.new_key(), resources.ids.new_leg(Lane::of(half.leg.id)));
         let begin = Begin {
             key,
             back: Link::Local(half.key),
@@ -179,7 +182,7 @@ impl Hunt {
             call_id: half.call_id,
             setup,
         };
-        core.mail.push_back(Mail::Begin(Box::new(begin)));
+        resources.begin_here(begin);
         half.peer_leg = Some(leg);
         half.link = Some(Link::Local(key));
     }
@@ -203,55 +206,55 @@ impl Hunt {
         mut self: Box<Self>,
         half: &mut Half,
         input: Input,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         match input {
             Input::Cancelled { tx, causes } if tx == self.tx => {
-                self.cancel(causes, half, core, now)
+                self.cancel(causes, half, resources, now)
             }
-            Input::Request { tx, request, .. } => self.request(tx, &request, half, core, now),
+            Input::Request { tx, request, .. } => self.request(tx, &request, half, resources, now),
             Input::Far(Kind::Progress(progress)) => {
                 self.ways.note_progress(progress.status, now);
-                self.progress(&progress, half, core, now);
+                self.progress(&progress, half, resources, now);
                 State::Hunting(self)
             }
-            Input::Far(Kind::Answer(answer)) => self.answered(&answer, half, core, now),
-            Input::Far(Kind::Reject(reject)) => self.rejected(reject, half, core, now),
+            Input::Far(Kind::Answer(answer)) => self.answered(&answer, half, resources, now),
+            Input::Far(Kind::Reject(reject)) => self.rejected(reject, half, resources, now),
             Input::Far(Kind::Bye(bye)) => {
-                half.drop_link(core);
+                half.drop_link(resources);
                 if self.reliable.as_ref().is_some_and(Reliable::holds_answer) {
                     // Hung up before the caller heard that it was answered.
-                    return self.refuse(half.far_ended(&bye), 480, half, core, now);
+                    return self.refuse(half.far_ended(&bye), 480, half, resources, now);
                 }
-                self.failed((EndCause::Rejected, status(bye.status, 503)), half, core, now)
+                self.failed((EndCause::Rejected, status(bye.status, 503)), half, resources, now)
             }
             Input::FarLost => {
-                half.drop_link(core);
-                self.failed((EndCause::Unreachable, 503), half, core, now)
+                half.drop_link(resources);
+                self.failed((EndCause::Unreachable, 503), half, resources, now)
             }
             Input::Far(_) => {
-                core.counters.refuse(Refusal::BadPeerMessage);
-                self.cancel_far(half, core);
-                self.failed((EndCause::Rejected, 502), half, core, now)
+                resources.counters.refuse(Refusal::BadPeerMessage);
+                self.cancel_far(half, resources);
+                self.failed((EndCause::Rejected, 502), half, resources, now)
             }
             Input::Shutdown => {
-                self.cancel_far(half, core);
-                self.refuse(EndCause::Shutdown, 503, half, core, now)
+                self.cancel_far(half, resources);
+                self.refuse(EndCause::Shutdown, 503, half, resources, now)
             }
-            Input::Timeout => self.timeout(half, core, now),
-            Input::LinkUp if self.waiting => self.next(half, core, now),
+            Input::Timeout => self.timeout(half, resources, now),
+            Input::LinkUp if self.waiting => self.next(half, resources, now),
             Input::PortTaken if self.early == Early::Undescribed => {
-                if half.leg.open_another(core, now) {
+                if half.leg.open_another(resources, now) {
                     return State::Hunting(self);
                 }
-                core.counters.refuse(Refusal::NoPort);
-                self.cancel_far(half, core);
-                self.refuse(EndCause::Overload, 503, half, core, now)
+                resources.counters.refuse(Refusal::NoPort);
+                self.cancel_far(half, resources);
+                self.refuse(EndCause::Overload, 503, half, resources, now)
             }
             Input::PrackMissing { tx } if tx == self.tx => {
-                self.cancel_far(half, core);
-                self.refuse(EndCause::PeerVanished, 504, half, core, now)
+                self.cancel_far(half, resources);
+                self.refuse(EndCause::PeerVanished, 504, half, resources, now)
             }
             Input::Aborted
             | Input::Ack { .. }
@@ -275,8 +278,8 @@ impl Hunt {
         }
     }
 
-    fn cancel_far(&self, half: &mut Half, core: &mut Core) {
-        half.part(Kind::Cancel(CallCancel::default()), core);
+    fn cancel_far(&self, half: &mut Half, resources: &mut Resources) {
+        half.part(Kind::Cancel(CallCancel::default()), resources);
     }
 
     /// A request of the caller before the answer. BYE in an early dialog ends the call as CANCEL
@@ -286,38 +289,38 @@ impl Hunt {
         tx: ServerTx,
         request: &Request,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         match request.method {
             _ if !is_of(&self.dialog, request) => {
-                core.respond(tx, plain(request, 481), now);
+                resources.respond(tx, plain(request, 481), now);
                 State::Hunting(self)
             }
             Method::Bye => {
-                core.respond(tx, plain(request, 200), now);
-                self.cancel(cause::read(&request.headers), half, core, now)
+                resources.respond(tx, plain(request, 200), now);
+                self.cancel(cause::read(&request.headers), half, resources, now)
             }
             Method::Invite => {
                 // RFC 3261 §14.2: the first INVITE has no final response yet.
                 let mut response = plain(request, 500);
                 response.headers.push(HeaderName::RetryAfter, 2);
-                core.respond(tx, response, now);
+                resources.respond(tx, response, now);
                 State::Hunting(self)
             }
             // RFC 3262 §3: also before the answer the numbers must grow.
             _ if self.dialog.accept_request(request).is_err() => {
-                core.respond(tx, plain(request, 500), now);
+                resources.respond(tx, plain(request, 500), now);
                 State::Hunting(self)
             }
-            Method::Prack => self.pracked(tx, request, half, core, now),
+            Method::Prack => self.pracked(tx, request, half, resources, now),
             Method::Update => {
-                let response = self.update(request, half, core);
-                core.respond(tx, response, now);
+                let response = self.update(request, half, resources);
+                resources.respond(tx, response, now);
                 State::Hunting(self)
             }
             _ => {
-                core.respond(tx, early::answer_other(request), now);
+                resources.respond(tx, early::answer_other(request), now);
                 State::Hunting(self)
             }
         }
@@ -327,7 +330,7 @@ impl Hunt {
         &mut self,
         progress: &CallProgress,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) {
         self.silence_limit = None;
@@ -343,14 +346,14 @@ impl Hunt {
         if let Some(reliable) = self.reliable.as_mut().filter(|reliable| reliable.is_waiting()) {
             return reliable.hold(Held::Progress(progress.clone()));
         }
-        self.ring(status, progress.media.as_ref(), half, core, now);
+        self.ring(status, progress.media.as_ref(), half, resources, now);
     }
 
     fn answered(
         mut self: Box<Self>,
         answer: &CallAnswer,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         if let Some(reliable) = self.reliable.as_mut().filter(|reliable| reliable.is_waiting()) {
@@ -361,21 +364,21 @@ impl Hunt {
         }
         let media = answer.media.clone().unwrap_or_default();
         let Some(far) = FarMedia::of(&media, None) else {
-            core.counters.refuse(Refusal::BadPeerMessage);
-            half.part_with_bye(502, "answer without media", core, now);
-            return self.failed((EndCause::Rejected, 502), half, core, now);
+            resources.counters.refuse(Refusal::BadPeerMessage);
+            half.part_with_bye(502, "answer without media", resources, now);
+            return self.failed((EndCause::Rejected, 502), half, resources, now);
         };
-        core.counters.calls_answered += 1;
+        resources.counters.calls_answered += 1;
         half.record.answered = Some(now);
-        half.measure_trunk(Sample::Answered, core, now);
-        let answered = self.answer(far, &media, half, core);
-        half.connect(far, core);
+        half.measure_trunk(Sample::Answered, resources, now);
+        let answered = self.answer(far, &media, half, resources);
+        half.connect(far, resources);
         let offered = matches!(self.early, Early::Undescribed | Early::Offered);
         let body = match offered {
             true => Some(half.leg.offer(full_offer(half, media::direction(&media)))),
             false => answered,
         };
-        let timing = core.config.timing;
+        let timing = resources.config.timing;
         // A wish too short was refused at admission.
         let agreed = timer::answer(&self.request.headers, &timing).unwrap_or_default();
         let mut response = self.dialog.respond(&self.request, 200);
@@ -384,12 +387,12 @@ impl Hunt {
         if let Some(body) = body {
             response.set_body(SDP, body);
         }
-        core.respond(self.tx, response, now);
+        resources.respond(self.tx, response, now);
         self.dialog.confirm();
         let told = self.offer.as_ref().map(|offer| offer.remote.direction);
         let exchange = Exchange::AwaitingAck { tx: self.tx, first: true, offered, told };
         let (terms, peer) = (agreed.map(Terms::as_server), &self.request.headers);
-        let liveness = Liveness::new(terms, Wish::new(&timing), peer, half, core, now);
+        let liveness = Liveness::new(terms, Wish::new(&timing), peer, half, resources, now);
         let infos = Infos::default();
         // An answer only mirrors what the caller wanted: the far party's own wish is not known.
         let wish = crate::media::Direction::SendRecv;
@@ -404,14 +407,14 @@ impl Hunt {
         mut self: Box<Self>,
         (cause, status): (EndCause, u16),
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
-        core.counters.candidates_failed += 1;
-        let caller = failover::options(core.view.trunk(&half.leg.trunk));
+        resources.counters.candidates_failed += 1;
+        let caller = failover::options(resources.view.trunk(&half.leg.trunk));
         self.failure = (cause, failover::status_for_caller(cause, status, caller));
         self.ways.refusal = self.ways.attempt.take().and_then(|attempt| attempt.refusal);
-        self.next(half, core, now)
+        self.next(half, resources, now)
     }
 
     /// The caller's final answer; the endpoint sees it acknowledged.
@@ -420,7 +423,7 @@ impl Hunt {
         cause: EndCause,
         status: u16,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         let mut response: Response = self.dialog.respond(&self.request, status);
@@ -431,8 +434,8 @@ impl Hunt {
         if status == 503 && cause == EndCause::Shutdown {
             response.headers.push(HeaderName::RetryAfter, 10);
         }
-        core.respond(self.tx, response, now);
-        half.finish(cause, status, core, now);
+        resources.respond(self.tx, response, now);
+        half.finish(cause, status, resources, now);
         State::Over
     }
 }

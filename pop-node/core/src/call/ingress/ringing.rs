@@ -13,7 +13,7 @@ use crate::call::reinvite::{answer_description, full_offer};
 use crate::call::reliable::{Held, Reliable};
 use crate::call::{Half, State, early, media};
 use crate::media::Direction;
-use crate::pop::core::Core;
+use crate::resources::Resources;
 use crate::sip::answers::{ALLOW, plain};
 use crate::sip::{HeaderName, Request, Response, ServerTx};
 
@@ -37,21 +37,21 @@ impl Hunt {
         status: u16,
         callee: Option<&Media>,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) {
         let far = callee.and_then(|media| FarMedia::of(media, None));
         let is_late = self.offer.is_none();
         let wants_prack = if is_late { far.is_some() } else { half.leg.sip.reliable_ringing };
         if wants_prack && self.request.headers.has_token(&HeaderName::Supported, "100rel") {
-            self.reliable.get_or_insert_with(|| Reliable::new(core.random()));
+            self.reliable.get_or_insert_with(|| Reliable::new(resources.ids.random()));
         }
         let mut body = None;
         if let (Some(far), Some(callee)) = (far, callee) {
             // An announcement often only sends, but this answer also holds for the talk after it.
             let direction = media::direction_to_proto(Direction::SendRecv).into();
-            body = self.answer(far, &Media { direction, ..callee.clone() }, half, core);
-            half.connect(far, core);
+            body = self.answer(far, &Media { direction, ..callee.clone() }, half, resources);
+            half.connect(far, resources);
         }
         if is_late && self.reliable.is_some() && self.early == Early::Undescribed {
             body = Some(half.leg.offer(full_offer(half, Direction::SendRecv)));
@@ -65,8 +65,8 @@ impl Hunt {
         }
         response.headers.push(HeaderName::Allow, ALLOW);
         match &mut self.reliable {
-            Some(reliable) => reliable.send(self.tx, response, core, now),
-            None => core.respond(self.tx, response, now),
+            Some(reliable) => reliable.send(self.tx, response, resources, now),
+            None => resources.respond(self.tx, response, now),
         }
     }
 
@@ -76,13 +76,13 @@ impl Hunt {
         far: FarMedia,
         media: &Media,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
     ) -> Option<Bytes> {
         match &self.early {
             Early::Undescribed => {
                 let Offer { description, remote } = self.offer.as_ref()?;
                 let what = answer_description(remote, &half.leg, far, media);
-                let answer = half.leg.answer(description, remote.clone(), what, core);
+                let answer = half.leg.answer(description, remote.clone(), what, resources);
                 self.early = Early::Answered(answer.clone());
                 Some(answer)
             }
@@ -96,7 +96,7 @@ impl Hunt {
         &mut self,
         request: &Request,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
     ) -> Response {
         let mut response = self.dialog.respond(request, 200);
         if request.body.is_empty() {
@@ -107,7 +107,7 @@ impl Hunt {
             Early::Undescribed => Err(500),
             Early::Offered => Err(491),
             Early::Answered(_) | Early::Settled => {
-                early::answer_offer(request, Direction::SendRecv, half, core)
+                early::answer_offer(request, Direction::SendRecv, half, resources)
             }
         };
         let answer = match exchanged {
@@ -126,29 +126,29 @@ impl Hunt {
         tx: ServerTx,
         prack: &Request,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         let invite = (self.tx, &self.request);
-        let held = self.reliable.as_mut().and_then(|r| r.acknowledged(invite, prack, core));
+        let held = self.reliable.as_mut().and_then(|r| r.acknowledged(invite, prack, resources));
         let Some(held) = held else {
-            core.respond(tx, plain(prack, 481), now);
+            resources.respond(tx, plain(prack, 481), now);
             return State::Hunting(self);
         };
         let response = if self.early == Early::Offered {
             // A caller that fails to answer here is asked again in the 2xx.
-            if half.leg.accept_answer(&prack.body, core).is_some() {
+            if half.leg.accept_answer(&prack.body, resources).is_some() {
                 self.early = Early::Settled;
             }
             self.dialog.respond(prack, 200)
         } else {
-            self.update(prack, half, core)
+            self.update(prack, half, resources)
         };
-        core.respond(tx, response, now);
+        resources.respond(tx, response, now);
         match held {
-            Some(Held::Answer(answer)) => self.answered(&answer, half, core, now),
+            Some(Held::Answer(answer)) => self.answered(&answer, half, resources, now),
             Some(Held::Progress(progress)) => {
-                self.progress(&progress, half, core, now);
+                self.progress(&progress, half, resources, now);
                 State::Hunting(self)
             }
             None => State::Hunting(self),

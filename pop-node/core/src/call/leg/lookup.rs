@@ -8,8 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::Leg;
 use crate::media::{LegParams, MediaCommand};
-use crate::pop::core::{Core, Resolved};
-use crate::pop::index::Handle;
+use crate::resources::{Handle, Resolved, Resources};
 use crate::sdp::offer_answer::NamedHost;
 use crate::sip::Transport;
 use crate::view::Block;
@@ -51,30 +50,36 @@ impl Leg {
         &mut self,
         mut params: LegParams,
         named: Option<&NamedHost>,
-        core: &mut Core,
+        resources: &mut Resources,
     ) {
         let host = named.map(|named| &named.host);
         if let Some(outdated) = self.lookup.take_if(|known| Some(&known.named.host) != host) {
-            core.index.remove(&Handle::Query(outdated.query));
+            resources.index.remove(&Handle::Query(outdated.query));
         }
         if let Some(named) = named
-            && let Some(key) = core.index.find(&Handle::Leg(self.id))
+            && let Some(key) = resources.index.find(&Handle::Leg(self.id))
         {
             let (query, addresses) = match self.lookup.take() {
                 Some(known) => (known.query, known.addresses),
-                None => {
-                    (core.resolve(key, named.host.clone(), named.port, Transport::Udp), Vec::new())
-                }
+                None => (
+                    resources.resolve(key, named.host.clone(), named.port, Transport::Udp),
+                    Vec::new(),
+                ),
             };
             let lookup = Lookup { named: named.clone(), query, addresses, params };
             params = lookup.addressed();
             self.lookup = Some(Box::new(lookup));
         }
-        core.media(MediaCommand::SetLeg { leg: self.id, params });
+        resources.media(MediaCommand::SetLeg { leg: self.id, params });
     }
 
     /// Takes the answer to a query; false if that was not about its media.
-    pub(crate) fn locate_media(&mut self, query: u64, result: &Resolved, core: &mut Core) -> bool {
+    pub(crate) fn locate_media(
+        &mut self,
+        query: u64,
+        result: &Resolved,
+        resources: &mut Resources,
+    ) -> bool {
         let Some(lookup) = self.lookup.as_mut().filter(|lookup| lookup.query == query) else {
             return false;
         };
@@ -85,7 +90,7 @@ impl Leg {
             lookup.addresses.push(self.flow.remote.ip());
         }
         if !self.closed {
-            core.media(MediaCommand::SetLeg { leg: self.id, params: lookup.addressed() });
+            resources.media(MediaCommand::SetLeg { leg: self.id, params: lookup.addressed() });
         }
         true
     }

@@ -12,11 +12,9 @@ use proto::id::{LegId, StreamId, TrunkId};
 use proto::time::Instant;
 
 use super::media::{self, Treatment};
-use super::{CallKey, Link};
 use crate::codec::{Codec, EncoderConfig};
 use crate::media::{Direction, Far, Lane, MediaCommand, QualityReport, Stream, Timeline};
-use crate::pop::core::Core;
-use crate::pop::index::Handle;
+use crate::resources::{CallKey, Handle, Link, Resources};
 use crate::sdp::SessionDescription;
 use crate::sdp::offer_answer::{
     Carried, Description, LocalSession, NegotiationError, RemoteMedia, Security,
@@ -147,29 +145,29 @@ impl Leg {
     pub(crate) fn open(
         key: CallKey,
         opening: Opening,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> Option<Self> {
         let Opening { id, trunk, flow, call_id, tag, media, peer } = opening;
         let flow = Flow { trunk: TrunkTag::of(&trunk), ..flow };
-        let config = core.view.trunk(&trunk)?;
+        let config = resources.view.trunk(&trunk)?;
         let allowed = media::trunk_codecs(config);
         let treatment = Treatment::of(config);
         let policy = media::security(config);
         let credentials = credentials(config);
         let sip = sip_options(config);
         let sources = config.sources.iter().filter_map(|text| Block::parse(text)).collect();
-        let port = core.ports.take(Lane::of(id), now)?;
-        let own = core.config.media_addresses.towards(peer);
+        let port = resources.ports.take(Lane::of(id), now)?;
+        let own = resources.config.media_addresses.towards(peer);
         let local = media.unwrap_or(SocketAddr::new(own, port));
-        let tag = tag.unwrap_or_else(|| core.endpoint.new_token());
-        *core.trunk_calls.entry(trunk.clone()).or_default() += 1;
-        core.index.add(Handle::Leg(id), key);
-        core.index.add(Handle::Dialog(call_id.clone(), tag.clone()), key);
-        core.media(MediaCommand::OpenLeg { leg: id, local });
-        let told = core.advertise_media(local, &flow);
-        let security = Security::new(policy, core.key_source());
-        let session = LocalSession::new(core.random(), told.ip(), told.port(), security);
+        let tag = tag.unwrap_or_else(|| resources.endpoint.new_token());
+        resources.occupy_trunk(&trunk);
+        resources.index.add(Handle::Leg(id), key);
+        resources.index.add(Handle::Dialog(call_id.clone(), tag.clone()), key);
+        resources.media(MediaCommand::OpenLeg { leg: id, local });
+        let told = resources.advertise_media(local, &flow);
+        let security = Security::new(policy, resources.ids.key_source());
+        let session = LocalSession::new(resources.ids.random(), told.ip(), told.port(), security);
         let mut leg = Self {
             id,
             trunk,
@@ -200,82 +198,82 @@ impl Leg {
             closed: false,
             taken: 0,
         };
-        leg.meet(flow.remote.ip(), core, now);
+        leg.meet(flow.remote.ip(), resources, now);
         Some(leg)
     }
 
     /// Another program has our port: opens another; false if there is none, or too many were tried.
     /// Nothing may have been described yet.
-    pub(crate) fn open_another(&mut self, core: &mut Core, now: Instant) -> bool {
+    pub(crate) fn open_another(&mut self, resources: &mut Resources, now: Instant) -> bool {
         self.taken += 1;
         if self.described.is_some() && !self.resumed || self.taken >= PORT_TRIES {
             return false;
         }
         // It rests as any other: the program may be gone by then.
         let lane = Lane::of(self.id);
-        let Some(port) = core.ports.take(lane, now) else { return false };
-        core.ports.give_back(lane, self.port, now);
+        let Some(port) = resources.ports.take(lane, now) else { return false };
+        resources.ports.give_back(lane, self.port, now);
         (self.port, self.session.port) = (port, port);
         let local =
-            SocketAddr::new(core.config.media_addresses.towards(self.session.address), port);
-        core.media(MediaCommand::OpenLeg { leg: self.id, local });
+            SocketAddr::new(resources.config.media_addresses.towards(self.session.address), port);
+        resources.media(MediaCommand::OpenLeg { leg: self.id, local });
         true
     }
 
     /// The peer has its media there: if ours is of the other family and there is an address of that one,
     /// it moves. True if so: its port is yet to be opened. The port is ours at all media addresses and open at
     /// one, because a leg open at both would have two sockets more.
-    pub(crate) fn face(&mut self, peer: IpAddr, core: &mut Core) -> bool {
+    pub(crate) fn face(&mut self, peer: IpAddr, resources: &mut Resources) -> bool {
         if peer.is_ipv4() == self.session.address.is_ipv4() {
             return false;
         }
-        let Some(own) = core.config.media_addresses.of_family(peer) else { return false };
+        let Some(own) = resources.config.media_addresses.of_family(peer) else { return false };
         let local = SocketAddr::new(own, self.port);
-        self.session.receive_at(core.advertise_media(local, &self.flow));
+        self.session.receive_at(resources.advertise_media(local, &self.flow));
         self.resumed = true;
-        core.media(MediaCommand::OpenLeg { leg: self.id, local });
+        resources.media(MediaCommand::OpenLeg { leg: self.id, local });
         true
     }
 
     /// The peer may speak to us from there; of a closed leg, as long as its last transactions live.
-    pub(crate) fn meet(&mut self, address: IpAddr, core: &mut Core, now: Instant) {
+    pub(crate) fn meet(&mut self, address: IpAddr, resources: &mut Resources, now: Instant) {
         if address.is_unspecified() || self.peers.contains(&address) {
             return;
         }
-        core.peers.meet(address);
+        resources.peers.meet(address);
         if self.closed {
-            core.peers.part(address, now);
+            resources.peers.part(address, now);
         } else {
             self.peers.push(address);
         }
     }
 
     /// Gives everything back but the SIP dialog.
-    pub(crate) fn close(&mut self, core: &mut Core, now: Instant) {
+    pub(crate) fn close(&mut self, resources: &mut Resources, now: Instant) {
         if std::mem::replace(&mut self.closed, true) {
             return;
         }
-        core.media(MediaCommand::CloseLeg { leg: self.id });
-        core.index.remove(&Handle::Leg(self.id));
-        core.ports.give_back(Lane::of(self.id), self.port, now);
+        resources.media(MediaCommand::CloseLeg { leg: self.id });
+        resources.index.remove(&Handle::Leg(self.id));
+        resources.ports.give_back(Lane::of(self.id), self.port, now);
         for address in self.peers.drain(..) {
-            core.peers.part(address, now);
+            resources.peers.part(address, now);
         }
-        if let Some(calls) = core.trunk_calls.get_mut(&self.trunk) {
-            *calls = calls.saturating_sub(1);
-            if *calls == 0 {
-                core.trunk_calls.remove(&self.trunk);
-            }
-        }
+        resources.release_trunk(&self.trunk);
     }
 
     /// Where requests in a dialog go. The peer may speak from there, and from the address it names.
-    pub(crate) fn dialog_flow(&mut self, dialog: &Dialog, core: &mut Core, now: Instant) -> Flow {
+    pub(crate) fn dialog_flow(
+        &mut self,
+        dialog: &Dialog,
+        resources: &mut Resources,
+        now: Instant,
+    ) -> Flow {
         let flow = dialog.next_flow(self.flow);
         if flow.transport == Transport::Udp {
-            self.meet(flow.remote.ip(), core, now);
+            self.meet(flow.remote.ip(), resources, now);
             if let Some(named) = dialog.mapped.and_then(|_| dialog.next_hop().host_ip()) {
-                self.meet(named, core, now);
+                self.meet(named, resources, now);
             }
         }
         flow
@@ -283,13 +281,18 @@ impl Leg {
 
     /// The connection of the dialog died: from now on a new one to its next hop (RFC 3261 §18.4,
     /// §12.2.1.1). False if there is no such way.
-    pub(crate) fn reconnect(&mut self, dialog: &Dialog, core: &mut Core, now: Instant) -> bool {
+    pub(crate) fn reconnect(
+        &mut self,
+        dialog: &Dialog,
+        resources: &mut Resources,
+        now: Instant,
+    ) -> bool {
         if self.flow.transport == Transport::Udp {
             return false;
         }
         let flow = self.flow.redial(dialog.next_hop());
         self.flow = Flow { remote: dialog.mapped.unwrap_or(flow.remote), ..flow };
-        self.meet(self.flow.remote.ip(), core, now);
+        self.meet(self.flow.remote.ip(), resources, now);
         true
     }
 
@@ -321,31 +324,36 @@ impl Leg {
     }
 
     /// Back to addresses of our own, of which the peer knows nothing yet.
-    pub(super) fn go_home(&mut self, dialog: &Dialog, core: &mut Core, now: Instant) {
-        let home = core.flow_to(&self.trunk, self.flow.transport, self.flow.remote);
+    pub(super) fn go_home(&mut self, dialog: &Dialog, resources: &mut Resources, now: Instant) {
+        let home = resources.flow_to(&self.trunk, self.flow.transport, self.flow.remote);
         let Some(home) = home.filter(|_| std::mem::take(&mut self.away)) else { return };
         self.flow = Flow { local: home.local, ..self.flow };
-        self.reconnect(dialog, core, now);
-        let own = core.config.media_addresses.towards(self.session.address);
+        self.reconnect(dialog, resources, now);
+        let own = resources.config.media_addresses.towards(self.session.address);
         let local = SocketAddr::new(own, self.port);
-        self.session.receive_at(core.advertise_media(local, &self.flow));
+        self.session.receive_at(resources.advertise_media(local, &self.flow));
         self.resumed = true;
-        core.media(MediaCommand::OpenLeg { leg: self.id, local });
+        resources.media(MediaCommand::OpenLeg { leg: self.id, local });
     }
 
     /// The session goes on with what the peer said at the POP before; false if that cannot be.
-    pub(super) fn go_on(&mut self, theirs: RemoteMedia, codec: Codec, core: &mut Core) -> bool {
+    pub(super) fn go_on(
+        &mut self,
+        theirs: RemoteMedia,
+        codec: Codec,
+        resources: &mut Resources,
+    ) -> bool {
         let agreed = self.session.accept(&theirs).is_ok();
         if agreed {
-            self.settle(theirs, codec, core);
+            self.settle(theirs, codec, resources);
         }
         agreed
     }
 
     /// Keeps the peer's description for our heir, if we have one.
-    fn keep_theirs(&mut self, theirs: &SessionDescription, core: &Core) {
+    fn keep_theirs(&mut self, theirs: &SessionDescription, resources: &Resources) {
         let encrypted = self.is_encrypted();
-        let plain = (core.config.heir.is_some() && !encrypted).then(|| theirs.without_keys());
+        let plain = (resources.config.heir.is_some() && !encrypted).then(|| theirs.without_keys());
         let bytes = plain.map(|plain| plain.serialize()).unwrap_or_default();
         self.theirs = if bytes.len() > THEIRS_BYTES_MAX { Bytes::new() } else { bytes };
     }
@@ -354,8 +362,8 @@ impl Leg {
         Negotiation { session: self.session.clone(), described: self.described.clone() }
     }
 
-    pub(super) fn restore_negotiation(&mut self, saved: Negotiation, core: &mut Core) {
-        self.face(saved.session.address, core);
+    pub(super) fn restore_negotiation(&mut self, saved: Negotiation, resources: &mut Resources) {
+        self.face(saved.session.address, resources);
         (self.session, self.described) = (saved.session, saved.described);
     }
 
@@ -365,16 +373,16 @@ impl Leg {
     }
 
     /// Joins the leg with the other half.
-    pub(crate) fn connect(&mut self, far: Far, core: &mut Core) {
+    pub(crate) fn connect(&mut self, far: Far, resources: &mut Resources) {
         if self.connected.as_ref() != Some(&far) {
             self.connected = Some(far.clone());
-            core.media(MediaCommand::Connect { leg: self.id, to: far });
+            resources.media(MediaCommand::Connect { leg: self.id, to: far });
         }
     }
 
-    pub(crate) fn disconnect(&mut self, core: &mut Core) {
+    pub(crate) fn disconnect(&mut self, resources: &mut Resources) {
         if self.connected.take().is_some() {
-            core.media(MediaCommand::Disconnect { leg: self.id });
+            resources.media(MediaCommand::Disconnect { leg: self.id });
         }
     }
 
@@ -383,10 +391,10 @@ impl Leg {
         &self,
         request: &mut Request,
         before: &Headers,
-        core: &mut Core,
+        resources: &mut Resources,
     ) {
         if let Some(credentials) = &self.credentials {
-            digest::reuse(request, before, credentials, &core.endpoint.new_token());
+            digest::reuse(request, before, credentials, &resources.endpoint.new_token());
         }
     }
 
@@ -396,9 +404,9 @@ impl Leg {
         &self,
         request: &Request,
         challenge: &Response,
-        core: &mut Core,
+        resources: &mut Resources,
     ) -> Option<Request> {
-        authorize(request, challenge, self.credentials.as_ref()?, core)
+        authorize(request, challenge, self.credentials.as_ref()?, resources)
     }
 }
 
@@ -418,9 +426,9 @@ pub(super) fn authorize(
     request: &Request,
     challenge: &Response,
     credentials: &Credentials,
-    core: &mut Core,
+    resources: &mut Resources,
 ) -> Option<Request> {
-    let cnonce = core.endpoint.new_token();
+    let cnonce = resources.endpoint.new_token();
     let mut again = digest::authorize(request, challenge, credentials, &cnonce)?;
     let CSeq { number, method } = request.headers.cseq()?;
     let cseq = CSeq { number: number.checked_add(1)?, method };

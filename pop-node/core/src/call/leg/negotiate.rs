@@ -8,7 +8,7 @@ use super::{Agreed, Leg};
 use crate::call::media;
 use crate::codec::Codec;
 use crate::media::LegParams;
-use crate::pop::core::Core;
+use crate::resources::Resources;
 use crate::sdp::SessionDescription;
 use crate::sdp::offer_answer::{Description, NegotiationError, RemoteMedia, both, reversed};
 use crate::view::Block;
@@ -65,19 +65,19 @@ impl Leg {
         offer: &SessionDescription,
         remote: RemoteMedia,
         what: Description,
-        core: &mut Core,
+        resources: &mut Resources,
     ) -> Bytes {
         let what = self.treatment.describe(what);
         if let Some(rtp) = remote.rtp {
-            self.face(rtp.ip(), core);
+            self.face(rtp.ip(), resources);
         }
         let bytes = self.session.answer(offer, &remote, &what);
-        self.keep_theirs(offer, core);
+        self.keep_theirs(offer, resources);
         self.resumed = false;
         let codec = what.codecs.first().copied();
         self.described = Some(what);
         if let Some(codec) = codec {
-            self.settle(remote, codec, core);
+            self.settle(remote, codec, resources);
         }
         bytes
     }
@@ -87,14 +87,14 @@ impl Leg {
         &mut self,
         offer: &SessionDescription,
         remote: RemoteMedia,
-        core: &mut Core,
+        resources: &mut Resources,
     ) -> Option<Bytes> {
         let agreed = self.agreed?;
         let mut what = self.described.clone()?;
         what.codecs = vec![agreed.codec];
         what.telephone_event = agreed.telephone_event;
         what.direction = agreed.direction;
-        Some(self.answer(offer, remote, what, core))
+        Some(self.answer(offer, remote, what, resources))
     }
 
     /// What the peer's description means for the other half.
@@ -103,15 +103,19 @@ impl Leg {
     }
 
     /// The peer's answer to our offer; `None` if it is of no use, which is counted.
-    pub(crate) fn accept_answer(&mut self, body: &[u8], core: &mut Core) -> Option<Agreed> {
+    pub(crate) fn accept_answer(
+        &mut self,
+        body: &[u8],
+        resources: &mut Resources,
+    ) -> Option<Agreed> {
         match self.read_answer(body) {
             Ok((answer, remote, codec)) => {
-                self.keep_theirs(&answer, core);
-                self.settle(remote, codec, core);
+                self.keep_theirs(&answer, resources);
+                self.settle(remote, codec, resources);
                 self.agreed
             }
             Err(reason) => {
-                core.counters.refuse_answer(reason);
+                resources.counters.refuse_answer(reason);
                 self.bad_answer = Some(reason);
                 None
             }
@@ -131,7 +135,7 @@ impl Leg {
         Ok((answer, remote, codec))
     }
 
-    pub(super) fn settle(&mut self, remote: RemoteMedia, codec: Codec, core: &mut Core) {
+    pub(super) fn settle(&mut self, remote: RemoteMedia, codec: Codec, resources: &mut Resources) {
         let Some(described) = &self.described else { return };
         let Some(format) = self.treatment.format(&remote, codec) else { return };
         let event = remote.telephone_event(codec).filter(|_| described.telephone_event);
@@ -161,7 +165,7 @@ impl Leg {
             srtp: self.session.security().keys().cloned().map(Box::new),
         };
         self.agreed = Some(Agreed { codec, telephone_event: event.is_some(), direction });
-        self.set_media(params, remote.named.as_deref(), core);
+        self.set_media(params, remote.named.as_deref(), resources);
         self.remote = Some(remote);
     }
 }

@@ -8,21 +8,21 @@ impl Session {
         &mut self,
         media: Media,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) {
         let codecs = media::codecs(&media);
         if codecs.is_empty() {
-            core.counters.refuse(Refusal::BadPeerMessage);
-            return reject_update(488, half, core);
+            resources.counters.refuse(Refusal::BadPeerMessage);
+            return reject_update(488, half, resources);
         }
         if !matches!(self.exchange, Exchange::Idle) {
-            core.counters.glare += 1;
-            return reject_update(491, half, core);
+            resources.counters.glare += 1;
+            return reject_update(491, half, resources);
         }
         let codecs = media::preferred(&codecs, &half.leg.allowed);
         if codecs.is_empty() {
-            return reject_update(488, half, core);
+            return reject_update(488, half, resources);
         }
         self.wish = media::direction(&media);
         let body = half.leg.propose(
@@ -40,14 +40,14 @@ impl Session {
         let mut request = self.dialog.request(Method::Invite);
         self.liveness.put(&mut request.headers);
         request.set_body(SDP, body);
-        self.invite(Draft::new(request, Some(media)), half, core, now);
+        self.invite(Draft::new(request, Some(media)), half, resources, now);
     }
 
     /// The session timer wants a refresh, and the peer takes no UPDATE: the same offer again.
     pub(in crate::call) fn refresh_by_invite(
         &mut self,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) {
         if !matches!(self.exchange, Exchange::Idle) {
@@ -57,24 +57,24 @@ impl Session {
         let mut request = self.dialog.request(Method::Invite);
         self.liveness.put(&mut request.headers);
         request.set_body(SDP, body);
-        core.counters.probes += 1;
-        self.invite(Draft::new(request, None), half, core, now);
+        resources.counters.probes += 1;
+        self.invite(Draft::new(request, None), half, resources, now);
     }
 
     pub(in crate::call) fn invite(
         &mut self,
         draft: Draft,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) {
-        let flow = half.leg.dialog_flow(&self.dialog, core, now);
-        let Some(tx) = core.request(half.key, draft.request.clone(), flow, now) else {
+        let flow = half.leg.dialog_flow(&self.dialog, resources, now);
+        let Some(tx) = resources.request(half.key, draft.request.clone(), flow, now) else {
             self.exchange = Exchange::Idle;
-            return draft.fail(503, half, core);
+            return draft.fail(503, half, resources);
         };
         // A little less than the other half waits, so that it hears our verdict.
-        let deadline = now + core.config.timing.update_limit.mul_f32(0.9);
+        let deadline = now + resources.config.timing.update_limit.mul_f32(0.9);
         // A POP that gives its half up waits no longer than that.
         let until = self.moving.as_ref().and_then(|moving| moving.until);
         let deadline = until.map_or(deadline, |until| until.min(deadline));
@@ -88,49 +88,51 @@ impl Session {
         tx: ClientTx,
         response: &Response,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         let ours = matches!(&self.exchange, Exchange::Inviting { invite, .. } if invite.tx == tx);
         if !ours || !response.is_final() {
             return State::Talking(self);
         }
-        core.index.remove(&Handle::Client(tx));
+        resources.index.remove(&Handle::Client(tx));
         let Exchange::Inviting { invite, .. } =
             std::mem::replace(&mut self.exchange, Exchange::Idle)
         else {
             return State::Talking(self);
         };
         match response.status {
-            200..=299 => return self.reinvited(&invite, response, half, core, now),
+            200..=299 => return self.reinvited(&invite, response, half, resources, now),
             status if invite.draft.calls_over && !matches!(status, 401 | 407 | 422) => {
-                return self.not_called_over(response, half, core, now);
+                return self.not_called_over(response, half, resources, now);
             }
             // The dialog is gone at the peer (RFC 3261 §12.2.1.2).
-            408 | 481 => return self.end(EndCause::DialogLost, response.status, half, core, now),
+            408 | 481 => {
+                return self.end(EndCause::DialogLost, response.status, half, resources, now);
+            }
             401 | 407 | 422 if invite.draft.retries < RETRIES_MAX => {
                 let again = match response.status {
                     422 => self.liveness.raise(&invite.draft.request, response),
-                    _ => half.leg.authorized(&invite.draft.request, response, core),
+                    _ => half.leg.authorized(&invite.draft.request, response, resources),
                 };
                 match again {
                     Some(mut request) => {
                         self.dialog.renumber(&mut request);
                         let retries = invite.draft.retries + 1;
                         let draft = Draft { request, retries, ..invite.draft };
-                        self.invite(draft, half, core, now);
+                        self.invite(draft, half, resources, now);
                     }
                     None if invite.draft.calls_over => {
-                        return self.not_called_over(response, half, core, now);
+                        return self.not_called_over(response, half, resources, now);
                     }
-                    None => invite.draft.fail(488, half, core),
+                    None => invite.draft.fail(488, half, resources),
                 }
             }
             401 | 407 | 422 if invite.draft.calls_over => {
-                return self.not_called_over(response, half, core, now);
+                return self.not_called_over(response, half, resources, now);
             }
-            401 | 407 | 422 => invite.draft.fail(488, half, core),
-            status => invite.draft.fail(status, half, core),
+            401 | 407 | 422 => invite.draft.fail(488, half, resources),
+            status => invite.draft.fail(status, half, resources),
         }
         State::Talking(self)
     }
@@ -140,14 +142,14 @@ impl Session {
         invite: &Invite,
         response: &Response,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         self.dialog.update_from_response(response);
         let cseq = invite.draft.request.headers.cseq().map_or(self.dialog.local_cseq, |c| c.number);
-        let flow = half.leg.dialog_flow(&self.dialog, core, now);
-        core.endpoint.send_ack(invite.tx, self.dialog.ack(cseq), flow, now);
-        self.liveness.agree(Terms::as_client(&response.headers), half, core, now);
+        let flow = half.leg.dialog_flow(&self.dialog, resources, now);
+        resources.endpoint.send_ack(invite.tx, self.dialog.ack(cseq), flow, now);
+        self.liveness.agree(Terms::as_client(&response.headers), half, resources, now);
         let refreshes = invite.draft.media.is_none() && !invite.draft.calls_over;
         if refreshes && response.body.is_empty() {
             // A refresh: not what RFC 3264 §4 asks for, but nothing is to change.
@@ -157,22 +159,22 @@ impl Session {
             half.leg.note_far(wanted);
         }
         let before = half.leg.remote.clone();
-        let Some(agreed) = half.leg.accept_answer(&response.body, core) else {
+        let Some(agreed) = half.leg.accept_answer(&response.body, resources) else {
             // The peer took the offer, so it sends what nobody agreed on: the session cannot be as
             // it was (RFC 3261 §14.1, §13.2.2.4).
-            return self.end_here(EndCause::NoMedia, 488, half, core, now);
+            return self.end_here(EndCause::NoMedia, 488, half, resources, now);
         };
         let Some(wanted) = &invite.draft.media else {
             let before = before.as_ref().map(|before| before.direction);
             let before = if invite.draft.calls_over {
                 if let Some(far) = half.far {
-                    half.connect(far, core);
+                    half.connect(far, resources);
                 }
-                self.arrived(half, core, now)
+                self.arrived(half, resources, now)
             } else {
                 before
             };
-            self.tell_of_change(before, half, core, now);
+            self.tell_of_change(before, half, resources, now);
             return State::Talking(self);
         };
         // The egress never transcodes: its codec is what lies between the halves. At the ingress
@@ -185,9 +187,9 @@ impl Session {
             Side::Ingress | Side::Egress => Some(agreed.codec),
         };
         if let Some(far) = FarMedia::of(wanted, between) {
-            half.connect(far, core);
+            half.connect(far, resources);
             let media = half.media(agreed, far.codec);
-            half.tell(Kind::UpdateAnswer(MediaUpdateAnswer { media: Some(media) }), core);
+            half.tell(Kind::UpdateAnswer(MediaUpdateAnswer { media: Some(media) }), resources);
         }
         State::Talking(self)
     }
@@ -197,7 +199,7 @@ impl Session {
         failed: ClientTx,
         reason: FailReason,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         let ours =
@@ -212,41 +214,41 @@ impl Session {
         };
         let mut draft = invite.draft;
         if draft.calls_over {
-            return self.call_over_failed(reason, half, core, now);
+            return self.call_over_failed(reason, half, resources, now);
         }
         if reason == FailReason::Transport
             && !draft.moved
-            && half.leg.reconnect(&self.dialog, core, now)
+            && half.leg.reconnect(&self.dialog, resources, now)
         {
             self.dialog.renumber(&mut draft.request);
-            self.invite(Draft { moved: true, ..draft }, half, core, now);
+            self.invite(Draft { moved: true, ..draft }, half, resources, now);
             return State::Talking(self);
         }
         let cause =
             if draft.media.is_some() { EndCause::DialogLost } else { EndCause::PeerVanished };
-        self.give_up(cause, half, core, now)
+        self.give_up(cause, half, resources, now)
     }
 
     /// The deadline of the exchange came.
     pub(in crate::call) fn timeout(
         mut self: Box<Self>,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         match std::mem::replace(&mut self.exchange, Exchange::Idle) {
             Exchange::AwaitingFar { then, .. } => {
-                self.drop_offer(then, 500, core, now);
+                self.drop_offer(then, 500, resources, now);
                 State::Talking(self)
             }
             // Answered only provisionally for so long: nobody knows what the peer thinks.
             Exchange::Inviting { invite, .. } if invite.draft.calls_over => {
-                core.abandon(invite.tx, now);
-                self.call_over_failed(FailReason::Timeout, half, core, now)
+                resources.abandon(invite.tx, now);
+                self.call_over_failed(FailReason::Timeout, half, resources, now)
             }
             Exchange::Inviting { invite, .. } => {
-                core.abandon(invite.tx, now);
-                self.give_up(EndCause::DialogLost, half, core, now)
+                resources.abandon(invite.tx, now);
+                self.give_up(EndCause::DialogLost, half, resources, now)
             }
             other @ (Exchange::Idle | Exchange::AwaitingAck { .. }) => {
                 self.exchange = other;

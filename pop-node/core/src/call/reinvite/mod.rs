@@ -18,11 +18,9 @@ use proto::time::{Duration, Instant};
 use super::leg::{FarMedia, Leg, SDP};
 use super::session::Session;
 use super::timer::{self, Terms};
-use super::{EndCause, Half, Offer, Side, State, media, too_short};
+use super::{Half, Offer, Side, State, media, too_short};
 use crate::media::Direction;
-use crate::pop::Refusal;
-use crate::pop::core::Core;
-use crate::pop::index::Handle;
+use crate::resources::{EndCause, Handle, Refusal, Resources};
 use crate::sdp::SessionDescription;
 use crate::sdp::offer_answer::{Description, RemoteMedia, both, reversed};
 use crate::sip::answers::plain;
@@ -129,25 +127,25 @@ impl Exchange {
     }
 
     /// The other half is another one from now on, and knows nothing of what it was asked.
-    pub(super) fn forget_far(&mut self, core: &mut Core, now: Instant) {
+    pub(super) fn forget_far(&mut self, resources: &mut Resources, now: Instant) {
         if let Self::AwaitingFar { .. } = self
             && let Self::AwaitingFar { then: Then::Answer(pending), .. } =
                 std::mem::replace(self, Self::Idle)
         {
             // It asks again (RFC 3261 §14.1).
-            refuse(&pending.asked, 491, core, now);
+            refuse(&pending.asked, 491, resources, now);
         }
     }
 
     /// A dialog that ends answers what is pending in it (RFC 3261 §15.1.2), and takes back what
     /// it asked.
-    pub(super) fn refuse_pending(&mut self, core: &mut Core, now: Instant) {
+    pub(super) fn refuse_pending(&mut self, resources: &mut Resources, now: Instant) {
         match self {
             Self::AwaitingFar { then: Then::Answer(pending), .. } => {
-                core.respond(pending.asked.tx, plain(&pending.asked.request, 487), now);
+                resources.respond(pending.asked.tx, plain(&pending.asked.request, 487), now);
             }
             // A peer that rang but never answers would keep the transaction forever.
-            Self::Inviting { invite, .. } => core.abandon(invite.tx, now),
+            Self::Inviting { invite, .. } => resources.abandon(invite.tx, now),
             Self::Idle | Self::AwaitingAck { .. } | Self::AwaitingFar { .. } => {}
         }
         if !matches!(self, Self::AwaitingAck { .. }) {
@@ -173,23 +171,23 @@ impl Draft {
     }
 
     /// The update it was for, if any, came to nothing.
-    fn fail(&self, status: u16, half: &Half, core: &mut Core) {
+    fn fail(&self, status: u16, half: &Half, resources: &mut Resources) {
         if self.media.is_some() {
-            reject_update(status, half, core);
+            reject_update(status, half, resources);
         }
     }
 }
 
 /// Answers an INVITE of the near peer with no.
-fn refuse(asked: &Asked, status: u16, core: &mut Core, now: Instant) {
-    core.respond(asked.tx, plain(&asked.request, status), now);
-    core.index.remove(&Handle::Server(asked.tx));
+fn refuse(asked: &Asked, status: u16, resources: &mut Resources, now: Instant) {
+    resources.respond(asked.tx, plain(&asked.request, status), now);
+    resources.index.remove(&Handle::Server(asked.tx));
 }
 
-fn reject_update(status: u16, half: &Half, core: &mut Core) {
+fn reject_update(status: u16, half: &Half, resources: &mut Resources) {
     let reason = crate::sip::reason_phrase(status).to_owned();
     let reject = MediaUpdateReject { status: u32::from(status), reason };
-    half.tell(Kind::UpdateReject(reject), core);
+    half.tell(Kind::UpdateReject(reject), resources);
 }
 
 /// All we could do on a leg, what is in use first.

@@ -10,13 +10,13 @@ impl Session {
         tx: ServerTx,
         request: &Request,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         let refusal = match &self.exchange {
             Exchange::Idle => None,
             Exchange::AwaitingFar { then: Then::Answer(_), .. } => {
-                let wait = u32::try_from(core.random() % 11).unwrap_or(0);
+                let wait = u32::try_from(resources.ids.random() % 11).unwrap_or(0);
                 let mut response = plain(request, 500);
                 response.headers.push(HeaderName::RetryAfter, wait);
                 Some(response)
@@ -24,7 +24,7 @@ impl Session {
             Exchange::AwaitingAck { .. }
             | Exchange::AwaitingFar { .. }
             | Exchange::Inviting { .. } => {
-                core.counters.glare += 1;
+                resources.counters.glare += 1;
                 Some(plain(request, 491))
             }
         };
@@ -33,27 +33,27 @@ impl Session {
             (!in_order).then(|| plain(request, 500))
         });
         let refusal = refusal.or_else(|| {
-            let timing = &core.config.timing;
+            let timing = &resources.config.timing;
             timer::answer(&request.headers, timing).is_err().then(|| too_short(request, timing))
         });
         if let Some(response) = refusal {
-            core.respond(tx, response, now);
+            resources.respond(tx, response, now);
             return State::Talking(self);
         }
-        core.index.add(Handle::Server(tx), half.key);
+        resources.index.add(Handle::Server(tx), half.key);
         let asked = Asked { tx, request: request.clone() };
         match Offer::of(request, &half.leg.allowed, half.leg.insists_on_srtp()) {
             Err(status) => {
-                core.counters.refuse(Refusal::BadOffer);
-                refuse(&asked, status, core, now);
+                resources.counters.refuse(Refusal::BadOffer);
+                refuse(&asked, status, resources, now);
             }
             Ok(None) => {
                 // We offer what the far party wants, and all our codecs (RFC 3261 §14.2). The
                 // answer comes in the ACK.
                 let body = half.leg.offer(full_offer(half, self.wish));
-                self.accept(&asked, (body, true), half, core, now);
+                self.accept(&asked, (body, true), half, resources, now);
             }
-            Ok(Some(offer)) => self.offered(asked, offer, half, core, now),
+            Ok(Some(offer)) => self.offered(asked, offer, half, resources, now),
         }
         State::Talking(self)
     }
@@ -63,7 +63,7 @@ impl Session {
         asked: Asked,
         Offer { description, remote }: Offer,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) {
         let changes = half
@@ -71,17 +71,19 @@ impl Session {
             .remote
             .as_ref()
             .is_none_or(|old| old.direction != remote.direction || !old.has_codecs_of(&remote));
-        if !changes && let Some(body) = half.leg.answer_again(&description, remote.clone(), core) {
-            return self.accept(&asked, (body, false), half, core, now);
+        if !changes
+            && let Some(body) = half.leg.answer_again(&description, remote.clone(), resources)
+        {
+            return self.accept(&asked, (body, false), half, resources, now);
         }
         if self.orphaned.is_some() {
             // Nobody could be asked now; the peer asks again (RFC 3261 §14.1).
-            core.counters.glare += 1;
-            return refuse(&asked, 491, core, now);
+            resources.counters.glare += 1;
+            return refuse(&asked, 491, resources, now);
         }
         let media = half.leg.to_far(&remote, half.receive);
         let pending = Pending { asked, offer: description, remote };
-        self.tell(media, Then::Answer(Box::new(pending)), half, core, now);
+        self.tell(media, Then::Answer(Box::new(pending)), half, resources, now);
     }
 
     pub(super) fn tell(
@@ -89,11 +91,11 @@ impl Session {
         media: Media,
         then: Then,
         half: &Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) {
-        half.tell(Kind::Update(MediaUpdate { media: Some(media) }), core);
-        let limit = core.config.timing.update_limit;
+        half.tell(Kind::Update(MediaUpdate { media: Some(media) }), resources);
+        let limit = resources.config.timing.update_limit;
         let limit = if then.is_for_update() { limit.min(UPDATE_LIMIT) } else { limit };
         self.exchange = Exchange::AwaitingFar { then, deadline: now + limit };
     }
@@ -103,18 +105,18 @@ impl Session {
         asked: &Asked,
         (body, offered): (bytes::Bytes, bool),
         half: &Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) {
-        let mut response = self.refreshed_by_peer(&asked.request, half, core, now);
+        let mut response = self.refreshed_by_peer(&asked.request, half, resources, now);
         response.set_body(SDP, body);
-        core.respond(asked.tx, response, now);
+        resources.respond(asked.tx, response, now);
         self.exchange = match asked.request.method {
             Method::Update => Exchange::Idle,
             _ => Exchange::AwaitingAck { tx: asked.tx, first: false, offered, told: None },
         };
         if matches!(self.exchange, Exchange::Idle) {
-            core.index.remove(&Handle::Server(asked.tx));
+            resources.index.remove(&Handle::Server(asked.tx));
         }
     }
 
@@ -124,16 +126,16 @@ impl Session {
         &mut self,
         request: &Request,
         half: &Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> Response {
-        let Ok(answer) = timer::answer(&request.headers, &core.config.timing) else {
-            return too_short(request, &core.config.timing);
+        let Ok(answer) = timer::answer(&request.headers, &resources.config.timing) else {
+            return too_short(request, &resources.config.timing);
         };
         let mut response = self.dialog.respond(request, 200);
         response.headers.push(HeaderName::Allow, ALLOW);
         timer::put_answer(answer, &mut response.headers);
-        self.liveness.agree(answer.map(Terms::as_server), half, core, now);
+        self.liveness.agree(answer.map(Terms::as_server), half, resources, now);
         response
     }
 
@@ -142,7 +144,7 @@ impl Session {
         &mut self,
         answer: &Media,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) {
         let then = match std::mem::replace(&mut self.exchange, Exchange::Idle) {
@@ -153,38 +155,49 @@ impl Session {
             }
         };
         let Some(far) = FarMedia::of(answer, None) else {
-            core.counters.refuse(Refusal::BadPeerMessage);
-            return self.drop_offer(then, 500, core, now);
+            resources.counters.refuse(Refusal::BadPeerMessage);
+            return self.drop_offer(then, 500, resources, now);
         };
         match then {
-            Then::Settle => half.connect(far, core),
+            Then::Settle => half.connect(far, resources),
             Then::Undo => {
-                half.connect(far, core);
+                half.connect(far, resources);
                 if let Some(remote) = &half.leg.remote {
                     let media = half.leg.to_far(remote, half.receive);
-                    self.tell(media, Then::Settle, half, core, now);
+                    self.tell(media, Then::Settle, half, resources, now);
                 }
             }
             Then::Answer(pending) => {
                 let Pending { asked, offer, remote } = *pending;
                 let what = answer_description(&remote, &half.leg, far, answer);
-                let body = half.leg.answer(&offer, remote, what, core);
-                half.connect(far, core);
-                self.accept(&asked, (body, false), half, core, now);
+                let body = half.leg.answer(&offer, remote, what, resources);
+                half.connect(far, resources);
+                self.accept(&asked, (body, false), half, resources, now);
             }
         }
     }
 
-    pub(in crate::call) fn update_rejected(&mut self, status: u16, core: &mut Core, now: Instant) {
+    pub(in crate::call) fn update_rejected(
+        &mut self,
+        status: u16,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
         match std::mem::replace(&mut self.exchange, Exchange::Idle) {
-            Exchange::AwaitingFar { then, .. } => self.drop_offer(then, status, core, now),
+            Exchange::AwaitingFar { then, .. } => self.drop_offer(then, status, resources, now),
             other => self.exchange = other,
         }
     }
 
-    pub(super) fn drop_offer(&mut self, then: Then, status: u16, core: &mut Core, now: Instant) {
+    pub(super) fn drop_offer(
+        &mut self,
+        then: Then,
+        status: u16,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
         if let Then::Answer(pending) = then {
-            refuse(&pending.asked, status, core, now);
+            refuse(&pending.asked, status, resources, now);
         }
     }
 
@@ -192,14 +205,14 @@ impl Session {
     pub(in crate::call) fn cancelled(
         &mut self,
         cancelled: ServerTx,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) {
         if let Exchange::AwaitingFar { then, .. } = &mut self.exchange
             && matches!(then, Then::Answer(pending) if pending.asked.tx == cancelled)
             && let Then::Answer(pending) = std::mem::replace(then, Then::Undo)
         {
-            refuse(&pending.asked, 487, core, now);
+            refuse(&pending.asked, 487, resources, now);
         }
     }
 
@@ -209,7 +222,7 @@ impl Session {
         acknowledged: ServerTx,
         ack: &Request,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         let (first, offered, told) = match self.exchange {
@@ -218,25 +231,25 @@ impl Session {
             }
             _ => return State::Talking(self),
         };
-        core.index.remove(&Handle::Server(acknowledged));
+        resources.index.remove(&Handle::Server(acknowledged));
         self.exchange = Exchange::Idle;
         if !offered {
             if first {
-                self.tell_of_change(told, half, core, now);
+                self.tell_of_change(told, half, resources, now);
             }
             return State::Talking(self);
         }
         let before = half.leg.remote.clone();
-        match half.leg.accept_answer(&ack.body, core) {
-            None if first => return self.end(EndCause::NoMedia, 488, half, core, now),
+        match half.leg.accept_answer(&ack.body, resources) {
+            None if first => return self.end(EndCause::NoMedia, 488, half, resources, now),
             // The session stays as it was before (RFC 3264 §8).
             None => {}
             Some(_) => {
                 if let Some(far) = half.far {
-                    half.connect(far, core);
+                    half.connect(far, resources);
                 }
                 let before = before.map(|before| before.direction);
-                self.tell_of_change(before, half, core, now);
+                self.tell_of_change(before, half, resources, now);
             }
         }
         State::Talking(self)
@@ -247,14 +260,14 @@ impl Session {
         &mut self,
         before: Option<Direction>,
         half: &Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) {
         let Some(remote) = &half.leg.remote else { return };
         let old = before.unwrap_or(Direction::SendRecv);
         if old != remote.direction {
             let media = half.leg.to_far(remote, half.receive);
-            self.tell(media, Then::Settle, half, core, now);
+            self.tell(media, Then::Settle, half, resources, now);
         }
     }
 }

@@ -35,19 +35,19 @@ impl Session {
     pub(in crate::call) fn realign(
         mut self: Box<Self>,
         half: &mut Half,
-        core: &mut Core,
+        resources: &mut Resources,
         now: Instant,
     ) -> State {
         let tries = self.mismatch.map_or(0, |mismatch| mismatch.tries);
         let what = full_offer(half, self.wish);
         if tries >= TRIES_MAX || what.codecs.is_empty() {
-            return self.end(EndCause::NoMedia, 488, half, core, now);
+            return self.end(EndCause::NoMedia, 488, half, resources, now);
         }
         self.mismatch = Some(Mismatch { next_try: now + RETRY, tries: tries + 1 });
         let mut request = self.dialog.request(Method::Invite);
         self.liveness.put(&mut request.headers);
         request.set_body(SDP, half.leg.offer(what));
-        self.invite(Draft::new(request, None), half, core, now);
+        self.invite(Draft::new(request, None), half, resources, now);
         State::Talking(self)
     }
 }

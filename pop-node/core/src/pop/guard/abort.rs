@@ -7,8 +7,9 @@ use proto::id::TrunkId;
 use proto::time::Instant;
 
 use super::takeover::is_urgent;
-use crate::call::{Call, CallKey, Input};
+use crate::call::{Call, Input};
 use crate::pop::Pop;
+use crate::resources::CallKey;
 
 /// Halves from lost POPs whose peers have yet to follow, of one trunk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -23,7 +24,8 @@ impl Pop {
     /// What is left to do, by trunk; empty: nothing.
     pub fn takeovers(&self) -> BTreeMap<TrunkId, Takeover> {
         let mut found: BTreeMap<TrunkId, Takeover> = BTreeMap::new();
-        let taken = self.calls.values().filter(|call| call.is_taken_over(&self.core.config.id));
+        let taken =
+            self.calls.values().filter(|call| call.is_taken_over(&self.resources.config.id));
         for call in taken {
             let takeover = found.entry(call.half.leg.trunk.clone()).or_default();
             takeover.halves += 1;
@@ -38,7 +40,9 @@ impl Pop {
     pub fn abort_takeover(&mut self, trunk: Option<&TrunkId>, now: Instant) -> usize {
         let is_meant = |call: &Call| {
             let of_trunk = trunk.is_none_or(|trunk| call.half.leg.trunk == *trunk);
-            of_trunk && !is_urgent(&call.half.record) && call.is_taken_over(&self.core.config.id)
+            of_trunk
+                && !is_urgent(&call.half.record)
+                && call.is_taken_over(&self.resources.config.id)
         };
         let meant = self.calls.iter().filter(|(_, call)| is_meant(call));
         let meant: Vec<(CallKey, bool)> =
@@ -54,13 +58,13 @@ impl Pop {
 
     /// Who comes next queues behind those that are left only.
     fn repace(&mut self) {
-        let gap = self.core.gap();
+        let gap = self.resources.gap();
         let mut left: BTreeMap<&TrunkId, Instant> = BTreeMap::new();
         for (of, at) in self.calls.values().filter_map(|c| Some((&c.half.leg.trunk, c.turn()?))) {
             let next = left.entry(of).or_insert(at + gap);
             *next = (*next).max(at + gap);
         }
-        self.core.guard.pace.retain(|of, next| {
+        self.resources.guard.pace.retain(|of, next| {
             let Some(last) = left.get(of) else { return false };
             // One that is tried again later keeps nobody waiting.
             *next = (*next).min(*last);

@@ -8,9 +8,9 @@ use proto::time::{Duration, Instant};
 
 use super::feed::Own;
 use super::stop::Stop;
-use crate::call::{CallKey, Input, Name};
+use crate::call::{Input, Name};
 use crate::pop::Pop;
-use crate::pop::core::Core;
+use crate::resources::{CallKey, Resources};
 
 /// Halves under way at once.
 const AT_ONCE: usize = 32;
@@ -37,32 +37,32 @@ pub(super) enum Handing {
 impl Pop {
     /// Hands over what it can, if this POP is being drained.
     pub(in crate::pop) fn drain(&mut self, now: Instant) {
-        let core = &mut self.core;
-        if !core.is_draining() {
+        let resources = &mut self.resources;
+        if !resources.is_draining() {
             // What is under way may come to something yet, unless its half is over.
-            let own = &core.guard.own;
-            core.guard.handing.retain(|name, handing| {
+            let own = &resources.guard.own;
+            resources.guard.handing.retain(|name, handing| {
                 !matches!(handing, Handing::Refused(_)) && own.contains_key(name)
             });
-            core.guard.drain_at = None;
+            resources.guard.drain_at = None;
             return;
         }
-        if core.guard.drain_at.is_some_and(|at| at > now) {
+        if resources.guard.drain_at.is_some_and(|at| at > now) {
             return;
         }
-        core.guard.drain_at = (!core.guard.own.is_empty()).then(|| now + ROUND);
-        let own = &core.guard.own;
-        core.guard.handing.retain(|name, handing| match handing {
+        resources.guard.drain_at = (!resources.guard.own.is_empty()).then(|| now + ROUND);
+        let own = &resources.guard.own;
+        resources.guard.handing.retain(|name, handing| match handing {
             _ if !own.contains_key(name) => false,
             Handing::Offered(at, _) => now.since(*at) < PATIENCE,
             Handing::Last(..) => true,
             Handing::Refused(until) => *until > now,
         });
         let offered = |handing: &&Handing| matches!(handing, Handing::Offered(..));
-        let room = AT_ONCE.saturating_sub(core.guard.handing.values().filter(offered).count());
+        let room = AT_ONCE.saturating_sub(resources.guard.handing.values().filter(offered).count());
         for name in self.movable(room) {
             if let Some(guardian) = self.hand_over(name, None, now) {
-                self.core.guard.handing.insert(name, Handing::Offered(now, guardian));
+                self.resources.guard.handing.insert(name, Handing::Offered(now, guardian));
             }
         }
     }
@@ -70,7 +70,7 @@ impl Pop {
     /// Halves to offer now; both of a call that has both here. What no guardian can take yet holds up none
     /// of the others.
     fn movable(&self, room: usize) -> BTreeSet<Name> {
-        let own = &self.core.guard.own;
+        let own = &self.resources.guard.own;
         let free = own.keys().filter(|name| self.may_leave(**name, false)).take(room);
         let pairs = free.flat_map(|name| [*name, name.other()]);
         pairs.filter(|name| own.contains_key(name)).collect()
@@ -79,7 +79,7 @@ impl Pop {
     /// A guardian could take this half now, and the other one of its call if that is here, too. `older`: as
     /// that was.
     pub(super) fn may_leave(&self, name: Name, older: bool) -> bool {
-        let guard = &self.core.guard;
+        let guard = &self.resources.guard;
         let settled = |key: CallKey| {
             self.calls.get(&key).is_some_and(|call| !call.is_moving() && !call.is_orphan())
         };
@@ -93,7 +93,7 @@ impl Pop {
 
     /// A guardian that was to take halves of ours is lost: their peers may have followed it there.
     pub(super) fn take_back(&mut self, now: Instant) {
-        let (guard, view) = (&self.core.guard, &self.core.view);
+        let (guard, view) = (&self.resources.guard, &self.resources.view);
         let is_lost = |pop: &PopId| view.pop(pop).is_none_or(|known| known.fenced);
         let offered = |(name, handing): (&Name, &Handing)| match handing {
             Handing::Offered(_, to) if is_lost(to) => Some(*name),
@@ -106,17 +106,17 @@ impl Pop {
 
     /// What a guardian says of a half it was offered.
     pub(in crate::pop) fn handed_over(&mut self, name: Name, status: u32, now: Instant) {
-        let handing = self.core.guard.handing.remove(&name);
+        let handing = self.resources.guard.handing.remove(&name);
         let offered = matches!(handing, Some(Handing::Offered(..) | Handing::Last(..)));
-        let Some(key) = self.core.guard.own.get(&name).map(Own::key) else {
+        let Some(key) = self.resources.guard.own.get(&name).map(Own::key) else {
             // It left by the word of the other half already.
-            self.core.counters.halves_handed_over += u64::from(offered && status == 200);
+            self.resources.counters.halves_handed_over += u64::from(offered && status == 200);
             return;
         };
         // Late or not: the peer is there.
         if status == 200 {
-            self.core.guard.came.remove(&name);
-            self.core.counters.halves_handed_over += 1;
+            self.resources.guard.came.remove(&name);
+            self.resources.counters.halves_handed_over += 1;
             return self.deliver(key, Input::Moved, now);
         }
         if let (Some(Handing::Offered(_, to)), Some(call)) = (&handing, self.calls.get_mut(&key)) {
@@ -124,17 +124,17 @@ impl Pop {
         }
         if let Some(last @ Handing::Last(..)) = handing {
             // It counts as offered yet: its BYE needs a CSeq above those of that POP.
-            self.core.guard.handing.insert(name, last);
+            self.resources.guard.handing.insert(name, last);
             self.deliver(key, Input::Forsaken, now);
             if self.is_moving(key) {
                 // Heard again meanwhile: it is called back.
-                self.core.guard.handing.insert(name, Handing::Refused(now + AGAIN));
+                self.resources.guard.handing.insert(name, Handing::Refused(now + AGAIN));
             }
             return;
         }
-        let again = if self.core.closing && status == 404 { AGAIN_SOON } else { AGAIN };
-        self.core.guard.handing.insert(name, Handing::Refused(now + again));
-        self.core.counters.halves_kept += u64::from(offered);
+        let again = if self.resources.is_closing() && status == 404 { AGAIN_SOON } else { AGAIN };
+        self.resources.guard.handing.insert(name, Handing::Refused(now + again));
+        self.resources.counters.halves_kept += u64::from(offered);
         // 404: it was never tried. Else the peer may have followed, also when a repeated word had the half
         // taken a second time.
         if status != 404 {
@@ -143,7 +143,7 @@ impl Pop {
     }
 }
 
-impl Core {
+impl Resources {
     /// Halves are to move away: the process stops, or the control plane wants it.
     pub(super) fn is_draining(&self) -> bool {
         if let Some(stop) = self.guard.stop {

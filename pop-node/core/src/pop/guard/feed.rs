@@ -14,9 +14,9 @@ use proto::id::{Epoch, PopId, TrunkId};
 use proto::time::{Duration, Instant, earlier};
 
 use super::{Accepted, CAPSULE_BYTES_MAX, FIRST_WINDOW, WINDOW, choose};
-use crate::call::{Call, CallKey, Link, Name};
-use crate::pop::core::Core;
-use crate::pop::{CallStream, LinkState, Pop, Refusal};
+use crate::call::{Call, Name};
+use crate::pop::Pop;
+use crate::resources::{CallKey, CallStream, Link, Refusal, Resources};
 
 /// A stream that broke is opened again after this.
 const REOPEN: Duration = Duration::from_millis(500);
@@ -76,8 +76,8 @@ fn handover(name: Name, until: Option<Instant>, now: Instant) -> Guarding {
     Guarding::Handover(Handover { half: Some(name.write()), within_ms })
 }
 
-pub(in crate::pop) fn say(stream: &CallStream, kind: Guarding, core: &mut Core) {
-    core.send(&Link::Remote(stream.clone()), wrap(kind));
+pub(in crate::pop) fn say(stream: &CallStream, kind: Guarding, resources: &mut Resources) {
+    resources.send(&Link::Remote(stream.clone()), wrap(kind));
 }
 
 /// A half without what differs each time it is said.
@@ -99,20 +99,20 @@ fn fit(mut capsule: Capsule) -> Option<Vec<u8>> {
 impl Pop {
     /// Sees which halves changed, and sends what guardians lack.
     pub(in crate::pop) fn feed(&mut self, now: Instant) {
-        if !self.core.guard.registered {
+        if !self.resources.guard.registered {
             // Looked at anew when there is an epoch.
-            return self.core.guard.dirty.clear();
+            return self.resources.guard.dirty.clear();
         }
         let mut changed = Capsules::new();
         for _ in 0..LOOKS {
-            let Some(key) = self.core.guard.dirty.pop_first() else { break };
+            let Some(key) = self.resources.guard.dirty.pop_first() else { break };
             self.look_at(key, &mut changed);
         }
-        self.core.guard.look_at = (!self.core.guard.dirty.is_empty()).then_some(now);
-        if self.core.guard.reopens_at().is_some_and(|at| at <= now) {
-            self.core.guard.pump_all();
+        self.resources.guard.look_at = (!self.resources.guard.dirty.is_empty()).then_some(now);
+        if self.resources.guard.reopens_at().is_some_and(|at| at <= now) {
+            self.resources.guard.pump_all();
         }
-        for guardian in std::mem::take(&mut self.core.guard.pump) {
+        for guardian in std::mem::take(&mut self.resources.guard.pump) {
             self.pump(&guardian, &changed, now);
         }
     }
@@ -120,38 +120,38 @@ impl Pop {
     /// Whether a half is guarded as it is now.
     fn look_at(&mut self, key: CallKey, changed: &mut Capsules) {
         // One that waits for the other half of its call is its old POP's yet: that one calls the peer back.
-        let waits = |(name, _): &(Name, Capsule)| self.core.guard.waiting.contains_key(name);
+        let waits = |(name, _): &(Name, Capsule)| self.resources.guard.waiting.contains_key(name);
         let said = self.calls.get(&key).and_then(|call| named(call)).filter(|half| !waits(half));
         let Some((name, capsule)) = said else { return self.unguard(key) };
         let joined = self.calls.get(&key).is_some_and(|call| call.half.unjoined().is_none());
         let trunks = trunks(&self.calls, key);
-        let (core, hash) = (&mut self.core, hash(&capsule));
-        let basis = (core.guard.pops, PopId::new(&capsule.peer).ok(), joined);
-        core.guard.names.insert(key, name);
-        let before = core.guard.own.remove(&name).filter(|own| own.key == key);
+        let (resources, hash) = (&mut self.resources, hash(&capsule));
+        let basis = (resources.guard.pops, PopId::new(&capsule.peer).ok(), joined);
+        resources.guard.names.insert(key, name);
+        let before = resources.guard.own.remove(&name).filter(|own| own.key == key);
         let stay = before.as_ref().is_some_and(|own| own.chosen == basis);
         if stay && before.as_ref().is_some_and(|own| own.hash == hash) {
-            core.guard.own.extend(before.map(|own| (name, own)));
+            resources.guard.own.extend(before.map(|own| (name, own)));
             return;
         }
         let had = before.map(|own| own.guardians).unwrap_or_default();
         // Both halves of a call chose at one time: their trunks may name other POPs by now.
-        let guardians = if stay { had } else { core.guardians(name, &basis, &trunks, had) };
+        let guardians = if stay { had } else { resources.guardians(name, &basis, &trunks, had) };
         for guardian in &guardians {
-            let feed = core.guard.feeds.entry(guardian.pop.clone()).or_default();
+            let feed = resources.guard.feeds.entry(guardian.pop.clone()).or_default();
             feed.gone.remove(&(name, None));
             feed.pending.insert(name);
-            core.guard.pump.insert(guardian.pop.clone());
+            resources.guard.pump.insert(guardian.pop.clone());
         }
-        core.guard.version += 1;
-        let own = Own { key, hash, version: core.guard.version, chosen: basis, guardians };
-        core.guard.own.insert(name, own);
+        resources.guard.version += 1;
+        let own = Own { key, hash, version: resources.guard.version, chosen: basis, guardians };
+        resources.guard.own.insert(name, own);
         changed.insert(key, Box::new(capsule));
     }
 
     /// The half is over, or another's.
     fn unguard(&mut self, key: CallKey) {
-        let guard = &mut self.core.guard;
+        let guard = &mut self.resources.guard;
         let Some(name) = guard.names.remove(&key) else { return };
         let Some(own) = guard.own.remove(&name) else { return };
         for guardian in own.guardians {
@@ -160,11 +160,11 @@ impl Pop {
     }
 
     fn pump(&mut self, guardian: &PopId, changed: &Capsules, now: Instant) {
-        let Some(mut feed) = self.core.guard.feeds.remove(guardian) else { return };
+        let Some(mut feed) = self.resources.guard.feeds.remove(guardian) else { return };
         if feed.reopen_at.is_some_and(|at| at <= now) {
             feed.reopen_at = None;
         }
-        let has_link = self.core.links.get(guardian) != Some(&LinkState::Down);
+        let has_link = self.resources.reaches(guardian);
         if feed.stream.is_none() && has_link && feed.reopen_at.is_none() {
             self.open_feed(guardian, &mut feed);
         }
@@ -172,22 +172,22 @@ impl Pop {
             self.fill(&stream, &mut feed, changed, now);
         }
         if feed.stream.is_some() || !feed.pending.is_empty() || !feed.gone.is_empty() {
-            self.core.guard.feeds.insert(guardian.clone(), feed);
+            self.resources.guard.feeds.insert(guardian.clone(), feed);
         }
     }
 
     /// All that this POP guards is said anew.
     fn open_feed(&mut self, guardian: &PopId, feed: &mut Feed) {
-        let own = &self.core.guard.own;
+        let own = &self.resources.guard.own;
         let theirs = own.iter().filter(|(_, own)| own.is_guarded_by(guardian));
         feed.pending = theirs.map(|(name, _)| *name).collect();
         (feed.in_flight, feed.window, feed.synced) = (0, 0, false);
         if feed.pending.is_empty() && feed.gone.is_empty() {
             return;
         }
-        let stream = self.core.open_guard_stream(guardian.clone());
-        let epoch = self.core.config.epoch.0;
-        say(&stream, Guarding::Open(GuardOpen { epoch }), &mut self.core);
+        let stream = self.resources.open_guard_stream(guardian.clone());
+        let epoch = self.resources.config.epoch.0;
+        say(&stream, Guarding::Open(GuardOpen { epoch }), &mut self.resources);
         feed.stream = Some(stream);
     }
 
@@ -198,31 +198,31 @@ impl Pop {
             feed.in_flight += 1;
             let half = Some(name.write());
             let taken_from = from.map_or_else(String::new, |from| from.as_str().to_owned());
-            say(stream, Guarding::End(CapsuleEnd { half, taken_from }), &mut self.core);
+            say(stream, Guarding::End(CapsuleEnd { half, taken_from }), &mut self.resources);
         }
         while feed.has_room()
             && let Some(name) = feed.pending.pop_first()
         {
             let Some(capsule) = self.capsule_of(name, changed, now) else { continue };
             let Some(capsule) = fit(capsule) else {
-                self.core.counters.refuse(Refusal::CapsuleTooLong);
+                self.resources.counters.refuse(Refusal::CapsuleTooLong);
                 continue;
             };
             feed.in_flight += 1;
-            self.core.counters.capsules_sent += 1;
-            say(stream, Guarding::Capsule(capsule), &mut self.core);
+            self.resources.counters.capsules_sent += 1;
+            say(stream, Guarding::Capsule(capsule), &mut self.resources);
         }
         if feed.pending.is_empty() && !std::mem::replace(&mut feed.synced, true) {
-            say(stream, Guarding::Synced(GuardSynced {}), &mut self.core);
+            say(stream, Guarding::Synced(GuardSynced {}), &mut self.resources);
             // What it said of these may have been lost with the stream before.
-            for (name, until) in self.core.guard.offered_to(&stream.peer) {
-                say(stream, handover(name, until, now), &mut self.core);
+            for (name, until) in self.resources.guard.offered_to(&stream.peer) {
+                say(stream, handover(name, until, now), &mut self.resources);
             }
         }
     }
 
     fn capsule_of(&self, name: Name, changed: &Capsules, now: Instant) -> Option<Capsule> {
-        let own = self.core.guard.own.get(&name)?;
+        let own = self.resources.guard.own.get(&name)?;
         let mut capsule = match changed.get(&own.key) {
             Some(capsule) => Capsule::clone(capsule),
             None => self.calls.get(&own.key)?.capsule()?,
@@ -243,14 +243,15 @@ impl Pop {
         ack: &CapsuleAck,
         now: Instant,
     ) {
-        if let Some(feed) = self.core.guard.feeds.get_mut(guardian) {
+        if let Some(feed) = self.resources.guard.feeds.get_mut(guardian) {
             feed.in_flight = feed.in_flight.saturating_sub(1);
             feed.window = ack.window;
             if !(feed.pending.is_empty() && feed.gone.is_empty()) {
-                self.core.guard.pump.insert(guardian.clone());
+                self.resources.guard.pump.insert(guardian.clone());
             }
         }
-        let own = Name::read(ack.half.as_ref()).and_then(|name| self.core.guard.own.get_mut(&name));
+        let own =
+            Name::read(ack.half.as_ref()).and_then(|name| self.resources.guard.own.get_mut(&name));
         let Some(own) = own.filter(|_| ack.version != 0) else { return };
         if let Some(keeper) = own.guardians.iter_mut().find(|keeper| keeper.pop == *guardian) {
             keeper.has = Some((ack.version, now));
@@ -269,10 +270,10 @@ impl Pop {
     ) -> Option<PopId> {
         let older = until.is_some();
         let stream = self.known_at(name, older)?;
-        if self.core.guard.own.contains_key(&name.other()) {
+        if self.resources.guard.own.contains_key(&name.other()) {
             self.known_at(name.other(), older).filter(|other| *other == stream)?;
         }
-        say(&stream, handover(name, until, now), &mut self.core);
+        say(&stream, handover(name, until, now), &mut self.resources);
         Some(stream.peer)
     }
 
@@ -285,13 +286,14 @@ impl Pop {
     /// was will do. That half changed when its peer was asked whether it lives, and nobody waits for a guardian's
     /// word about it; what we sent since is jumped over.
     fn known_at(&self, name: Name, older: bool) -> Option<CallStream> {
-        let own = self.core.guard.own.get(&name)?;
+        let own = self.resources.guard.own.get(&name)?;
         // The same for both halves of a call. Of a call with another POP nobody but that one: it has
         // the other half.
-        let local = self.core.guard.own.contains_key(&name.other());
+        let local = self.resources.guard.own.contains_key(&name.other());
         let may = |keeper: &&Keeper| local || own.chosen.1.as_ref() == Some(&keeper.pop);
-        let feed = |id: &PopId| self.core.guard.feeds.get(id).filter(|feed| feed.stream.is_some());
-        let stays = |keeper: &&Keeper| !self.core.guard.is_stopping(&keeper.pop, keeper.epoch);
+        let feed =
+            |id: &PopId| self.resources.guard.feeds.get(id).filter(|feed| feed.stream.is_some());
+        let stays = |keeper: &&Keeper| !self.resources.guard.is_stopping(&keeper.pop, keeper.epoch);
         let first = own
             .guardians
             .iter()
@@ -306,14 +308,14 @@ impl Pop {
 
     /// The stream to a guardian is gone.
     pub(in crate::pop) fn feed_lost(&mut self, guardian: &PopId, now: Instant) {
-        let guard = &mut self.core.guard;
+        let guard = &mut self.resources.guard;
         if let Some(feed) = guard.feeds.get_mut(guardian) {
             feed.stream = None;
             feed.reopen_at = Some(now + REOPEN);
             let theirs = guard.own.iter().filter(|(_, own)| own.is_guarded_by(guardian));
             feed.pending = theirs.map(|(name, _)| *name).collect();
         }
-        for own in self.core.guard.own.values_mut() {
+        for own in self.resources.guard.own.values_mut() {
             for keeper in own.guardians.iter_mut().filter(|keeper| keeper.pop == *guardian) {
                 keeper.has = None;
             }
@@ -321,7 +323,7 @@ impl Pop {
     }
 }
 
-impl Core {
+impl Resources {
     /// Who guards a half from now on; others that did shall forget it.
     fn guardians(
         &mut self,

@@ -12,7 +12,8 @@ use proto::time::{Duration, Instant};
 use super::feed::say;
 use super::{CAPSULE_BYTES_MAX, Owner, WINDOW, Ward, is_lost};
 use crate::call::{Kept, Name};
-use crate::pop::{CallStream, Initiator, Pop, PopCommand, Refusal};
+use crate::pop::Pop;
+use crate::resources::{CallStream, Initiator, Refusal, Resources};
 
 /// A POP that gave us a half asks for it within this, if it did not hear that we have it.
 const REMEMBER: Duration = Duration::from_secs(120);
@@ -28,19 +29,19 @@ pub(super) struct Incoming {
 impl Pop {
     /// A POP wants its halves guarded.
     pub(in crate::pop) fn guard_opened(&mut self, stream: CallStream, open: GuardOpen) {
-        let core = &mut self.core;
+        let resources = &mut self.resources;
         let epoch = Epoch(open.epoch);
-        if stream.initiator == Initiator::Local || is_lost(&core.view, &stream.peer, epoch) {
-            core.counters.refuse(Refusal::StaleEpoch);
-            core.commands.push_back(PopCommand::CloseStream { stream });
+        if stream.initiator == Initiator::Local || is_lost(&resources.view, &stream.peer, epoch) {
+            resources.counters.refuse(Refusal::StaleEpoch);
+            resources.close_stream(stream);
             return;
         }
-        if core.closing {
-            core.say_stopping(&stream);
+        if resources.is_closing() {
+            resources.say_stopping(&stream);
         }
         // One that is open yet is of a connection that is gone here, and not there.
-        core.guard.incoming.retain(|other, _| other.peer != stream.peer);
-        core.guard.incoming.insert(stream, Incoming { epoch, said: Some(BTreeSet::new()) });
+        resources.guard.incoming.retain(|other, _| other.peer != stream.peer);
+        resources.guard.incoming.insert(stream, Incoming { epoch, said: Some(BTreeSet::new()) });
     }
 
     /// On a stream of either direction.
@@ -50,59 +51,63 @@ impl Pop {
         message: GuardMessage,
         now: Instant,
     ) {
-        if let Some(guardian) = self.core.guard.fed(stream) {
+        if let Some(guardian) = self.resources.guard.fed(stream) {
             return match message.kind {
                 Some(Guarding::Ack(ack)) => self.capsule_acknowledged(&guardian, &ack, now),
                 Some(Guarding::Stopping(stopping)) => {
-                    self.core.guard.stopping.insert(guardian, Epoch(stopping.epoch));
+                    self.resources.guard.stopping.insert(guardian, Epoch(stopping.epoch));
                 }
                 Some(Guarding::Taken(taken)) => {
                     if let Some(name) = Name::read(taken.half.as_ref()) {
                         self.handed_over(name, taken.status, now);
                     }
                 }
-                _ => self.core.counters.refuse(Refusal::BadPeerMessage),
+                _ => self.resources.counters.refuse(Refusal::BadPeerMessage),
             };
         }
-        let Some(epoch) = self.core.guard.incoming.get(stream).map(|incoming| incoming.epoch)
+        let Some(epoch) = self.resources.guard.incoming.get(stream).map(|incoming| incoming.epoch)
         else {
-            return self.core.counters.refuse(Refusal::BadPeerMessage);
+            return self.resources.counters.refuse(Refusal::BadPeerMessage);
         };
         let pop = stream.peer.clone();
-        if is_lost(&self.core.view, &pop, epoch) {
+        if is_lost(&self.resources.view, &pop, epoch) {
             // Fenced since: what it says now may be of a call that is elsewhere.
-            return self.core.counters.refuse(Refusal::StaleEpoch);
+            return self.resources.counters.refuse(Refusal::StaleEpoch);
         }
         match message.kind {
             Some(Guarding::Capsule(bytes)) => self.hold(stream, (pop, epoch), bytes, now),
             Some(Guarding::End(end)) => {
                 let Some(name) = Name::read(end.half.as_ref()) else {
-                    return self.core.counters.refuse(Refusal::BadCapsule);
+                    return self.resources.counters.refuse(Refusal::BadCapsule);
                 };
                 let taken_from = PopId::new(&end.taken_from).ok();
-                self.core.guard.half_over(name, (&pop, epoch), taken_from.as_ref());
+                self.resources.guard.half_over(name, (&pop, epoch), taken_from.as_ref());
                 self.acknowledge(stream, end.half, 0);
             }
-            Some(Guarding::Synced(_)) => self.core.guard.sweep(stream),
+            Some(Guarding::Synced(_)) => self.resources.guard.sweep(stream),
             Some(Guarding::Handover(handover)) => match Name::read(handover.half.as_ref()) {
                 Some(name) => {
                     let within = Duration::from_millis(handover.within_ms.into());
                     let until = (!within.is_zero()).then(|| now + within);
                     self.take_asked(Owner { name, pop, epoch }, until, now);
                 }
-                None => self.core.counters.refuse(Refusal::BadCapsule),
+                None => self.resources.counters.refuse(Refusal::BadCapsule),
             },
             Some(
                 Guarding::Open(_) | Guarding::Ack(_) | Guarding::Taken(_) | Guarding::Stopping(_),
             )
             | None => {
-                self.core.counters.refuse(Refusal::BadPeerMessage);
+                self.resources.counters.refuse(Refusal::BadPeerMessage);
             }
         }
     }
 
     fn acknowledge(&mut self, stream: &CallStream, half: Option<HalfName>, version: u64) {
-        say(stream, Guarding::Ack(CapsuleAck { half, version, window: WINDOW }), &mut self.core);
+        say(
+            stream,
+            Guarding::Ack(CapsuleAck { half, version, window: WINDOW }),
+            &mut self.resources,
+        );
     }
 
     fn hold(
@@ -115,7 +120,7 @@ impl Pop {
         let capsule = Capsule::decode(bytes.as_slice()).unwrap_or_default();
         let (half, version) = (capsule.half.clone(), capsule.version);
         let bytes = Bytes::from(bytes);
-        let guard = &self.core.guard;
+        let guard = &self.resources.guard;
         let refused = match Kept::read(capsule, now) {
             None => Err(Refusal::BadCapsule),
             Some(_) if bytes.len() > CAPSULE_BYTES_MAX => Err(Refusal::CapsuleTooLong),
@@ -128,19 +133,19 @@ impl Pop {
         let owner = match refused {
             Ok(owner) => owner,
             Err(refusal) => {
-                self.core.counters.refuse(refusal);
+                self.resources.counters.refuse(refusal);
                 return self.acknowledge(stream, half, 0);
             }
         };
         // Who had it before is lost, or gave it away.
-        self.core.forget_lost(owner.name);
-        let guard = &mut self.core.guard;
+        self.resources.forget_lost(owner.name);
+        let guard = &mut self.resources.guard;
         if let Some(said) = guard.incoming.get_mut(stream).and_then(|i| i.said.as_mut()) {
             said.insert(owner.name);
         }
         let before = guard.ward(&owner);
         if before.is_some_and(|ward| ward.version > version) {
-            self.core.counters.refuse(Refusal::StaleCapsule);
+            self.resources.counters.refuse(Refusal::StaleCapsule);
             return self.acknowledge(stream, half, 0);
         }
         let over = before.and_then(|ward| ward.over);
@@ -149,7 +154,7 @@ impl Pop {
     }
 }
 
-impl super::super::core::Core {
+impl Resources {
     /// Another POP has this half by now, or had it: not those that are lost.
     pub(in crate::pop) fn forget_lost(&mut self, name: Name) {
         let Some(wards) = self.guard.held.get_mut(&name) else { return };

@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use proto::id::PopId;
 use proto::time::Instant;
 
-use crate::call::{Call, CallKey, Input, Kept, Place};
-use crate::pop::core::Core;
-use crate::pop::{Heritage, Pop, PopCommand};
+use crate::call::{Call, Input, Kept, Place};
+use crate::pop::Pop;
+use crate::resources::{CallKey, PopCommand, Resources};
 use crate::sip::Flow;
 
 /// What there is of the addresses of a POP.
@@ -29,22 +29,16 @@ pub(crate) enum Hold {
 /// By POP; as many as the configuration names, at most.
 pub(crate) type Heirlooms = BTreeMap<PopId, Hold>;
 
-impl Heritage {
-    fn has(&self, flow: &Flow) -> bool {
-        self.sip.contains(&(flow.transport, flow.local))
-    }
-}
-
 impl Pop {
     /// POPs whose addresses are in use here.
     pub fn inherited(&self) -> Vec<PopId> {
-        let held = self.core.heirlooms.iter().filter(|(_, hold)| **hold != Hold::Refused);
+        let held = self.resources.heirlooms.iter().filter(|(_, hold)| **hold != Hold::Refused);
         held.map(|(pop, _)| pop.clone()).collect()
     }
 
     /// The SIP addresses of a lost POP cannot be had.
     pub fn handle_not_inherited(&mut self, pop: &PopId, now: Instant) {
-        if let Some(hold) = self.core.heirlooms.get_mut(pop) {
+        if let Some(hold) = self.resources.heirlooms.get_mut(pop) {
             *hold = Hold::Refused;
             self.send_home(pop, now);
             self.settle(now);
@@ -53,21 +47,21 @@ impl Pop {
 
     /// Takes the addresses of POPs that are lost, and leaves those of POPs that are back.
     pub(super) fn inherit(&mut self, now: Instant) {
-        for heritage in self.core.config.inherit.clone() {
-            let core = &mut self.core;
+        for heritage in self.resources.config.inherit.clone() {
+            let resources = &mut self.resources;
             let pop = heritage.pop.clone();
-            let is_lost = core.view.pop(&pop).is_some_and(|known| known.fenced);
-            match (is_lost, core.heirlooms.get(&pop)) {
+            let is_lost = resources.view.pop(&pop).is_some_and(|known| known.fenced);
+            match (is_lost, resources.heirlooms.get(&pop)) {
                 (true, None) => {
-                    core.heirlooms.insert(pop, Hold::Ours);
-                    core.commands.push_back(PopCommand::Inherit(heritage));
+                    resources.heirlooms.insert(pop, Hold::Ours);
+                    resources.command(PopCommand::Inherit(heritage));
                 }
-                (true, Some(Hold::Returning)) => _ = core.heirlooms.insert(pop, Hold::Ours),
+                (true, Some(Hold::Returning)) => _ = resources.heirlooms.insert(pop, Hold::Ours),
                 (false, Some(Hold::Ours)) => {
-                    core.heirlooms.insert(pop.clone(), Hold::Returning);
+                    resources.heirlooms.insert(pop.clone(), Hold::Returning);
                     self.send_home(&pop, now);
                 }
-                (false, Some(Hold::Refused)) => _ = core.heirlooms.remove(&pop),
+                (false, Some(Hold::Refused)) => _ = resources.heirlooms.remove(&pop),
                 (true, Some(Hold::Ours | Hold::Refused))
                 | (false, None | Some(Hold::Returning)) => {}
             }
@@ -76,7 +70,7 @@ impl Pop {
 
     /// The calls at the addresses of this POP, and those that are leaving them.
     fn guests(&self, pop: &PopId) -> Vec<CallKey> {
-        let heritage = self.core.config.inherit.iter().find(|heritage| heritage.pop == *pop);
+        let heritage = self.resources.config.inherit.iter().find(|heritage| heritage.pop == *pop);
         let is_there = |flow: &Flow| heritage.is_some_and(|heritage| heritage.has(flow));
         let leaves =
             |call: &Call| call.is_moving() && call.half.record.moved_from.as_ref() == Some(pop);
@@ -88,7 +82,7 @@ impl Pop {
     fn send_home(&mut self, pop: &PopId, now: Instant) {
         for key in self.guests(pop) {
             let Some(call) = self.calls.get(&key) else { continue };
-            let at = self.core.pace(call.half.leg.trunk.clone(), now);
+            let at = self.resources.pace(call.half.leg.trunk.clone(), now);
             self.deliver(key, Input::Home(at), now);
         }
     }
@@ -97,18 +91,20 @@ impl Pop {
     pub(in crate::pop) fn let_go(&mut self) {
         let is_left = |(_, hold): &(&PopId, &Hold)| **hold == Hold::Returning;
         let returning: Vec<PopId> =
-            self.core.heirlooms.iter().filter(is_left).map(|(pop, _)| pop.clone()).collect();
+            self.resources.heirlooms.iter().filter(is_left).map(|(pop, _)| pop.clone()).collect();
         for pop in returning.iter().filter(|pop| self.guests(pop).is_empty()).collect::<Vec<_>>() {
-            self.core.disinherit(pop);
+            self.resources.disinherit(pop);
         }
     }
 }
 
-impl Core {
+impl Resources {
     fn disinherit(&mut self, pop: &PopId) {
         let heritage = self.config.inherit.iter().find(|heritage| heritage.pop == *pop);
-        if self.heirlooms.remove(pop).is_some_and(|hold| hold != Hold::Refused) {
-            self.commands.extend(heritage.cloned().map(PopCommand::Disinherit));
+        if self.heirlooms.remove(pop).is_some_and(|hold| hold != Hold::Refused)
+            && let Some(heritage) = heritage.cloned()
+        {
+            self.command(PopCommand::Disinherit(heritage));
         }
     }
 
@@ -127,12 +123,5 @@ impl Core {
             && heritage.media.all().any(|media| media == place.media.ip())
             && self.heirlooms.get(from) == Some(&Hold::Ours);
         is_there.then(|| place.clone())
-    }
-
-    /// A call of ours may come to the address of a lost POP: it goes on at our own.
-    pub(crate) fn at_home(&self, flow: Flow) -> Flow {
-        let is_away = self.config.inherit.iter().any(|heritage| heritage.has(&flow));
-        let home = self.local_sip(flow.transport, flow.remote.ip()).filter(|_| is_away);
-        Flow { local: home.unwrap_or(flow.local), ..flow }
     }
 }

@@ -37,17 +37,17 @@ use proto::call::Capsule;
 use proto::id::{Epoch, PopId, TrunkId};
 use proto::time::Instant;
 
-use super::CallStream;
-use crate::call::{Arrived, CallKey, EndCause, Name};
+use crate::call::{Arrived, Name};
+use crate::resources::{CallKey, CallStream, EndCause};
 use crate::view::View;
-
-pub use abort::Takeover;
 use drain::Handing;
 use feed::{Feed, Own};
 use hold::Incoming;
+
+pub use abort::Takeover;
 pub(crate) use inherit::Heirlooms;
-pub use notice::Notice;
-pub use outlook::{Accepted, Obstacle};
+
+pub use outlook::{Accepted, Guardian, Obstacle};
 
 /// A capsule has about 1.2 KiB; a longer one is refused.
 pub(crate) const CAPSULE_BYTES_MAX: usize = 4_096;

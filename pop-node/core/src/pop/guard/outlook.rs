@@ -3,11 +3,12 @@
 use std::fmt;
 
 use proto::id::{PopId, TrunkId};
+use proto::time::Instant;
 
 use super::drain::Handing;
 use super::feed::trunks;
-use crate::call::{Call, Name};
-use crate::pop::{Guardian, Phase, Pop};
+use crate::call::{Call, Name, Phase};
+use crate::pop::Pop;
 use crate::view::View;
 
 /// Whether a carrier goes on with a call at a POP's address, as far as its trunk says. Best first.
@@ -47,6 +48,19 @@ impl Accepted {
 pub(super) fn lacks_tls(view: &View, trunk: &TrunkId, pop: &PopId) -> bool {
     view.trunk(trunk).is_some_and(|trunk| trunk.transport() == proto::control::Transport::Tls)
         && view.pop(pop).is_some_and(|pop| !proto::profile::tls::is_spoken_by(pop))
+}
+
+/// A POP that guards a call.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Guardian {
+    /// Which.
+    pub pop: PopId,
+    /// It has the call as it is now.
+    pub fresh: bool,
+    /// Whether the carriers of the call at this POP would go on there.
+    pub accepted: Accepted,
+    /// When it last said that it has it, as it was then.
+    pub since: Option<Instant>,
 }
 
 /// Why a call is still at a POP that is drained.
@@ -92,23 +106,23 @@ impl fmt::Display for Obstacle {
 impl Pop {
     /// Who would take this call over if this POP were lost.
     pub(in crate::pop) fn guardians_of(&self, call: &Call) -> Vec<Guardian> {
-        let (config, trunks) = (&self.core.config, trunks(&self.calls, call.half.key));
+        let (config, trunks) = (&self.resources.config, trunks(&self.calls, call.half.key));
         // An heir goes on at our address, unless it has to tell the carrier of a new key or port.
-        let other = self.core.guard.halves.get(&Name::of(&call.half).other());
+        let other = self.resources.guard.halves.get(&Name::of(&call.half).other());
         let other = other.and_then(|key| self.calls.get(key));
         let encrypted = call.half.leg.is_encrypted()
             || other.is_some_and(|other| other.half.leg.is_encrypted());
         let heir = config.heir.as_ref().filter(|_| !config.media_shared && !encrypted);
-        self.core.guard.guardians(Name::of(&call.half), |pop| match heir == Some(pop) {
+        self.resources.guard.guardians(Name::of(&call.half), |pop| match heir == Some(pop) {
             true => Accepted::Yes,
-            false => Accepted::by_all(&self.core.view, &trunks, pop),
+            false => Accepted::by_all(&self.resources.view, &trunks, pop),
         })
     }
 
     /// What keeps this call here, if this POP is drained.
     pub(in crate::pop) fn obstacle(&self, call: &Call, guardians: &[Guardian]) -> Option<Obstacle> {
-        let (core, name) = (&self.core, Name::of(&call.half));
-        if !core.is_draining() {
+        let (resources, name) = (&self.resources, Name::of(&call.half));
+        if !resources.is_draining() {
             return None;
         }
         match call.phase() {
@@ -118,8 +132,9 @@ impl Pop {
         }
         let (taker, trunks) = (self.taker(name, true), trunks(&self.calls, call.half.key));
         let next = taker.as_ref().or(call.half.peer()).or(guardians.first().map(|one| &one.pop));
-        let refused = next.filter(|pop| Accepted::by_all(&core.view, &trunks, pop) == Accepted::No);
-        Some(match (refused, &call.half.failed_move, core.guard.handing.get(&name)) {
+        let refused =
+            next.filter(|pop| Accepted::by_all(&resources.view, &trunks, pop) == Accepted::No);
+        Some(match (refused, &call.half.failed_move, resources.guard.handing.get(&name)) {
             (Some(pop), ..) => Obstacle::NotAccepted(pop.clone()),
             (_, Some((pop, status)), _) => Obstacle::Failed(pop.clone(), *status),
             (.., Some(Handing::Offered(_, pop))) => Obstacle::Pending(pop.clone()),

@@ -8,10 +8,9 @@ use proto::id::{CallId, Epoch, PopId};
 use proto::time::{Duration, Instant};
 
 use super::is_lost;
-use crate::call::{Call, CallKey, EndCause, Half, Input, Link, Name, Side};
-use crate::pop::core::Core;
-use crate::pop::index::Handle;
-use crate::pop::{CallStream, Pop, PopCommand, Refusal};
+use crate::call::{Call, Half, Input, Name, Side};
+use crate::pop::Pop;
+use crate::resources::{CallKey, CallStream, EndCause, Handle, Link, Refusal, Resources};
 
 /// So long after a restart, other POPs may not have acted on the new epoch yet.
 const RESTART: Duration = Duration::from_secs(60);
@@ -36,8 +35,8 @@ impl Pop {
     /// Opens a stream to the other half of a call.
     pub(super) fn look_for_other(&mut self, key: CallKey, peer: &PopId) {
         let Some(call) = self.calls.get_mut(&key) else { return };
-        let link = self.core.open_stream(key, peer.clone());
-        self.core.send(&link, Kind::Rejoin(rejoin(&call.half, self.core.config.epoch)));
+        let link = self.resources.open_stream(key, peer.clone());
+        self.resources.send(&link, Kind::Rejoin(rejoin(&call.half, self.resources.config.epoch)));
         call.half.link = Some(link);
     }
 
@@ -51,28 +50,28 @@ impl Pop {
         let side = if rejoin.egress { Side::Egress } else { Side::Ingress };
         let theirs = CallId::from_slice(&rejoin.call_id).map(|call_id| Name { call_id, side });
         let name = theirs.map(Name::other);
-        let stale = is_lost(&self.core.view, &stream.peer, Epoch(rejoin.epoch));
-        let gave = theirs.is_some_and(|theirs| self.core.guard.has_come(theirs, &stream.peer));
+        let stale = is_lost(&self.resources.view, &stream.peer, Epoch(rejoin.epoch));
+        let gave = theirs.is_some_and(|theirs| self.resources.guard.has_come(theirs, &stream.peer));
         if stale || gave {
             // The half is its guardians' by now, or ours, and so is its record.
             if stale {
-                self.core.counters.refuse(Refusal::StaleEpoch);
+                self.resources.counters.refuse(Refusal::StaleEpoch);
             }
-            self.core.send(&Link::Remote(stream.clone()), Kind::Moved(CallMoved {}));
-            self.core.commands.push_back(PopCommand::CloseStream { stream });
+            self.resources.send(&Link::Remote(stream.clone()), Kind::Moved(CallMoved {}));
+            self.resources.close_stream(stream);
             return;
         }
         let taken_from = PopId::new(&rejoin.taken_from).ok();
         if let (true, Some(theirs), Some(from)) = (rejoin.declined, theirs, &taken_from)
-            && self.core.guard.decline(theirs, from, &stream.peer)
+            && self.resources.guard.decline(theirs, from, &stream.peer)
         {
-            self.core.commands.push_back(PopCommand::CloseStream { stream });
+            self.resources.close_stream(stream);
             return;
         }
-        let key = name.and_then(|name| self.core.guard.halves.get(&name).copied());
+        let key = name.and_then(|name| self.resources.guard.halves.get(&name).copied());
         let link = Link::Remote(stream.clone());
         let call = key.and_then(|key| Some((key, self.calls.get_mut(&key)?)));
-        let guard = &self.core.guard;
+        let guard = &self.resources.guard;
         // Who was to take the half over from where it was.
         let took = |from: &PopId| {
             taken_from.as_ref() == Some(from)
@@ -83,37 +82,37 @@ impl Pop {
         };
         let Some((key, call)) = call.filter(|(_, call)| is_it(call)) else {
             // Ended, or moved: that one has not heard of it.
-            if self.core.would_know(name, now) {
+            if self.resources.would_know(name, now) {
                 let reason = "link_lost".to_owned();
                 let bye = CallBye { status: 481, reason, ..CallBye::default() };
-                self.core.send(&link, Kind::Bye(bye));
+                self.resources.send(&link, Kind::Bye(bye));
             }
-            self.core.commands.push_back(PopCommand::CloseStream { stream });
+            self.resources.close_stream(stream);
             return;
         };
         let asked = matches!(&call.half.link, Some(Link::Remote(own)) if own.peer == stream.peer);
         if asked && call.is_orphan() && call.half.side == Side::Ingress {
             // Each looks for the other one, as our answer to an heir was lost: ours is the stream that stays.
-            self.core.commands.push_back(PopCommand::CloseStream { stream });
+            self.resources.close_stream(stream);
             return;
         }
-        call.half.drop_link(&mut self.core);
+        call.half.drop_link(&mut self.resources);
         if call.half.record.peer.as_ref() != Some(&stream.peer) {
-            call.follow(stream.peer.clone(), &mut self.core, now);
+            call.follow(stream.peer.clone(), &mut self.resources, now);
             for (name, from) in theirs.into_iter().zip(&taken_from) {
-                self.core.guard.release(name, from);
+                self.resources.guard.release(name, from);
             }
         }
-        self.core.index.add(Handle::Stream(stream), key);
+        self.resources.index.add(Handle::Stream(stream), key);
         call.half.link = Some(link);
-        let answer = self::rejoin(&call.half, self.core.config.epoch);
-        call.half.tell(Kind::Rejoin(answer), &mut self.core);
-        self.core.counters.calls_rejoined += 1;
+        let answer = self::rejoin(&call.half, self.resources.config.epoch);
+        call.half.tell(Kind::Rejoin(answer), &mut self.resources);
+        self.resources.counters.calls_rejoined += 1;
         self.deliver(key, Input::Far(Kind::Rejoin(rejoin.clone())), now);
     }
 }
 
-impl Core {
+impl Resources {
     /// Whether a half that is not here is over. A new process cannot tell: the half may have been at the one
     /// before it, and whoever asks is about to take it over.
     fn would_know(&self, name: Option<Name>, now: Instant) -> bool {

@@ -10,9 +10,9 @@ use proto::time::{Duration, Instant};
 
 use super::drain::Handing;
 use super::takeover::is_urgent;
-use crate::call::{CallKey, Input, Kept, LAST_CHANCE, Name};
+use crate::call::{Input, Kept, LAST_CHANCE, Name};
 use crate::pop::Pop;
-use crate::pop::core::Core;
+use crate::resources::{CallKey, Resources};
 
 /// The words to the guardian and back take less.
 const WORDS: Duration = Duration::from_secs(2);
@@ -23,7 +23,7 @@ impl Pop {
     /// The peer of this half answers nothing: another POP may reach it.
     pub(in crate::pop) fn rescue(&mut self, key: CallKey, now: Instant) {
         let Some(name) = self.calls.get(&key).map(|call| Name::of(&call.half)) else { return };
-        if self.core.guard.is_offered(name) {
+        if self.resources.guard.is_offered(name) {
             // With the other half of its call, or as we are drained.
             return;
         }
@@ -33,7 +33,7 @@ impl Pop {
         let until = now + LAST_CHANCE.saturating_sub(WORDS);
         for half in [name, name.other()] {
             if let Some(guardian) = self.hand_over(half, Some(until), now) {
-                self.core.guard.handing.insert(half, Handing::Last(until, guardian));
+                self.resources.guard.handing.insert(half, Handing::Last(until, guardian));
             }
         }
     }
@@ -41,12 +41,12 @@ impl Pop {
     /// One that may be gone soon, or is to take no calls, is no help.
     fn has_fit_taker(&self, name: Name) -> bool {
         let taker = self.taker(name, true);
-        let known = taker.and_then(|taker| self.core.view.pop(&taker));
+        let known = taker.and_then(|taker| self.resources.view.pop(&taker));
         known.is_some_and(|pop| !(pop.cordoned || pop.draining || pop.expired || pop.fenced))
     }
 }
 
-impl Core {
+impl Resources {
     /// Whether the peer of a half can be called over before its POP ends the call. If that POP was asked
     /// to take the other half, neither reaches both peers.
     pub(super) fn can_rescue(&self, kept: &Kept, until: Instant, now: Instant) -> bool {

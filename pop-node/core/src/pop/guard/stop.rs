@@ -18,10 +18,10 @@ use proto::time::{Duration, Instant};
 
 use super::drain::Handing;
 use super::feed::say;
-use super::{Accepted, Notice, is_lost};
-use crate::call::{Call, CallKey, Input, Name};
-use crate::pop::core::Core;
-use crate::pop::{CallStream, LinkState, Phase, Pop};
+use super::{Accepted, is_lost};
+use crate::call::{Call, Input, Name, Phase};
+use crate::pop::Pop;
+use crate::resources::{CallKey, CallStream, Notice, Resources};
 
 /// Between two looks at what is left.
 const ROUND: Duration = Duration::from_millis(20);
@@ -48,52 +48,54 @@ impl Pop {
     /// Refuses new calls and moves the others away, for `limit` at most; done when
     /// [`is_stopped`](Self::is_stopped).
     pub fn stop(&mut self, limit: Duration, now: Instant) {
-        if std::mem::replace(&mut self.core.closing, true) {
+        if self.resources.is_closing() {
             return;
         }
-        let guard = &mut self.core.guard;
+        self.resources.begin_closing();
+        let guard = &mut self.resources.guard;
         (guard.stop, guard.stop_at) = (Some(Stop::Draining { until: now + limit }), Some(now));
         // A peer that did not follow in an earlier drain gets a last chance.
         guard.handing.retain(|_, handing| !matches!(handing, Handing::Refused(_)));
         let streams: Vec<CallStream> = guard.incoming.keys().cloned().collect();
         for stream in &streams {
-            self.core.say_stopping(stream);
+            self.resources.say_stopping(stream);
         }
     }
 
     /// Whether it was told to stop.
     pub fn is_stopping(&self) -> bool {
-        self.core.closing
+        self.resources.is_closing()
     }
 
     /// The process may end. It need not wait for transactions that only absorb retransmissions.
     pub fn is_stopped(&self) -> bool {
-        self.core.guard.stop == Some(Stop::Stopped) && self.core.commands.is_empty()
+        self.resources.guard.stop == Some(Stop::Stopped) && !self.resources.has_commands()
     }
 
     /// Goes on with stopping. Only the timer leads here: a process that stood still gets no timeouts until it
     /// knows whether its calls are still its own.
     pub(in crate::pop) fn go_on_stopping(&mut self, now: Instant) {
-        if self.core.guard.stop_at.is_none_or(|at| at > now) {
+        if self.resources.guard.stop_at.is_none_or(|at| at > now) {
             return;
         }
-        self.core.guard.stop_at = Some(now + ROUND);
-        match self.core.guard.stop {
+        self.resources.guard.stop_at = Some(now + ROUND);
+        match self.resources.guard.stop {
             Some(Stop::Draining { until }) if until <= now || !self.is_worth_waiting(now) => {
-                self.core.guard.stop = Some(Stop::Ending { until: now + ENDING });
+                self.resources.guard.stop = Some(Stop::Ending { until: now + ENDING });
                 let calls = self.active_calls();
                 self.end_unguarded(now);
                 if calls > 0 {
-                    let (left, quorum) = (self.active_calls(), self.core.has_quorum(now));
+                    let (left, quorum) = (self.active_calls(), self.resources.has_quorum(now));
                     let ended = calls.saturating_sub(left);
-                    self.core.notice(Notice::NotDrained { left, ended, quorum });
+                    self.resources.notice(Notice::NotDrained { left, ended, quorum });
                 }
             }
             Some(Stop::Ending { until }) => {
                 // A guardian may have gone meanwhile.
                 self.end_unguarded(now);
                 if until <= now || self.has_said_all() {
-                    (self.core.guard.stop, self.core.guard.stop_at) = (Some(Stop::Stopped), None);
+                    (self.resources.guard.stop, self.resources.guard.stop_at) =
+                        (Some(Stop::Stopped), None);
                 }
             }
             Some(Stop::Draining { .. } | Stop::Stopped) | None => {}
@@ -101,20 +103,21 @@ impl Pop {
     }
 
     fn is_worth_waiting(&self, now: Instant) -> bool {
-        let core = &self.core;
-        let may_move = self.active_calls() > 0 && core.another_stays(now);
-        core.guard.registered && (may_move || core.has_quorum(now) && core.awaits_verdict())
+        let resources = &self.resources;
+        let may_move = self.active_calls() > 0 && resources.another_stays(now);
+        resources.guard.registered
+            && (may_move || resources.has_quorum(now) && resources.awaits_verdict())
     }
 
     /// Ends all halves that no other POP would go on with.
     fn end_unguarded(&mut self, now: Instant) {
-        let core = &self.core;
+        let resources = &self.resources;
         // Nobody takes over before a majority of the control nodes has found this POP lost.
-        let may_leave = core.has_quorum(now) && core.another_stays(now);
+        let may_leave = resources.has_quorum(now) && resources.another_stays(now);
         let goes_on = |call: &Call| {
             // One that waits for its other half still belongs to the POP it comes from.
-            core.guard.waiting.contains_key(&Name::of(&call.half))
-                || may_leave && (self.has_successor(call) || call.is_others(&core.config.id))
+            resources.guard.waiting.contains_key(&Name::of(&call.half))
+                || may_leave && (self.has_successor(call) || call.is_others(&resources.config.id))
         };
         let ends = |call: &Call| call.phase() != Phase::Ending && !goes_on(call);
         let keys: Vec<CallKey> =
@@ -127,8 +130,8 @@ impl Pop {
 
     /// A guardian that stays has this half, and its carrier is not known to refuse that POP.
     fn has_successor(&self, call: &Call) -> bool {
-        let mut keepers = self.core.guard.keepers(Name::of(&call.half));
-        keepers.find(|(pop, epoch)| self.core.stays(pop, *epoch)).is_some_and(|(pop, _)| {
+        let mut keepers = self.resources.guard.keepers(Name::of(&call.half));
+        keepers.find(|(pop, epoch)| self.resources.stays(pop, *epoch)).is_some_and(|(pop, _)| {
             self.guardians_of(call)
                 .iter()
                 .any(|one| one.pop == *pop && one.accepted != Accepted::No)
@@ -138,16 +141,20 @@ impl Pop {
     /// BYEs are answered, records written, and guardians up to date: one that missed the end of a call would
     /// take it over, and write a second record.
     fn has_said_all(&self) -> bool {
-        let core = &self.core;
+        let resources = &self.resources;
         self.calls.values().all(|call| call.phase() == Phase::Answered)
-            && core.farewells.is_empty()
-            && core.records.is_empty()
-            && core.guard.dirty.is_empty()
-            && core.guard.feeds.iter().all(|(pop, feed)| !feed.is_busy() || !core.reaches(pop))
+            && resources.farewells.is_empty()
+            && resources.records.is_empty()
+            && resources.guard.dirty.is_empty()
+            && resources
+                .guard
+                .feeds
+                .iter()
+                .all(|(pop, feed)| !feed.is_busy() || !resources.reaches(pop))
     }
 }
 
-impl Core {
+impl Resources {
     /// Tells a POP whose halves are guarded here not to count on this one.
     pub(super) fn say_stopping(&mut self, stream: &CallStream) {
         let epoch = self.config.epoch.0;
@@ -156,10 +163,6 @@ impl Core {
 
     fn has_quorum(&self, now: Instant) -> bool {
         self.guard.last_lease.is_some_and(|until| now.since(until) < LAPSE)
-    }
-
-    fn reaches(&self, pop: &PopId) -> bool {
-        self.links.get(pop) != Some(&LinkState::Down)
     }
 
     /// As far as is known here, this process runs and will go on running.

@@ -12,12 +12,10 @@ use proto::time::{Duration, Instant};
 use super::drain::AGAIN;
 use super::feed::say;
 use super::{Owner, is_lost, successor};
-use crate::call::{
-    Arrived, Call, CallKey, EndCause, Input, Kept, Name, Place, Record, Taking, farewell,
-};
+use crate::call::{Arrived, Call, Input, Kept, Name, Place, Taking, farewell};
 use crate::media::Lane;
-use crate::pop::core::Core;
-use crate::pop::{Pop, PopCommand};
+use crate::pop::Pop;
+use crate::resources::{CallKey, EndCause, Record, Resources};
 
 /// A lost POP's half that another guardian should have taken is forgotten after this, and after what it
 /// may wait there for its turn.
@@ -65,22 +63,24 @@ impl Pop {
     /// No node can have found us lost before `until`: until then we may take over from others. A
     /// POP that slept, or is cut off, may be lost itself and not know it.
     pub fn handle_lease(&mut self, until: Instant, now: Instant) {
-        self.core.guard.lease = Some(until);
+        self.resources.guard.lease = Some(until);
         if until > now {
-            self.core.guard.last_lease = Some(until);
+            self.resources.guard.last_lease = Some(until);
         }
         self.settle(now);
     }
 
     /// Finds halves that lost their POP, and takes those that are ours to take.
     pub(in crate::pop) fn take_over(&mut self, now: Instant) {
-        if !self.core.guard.stale || self.core.guard.lease.is_none_or(|until| until <= now) {
+        if !self.resources.guard.stale
+            || self.resources.guard.lease.is_none_or(|until| until <= now)
+        {
             return;
         }
-        self.core.guard.stale = false;
-        let keys: Vec<CallKey> = self.core.guard.names.keys().copied().collect();
-        self.core.guard.dirty.extend(keys);
-        if self.core.fenced {
+        self.resources.guard.stale = false;
+        let keys: Vec<CallKey> = self.resources.guard.names.keys().copied().collect();
+        self.resources.guard.dirty.extend(keys);
+        if self.resources.is_fenced() {
             return;
         }
         self.inherit(now);
@@ -97,11 +97,11 @@ impl Pop {
             let started = halves.iter().map(|due| due.kept.record.started).min();
             (!halves.iter().any(|due| is_urgent(&due.kept.record)), started)
         });
-        self.core.notice_takeover(calls.iter().flatten().map(|due| &due.owner));
+        self.resources.notice_takeover(calls.iter().flatten().map(|due| &due.owner));
         for halves in calls {
             self.take_call(halves, now);
         }
-        let (guard, view) = (&mut self.core.guard, &self.core.view);
+        let (guard, view) = (&mut self.resources.guard, &self.resources.view);
         guard
             .feeds
             .retain(|id, feed| feed.is_open() || view.pop(id).is_some_and(|pop| !pop.fenced));
@@ -110,9 +110,10 @@ impl Pop {
 
     /// Calls that wait for a lost POP to set them up, or that nobody guards, need not wait.
     fn leave_lost(&mut self, now: Instant) {
-        let lost = self.core.view.pops().filter(|(_, pop)| pop.fenced).map(|(id, _)| id.clone());
+        let lost =
+            self.resources.view.pops().filter(|(_, pop)| pop.fenced).map(|(id, _)| id.clone());
         for pop in lost.collect::<Vec<_>>() {
-            for key in self.core.index.with_peer(&pop) {
+            for key in self.resources.index.with_peer(&pop) {
                 self.deliver(key, Input::FarLost, now);
             }
             self.leave_unjoined(&pop, now);
@@ -121,7 +122,7 @@ impl Pop {
 
     /// Halves of which we are the heir, and whose other half is lost before it heard so: others guard both.
     fn leave_unjoined(&mut self, peer: &PopId, now: Instant) {
-        let (view, own) = (&self.core.view, &self.core.config.id);
+        let (view, own) = (&self.resources.view, &self.resources.config.id);
         let is_others = |call: &Call| {
             let (_, guardians) = call.unjoined().filter(|(of, _)| *of == peer)?;
             Some(successor(view, guardians, Some(peer)).is_some_and(|(id, _)| id != own))
@@ -135,9 +136,9 @@ impl Pop {
 
     fn found_lost(&mut self, now: Instant) -> Vec<Owner> {
         // All that a POP guards may be of one trunk.
-        let halves = u32::try_from(self.core.guard.wards_max).unwrap_or(u32::MAX);
-        let forget = FORGET + self.core.gap() * halves;
-        let (guard, view) = (&mut self.core.guard, &self.core.view);
+        let halves = u32::try_from(self.resources.guard.wards_max).unwrap_or(u32::MAX);
+        let forget = FORGET + self.resources.gap() * halves;
+        let (guard, view) = (&mut self.resources.guard, &self.resources.view);
         let mut lost = Vec::new();
         guard.retain(|owner, ward| {
             if !is_lost(view, &owner.pop, owner.epoch) {
@@ -151,13 +152,14 @@ impl Pop {
 
     /// Ours to take: all that come before us are lost.
     fn is_due(&self, owner: Owner) -> Option<Due> {
-        let (core, ward) = (&self.core, self.core.guard.ward(&owner)?);
+        let (resources, ward) = (&self.resources, self.resources.guard.ward(&owner)?);
         let kept = Kept::read(Capsule::decode(ward.bytes.clone()).ok()?, ward.at)?;
         let declined = |(id, _): &(PopId, Epoch)| ward.declined.as_ref() == Some(id);
         let left: Vec<_> = kept.guardians.iter().filter(|one| !declined(one)).cloned().collect();
-        let first = successor(&core.view, &left, kept.peer.as_ref());
-        let ours =
-            first.is_some_and(|(id, epoch)| *id == core.config.id && *epoch == core.config.epoch);
+        let first = successor(&resources.view, &left, kept.peer.as_ref());
+        let ours = first.is_some_and(|(id, epoch)| {
+            *id == resources.config.id && *epoch == resources.config.epoch
+        });
         let (over, said) = (ward.over, ward.at);
         ours.then_some(Due { owner, kept, over, said })
     }
@@ -167,13 +169,13 @@ impl Pop {
         let mut here: Vec<(Name, CallKey, LegId)> = Vec::new();
         let (mut over, mut due) = (None, Vec::new());
         for half in halves {
-            self.core.guard.held.remove(&half.owner.name);
+            self.resources.guard.held.remove(&half.owner.name);
             over = over.or(half.over);
             match self.half(half.owner.name) {
                 // Its POP asked for it while it lived: now it is ours.
                 Some(taken) => {
                     self.keep_asked(taken.1);
-                    self.core.guard.stays(taken.0);
+                    self.resources.guard.stays(taken.0);
                     here.push(taken);
                 }
                 None => due.push(half),
@@ -185,20 +187,20 @@ impl Pop {
             here.extend(self.half(name.other()));
         }
         let far = due.first().filter(|_| names.len() == 1 && here.is_empty() && over.is_none());
-        let far = far.and_then(|half| Some((self.core.far_of(&half.kept)?, half.kept.lane)));
+        let far = far.and_then(|half| Some((self.resources.far_of(&half.kept)?, half.kept.lane)));
         let lane = here.first().map(|half| Lane::of(half.2)).or(far.as_ref().map(|far| far.1));
-        let lane = lane.unwrap_or_else(|| self.core.ports.idlest());
+        let lane = lane.unwrap_or_else(|| self.resources.ports.idlest());
         let far = far.map(|(far, _)| far);
         let whole = far.is_some() || due.len() + here.len() == 2 && over.is_none();
         for Due { owner, kept, over, .. } in due {
             if !whole {
-                let own = self.core.config.id.clone();
-                self.core.guard.taken((owner.name, &owner.pop), &kept.guardians, &own);
+                let own = self.resources.config.id.clone();
+                self.resources.guard.taken((owner.name, &owner.pop), &kept.guardians, &own);
                 self.part(owner, kept, over.unwrap_or(EndCause::LinkLost), now);
                 continue;
             }
             let name = owner.name;
-            let place = self.core.place(&owner.pop, &kept);
+            let place = self.resources.place(&owner.pop, &kept);
             let at = match &place {
                 Some(_) => now,
                 None => self.pace(&kept, now),
@@ -229,7 +231,7 @@ impl Pop {
 
     /// A half of ours, with its leg.
     fn half(&self, name: Name) -> Option<(Name, CallKey, LegId)> {
-        let key = *self.core.guard.halves.get(&name)?;
+        let key = *self.resources.guard.halves.get(&name)?;
         Some((name, key, self.calls.get(&key)?.half.leg.id))
     }
 
@@ -239,35 +241,43 @@ impl Pop {
         How { lane, at, asked, until, far, place }: How,
         now: Instant,
     ) -> Option<(CallKey, LegId)> {
-        let core = &mut self.core;
-        let (key, leg) = (core.new_key(), core.new_leg(lane));
+        let resources = &mut self.resources;
+        let (key, leg) = (resources.ids.new_key(), resources.ids.new_leg(lane));
         let (from, peer) = (owner.pop, far.clone());
         let taking = Taking { key, leg, from: from.clone(), at, asked, until, far, place };
-        core.counters.halves_taken += 1;
-        match Call::adopt(kept.clone(), taking, core, now) {
+        resources.counters.halves_taken += 1;
+        match Call::adopt(kept.clone(), taking, resources, now) {
             Some(call) => {
                 self.keep(key, Box::new(call));
                 Some((key, leg))
             }
             None if asked => {
-                core.index.forget(key);
+                resources.index.forget(key);
                 let (took, last) = (Duration::ZERO, until.is_some());
                 let (name, status, guardians) = (kept.name, 503, Vec::new());
-                core.arrivals.push(Arrived { name, from, asked, last, status, took, guardians });
+                resources.arrivals.push(Arrived {
+                    name,
+                    from,
+                    asked,
+                    last,
+                    status,
+                    took,
+                    guardians,
+                });
                 None
             }
             None => {
                 let next = |peer: &PopId| kept.guardians.iter().any(|(id, _)| id == peer);
                 let goes_on = peer.as_ref().is_some_and(next);
                 if let Some(peer) = peer {
-                    core.refuse_other(key, (kept.name, &from), peer, goes_on);
+                    resources.refuse_other(key, (kept.name, &from), peer, goes_on);
                 }
-                core.index.forget(key);
+                resources.index.forget(key);
                 if goes_on {
                     return None;
                 }
-                core.counters.halves_lost += 1;
-                farewell(kept, from, EndCause::NotMoved, core, now);
+                resources.counters.halves_lost += 1;
+                farewell(kept, from, EndCause::NotMoved, resources, now);
                 None
             }
         }
@@ -275,8 +285,8 @@ impl Pop {
 
     /// The peer of a half that cannot go on is told, and its record is written.
     fn part(&mut self, owner: Owner, kept: Kept, cause: EndCause, now: Instant) {
-        self.core.counters.halves_lost += 1;
-        farewell(kept, owner.pop, cause, &mut self.core, now);
+        self.resources.counters.halves_lost += 1;
+        farewell(kept, owner.pop, cause, &mut self.resources, now);
     }
 
     fn join(&mut self, one: (Name, CallKey, LegId), other: (Name, CallKey, LegId), now: Instant) {
@@ -285,7 +295,7 @@ impl Pop {
             if let Some(at) = call.deadline() {
                 self.deadlines.remove(&(at, half.1));
             }
-            call.pair((far.1, far.2), &mut self.core, now);
+            call.pair((far.1, far.2), &mut self.resources, now);
             self.keep(half.1, call);
         }
     }
@@ -293,7 +303,7 @@ impl Pop {
     /// When the peer of this half may be called over. An emergency call waits for nobody, not even for
     /// those of a POP that was lost before.
     pub(in crate::pop) fn pace(&mut self, kept: &Kept, now: Instant) -> Instant {
-        let at = self.core.pace(kept.trunk.clone(), now);
+        let at = self.resources.pace(kept.trunk.clone(), now);
         if is_urgent(&kept.record) { now } else { at }
     }
 
@@ -301,7 +311,7 @@ impl Pop {
 
     /// So many of its trunk come first that its POP had better keep it, and ask again.
     fn has_to_wait(&self, kept: &Kept, now: Instant) -> bool {
-        let next = self.core.guard.pace.get(&kept.trunk);
+        let next = self.resources.guard.pace.get(&kept.trunk);
         next.is_some_and(|next| next.since(now) > AGAIN) && !is_urgent(&kept.record)
     }
 
@@ -313,16 +323,16 @@ impl Pop {
         until: Option<Instant>,
         now: Instant,
     ) {
-        let ward = self.core.guard.ward(&owner);
+        let ward = self.resources.guard.ward(&owner);
         let kept =
             ward.and_then(|ward| Kept::read(Capsule::decode(ward.bytes.clone()).ok()?, ward.at));
         let (name, from) = (owner.name, owner.pop.clone());
-        if self.core.guard.has_come(name, &from) {
+        if self.resources.guard.has_come(name, &from) {
             return self.answer_handover(&from, name, 200);
         }
         if let Some((_, key, _)) = self.half(name) {
             // Asked again: it comes yet, as long as its other half does, or is here and that was not heard.
-            let comes = self.is_moving(key) || self.core.guard.waiting.contains_key(&name);
+            let comes = self.is_moving(key) || self.resources.guard.waiting.contains_key(&name);
             let call = self.calls.get(&key).filter(|_| !comes);
             if call.is_some_and(|call| call.half.record.moved_from.as_ref() == Some(&from)) {
                 self.answer_handover(&from, name, 200);
@@ -332,14 +342,15 @@ impl Pop {
         let existing = self.half(name.other());
         let with_other = existing.is_some_and(|(_, key, _)| self.is_moving(key));
         let may = |kept: &Kept| match until {
-            Some(until) => self.core.can_rescue(kept, until, now),
+            Some(until) => self.resources.can_rescue(kept, until, now),
             None => with_other || !self.has_to_wait(kept, now),
         };
-        let Some(kept) = kept.filter(|kept| self.core.closed().is_none() && may(kept)) else {
+        let Some(kept) = kept.filter(|kept| self.resources.closed().is_none() && may(kept)) else {
             return self.answer_handover(&from, name, 404);
         };
         let other = Owner { name: name.other(), ..owner.clone() };
-        let lane = existing.map_or_else(|| self.core.ports.idlest(), |(.., leg)| Lane::of(leg));
+        let lane =
+            existing.map_or_else(|| self.resources.ports.idlest(), |(.., leg)| Lane::of(leg));
         let at = self.pace(&kept, now);
         let how = How { lane, at, asked: true, until, far: None, place: None };
         let taken = self.take((owner, kept), how, now);
@@ -351,7 +362,7 @@ impl Pop {
         }
         // Its POP has both and asks for both: the peer of this one may have followed before it asks
         // for the other.
-        if existing.is_none() && self.core.guard.ward(&other).is_some() {
+        if existing.is_none() && self.resources.guard.ward(&other).is_some() {
             self.take_asked(other, until, now);
         }
     }
@@ -362,9 +373,9 @@ impl Pop {
 
     /// What came of taking halves over.
     pub(in crate::pop) fn arrive(&mut self, now: Instant) {
-        for arrived in std::mem::take(&mut self.core.arrivals) {
+        for arrived in std::mem::take(&mut self.resources.arrivals) {
             let (asked, status) = (arrived.asked, arrived.status);
-            let counters = &mut self.core.counters;
+            let counters = &mut self.resources.counters;
             if status == 200 {
                 let took = u64::try_from(arrived.took.as_millis()).unwrap_or(u64::MAX);
                 counters.halves_arrived += 1;
@@ -376,9 +387,9 @@ impl Pop {
                 self.arrived_asked(arrived, now);
             } else {
                 // Those that would have taken it after us need not.
-                let own = self.core.config.id.clone();
+                let own = self.resources.config.id.clone();
                 let half = (arrived.name, &arrived.from);
-                self.core.guard.taken(half, &arrived.guardians, &own);
+                self.resources.guard.taken(half, &arrived.guardians, &own);
             }
         }
     }
@@ -389,24 +400,24 @@ impl Pop {
         let other = self.half(name.other());
         let other_moves = other.is_some_and(|(_, key, _)| self.is_moving(key));
         if status != 200 {
-            self.core.guard.doomed.remove(&name);
+            self.resources.guard.doomed.remove(&name);
             self.answer_handover(&from, name, status);
-            if self.core.guard.waiting.remove(&name.other()).is_some() {
+            if self.resources.guard.waiting.remove(&name.other()).is_some() {
                 self.send_back(name.other(), &from, (status, last), now);
             } else if other_moves {
                 // Its INVITE is out: it goes back when that is answered.
-                self.core.guard.doomed.insert(name.other());
+                self.resources.guard.doomed.insert(name.other());
             }
             return;
         }
         if self.half(name).is_none() {
             return self.over_on_the_way(name, &from, now);
         }
-        if self.core.guard.doomed.remove(&name) {
+        if self.resources.guard.doomed.remove(&name) {
             return self.send_back(name, &from, (487, last), now);
         }
         if other_moves {
-            self.core.guard.waiting.insert(name, from);
+            self.resources.guard.waiting.insert(name, from);
             return;
         }
         match (self.half(name), other) {
@@ -417,16 +428,16 @@ impl Pop {
             _ => {}
         }
         self.keep_handed(name, &from, now);
-        if let Some(from) = self.core.guard.waiting.remove(&name.other()) {
+        if let Some(from) = self.resources.guard.waiting.remove(&name.other()) {
             self.keep_handed(name.other(), &from, now);
         }
     }
 
     /// One side hung up while halves of the call were on their way here: it is over everywhere.
     fn over_on_the_way(&mut self, name: Name, from: &PopId, now: Instant) {
-        self.core.guard.doomed.remove(&name);
+        self.resources.guard.doomed.remove(&name);
         self.keep_handed(name, from, now);
-        if let Some(from) = self.core.guard.waiting.remove(&name.other()) {
+        if let Some(from) = self.resources.guard.waiting.remove(&name.other()) {
             self.keep_handed(name.other(), &from, now);
         }
         // Paired ones heard of it from each other.
@@ -439,11 +450,11 @@ impl Pop {
     /// have come after us need its capsule any more.
     fn keep_handed(&mut self, name: Name, from: &PopId, now: Instant) {
         self.answer_handover(from, name, 200);
-        self.core.guard.stays(name);
-        self.core.guard.remember(name, from, now);
-        let own = self.core.config.id.clone();
-        for guardians in self.core.guard.release(name, from) {
-            self.core.guard.taken((name, from), &guardians, &own);
+        self.resources.guard.stays(name);
+        self.resources.guard.remember(name, from, now);
+        let own = self.resources.config.id.clone();
+        for guardians in self.resources.guard.release(name, from) {
+            self.resources.guard.taken((name, from), &guardians, &own);
         }
     }
 
@@ -460,9 +471,9 @@ impl Pop {
     }
 
     fn answer_handover(&mut self, pop: &PopId, name: Name, status: u16) {
-        let Some(stream) = self.core.guard.incoming_of(pop) else { return };
+        let Some(stream) = self.resources.guard.incoming_of(pop) else { return };
         let (half, status) = (Some(name.write()), u32::from(status));
-        say(&stream, Guarding::Taken(HandoverResult { half, status }), &mut self.core);
+        say(&stream, Guarding::Taken(HandoverResult { half, status }), &mut self.resources);
     }
 
     /// This POP was found lost although it lives: its halves are others' now, and it guards nothing.
@@ -474,18 +485,18 @@ impl Pop {
 
     /// Leaves all halves that somebody guards, without a word, and guards none. Whether the rest ends.
     pub(in crate::pop) fn leave_calls(&mut self, all: bool, now: Instant) {
-        self.core.fenced = true;
-        self.core.disinherit_all();
-        self.core.guard.registered = false;
-        let (guard, own) = (&self.core.guard, &self.core.config.id);
+        self.resources.set_fenced(true);
+        self.resources.disinherit_all();
+        self.resources.guard.registered = false;
+        let (guard, own) = (&self.resources.guard, &self.resources.config.id);
         let kept = |call: &Call| {
             let name = Name::of(&call.half);
             guard.is_kept(name) || guard.waiting.contains_key(&name) || call.is_others(own)
         };
         let calls: Vec<(CallKey, bool)> =
             self.calls.iter().map(|(key, call)| (*key, kept(call))).collect();
-        self.core.guard.held.clear();
-        self.core.guard.incoming.clear();
+        self.resources.guard.held.clear();
+        self.resources.guard.incoming.clear();
         for (key, is_kept) in calls {
             match is_kept {
                 true => self.deliver(key, Input::Moved, now),
@@ -494,26 +505,26 @@ impl Pop {
             }
         }
         self.close_feeds();
-        let guard = &mut self.core.guard;
+        let guard = &mut self.resources.guard;
         (guard.own, guard.names) = Default::default();
         (guard.handing, guard.waiting, guard.doomed) = Default::default();
         guard.came.clear();
     }
 
     pub(in crate::pop) fn close_feeds(&mut self) {
-        for stream in self.core.guard.close_feeds() {
-            self.core.commands.push_back(PopCommand::CloseStream { stream });
+        for stream in self.resources.guard.close_feeds() {
+            self.resources.close_stream(stream);
         }
     }
 
     /// There is a link to a POP again.
     pub(in crate::pop) fn guard_link(&mut self, peer: &PopId) {
-        self.core.guard.pump(peer);
+        self.resources.guard.pump(peer);
         self.rejoin(peer);
     }
 }
 
-impl Core {
+impl Resources {
     /// When the peer of a half may be called over: carriers take only so many re-INVITEs a second.
     pub(crate) fn pace(&mut self, trunk: TrunkId, now: Instant) -> Instant {
         let gap = self.gap();

@@ -8,7 +8,7 @@ use proto::id::{PopId, Revision};
 
 use super::world::World;
 use super::{numbers, script};
-use crate::pop::PopCommand;
+use crate::resources::PopCommand;
 use crate::sip::{HeaderName, Message, Request, Transport, parse};
 use crate::view::ViewUpdate;
 

@@ -71,7 +71,7 @@ fn a_half_goes_on_at_a_pop_that_its_trunk_names() {
 fn a_half_goes_on_at_the_next_guardian_if_the_first_has_no_port() {
     let mut world = talking();
     let (now, pop) = (world.now, world.pop(&PopId::new("iad1").unwrap()));
-    while pop.core.ports.take(Lane(0), now).is_some() {}
+    while pop.resources.ports.take(Lane(0), now).is_some() {}
     tell(&mut world, LOSS);
     for said in ["sin1 -> alice: INVITE 2001", "sin1 -> carol: BYE"] {
         assert!(world.trace.contains(said), "{said}?\n{}", world.trace);

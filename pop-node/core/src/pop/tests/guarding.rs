@@ -13,7 +13,7 @@ use proto::time::{Duration, Instant};
 use super::script::act;
 use super::world::World;
 use crate::call::{Kept, Name, Side};
-use crate::pop::{CallStream, Initiator, PopCommand, Refusal, StreamEvent};
+use crate::resources::{CallStream, Initiator, PopCommand, Refusal, StreamEvent};
 
 /// Alice talks to Carol: a half at fra1, one at sin1.
 pub(super) fn talking() -> World {
@@ -182,7 +182,7 @@ fn who_is_not_registered_says_of_no_call_that_it_is_over() {
     let rejoin = Kind::Rejoin(CallRejoin { call_id, epoch: 1, ..CallRejoin::default() });
     let said = says(&mut world, &stream(907), rejoin.clone());
     assert!(matches!(said.as_slice(), [Kind::Bye(_)]), "{said:?}");
-    world.pop(&sin1).core.guard.registered = false;
+    world.pop(&sin1).resources.guard.registered = false;
     assert_eq!(says(&mut world, &stream(908), rejoin), []);
 }
 
@@ -216,7 +216,7 @@ fn both_halves_of_a_call_come_when_one_is_asked_for() {
     let mut world = after("alice calls +4930901820 pcmu\nbob answers pcmu\nalice acks\nwait 1s\n");
     let names = world.pops[&fra1].calls.values().map(|call| Name::of(&call.half));
     let bob = names.into_iter().find(|name| name.side == Side::Egress).unwrap();
-    let s = world.pop(&sin1).core.guard.incoming_of(&fra1).unwrap();
+    let s = world.pop(&sin1).resources.guard.incoming_of(&fra1).unwrap();
     let handover =
         |name: Name| Guarding::Handover(Handover { half: Some(name.write()), within_ms: 0 });
     hears(&mut world, &s, handover(bob));
@@ -236,7 +236,7 @@ fn a_half_whose_other_one_is_on_its_way_is_not_said_to_be_here() {
     );
     let names = world.pops[&fra1].calls.values().map(|call| Name::of(&call.half));
     let alice = names.into_iter().find(|name| name.side == Side::Ingress).unwrap();
-    let s = world.pop(&sin1).core.guard.incoming_of(&fra1).unwrap();
+    let s = world.pop(&sin1).resources.guard.incoming_of(&fra1).unwrap();
     let again = Guarding::Handover(Handover { half: Some(alice.write()), within_ms: 0 });
     assert_eq!(hears(&mut world, &s, again), []);
 }
@@ -291,9 +291,9 @@ fn an_heir_that_cannot_take_a_half_tells_the_other_one() {
             "heir of fra1 iad1\nalice calls +6561234567 pcmu\nwait 50ms\ncarol answers pcmu\n\
              wait 50ms\nalice acks\nwait 1s\ndies fra1\n",
         );
-        world.pop(&PopId::new("iad1").unwrap()).core.config.sip.clear();
+        world.pop(&PopId::new("iad1").unwrap()).resources.config.sip.clear();
         if !is_known {
-            world.pop(&PopId::new("sin1").unwrap()).core.guard.held.clear();
+            world.pop(&PopId::new("sin1").unwrap()).resources.guard.held.clear();
         }
         act(&mut world, &["lost", "fra1"]).unwrap();
         world.wait(Duration::from_millis(50));
@@ -310,9 +310,9 @@ fn what_is_not_said_again_is_over() {
     let sin1 = PopId::new("sin1").unwrap();
     let s = stream(905);
     hears(&mut world, &s, Guarding::Open(GuardOpen { epoch: 1 }));
-    assert!(world.pop(&sin1).core.guard.holds(name), "kept until all is said");
+    assert!(world.pop(&sin1).resources.guard.holds(name), "kept until all is said");
     hears(&mut world, &s, Guarding::Synced(proto::call::GuardSynced {}));
-    assert!(!world.pop(&sin1).core.guard.holds(name));
+    assert!(!world.pop(&sin1).resources.guard.holds(name));
 }
 
 /// As the POP's process sleeps through a verdict against another: it does not act before it knows

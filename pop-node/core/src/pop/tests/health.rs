@@ -6,7 +6,7 @@ use proto::id::{PopId, TrunkId};
 
 use super::failover::{FAR, NEAR, Story};
 use super::numbers;
-use crate::pop::{PopCommand, ResolveError};
+use crate::resources::{PopCommand, ResolveError};
 
 const WATCHED: &str = "health.interval_seconds=10";
 

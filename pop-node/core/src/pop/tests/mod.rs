@@ -30,9 +30,9 @@ use proto::id::{CallId, LegId};
 use proto::time::Instant;
 
 use self::script::play;
-use super::{LegTimeline, Which};
 use crate::media::tests::point;
 use crate::media::{MediaEvent, QualityReport};
+use crate::resources::{LegTimeline, Which};
 
 #[test]
 fn scripts() {

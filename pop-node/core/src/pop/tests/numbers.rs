@@ -7,7 +7,7 @@ use proto::control::resource::Kind;
 use proto::control::{DigestCredentials, Pop, Resource, Route, RouteCandidate, Transport, Trunk};
 
 use super::phone::Phone;
-use crate::pop::ResolveError;
+use crate::resources::ResolveError;
 
 /// Name, address, POPs of its trunk, what calls to it begin with.
 pub(super) const NAMES: [(&str, &str, &[&str], &str); 14] = [

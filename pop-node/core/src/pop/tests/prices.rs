@@ -7,8 +7,8 @@ use proto::id::{PopId, Revision, TrunkId};
 use super::numbers;
 use super::script::act;
 use super::world::World;
-use crate::call::{Cdr, CdrRole};
-use crate::pop::{Refusal, RouteAnswer, RouteQuestion};
+use crate::pop::{RouteAnswer, RouteQuestion};
+use crate::resources::{Cdr, CdrRole, Refusal};
 use crate::route::tests::{list, rate};
 use crate::view::ViewUpdate;
 

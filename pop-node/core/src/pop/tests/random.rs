@@ -7,8 +7,8 @@ use proto::time::Duration;
 
 use super::script::act;
 use super::world::World;
-use crate::call::CdrRole;
 use crate::random::splitmix;
+use crate::resources::CdrRole;
 
 /// Each is about 120 acts; 5,000 were run when this was written.
 const SEEDS: u64 = 150;

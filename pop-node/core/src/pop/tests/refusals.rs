@@ -4,7 +4,7 @@ use proto::id::PopId;
 
 use super::carriers::tell;
 use super::world::World;
-use crate::pop::records::REFUSALS_MAX;
+use crate::resources::records::REFUSALS_MAX;
 
 #[test]
 fn a_flood_of_refusals_is_cut_off_and_hides_no_other_refusal() {

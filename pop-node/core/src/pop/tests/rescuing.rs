@@ -43,7 +43,7 @@ fn a_half_that_would_come_too_late_is_not_taken() {
     for _ in 0..1_500 {
         world.pop(&sin1).pace(&kept, now);
     }
-    let s = world.pop(&sin1).core.guard.incoming_of(&fra1).unwrap();
+    let s = world.pop(&sin1).resources.guard.incoming_of(&fra1).unwrap();
     let asked = |within_ms| Guarding::Handover(Handover { half: half.clone(), within_ms });
     let said = hears(&mut world, &s, asked(8_000));
     assert!(matches!(said.as_slice(), [Guarding::Taken(taken)] if taken.status == 404), "{said:?}");

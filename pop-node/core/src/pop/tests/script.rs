@@ -6,7 +6,7 @@ use proto::time::Duration;
 use super::world::{World, known};
 use crate::media::tests::point;
 use crate::media::{MediaEvent, Point, QualityReport, SilenceCause, Summary};
-use crate::pop::LinkState;
+use crate::resources::LinkState;
 use crate::sip::{HeaderName, Method};
 
 /// Longer than any timer of ours but the ring limit.
@@ -119,7 +119,7 @@ fn stop(world: &mut World, word: &str, pop: &str) -> Option<()> {
         "unheard" => world.pop(&id).handle_lease(now + Duration::from_millis(1), now),
         // SIGTERM without time to drain and without a control plane.
         _ => {
-            world.pop(&id).core.guard.last_lease = None;
+            world.pop(&id).resources.guard.last_lease = None;
             world.pop(&id).stop(Duration::ZERO, now);
         }
     }

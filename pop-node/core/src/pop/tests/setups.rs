@@ -6,7 +6,7 @@ use proto::id::PopId;
 use proto::time::Instant;
 
 use super::world::World;
-use crate::pop::{CallStream, Initiator, PopCommand, StreamEvent};
+use crate::resources::{CallStream, Initiator, PopCommand, StreamEvent};
 
 fn setup(trunk: &str, epoch: u64) -> CallSetup {
     CallSetup {

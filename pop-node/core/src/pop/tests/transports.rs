@@ -11,7 +11,8 @@ use super::numbers;
 use super::script::act;
 use super::world::World;
 use crate::media::{MediaCommand, MediaEvent};
-use crate::pop::{Advertise, Pop, PopCommand, Refusal, TlsPeer};
+use crate::pop::Pop;
+use crate::resources::{Advertise, PopCommand, Refusal, TlsPeer};
 use crate::sip::{Flow, HeaderName, Message, Method, Response, Transport, TrunkTag, parse};
 use crate::view::ViewUpdate;
 
@@ -53,7 +54,7 @@ impl Edge {
             ViewUpdate::Snapshot { cluster_id: "c".into(), revision: Revision(1), resources };
         let mut world = World::new();
         for (id, pop) in &mut world.pops {
-            let config = &mut pop.core.config;
+            let config = &mut pop.resources.config;
             let ip = config.media_addresses.first();
             config.sip.push((Transport::Udp, (ip, 5080).into()));
             config.sip.extend(
@@ -285,10 +286,10 @@ fn send_large(edge: &mut Edge, method: Method, bytes: usize) {
     let (bob, now) = (edge.world.phones.get_mut("bob").unwrap(), edge.world.now);
     let (mut request, address) = (bob.request(method, "bob", 70), bob.address);
     request.set_body("text/plain", bytes::Bytes::from(vec![b'x'; bytes]));
-    let core = &mut edge.pop().core;
-    let flow = core.flow_to(&TrunkId::new("bob").unwrap(), Transport::Udp, address).unwrap();
-    core.endpoint.request(request, flow, now).unwrap();
-    core.collect();
+    let resources = &mut edge.pop().resources;
+    let flow = resources.flow_to(&TrunkId::new("bob").unwrap(), Transport::Udp, address).unwrap();
+    resources.endpoint.request(request, flow, now).unwrap();
+    resources.collect();
     edge.wait(0);
 }
 

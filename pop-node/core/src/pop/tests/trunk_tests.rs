@@ -7,9 +7,9 @@ use proto::id::{PopId, Revision, TrunkId};
 use super::numbers;
 use super::script::act;
 use super::world::World;
-use crate::call::CdrRole;
 use crate::media::{Heard, QualityReport};
 use crate::pop::{TestOrder, TestRefusal, TestReport, TestState, TestVerdict};
+use crate::resources::CdrRole;
 use crate::view::ViewUpdate;
 
 fn fra1() -> PopId {

@@ -31,7 +31,7 @@ fn behind(world: &mut World, others: u32) {
     let now = world.now;
     let kept = Kept::read(capsule(world, "fra1"), now).unwrap();
     let sin1 = world.pop(&pop("sin1"));
-    sin1.core.config.limits.takeover_rate = 5;
+    sin1.resources.config.limits.takeover_rate = 5;
     for _ in 0..others {
         sin1.pace(&kept, now);
     }
@@ -71,7 +71,7 @@ fn a_drained_pop_keeps_a_half_that_would_wait_for_long() {
     let mut world = after(TALK);
     let half = capsule(&world, "fra1").half;
     behind(&mut world, 151);
-    let stream = world.pop(&pop("sin1")).core.guard.incoming_of(&pop("fra1")).unwrap();
+    let stream = world.pop(&pop("sin1")).resources.guard.incoming_of(&pop("fra1")).unwrap();
     let said = hears(&mut world, &stream, Guarding::Handover(Handover { half, within_ms: 0 }));
     assert!(matches!(said.as_slice(), [Guarding::Taken(taken)] if taken.status == 404), "{said:?}");
 }
@@ -80,7 +80,7 @@ fn a_drained_pop_keeps_a_half_that_would_wait_for_long() {
 #[test]
 fn guardians_remember_as_long_as_a_half_may_wait_elsewhere() {
     let mut world = after(TALK);
-    world.pop(&pop("iad1")).core.config.limits.takeover_rate = 1;
+    world.pop(&pop("iad1")).resources.config.limits.takeover_rate = 1;
     all(&mut world, &["dies fra1", "dies sin1", "lost fra1", "wait 305s", "lost sin1"]);
     for phone in ["alice", "carol"] {
         let invited = format!("iad1 -> {phone}: INVITE");
@@ -122,7 +122,7 @@ fn nobody_queues_behind_the_other_halves_of_what_was_given_up() {
     let kept = ["fra1", "sin1"].map(|pop| Kept::read(capsule(&world, pop), world.now).unwrap());
     let now = world.now;
     let iad1 = world.pop(&pop("iad1"));
-    iad1.core.config.limits.takeover_rate = 1;
+    iad1.resources.config.limits.takeover_rate = 1;
     for half in kept.iter().flat_map(|half| [half; 70]) {
         iad1.pace(half, now);
     }

@@ -14,10 +14,10 @@ use proto::time::{Duration, Instant, earlier};
 
 use super::numbers::{self, NAMES, POPS};
 use super::phone::{Phone, describe, key};
-use crate::call::Cdr;
 use crate::media::{Far, MediaCommand, MediaEvent, QualityReport};
-use crate::pop::{
-    CallStream, Heritage, Initiator, Limits, LinkState, Pop, PopCommand, PopConfig, Secret,
+use crate::pop::Pop;
+use crate::resources::{
+    CallStream, Cdr, Heritage, Initiator, Limits, LinkState, PopCommand, PopConfig, Secret,
     StreamEvent, Timing,
 };
 use crate::sip::{Flow, TimerValues, Transport};
@@ -159,18 +159,18 @@ impl World {
 
     /// The operator's files say that a POP takes the addresses of another one when that is lost.
     pub(super) fn name_heir(&mut self, pop: &PopId, heir: &PopId) {
-        let config = &mut self.pop(pop).core.config;
+        let config = &mut self.pop(pop).resources.config;
         config.heir = Some(heir.clone());
         let (sip, media) = (config.sip.clone(), config.media_addresses);
         let heritage = Heritage { pop: pop.clone(), sip, media };
-        self.pop(heir).core.config.inherit.push(heritage);
+        self.pop(heir).resources.config.inherit.push(heritage);
     }
 
     /// The POP has an IPv6 address, too, where its phones of that family find it.
     pub(super) fn add_ipv6(&mut self, pop: &PopId) -> Option<()> {
         let address = ipv6(POPS.iter().position(|(id, _)| *id == pop.as_str())?);
         let sip = SocketAddr::new(address, 5060);
-        let config = &mut self.pop(pop).core.config;
+        let config = &mut self.pop(pop).resources.config;
         let before = config.sip.first()?.1;
         config.sip.push((Transport::Udp, sip));
         config.media_addresses = config.media_addresses.with(address)?;

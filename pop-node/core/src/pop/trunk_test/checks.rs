@@ -9,7 +9,7 @@ use super::{TestReport, TestVerdict};
 use crate::call::{Input, Leg};
 use crate::codec::Codec;
 use crate::health::Fault;
-use crate::pop::ResolveError;
+use crate::resources::ResolveError;
 use crate::sip::{Method, Response};
 
 /// How a check came out.

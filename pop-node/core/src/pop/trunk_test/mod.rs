@@ -20,16 +20,16 @@ use proto::id::{LegId, TrunkId};
 use proto::numbering::may_be_emergency;
 use proto::time::{Duration, Instant};
 
-pub use checks::{Check, Grade};
-pub use report::{TestReport, TestVerdict};
-
 use super::Pop;
-use super::core::Core;
-use crate::call::{Begin, Call, CallKey, EndCause, Input, Link, trunk_codecs};
+use crate::call::{Call, Input, trunk_codecs};
 use crate::codec::Codec;
 use crate::health::Fault;
 use crate::media::{MediaCommand, MediaEvent};
+use crate::resources::{Begin, CallKey, EndCause, Link, Resources};
 use crate::sip::Transport;
+
+pub use checks::{Check, Grade};
+pub use report::{TestReport, TestVerdict};
 
 /// A test call rings so long at most.
 const RING: Duration = Duration::from_secs(30);
@@ -132,7 +132,7 @@ impl Pop {
         if tests.len() >= TESTS_MAX {
             return Err(TestRefusal::TooMany);
         }
-        if self.core.view.trunk(trunk) != Some(&order.trunk) {
+        if self.resources.view.trunk(trunk) != Some(&order.trunk) {
             return Ok(TestState::Behind);
         }
         self.place_test_call(id.to_owned(), order, now);
@@ -142,21 +142,21 @@ impl Pop {
     /// Gives an input to the egress half of a test, and notes what the carrier did: the half itself
     /// tells no more than a caller may know.
     pub(super) fn deliver_to_test(&mut self, call: &mut Call, input: Input, now: Instant) {
-        let core = &mut self.core;
+        let resources = &mut self.resources;
         let Some(test) = self.tests.running(|test| test.egress == call.half.key) else {
-            return call.handle(input, core, now);
+            return call.handle(input, resources, now);
         };
         if matches!(test.stage, Some((Stage::Ringing, _))) {
             test.report.note_input(&input);
         }
-        call.handle(input, core, now);
+        call.handle(input, resources, now);
         let (report, key, trunk) = (&mut test.report, test.key, &call.half.leg.trunk);
         report.note_leg(&call.half.leg);
         let Some(flow) = report.flow else { return };
         // The connection is not made yet when the INVITE leaves: what is known then is of another.
         let is_first = report.seen.pings.is_empty();
         if !is_first {
-            let outcome = core.tls.outcome(trunk).filter(|_| flow.transport == Transport::Tls);
+            let outcome = resources.tls.outcome(trunk).filter(|_| flow.transport == Transport::Tls);
             // Pings make connections to other addresses, too.
             let fits = |outcome: &&Result<_, _>| outcome.is_ok() == report.response.is_some();
             if let Some(outcome) = outcome.filter(fits) {
@@ -165,7 +165,7 @@ impl Pop {
             return;
         }
         let mut addresses: BTreeSet<_> = report.seen.addresses.iter().copied().collect();
-        addresses.retain(|remote| core.local_sip(flow.transport, remote.ip()).is_some());
+        addresses.retain(|remote| resources.local_sip(flow.transport, remote.ip()).is_some());
         addresses.insert(flow.remote);
         report.seen.pings.extend(addresses.iter().map(|address| (*address, None)));
         for address in addresses {
@@ -174,15 +174,16 @@ impl Pop {
     }
 
     fn place_test_call(&mut self, id: String, order: TestOrder, now: Instant) {
-        let core = &mut self.core;
-        let (lane, call_id) = (core.ports.idlest(), core.new_call_id());
-        let (key, egress, leg) = (core.new_key(), core.new_key(), core.new_leg(lane));
+        let resources = &mut self.resources;
+        let (lane, call_id) = (resources.ports.idlest(), resources.ids.new_call_id());
+        let (key, egress, leg) =
+            (resources.ids.new_key(), resources.ids.new_key(), resources.ids.new_leg(lane));
         let (back, setup) = (Link::Local(key), setup(&order));
         let begin = Begin { key: egress, back, leg, peer_leg: None, call_id, setup };
-        let report = TestReport::new(order, core.config.id.clone());
+        let report = TestReport::new(order, resources.config.id.clone());
         let stage = Some((Stage::Ringing, now + RING));
         let mut test = Test { id, key, egress, leg, began: now, stage, report };
-        if let Some(mut call) = Call::egress(begin, core, now) {
+        if let Some(mut call) = Call::egress(begin, resources, now) {
             call.half.is_test = true;
             test.report.call_id = Some(call_id);
             self.keep(egress, Box::new(call));
@@ -226,13 +227,19 @@ impl Tests {
     }
 
     /// Mail for a half that is none of the calls.
-    pub(super) fn mail(&mut self, key: CallKey, kind: Kind, core: &mut Core, now: Instant) {
+    pub(super) fn mail(
+        &mut self,
+        key: CallKey,
+        kind: Kind,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
         let Some(test) = self.running(|test| test.key == key) else { return };
         match kind {
             Kind::Answer(_) => {
                 test.report.answered_after = Some(now.since(test.began));
                 test.stage = Some((Stage::Talking, now + TALK));
-                core.media(MediaCommand::Probe { leg: test.leg });
+                resources.media(MediaCommand::Probe { leg: test.leg });
             }
             Kind::Reject(reject) => {
                 if test.report.call_id.is_none() || reject.reason == EndCause::Overload.name() {
@@ -248,7 +255,7 @@ impl Tests {
             // Carriers often settle on one codec by a re-INVITE: whatever they want is fine.
             Kind::Update(update) => {
                 let media = update.media.map(|media| Media { direction: 0, ..media });
-                core.send(
+                resources.send(
                     &Link::Local(test.egress),
                     Kind::UpdateAnswer(MediaUpdateAnswer { media }),
                 );
@@ -280,14 +287,14 @@ impl Tests {
         }
     }
 
-    pub(super) fn handle_timeout(&mut self, core: &mut Core, now: Instant) {
+    pub(super) fn handle_timeout(&mut self, resources: &mut Resources, now: Instant) {
         for test in &mut self.0 {
             let Some((stage, _)) = test.stage.take_if(|(_, at)| *at <= now) else { continue };
             let egress = Link::Local(test.egress);
             match stage {
-                Stage::Ringing => core.send(&egress, Kind::Cancel(CallCancel::default())),
+                Stage::Ringing => resources.send(&egress, Kind::Cancel(CallCancel::default())),
                 Stage::Talking => {
-                    core.send(&egress, Kind::Bye(CallBye::default()));
+                    resources.send(&egress, Kind::Bye(CallBye::default()));
                     test.stage = Some((Stage::Closing, now + LAST_WORDS));
                 }
                 Stage::Closing => {}

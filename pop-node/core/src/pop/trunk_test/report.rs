@@ -7,7 +7,7 @@ use super::TestOrder;
 use super::checks::Seen;
 use crate::call::{Input, Leg};
 use crate::media::{Heard, QualityReport};
-use crate::pop::ResolveError;
+use crate::resources::ResolveError;
 use crate::sdp::offer_answer::NegotiationError;
 use crate::sip::{FailReason, Flow, HeaderName, Method, Response};
 

@@ -4,7 +4,7 @@ use proto::id::{PopId, TrunkId};
 use proto::profile::named;
 
 use super::{Story, TO_BOB};
-use crate::pop::TlsPeer;
+use crate::resources::TlsPeer;
 use crate::sip::{Flow, Transport};
 
 #[test]
@@ -67,7 +67,7 @@ fn say_by_tls(story: &mut Story, line: &str) {
     }
     let flow = Flow { transport: Transport::Tls, connection: 7, ..story.phone("alice").flow() };
     let (now, mut pops) = (story.world.now, story.world.pops.values_mut());
-    let pop = pops.find(|pop| pop.core.config.sip[0].1 == flow.local).unwrap();
+    let pop = pops.find(|pop| pop.resources.config.sip[0].1 == flow.local).unwrap();
     let certified = vec![TrunkId::new("alice").unwrap()];
     pop.handle_tls_peer(flow, TlsPeer { server_name: None, is_tls13: false, certified });
     pop.handle_sip(flow, text.as_bytes(), now);
@@ -86,7 +86,7 @@ fn calls_from_and_to_each_named_profile_survive_their_pop() {
         let is_tls = settings.contains("transport=tls");
         let mut story = Story::with("alice", &settings);
         for pop in story.world.pops.values_mut() {
-            let sip = &mut pop.core.config.sip;
+            let sip = &mut pop.resources.config.sip;
             sip.push((Transport::Tls, sip[0].1));
         }
         let loss = "wait 1s; dies fra1; lost fra1; alice answers MEDIA; wait 5s; alice hangs up";

@@ -4,6 +4,9 @@
 //! there a way (route). Every refusal leaves a record, except 401 and 422: they ask the caller to
 //! send the same call again.
 
+mod matching;
+mod routing;
+
 use std::collections::VecDeque;
 
 use proto::call::CallSetup;
@@ -12,22 +15,27 @@ use proto::e164::E164;
 use proto::id::TrunkId;
 use proto::time::Instant;
 
-use super::Refusal;
-use super::core::Core;
-use super::matching::Caller;
-use super::routing::{hindrance, why_unread};
+use self::matching::Caller;
+use self::routing::{hindrance, why_unread};
 use crate::call::{
-    Begun, Call, CallKey, Called, Cdr, CdrRole, Details, Early, EndCause, Half, Hunt, Leg, Offer,
-    Opening, Record, Reliable, Side, security, timer, too_short, trunk_codecs,
+    Begun, Call, Early, Half, Hunt, Leg, Offer, Opening, Reliable, Side, security, timer,
+    too_short, trunk_codecs,
 };
 use crate::caller::{Identified, emergency, identify};
 use crate::dialplan::DialPlan;
 use crate::media::Lane;
+use crate::resources::{
+    CallKey, Called, Cdr, CdrRole, Details, EndCause, Handle, Record, Refusal, Resources,
+};
 use crate::route::{Candidate, Query};
 use crate::sdp::offer_answer::Policy;
-use crate::sip::answers::{busy, plain};
+use crate::sip::answers::{busy, other_request, plain};
 use crate::sip::digest::{Algorithm, Verdict, Verifier};
-use crate::sip::{Dialog, Flow, HeaderName, Request, Response, ServerTx};
+use crate::sip::{Dialog, Flow, HeaderName, Method, Request, Response, ServerTx};
+
+pub(crate) use matching::is_behind_nat;
+pub(crate) use routing::explain_route;
+pub use routing::{Prospect, RouteAnswer, RouteQuestion};
 
 /// An INVITE on its way through admission.
 struct Arrival {
@@ -52,35 +60,53 @@ struct Admitted {
 }
 
 /// Makes an INVITE outside of a dialog a call, or answers it.
-pub(super) fn admit(
-    core: &mut Core,
+pub(crate) fn admit(
+    resources: &mut Resources,
     tx: ServerTx,
     flow: Flow,
     mut request: Request,
     now: Instant,
 ) -> Option<(CallKey, Call)> {
-    let trunk_id = find_trunk(core, &flow, &request).ok();
+    let trunk_id = find_trunk(resources, &flow, &request).ok();
     let flow =
         Flow { trunk: trunk_id.as_ref().map_or(flow.trunk, crate::sip::TrunkTag::of), ..flow };
-    let trunk = trunk_id.as_ref().and_then(|id| core.view.trunk(id)).cloned().unwrap_or_default();
+    let trunk =
+        trunk_id.as_ref().and_then(|id| resources.view.trunk(id)).cloned().unwrap_or_default();
     let Identified { number: from, caller, needs_unknown_part } = identify(&mut request, &trunk);
     let plan = DialPlan::of(&trunk);
     let dialled = plan.find_called(&request);
     let to = match request.uri.is_sos() {
-        true => emergency::sos_number(&core.view, &trunk, from.as_ref()),
-        false => plan.resolve(&dialled, &core.view, trunk_id.as_ref(), from.as_ref()),
+        true => emergency::sos_number(&resources.view, &trunk, from.as_ref()),
+        false => plan.resolve(&dialled, &resources.view, trunk_id.as_ref(), from.as_ref()),
     };
     let to = to.map_or_else(|| Called::unread(&dialled.text), Called::Number);
     let arrival =
         Arrival { tx, flow, request, trunk_id, trunk, from, caller, needs_unknown_part, to };
-    match check(core, &arrival, now) {
-        Ok(admitted) => call(core, arrival, admitted, now),
-        Err((response, refusal)) => refuse(core, &arrival, response, refusal, now),
+    match check(resources, &arrival, now) {
+        Ok(admitted) => call(resources, arrival, admitted, now),
+        Err((response, refusal)) => refuse(resources, &arrival, response, refusal, now),
     }
 }
 
-fn find_trunk(core: &Core, flow: &Flow, request: &Request) -> Result<TrunkId, Refusal> {
-    Caller { flow, tls: core.tls.peers.get(&flow.connection), request }.find_trunk(&core.view)
+/// The response to a request that belongs to no dialog of ours and begins none.
+pub(crate) fn answer_outside(resources: &mut Resources, request: &Request) -> Response {
+    let needs_dialog =
+        matches!(request.method, Method::Bye | Method::Info | Method::Prack | Method::Update);
+    if needs_dialog || request.headers.to_tag().is_some() {
+        resources.counters.refuse(Refusal::NoDialog);
+        return plain(request, 481);
+    }
+    match request.method {
+        // A peer that asks before it calls takes its calls elsewhere (RFC 3261 §11.2).
+        Method::Options if resources.unwilling().is_some() => return busy(request),
+        Method::Options => {}
+        _ => resources.counters.refuse(Refusal::MethodNotAllowed),
+    }
+    other_request(request)
+}
+
+fn find_trunk(resources: &Resources, flow: &Flow, request: &Request) -> Result<TrunkId, Refusal> {
+    Caller { flow, tls: resources.tls.peer(flow), request }.find_trunk(&resources.view)
 }
 
 /// Whether an answer may have a session description (RFC 4475 §3.3.15). Peers that list only what they
@@ -93,24 +119,24 @@ fn accepts_sdp(request: &Request) -> bool {
 }
 
 fn check(
-    core: &mut Core,
+    resources: &mut Resources,
     arrival: &Arrival,
     now: Instant,
 ) -> Result<Admitted, (Response, Refusal)> {
     let Arrival { request, trunk, .. } = arrival;
     let Some(trunk_id) = arrival.trunk_id.clone() else {
-        let why = find_trunk(core, &arrival.flow, request).err();
+        let why = find_trunk(resources, &arrival.flow, request).err();
         return Err((plain(request, 403), why.unwrap_or(Refusal::NotACaller)));
     };
-    if let Some(refusal) = core.unwilling() {
+    if let Some(refusal) = resources.unwilling() {
         return Err((busy(request), refusal));
     }
-    authenticate(core, arrival, now)?;
+    authenticate(resources, arrival, now)?;
     if !accepts_sdp(request) {
         return Err((plain(request, 406), Refusal::BadOffer));
     }
-    if timer::answer(&request.headers, &core.config.timing).is_err() {
-        return Err((too_short(request, &core.config.timing), Refusal::SessionInterval));
+    if timer::answer(&request.headers, &resources.config.timing).is_err() {
+        return Err((too_short(request, &resources.config.timing), Refusal::SessionInterval));
     }
     let offer = Offer::of(request, &trunk_codecs(trunk), security(trunk) == Policy::Require)
         .map_err(|status| (plain(request, status), Refusal::BadOffer))?;
@@ -120,10 +146,10 @@ fn check(
     if arrival.needs_unknown_part && !emergency::is_emergency(&arrival.caller, &to) {
         return Err((plain(request, 415), Refusal::BadOffer));
     }
-    let (random, unix_ms) = (core.random(), core.router.unix_ms(now));
-    let query = Query { to: &to, local: &core.config.id, random, unix_ms, now };
-    let plan = core.router.plan(&core.view, query);
-    let candidates = match hindrance(core, Some(&trunk_id), &plan) {
+    let (random, unix_ms) = (resources.ids.random(), resources.router.unix_ms(now));
+    let query = Query { to: &to, local: &resources.config.id, random, unix_ms, now };
+    let plan = resources.router.plan(&resources.view, query);
+    let candidates = match hindrance(resources, Some(&trunk_id), &plan) {
         None => plan.candidates,
         Some(Refusal::NoRoute) => return Err((plain(request, 404), Refusal::NoRoute)),
         Some(refusal) => return Err((busy(request), refusal)),
@@ -132,15 +158,15 @@ fn check(
 }
 
 fn call(
-    core: &mut Core,
+    resources: &mut Resources,
     arrival: Arrival,
     Admitted { trunk_id, offer, to, candidates }: Admitted,
     now: Instant,
 ) -> Option<(CallKey, Call)> {
     let record = record(&arrival, to, now);
-    let lane = core.ports.idlest();
-    let (key, id) = (core.new_key(), core.new_leg(lane));
-    let (request, flow) = (&arrival.request, core.at_home(arrival.flow));
+    let lane = resources.ports.idlest();
+    let (key, id) = (resources.ids.new_key(), resources.ids.new_leg(lane));
+    let (request, flow) = (&arrival.request, resources.at_home(arrival.flow));
     let media = offer.as_ref().and_then(|offer| offer.remote.rtp);
     // Without Call-ID or Contact there can be no dialog (RFC 3261 §12.1.1).
     let opening = Opening {
@@ -152,23 +178,23 @@ fn call(
         media: None,
         peer: media.map_or(flow.remote.ip(), |rtp| rtp.ip()),
     };
-    if Dialog::uas(request, &opening.call_id, core.contact(&flow)).is_err() {
-        return refuse(core, &arrival, plain(request, 400), Refusal::BadOffer, now);
+    if Dialog::uas(request, &opening.call_id, resources.contact(&flow)).is_err() {
+        return refuse(resources, &arrival, plain(request, 400), Refusal::BadOffer, now);
     }
-    let Some(leg) = Leg::open(key, opening, core, now) else {
-        return refuse(core, &arrival, busy(request), Refusal::NoPort, now);
+    let Some(leg) = Leg::open(key, opening, resources, now) else {
+        return refuse(resources, &arrival, busy(request), Refusal::NoPort, now);
     };
     let Arrival { tx, request, caller, .. } = arrival;
-    let mut dialog = Dialog::uas(&request, &leg.tag, core.contact(&flow)).ok()?;
-    dialog.contact = core.contact_in(&dialog, Some(&request.uri), &flow);
-    core.index.add(super::index::Handle::Server(tx), key);
-    let call_id = core.new_call_id();
+    let mut dialog = Dialog::uas(&request, &leg.tag, resources.contact(&flow)).ok()?;
+    dialog.contact = resources.contact_in(&dialog, Some(&request.uri), &flow);
+    resources.index.add(Handle::Server(tx), key);
+    let call_id = resources.ids.new_call_id();
     let begun = Begun { key, call_id, side: Side::Ingress, link: None, peer_leg: None };
-    let half = Half::new(begun, leg, record, core);
+    let half = Half::new(begun, leg, record, resources);
     let hunt = Hunt {
         tx,
-        reliable: Reliable::wanted(&request, || core.random()),
-        setup: setup(core, &half, &request, caller),
+        reliable: Reliable::wanted(&request, || resources.ids.random()),
+        setup: setup(resources, &half, &request, caller),
         request,
         dialog,
         offer,
@@ -181,11 +207,11 @@ fn call(
         early: Early::Undescribed,
         failure: (EndCause::Unreachable, 503),
     };
-    Some((key, Call::ingress(half, hunt, core, now)))
+    Some((key, Call::ingress(half, hunt, resources, now)))
 }
 
 fn refuse(
-    core: &mut Core,
+    resources: &mut Resources,
     arrival: &Arrival,
     response: Response,
     refusal: Refusal,
@@ -193,8 +219,8 @@ fn refuse(
 ) -> Option<(CallKey, Call)> {
     if !matches!(refusal, Refusal::AuthChallenge | Refusal::SessionInterval) {
         let cdr = Cdr {
-            call_id: core.new_call_id(),
-            pop: core.config.id.clone(),
+            call_id: resources.ids.new_call_id(),
+            pop: resources.config.id.clone(),
             role: CdrRole::Ingress,
             from: arrival.from.clone(),
             to: arrival.to.clone(),
@@ -215,23 +241,28 @@ fn refuse(
             quality_out: None,
             details: details(arrival),
         };
-        match core.records.add_refused(cdr, now) {
-            true => core.counters.calls_refused += 1,
-            false => core.counters.refusals_unrecorded += 1,
+        match resources.records.add_refused(cdr, now) {
+            true => resources.counters.calls_refused += 1,
+            false => resources.counters.refusals_unrecorded += 1,
         }
     }
-    core.counters.refuse(refusal);
-    core.respond(arrival.tx, response, now);
+    resources.counters.refuse(refusal);
+    resources.respond(arrival.tx, response, now);
     None
 }
 
 /// Digest (RFC 3261 §22.2): of trunks that have credentials for it.
-fn authenticate(core: &Core, arrival: &Arrival, now: Instant) -> Result<(), (Response, Refusal)> {
+fn authenticate(
+    resources: &Resources,
+    arrival: &Arrival,
+    now: Instant,
+) -> Result<(), (Response, Refusal)> {
     let Some(auth) = &arrival.trunk.inbound_auth else { return Ok(()) };
-    let realm = if auth.realm.is_empty() { &core.config.mesh } else { &auth.realm };
+    let realm = if auth.realm.is_empty() { &resources.config.mesh } else { &auth.realm };
     let algorithms = auth.algorithms.iter().filter_map(|name| Algorithm::from_name(name));
-    let verifier = Verifier::new(realm, core.config.seed, core.config.timing.nonce_lifetime)
-        .with_algorithms(algorithms.collect());
+    let verifier =
+        Verifier::new(realm, resources.config.seed, resources.config.timing.nonce_lifetime)
+            .with_algorithms(algorithms.collect());
     let password = |user: &str| (user == auth.username).then(|| auth.password.clone());
     let request = &arrival.request;
     match verifier.verify(request, password, now) {
@@ -267,7 +298,7 @@ fn record(arrival: &Arrival, to: E164, now: Instant) -> Record {
 
 /// The setup for all candidates; trunk and media are filled in for each.
 fn setup(
-    core: &Core,
+    resources: &Resources,
     half: &Half,
     request: &Request,
     caller: Box<proto::call::Caller>,
@@ -279,7 +310,7 @@ fn setup(
     CallSetup {
         has_alternative: false,
         call_id: half.call_id.0.to_vec(),
-        epoch: core.config.epoch.0,
+        epoch: resources.config.epoch.0,
         trunk_id: String::new(),
         from: shown(&caller.number),
         to: half.record.to.as_str().to_owned(),

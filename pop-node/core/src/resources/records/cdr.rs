@@ -9,10 +9,9 @@ use proto::e164::{E164, redact};
 use proto::id::{CallId, PopId, TrunkId};
 use proto::time::Instant;
 
-use super::Details;
 use crate::codec::Codec;
 use crate::media::QualityReport;
-use crate::pop::Refusal;
+use crate::resources::{Details, Refusal};
 
 /// Whom a call was for. Printed, it is redacted.
 #[derive(Clone, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use proto::id::{Epoch, PopId};
 use proto::profile::advertise::Host;
 use proto::time::Duration;
 
-use crate::sip::{TimerValues, Transport};
+use crate::sip::{Flow, TimerValues, Transport};
 
 /// Identity, addresses and bounds of a POP.
 #[derive(Debug, Clone)]
@@ -18,7 +18,7 @@ pub struct PopConfig {
     pub region: String,
     /// The mesh: the digest realm where a trunk names none.
     pub mesh: String,
-    /// Of our registration; see [`Pop::set_epoch`](super::Pop::set_epoch).
+    /// Of our registration; see `Pop::set_epoch`.
     pub epoch: Epoch,
     /// Where we listen for SIP; never an unspecified address.
     pub sip: Vec<(Transport, SocketAddr)>,
@@ -67,6 +67,12 @@ pub struct Heritage {
     pub sip: Vec<(Transport, SocketAddr)>,
     /// Where it receives media.
     pub media: MediaAddresses,
+}
+
+impl Heritage {
+    pub(crate) fn has(&self, flow: &Flow) -> bool {
+        self.sip.contains(&(flow.transport, flow.local))
+    }
 }
 
 /// Where a POP receives media: one address, or one of each family (IPv4, IPv6).

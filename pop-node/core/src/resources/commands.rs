@@ -1,17 +1,15 @@
-//! What goes into and comes out of [`Pop`](super::Pop) besides SIP: plain data.
+//! What goes into and comes out of `Pop` besides SIP: plain data.
 
 use std::fmt;
+use std::net::SocketAddr;
 
 use bytes::Bytes;
 use proto::call::CallMessage;
 use proto::call::call_message::Kind;
-use proto::id::{CallId, PopId, TrunkId};
-use proto::time::Instant;
+use proto::id::PopId;
 
-use super::records::Which;
-use super::{Heritage, Notice};
-use crate::call::{Cdr, CdrRole, EndCause};
-use crate::media::{MediaCommand, QualityReport, Timeline};
+use super::{Cdr, Heritage};
+use crate::media::MediaCommand;
 use crate::sip::{Flow, Transport};
 
 /// Which end opened a call stream.
@@ -121,102 +119,51 @@ pub enum PopCommand {
     Notice(Notice),
 }
 
-/// A call as operators see it.
-#[derive(Debug, Clone, PartialEq)]
-pub struct CallSummary {
-    /// The call.
-    pub call_id: CallId,
-    /// Which half this POP has.
-    pub role: CdrRole,
-    /// How far it is.
-    pub phase: Phase,
-    /// Where it came in.
-    pub trunk_in: Option<TrunkId>,
-    /// Where it leaves.
-    pub trunk_out: Option<TrunkId>,
-    /// The POP with the other half.
-    pub peer: Option<PopId>,
-    /// Since when.
-    pub started: Instant,
-    /// Since when there is an answer.
-    pub answered: Option<Instant>,
-    /// MOS of what the half's leg received in its last 5 s.
-    pub mos: Option<f64>,
-    /// Whether it would outlive this POP.
-    pub guard: CallGuard,
-}
-
-/// What becomes of a call when this POP is lost.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct CallGuard {
-    /// Who would take it over, the first that is not lost itself.
-    pub guardians: Vec<Guardian>,
-    /// The POP that had it before.
-    pub moved_from: Option<PopId>,
-    /// Its peer is still being called over.
-    pub arriving: bool,
-    /// Its other half is out of reach.
-    pub orphan: bool,
-    /// Why it is still here, if this POP is drained.
-    pub obstacle: Option<super::Obstacle>,
-}
-
-/// A POP that guards a call.
+/// Something that an operator looks for in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Guardian {
-    /// Which.
-    pub pop: PopId,
-    /// It has the call as it is now.
-    pub fresh: bool,
-    /// Whether the carriers of the call at this POP would go on there.
-    pub accepted: super::Accepted,
-    /// When it last said that it has it, as it was then.
-    pub since: Option<Instant>,
+pub enum Notice {
+    /// An address of a trunk went down, or is back.
+    Health(crate::health::Change),
+    /// A trunk fell below a route's floor of quality.
+    BelowFloor(crate::route::Demotion),
+    /// A drain begins, because an operator wants it or the process stops.
+    Draining {
+        /// Calls at this POP.
+        calls: usize,
+    },
+    /// The last call has moved or ended.
+    Drained,
+    /// The operator ended the drain.
+    DrainEnded,
+    /// The process stops although calls are still here.
+    NotDrained {
+        /// Calls that guardians are to take over.
+        left: usize,
+        /// Calls that were hung up or refused.
+        ended: usize,
+        /// A majority of the control nodes answers.
+        quorum: bool,
+    },
+    /// Halves of a lost POP are ours to take.
+    TakingOver {
+        /// The lost POP.
+        from: PopId,
+        /// How many.
+        halves: usize,
+    },
+    /// None of them is under way any more.
+    TookOver {
+        /// The lost POP.
+        from: PopId,
+        /// Halves that go on here.
+        saved: usize,
+        /// Halves that do not: they could not be taken, or were hung up meanwhile.
+        gone: usize,
+    },
 }
 
-/// Guarding in figures.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct GuardFigures {
-    /// Halves of other POPs that this one would take over.
-    pub held: usize,
-    /// Bytes of their capsules.
-    pub held_bytes: usize,
-    /// Answered halves here that no other POP has as they are.
-    pub unguarded: usize,
-}
-
-/// What a leg of a call received, from its beginning until now.
-#[derive(Debug, Clone, PartialEq)]
-pub struct LegTimeline {
-    /// Which leg.
-    pub which: Which,
-    /// Points of 5 s and more.
-    pub timeline: Timeline,
-    /// The same of what came for it from another POP.
-    pub hop: Timeline,
-    /// The latest report.
-    pub quality: Option<QualityReport>,
-}
-
-/// How a call sounds, or sounded.
-#[derive(Debug, Clone, PartialEq, Default)]
-pub struct CallTimeline {
-    /// When it was over, and why.
-    pub ended: Option<(Instant, EndCause)>,
-    /// Its legs at this POP, that of the caller first.
-    pub legs: Vec<LegTimeline>,
-}
-
-/// How far a call is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Phase {
-    /// No answer yet.
-    SettingUp,
-    /// Answered.
-    Answered,
-    /// Over for the user; last SIP messages are under way.
-    Ending,
-}
+/// What a call is told about a name.
+pub(crate) type Resolved = Result<Vec<SocketAddr>, ResolveError>;
 
 /// Without numbers: these are logged.
 const fn kind(message: &CallMessage) -> &'static str {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use proto::id::TrunkId;
 
-use super::Pop;
 use crate::sip::{Flow, TrunkTag};
+use crate::view::View;
 
 /// The other end of a TLS connection.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub struct TlsPeer {
 /// At most one entry for each open connection, and one for each trunk.
 #[derive(Debug, Default)]
 pub(crate) struct Handshakes {
-    pub(super) peers: BTreeMap<u64, TlsPeer>,
+    peers: BTreeMap<u64, TlsPeer>,
     outcomes: BTreeMap<TrunkTag, Result<String, String>>,
 }
 
@@ -30,18 +30,26 @@ impl Handshakes {
     pub(crate) fn outcome(&self, trunk: &TrunkId) -> Option<&Result<String, String>> {
         self.outcomes.get(&TrunkTag::of(trunk))
     }
-}
 
-impl Pop {
-    /// Says who sends on a connection, until [`Pop::handle_transport_error`] reports its end.
-    pub fn handle_tls_peer(&mut self, flow: Flow, peer: TlsPeer) {
-        self.core.tls.peers.insert(flow.connection, peer);
+    pub(crate) fn note_outcome(
+        &mut self,
+        trunk: TrunkTag,
+        outcome: Option<Result<String, String>>,
+        view: &View,
+    ) {
+        self.outcomes.retain(|tag, _| *tag != trunk && view.tagged(*tag).is_some());
+        self.outcomes.extend(outcome.map(|outcome| (trunk, outcome)));
     }
 
-    /// Says in words how a handshake with a trunk went; `None` if no connection came about.
-    pub fn handle_tls_outcome(&mut self, flow: Flow, outcome: Option<Result<String, String>>) {
-        let (view, outcomes) = (&self.core.view, &mut self.core.tls.outcomes);
-        outcomes.retain(|tag, _| *tag != flow.trunk && view.tagged(*tag).is_some());
-        outcomes.extend(outcome.map(|outcome| (flow.trunk, outcome)));
+    pub(crate) fn peer(&self, flow: &Flow) -> Option<&TlsPeer> {
+        self.peers.get(&flow.connection)
+    }
+
+    pub(crate) fn add_peer(&mut self, flow: &Flow, peer: TlsPeer) {
+        self.peers.insert(flow.connection, peer);
+    }
+
+    pub(crate) fn remove_peer(&mut self, flow: &Flow) {
+        self.peers.remove(&flow.connection);
     }
 }

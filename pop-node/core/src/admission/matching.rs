@@ -10,20 +10,20 @@ use proto::control::{Nat, Trunk};
 use proto::id::TrunkId;
 use proto::profile::{matching, tls};
 
-use super::{Refusal, TlsPeer};
+use crate::resources::{Refusal, TlsPeer};
 use crate::sip::{Flow, NameAddr, Request, Transport, digest};
 use crate::view::View;
 
 /// An INVITE and how it came.
-pub(super) struct Caller<'a> {
-    pub(super) flow: &'a Flow,
-    pub(super) tls: Option<&'a TlsPeer>,
-    pub(super) request: &'a Request,
+pub(crate) struct Caller<'a> {
+    pub(crate) flow: &'a Flow,
+    pub(crate) tls: Option<&'a TlsPeer>,
+    pub(crate) request: &'a Request,
 }
 
 impl Caller<'_> {
     /// Its trunk, or why it has none.
-    pub(super) fn find_trunk(&self, view: &View) -> Result<TrunkId, Refusal> {
+    pub(crate) fn find_trunk(&self, view: &View) -> Result<TrunkId, Refusal> {
         let users = digest::claimed_users(self.request);
         let mut refusal = Refusal::NotACaller;
         for trunks in view.acl().trunks(self.flow.remote.ip()) {
@@ -83,7 +83,7 @@ impl Caller<'_> {
 
 /// Whether a trunk of this address has `sip.nat=always`. The address alone decides, because the first
 /// response leaves before a call has its trunk.
-pub(super) fn is_behind_nat(view: &View, source: IpAddr) -> bool {
+pub(crate) fn is_behind_nat(view: &View, source: IpAddr) -> bool {
     let says_so = |trunk: &Trunk| {
         let options = trunk.profile.as_ref().and_then(|profile| profile.sip);
         options.is_some_and(|sip| sip.nat() == Nat::Always)

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use proto::id::{LegId, PopId};
 
-use super::CallStream;
-use crate::call::CallKey;
+use super::{CallKey, CallStream};
 use crate::sip::{ClientTx, ServerTx, Text};
 
 /// Something of the outside that belongs to one call.

@@ -5,14 +5,34 @@ use std::collections::{BTreeMap, VecDeque};
 use proto::id::CallId;
 use proto::time::Instant;
 
-use super::records::Which;
-use super::{CallTimeline, LegTimeline};
-use crate::call::EndCause;
-use crate::media::QualityReport;
+use crate::media::{QualityReport, Timeline};
+use crate::resources::{EndCause, Which};
 
 /// Answered calls kept; the oldest goes first. 19 MB at most: two legs a call, each with a report of 1.3 KB
 /// and twice 61 points of 64 bytes. Calls of three minutes take a third of that.
 const CALLS_MAX: usize = 1_000;
+
+/// What a leg of a call received, from its beginning until now.
+#[derive(Debug, Clone, PartialEq)]
+pub struct LegTimeline {
+    /// Which leg.
+    pub which: Which,
+    /// Points of 5 s and more.
+    pub timeline: Timeline,
+    /// The same of what came for it from another POP.
+    pub hop: Timeline,
+    /// The latest report.
+    pub quality: Option<QualityReport>,
+}
+
+/// How a call sounds, or sounded.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct CallTimeline {
+    /// When it was over, and why.
+    pub ended: Option<(Instant, EndCause)>,
+    /// Its legs at this POP, that of the caller first.
+    pub legs: Vec<LegTimeline>,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Past {
@@ -42,7 +62,7 @@ impl Past {
     }
 
     /// The last report of a leg.
-    pub(super) fn report(&mut self, call: CallId, which: Which, report: &QualityReport) {
+    pub(crate) fn report(&mut self, call: CallId, which: Which, report: &QualityReport) {
         let legs = self.calls.get_mut(&call).into_iter().flat_map(|past| &mut past.legs);
         for leg in legs.filter(|leg| leg.which == which) {
             report.add_to(&mut leg.timeline, &mut leg.hop);
@@ -50,7 +70,7 @@ impl Past {
         }
     }
 
-    pub(super) fn get(&self, call: CallId) -> Option<&CallTimeline> {
+    pub(crate) fn get(&self, call: CallId) -> Option<&CallTimeline> {
         self.calls.get(&call)
     }
 }

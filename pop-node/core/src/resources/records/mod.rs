@@ -1,17 +1,26 @@
 //! Records of calls that are over, waiting for the last quality reports of their legs.
 
+mod cdr;
+mod details;
+mod past;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::id::{LegId, TrunkId};
 use proto::time::{Duration, Instant};
 
-use super::past::Past;
-use crate::call::{Cdr, EndCause};
+use self::past::Past;
 use crate::media::QualityReport;
+
+pub(crate) use cdr::Record;
+pub use cdr::{Called, Cdr, CdrRole, EndCause};
+pub use details::Details;
+pub(crate) use details::sip_side;
+pub use past::{CallTimeline, LegTimeline};
 
 /// Records of one kind of refusal in a minute. Anybody can forge a trunk's address, and must not fill
 /// the disk that way.
-pub(super) const REFUSALS_MAX: u32 = 600;
+pub(crate) const REFUSALS_MAX: u32 = 600;
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// Which leg of the record.
@@ -75,7 +84,7 @@ impl Records {
 
     /// Takes the record of a call that was not admitted, unless there were too many like it lately.
     /// A proper call that found no route or no room is always recorded, as it would be with them.
-    pub(super) fn add_refused(&mut self, cdr: Cdr, now: Instant) -> bool {
+    pub(crate) fn add_refused(&mut self, cdr: Cdr, now: Instant) -> bool {
         if now.since(self.minute) >= MINUTE {
             self.refusals.clear();
             self.minute = now;

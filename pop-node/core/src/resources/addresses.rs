@@ -1,20 +1,20 @@
 //! Our own end of a conversation: which socket it uses, and what the peer is told of it.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use proto::id::TrunkId;
 use proto::profile::advertise::{Host, hosts_at};
 use proto::profile::{matching, tls};
 
-use super::core::Core;
+use super::Resources;
 use crate::sip::{
     Advertised, Dialog, Flow, HeaderName, NameAddr, Request, Scheme, Transport, TrunkTag, Uri,
 };
 
-impl Core {
+impl Resources {
     /// Reads what trunks say of our addresses, once for all their calls.
-    pub(super) fn index_addresses(&mut self) {
+    pub(crate) fn index_addresses(&mut self) {
         let config = &self.config;
         let begin = |own, usual: &[Host]| Advertised {
             own,
@@ -107,6 +107,19 @@ impl Core {
     /// What the peer of a flow is told of a media socket.
     pub(crate) fn advertise_media(&self, local: SocketAddr, flow: &Flow) -> SocketAddr {
         SocketAddr::new(self.advertised_media.address(flow.trunk, local.ip()), local.port())
+    }
+
+    /// Our SIP address of a transport and the family of `remote`.
+    pub(crate) fn local_sip(&self, transport: Transport, remote: IpAddr) -> Option<SocketAddr> {
+        let mut of_transport = self.config.sip.iter().filter(|(t, _)| *t == transport);
+        of_transport.find(|(_, a)| a.is_ipv4() == remote.is_ipv4()).map(|(_, address)| *address)
+    }
+
+    /// A call of ours may come to the address of a lost POP: it goes on at our own.
+    pub(crate) fn at_home(&self, flow: Flow) -> Flow {
+        let is_away = self.config.inherit.iter().any(|heritage| heritage.has(&flow));
+        let home = self.local_sip(flow.transport, flow.remote.ip()).filter(|_| is_away);
+        Flow { local: home.unwrap_or(flow.local), ..flow }
     }
 }
 

@@ -1,0 +1,137 @@
+//! Whether a call has a way out, and which: for admission, and for operators who ask.
+
+use proto::control::{Route, Trunk};
+use proto::id::{PopId, Revision, TrunkId};
+use proto::time::Instant;
+
+use crate::dialplan::{DialPlan, Dialled};
+use crate::health::{TrunkHealth, TrunkState};
+use crate::random::splitmix;
+use crate::resources::{Called, Refusal, Resources};
+use crate::route::{Candidate, Plan, Query, Rule};
+use crate::sip::Uri;
+
+/// A call that is not placed.
+#[derive(Debug, Default)]
+pub struct RouteQuestion {
+    /// Where it comes from; `None`: a trunk with default settings.
+    pub trunk: Option<TrunkId>,
+    /// As the trunk writes it.
+    pub dialled: String,
+    /// As the trunk writes it.
+    pub caller: String,
+    /// The time for hours and prices; `None`: now.
+    pub unix_ms: Option<u64>,
+}
+
+/// What would become of it.
+#[derive(Debug)]
+pub struct RouteAnswer {
+    /// Who says so.
+    pub pop: PopId,
+    /// By which view.
+    pub revision: Revision,
+    /// For which time.
+    pub unix_ms: u64,
+    /// What the dialled text was read as.
+    pub to: Called,
+    /// Why it would not be admitted.
+    pub refusal: Option<Refusal>,
+    /// The route that it takes; `None` also for a number of ours with trunks of its own.
+    pub route: Option<Route>,
+    /// All trunks that were looked at, even if it is refused.
+    pub plan: Plan,
+    /// The candidates in the order in which they would be tried.
+    pub prospects: Vec<Prospect>,
+}
+
+/// A candidate, and what this POP knows of it.
+#[derive(Debug)]
+pub struct Prospect {
+    /// Which.
+    pub candidate: Candidate,
+    /// The called number as its trunk gets it.
+    pub sent: String,
+    /// Of a trunk at this POP.
+    pub health: Option<TrunkHealth>,
+    /// Its trunk at this POP has as many calls as it takes.
+    pub is_full: bool,
+    /// Its POP should take no new calls.
+    pub is_cordoned: bool,
+    /// There is no link to its POP.
+    pub is_out_of_reach: bool,
+}
+
+/// Why what a trunk dialled is no number.
+pub(crate) fn why_unread(dialled: &Called, trunk: &Trunk) -> Refusal {
+    let is_national = dialled.as_str().starts_with(|c: char| c.is_ascii_digit());
+    let lacks_region = is_national && trunk.default_region.is_empty();
+    if lacks_region { Refusal::NoRegion } else { Refusal::BadNumber }
+}
+
+/// What refuses a proper call from this trunk: no room, or no way.
+pub(crate) fn hindrance(
+    resources: &Resources,
+    trunk: Option<&TrunkId>,
+    plan: &Plan,
+) -> Option<Refusal> {
+    if resources.is_overloaded() {
+        return Some(Refusal::Overload);
+    }
+    if trunk.is_some_and(|trunk| resources.is_full(trunk)) {
+        return Some(Refusal::TrunkFull);
+    }
+    plan.candidates.is_empty().then_some(Refusal::NoRoute)
+}
+
+/// Goes the way of admission, but for what only an INVITE can show: credentials and codecs.
+pub(crate) fn explain_route(
+    resources: &Resources,
+    question: &RouteQuestion,
+    now: Instant,
+) -> RouteAnswer {
+    let id = question.trunk.as_ref();
+    let trunk = id.and_then(|id| resources.view.trunk(id)).cloned().unwrap_or_default();
+    let numbers = DialPlan::of(&trunk);
+    let from = numbers.read_caller(&Uri::sip_host(Some(&question.caller), "invalid", None));
+    let to = numbers.resolve(&Dialled::new(&question.dialled), &resources.view, id, from.as_ref());
+    let never_calls = id.is_some() && trunk.sources.is_empty();
+    let mut answer = RouteAnswer {
+        pop: resources.config.id.clone(),
+        revision: resources.view.revision(),
+        unix_ms: question.unix_ms.unwrap_or_else(|| resources.router.unix_ms(now)),
+        to: to.clone().map_or_else(|| Called::unread(&question.dialled), Called::Number),
+        refusal: never_calls.then_some(Refusal::NotACaller).or(resources.unwilling()),
+        route: None,
+        plan: Plan::default(),
+        prospects: Vec::new(),
+    };
+    let Some(to) = &to else {
+        answer.refusal.get_or_insert(why_unread(&answer.to, &trunk));
+        return answer;
+    };
+    if let Rule::Route(route) = Rule::find(&resources.view, to) {
+        answer.route = Some(route.clone());
+    }
+    let (local, random) = (&resources.config.id, splitmix(now.as_nanos()));
+    let query = Query { to, local, random, unix_ms: answer.unix_ms, now };
+    answer.plan = resources.router.plan(&resources.view, query);
+    answer.refusal = answer.refusal.or(hindrance(resources, id, &answer.plan));
+    for candidate @ Candidate { pop, trunk } in &answer.plan.candidates {
+        let sent = resources.view.trunk(trunk).map(|trunk| DialPlan::of(trunk).write_called(to));
+        answer.prospects.push(Prospect {
+            candidate: candidate.clone(),
+            sent: sent.unwrap_or_default(),
+            health: (pop == local).then(|| resources.health.report(trunk, now)),
+            is_full: pop == local && resources.is_full(trunk),
+            is_cordoned: resources.view.is_cordoned(pop),
+            is_out_of_reach: resources.is_out_of_reach(pop),
+        });
+    }
+    // A call puts these off as it meets them.
+    answer.prospects.sort_by_key(|prospect| {
+        let state = prospect.health.as_ref().map(|health| health.state);
+        (prospect.is_out_of_reach, state == Some(TrunkState::Down))
+    });
+    answer
+}

@@ -1,0 +1,106 @@
+//! What operators are shown of the calls at this POP.
+
+use proto::id::{CallId, PopId, TrunkId};
+use proto::time::Instant;
+
+use super::{Guardian, Obstacle, Pop};
+use crate::call::{Call, Phase};
+use crate::resources::{CallTimeline, CdrRole};
+
+/// A call as operators see it.
+#[derive(Debug, Clone, PartialEq)]
+pub struct CallSummary {
+    /// The call.
+    pub call_id: CallId,
+    /// Which half this POP has.
+    pub role: CdrRole,
+    /// How far it is.
+    pub phase: Phase,
+    /// Where it came in.
+    pub trunk_in: Option<TrunkId>,
+    /// Where it leaves.
+    pub trunk_out: Option<TrunkId>,
+    /// The POP with the other half.
+    pub peer: Option<PopId>,
+    /// Since when.
+    pub started: Instant,
+    /// Since when there is an answer.
+    pub answered: Option<Instant>,
+    /// MOS of what the half's leg received in its last 5 s.
+    pub mos: Option<f64>,
+    /// Whether it would outlive this POP.
+    pub guard: CallGuard,
+}
+
+/// What becomes of a call when this POP is lost.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct CallGuard {
+    /// Who would take it over, the first that is not lost itself.
+    pub guardians: Vec<Guardian>,
+    /// The POP that had it before.
+    pub moved_from: Option<PopId>,
+    /// Its peer is still being called over.
+    pub arriving: bool,
+    /// Its other half is out of reach.
+    pub orphan: bool,
+    /// Why it is still here, if this POP is drained.
+    pub obstacle: Option<Obstacle>,
+}
+
+/// Guarding in figures.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct GuardFigures {
+    /// Halves of other POPs that this one would take over.
+    pub held: usize,
+    /// Bytes of their capsules.
+    pub held_bytes: usize,
+    /// Answered halves here that no other POP has as they are.
+    pub unguarded: usize,
+}
+
+impl Pop {
+    /// All calls, oldest first; a local call once.
+    pub fn calls(&self) -> Vec<CallSummary> {
+        self.halves().map(|call| summary(self, call)).collect()
+    }
+
+    /// What the legs of a call at this POP received over time, also if it ended lately.
+    pub fn timeline(&self, call: CallId) -> Option<CallTimeline> {
+        if let Some(past) = self.resources.records.past.get(call) {
+            return Some(past.clone());
+        }
+        let halves = self.calls.values().filter(|half| half.half.call_id == call);
+        let mut legs: Vec<_> = halves.map(|call| call.half.timeline()).collect();
+        legs.sort_by_key(|leg| leg.which);
+        (!legs.is_empty()).then_some(CallTimeline { ended: None, legs })
+    }
+
+    /// Guarding in figures.
+    pub fn guarding(&self) -> GuardFigures {
+        let (held, held_bytes) = self.resources.guard.wards();
+        GuardFigures { held, held_bytes, unguarded: self.resources.guard.unguarded() }
+    }
+}
+
+fn summary(pop: &Pop, call: &Call) -> CallSummary {
+    let guardians = pop.guardians_of(call);
+    let record = &call.half.record;
+    CallSummary {
+        call_id: call.half.call_id,
+        role: call.half.role(),
+        phase: call.phase(),
+        trunk_in: record.trunk_in.clone(),
+        trunk_out: record.trunk_out.clone(),
+        peer: record.peer.clone(),
+        started: record.started,
+        answered: record.answered,
+        guard: CallGuard {
+            obstacle: pop.obstacle(call, &guardians),
+            guardians,
+            moved_from: record.moved_from.clone(),
+            arriving: call.is_moving(),
+            orphan: call.is_orphan(),
+        },
+        mos: call.half.leg.quality.as_ref().and_then(|quality| quality.point?.mos),
+    }
+}

@@ -1,0 +1,75 @@
+//! Whether this POP takes calls, and how many it and its trunks have.
+
+use proto::id::TrunkId;
+
+use super::{Refusal, Resources};
+
+impl Resources {
+    /// Why no call is taken at all, if so.
+    pub(crate) fn closed(&self) -> Option<Refusal> {
+        if self.fenced {
+            return Some(Refusal::Fenced);
+        }
+        self.closing.then_some(Refusal::ShuttingDown)
+    }
+
+    /// Why no call is taken from a trunk, if so. From other POPs they are when we are cordoned: they
+    /// have nobody else.
+    pub(crate) fn unwilling(&self) -> Option<Refusal> {
+        let cordoned = self.view.is_cordoned(&self.config.id).then_some(Refusal::Cordoned);
+        self.closed().or(cordoned)
+    }
+
+    /// No room for another call. Calls that came in or left here count, a local one once.
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.live_calls >= self.config.limits.max_calls
+    }
+
+    /// Calls a trunk has now, both directions.
+    pub(crate) fn is_full(&self, trunk: &TrunkId) -> bool {
+        let limit = self.view.trunk(trunk).map_or(0, |trunk| trunk.max_calls);
+        limit != 0 && self.trunk_calls.get(trunk).is_some_and(|calls| *calls >= limit)
+    }
+
+    /// Refuses all new calls, because the process is to end.
+    pub(crate) fn begin_closing(&mut self) {
+        self.closing = true;
+    }
+
+    pub(crate) fn is_closing(&self) -> bool {
+        self.closing
+    }
+
+    pub(crate) fn set_fenced(&mut self, fenced: bool) {
+        self.fenced = fenced;
+    }
+
+    pub(crate) fn is_fenced(&self) -> bool {
+        self.fenced
+    }
+
+    pub(crate) fn live_calls(&self) -> usize {
+        self.live_calls
+    }
+
+    pub(crate) fn add_calls(&mut self, calls: usize) {
+        self.live_calls += calls;
+    }
+
+    pub(crate) fn remove_calls(&mut self, calls: usize) {
+        self.live_calls = self.live_calls.saturating_sub(calls);
+    }
+
+    pub(crate) fn occupy_trunk(&mut self, trunk: &TrunkId) {
+        *self.trunk_calls.entry(trunk.clone()).or_default() += 1;
+    }
+
+    pub(crate) fn release_trunk(&mut self, trunk: &TrunkId) {
+        if let Some(calls) = self.trunk_calls.get_mut(trunk) {
+            *calls = calls.saturating_sub(1);
+            if *calls == 0 {
+                self.trunk_calls.remove(trunk);
+            }
+        }
+    }
+}

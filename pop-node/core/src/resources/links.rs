@@ -1,0 +1,112 @@
+//! How halves reach each other: by mail within this POP, and by streams between POPs.
+
+use proto::call::call_message::Kind;
+use proto::call::{CallMessage, CallReject, CallSetup};
+use proto::id::{CallId, LegId, PopId};
+
+use super::{CallKey, CallStream, Handle, Initiator, LinkState, PopCommand, Resources};
+
+/// How to reach the other half.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Link {
+    Local(CallKey),
+    Remote(CallStream),
+}
+
+/// The other half asks for a leg here.
+#[derive(Debug)]
+pub(crate) struct Begin {
+    pub(crate) key: CallKey,
+    /// To the half that asks.
+    pub(crate) back: Link,
+    /// Ours.
+    pub(crate) leg: LegId,
+    /// Of the half that asks, at the same POP.
+    pub(crate) peer_leg: Option<LegId>,
+    pub(crate) call_id: CallId,
+    pub(crate) setup: CallSetup,
+}
+
+/// Between the two halves of a local call; delivered before the POP returns to its shell.
+#[derive(Debug)]
+pub(crate) enum Mail {
+    Begin(Box<Begin>),
+    Message(CallKey, Kind),
+}
+
+impl Resources {
+    /// A link to the other half of a call, at `peer`.
+    pub(crate) fn open_stream(&mut self, key: CallKey, peer: PopId) -> Link {
+        let stream = CallStream { peer, number: self.ids.number(), initiator: Initiator::Local };
+        self.index.add(Handle::Stream(stream.clone()), key);
+        self.commands.push_back(PopCommand::OpenStream { stream: stream.clone() });
+        Link::Remote(stream)
+    }
+
+    /// A stream for capsules.
+    pub(crate) fn open_guard_stream(&mut self, peer: PopId) -> CallStream {
+        let number = self.ids.new_guard_stream();
+        let stream = CallStream { peer, number, initiator: Initiator::Local };
+        self.commands.push_back(PopCommand::OpenStream { stream: stream.clone() });
+        stream
+    }
+
+    pub(crate) fn send(&mut self, link: &Link, kind: Kind) {
+        match link {
+            Link::Local(key) => self.mail.push_back(Mail::Message(*key, kind)),
+            Link::Remote(stream) => {
+                let (stream, message) = (stream.clone(), CallMessage { kind: Some(kind) });
+                self.commands.push_back(PopCommand::SendCall { stream, message });
+            }
+        }
+    }
+
+    /// Nothing more is said over this link.
+    pub(crate) fn close_link(&mut self, link: Link) {
+        if let Link::Remote(stream) = link {
+            self.index.remove(&Handle::Stream(stream.clone()));
+            self.commands.push_back(PopCommand::CloseStream { stream });
+        }
+    }
+
+    pub(crate) fn reject(&mut self, link: Link, status: u16, reason: &str) {
+        let reason = reason.to_owned();
+        let reject = CallReject { status: u32::from(status), reason, ..CallReject::default() };
+        self.send(&link, Kind::Reject(reject));
+        self.close_link(link);
+    }
+
+    /// What this POP sees itself counts; what the control plane says of a POP only where no link was
+    /// ever up or down.
+    pub(crate) fn is_out_of_reach(&self, pop: &PopId) -> bool {
+        let known = self.view.pop(pop).filter(|_| *pop != self.config.id);
+        match self.links.get(pop) {
+            // Its link may not be found dead yet.
+            _ if known.is_some_and(|known| known.fenced) => true,
+            Some(state) => *state == LinkState::Down,
+            None => known.is_some_and(|known| known.expired),
+        }
+    }
+
+    /// A POP that was never heard of counts as reached.
+    pub(crate) fn reaches(&self, pop: &PopId) -> bool {
+        self.links.get(pop) != Some(&LinkState::Down)
+    }
+
+    pub(crate) fn set_link(&mut self, peer: PopId, state: LinkState) {
+        self.links.insert(peer, state);
+    }
+
+    pub(crate) fn close_stream(&mut self, stream: CallStream) {
+        self.commands.push_back(PopCommand::CloseStream { stream });
+    }
+
+    /// Asks for an egress half at this POP.
+    pub(crate) fn begin_here(&mut self, begin: Begin) {
+        self.mail.push_back(Mail::Begin(Box::new(begin)));
+    }
+
+    pub(crate) fn poll_mail(&mut self) -> Option<Mail> {
+        self.mail.pop_front()
+    }
+}

@@ -1,0 +1,249 @@
+//! What all calls of a POP share: ids, ports, the index, records, links and the queue of commands.
+//!
+//! Nothing here knows the states of a call. A part that keeps its own invariants is a field; queues,
+//! counts and flags change through methods only.
+
+mod addresses;
+mod capacity;
+mod commands;
+mod config;
+mod counters;
+mod ids;
+mod index;
+mod links;
+mod peers;
+mod ports;
+pub(crate) mod records;
+mod tls;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use proto::e164::E164;
+use proto::id::{PopId, TrunkId};
+use proto::time::Instant;
+
+use self::ids::Ids;
+use self::index::Index;
+use self::peers::Peers;
+use self::ports::Ports;
+use self::records::Records;
+use self::tls::Handshakes;
+use crate::health::Health;
+use crate::media::MediaCommand;
+use crate::pop::guard::{Arrivals, Guard, Heirlooms};
+use crate::random::splitmix;
+use crate::route::{Router, Sample};
+use crate::sip::digest::Credentials;
+use crate::sip::{self, ClientTx, Endpoint, Flow, Request, Response, ServerTx, Text, Transport};
+use crate::view::View;
+
+pub(crate) use commands::Resolved;
+pub use commands::{
+    CallStream, Initiator, LinkState, Notice, PopCommand, ResolveError, StreamEvent,
+};
+pub use config::{Advertise, Heritage, Limits, MediaAddresses, PopConfig, Secret, Timing};
+pub use counters::{PopCounters, Refusal};
+pub(crate) use ids::CallKey;
+pub(crate) use index::Handle;
+pub(crate) use links::{Begin, Link, Mail};
+pub use records::{CallTimeline, Called, Cdr, CdrRole, Details, EndCause, LegTimeline, Which};
+pub(crate) use records::{Record, sip_side};
+pub use tls::TlsPeer;
+
+/// BYEs that their trunks may challenge; never more than transactions.
+pub(crate) type Farewells = BTreeMap<ClientTx, Farewell>;
+
+#[derive(Debug)]
+pub(crate) struct Farewell {
+    pub(crate) bye: Request,
+    pub(crate) flow: Flow,
+    pub(crate) credentials: Credentials,
+    pub(crate) retries: u8,
+}
+
+#[derive(Debug)]
+pub(crate) struct Resources {
+    pub(crate) config: PopConfig,
+    pub(crate) endpoint: Endpoint,
+    pub(crate) view: View,
+    pub(crate) router: Router,
+    advertised_media: sip::Advertised,
+    pub(crate) tls: Handshakes,
+    pub(crate) ids: Ids,
+    pub(crate) ports: Ports,
+    pub(crate) peers: Peers,
+    pub(crate) health: Health,
+    links: BTreeMap<PopId, LinkState>,
+    pub(crate) index: Index,
+    pub(crate) records: Records,
+    pub(crate) guard: Guard,
+    /// POPs whose addresses we have.
+    pub(crate) heirlooms: Heirlooms,
+    /// Halves that were taken over, or could not be.
+    pub(crate) arrivals: Arrivals,
+    /// Halves whose peers answer nothing, until the POP returns to its shell.
+    pub(crate) unanswered: Vec<CallKey>,
+    pub(crate) farewells: Farewells,
+    pub(crate) counters: PopCounters,
+    commands: VecDeque<PopCommand>,
+    mail: VecDeque<Mail>,
+    trunk_calls: BTreeMap<TrunkId, u32>,
+    /// Not finished yet; a local call once.
+    live_calls: usize,
+    closing: bool,
+    /// A newer process has our name.
+    fenced: bool,
+}
+
+/// Halves of other POPs guarded here, for each call this one may have: two of its own calls, and as
+/// many of those that have another POP.
+const WARDS_PER_CALL: usize = 4;
+
+fn ports(config: &PopConfig) -> Ports {
+    if config.media_shared {
+        Ports::shared(*config.media_ports.start(), config.media_threads)
+    } else {
+        Ports::new(&config.media_ports, config.timing.port_quarantine, config.media_threads)
+    }
+}
+
+impl Resources {
+    pub(crate) fn new(config: PopConfig, now: Instant) -> Self {
+        let endpoint = sip::Config {
+            timers: config.sip_timers,
+            seed: splitmix(config.seed ^ 0x51b),
+            max_transactions: config.limits.max_transactions,
+            user_agent: Text::from_static("Voxmesh"),
+            supported: vec![Text::from_static("timer"), Text::from_static("100rel")],
+        };
+        Self {
+            endpoint: Endpoint::new(endpoint, now),
+            view: View::default(),
+            router: Router::default(),
+            advertised_media: sip::Advertised::default(),
+            tls: Handshakes::default(),
+            ports: ports(&config),
+            peers: Peers::default(),
+            health: Health::new(splitmix(config.seed ^ 0x4ea1)),
+            links: BTreeMap::new(),
+            index: Index::default(),
+            records: Records::new(config.timing.report_limit),
+            guard: Guard::new(config.limits.max_calls.saturating_mul(WARDS_PER_CALL)),
+            heirlooms: Heirlooms::new(),
+            arrivals: Arrivals::new(),
+            unanswered: Vec::new(),
+            farewells: Farewells::new(),
+            counters: PopCounters::default(),
+            commands: VecDeque::new(),
+            mail: VecDeque::new(),
+            trunk_calls: BTreeMap::new(),
+            live_calls: 0,
+            closing: false,
+            fenced: false,
+            ids: Ids::new(&config),
+            config,
+        }
+    }
+
+    pub(crate) fn media(&mut self, command: MediaCommand) {
+        self.commands.push_back(PopCommand::Media(command));
+    }
+
+    /// Sends a request of a call; `None` if there are too many transactions.
+    pub(crate) fn request(
+        &mut self,
+        key: CallKey,
+        request: Request,
+        flow: Flow,
+        now: Instant,
+    ) -> Option<ClientTx> {
+        let tx = self.endpoint.request(request, flow, now).ok()?;
+        self.index.add(Handle::Client(tx), key);
+        Some(tx)
+    }
+
+    pub(crate) fn respond(&mut self, tx: ServerTx, response: Response, now: Instant) {
+        self.endpoint.respond(tx, response, now);
+    }
+
+    /// Gives an INVITE of ours up: should it be answered after all, see `stray_answer`.
+    pub(crate) fn abandon(&mut self, tx: ClientTx, now: Instant) {
+        self.endpoint.cancel(tx, now);
+        self.index.remove(&Handle::Client(tx));
+    }
+
+    /// Has a name looked up for a half; gives the number of the query.
+    pub(crate) fn resolve(
+        &mut self,
+        key: CallKey,
+        host: String,
+        port: u16,
+        transport: Transport,
+    ) -> u64 {
+        let query = self.look_up(host, port, transport);
+        self.index.add(Handle::Query(query), key);
+        query
+    }
+
+    /// Has a name looked up; gives the number of the query.
+    pub(crate) fn look_up(&mut self, host: String, port: u16, transport: Transport) -> u64 {
+        let query = self.ids.number();
+        self.commands.push_back(PopCommand::Resolve { query, host, port, transport });
+        query
+    }
+
+    /// Moves what the parts produced to the commands.
+    pub(crate) fn collect(&mut self) {
+        while let Some(transmit) = self.endpoint.poll_transmit() {
+            let (flow, bytes): (Flow, Bytes) = (transmit.flow, transmit.bytes);
+            self.commands.push_back(PopCommand::SendSip { flow, bytes });
+        }
+        for cdr in self.records.take_ready() {
+            self.counters.cdrs += 1;
+            cdr.measure_trunk(self);
+            self.commands.push_back(PopCommand::Cdr(Box::new(cdr)));
+        }
+    }
+
+    pub(crate) fn notice(&mut self, notice: Notice) {
+        self.commands.push_back(PopCommand::Notice(notice));
+    }
+
+    /// Counts a call towards the floors of its route, and tells the log of a trunk that falls below one.
+    pub(crate) fn measure_trunk(
+        &mut self,
+        to: &E164,
+        trunk: &TrunkId,
+        sample: Sample,
+        now: Instant,
+    ) {
+        if let Some(demotion) = self.router.measure(&self.view, to, trunk, sample, now) {
+            self.commands.push_back(PopCommand::Notice(Notice::BelowFloor(demotion)));
+        }
+    }
+
+    pub(crate) fn command(&mut self, command: PopCommand) {
+        self.commands.push_back(command);
+    }
+
+    pub(crate) fn poll_command(&mut self) -> Option<PopCommand> {
+        self.commands.pop_front()
+    }
+
+    pub(crate) fn has_commands(&self) -> bool {
+        !self.commands.is_empty()
+    }
+
+    /// Whether calls have given back all that they took.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.index.is_empty()
+            && self.ports.used() == 0
+            && self.trunk_calls.is_empty()
+            && self.peers.is_idle()
+            && self.farewells.is_empty()
+            && self.records.is_empty()
+            && self.mail.is_empty()
+            && self.commands.is_empty()
+    }
+}
