@@ -321,7 +321,7 @@ impl Signaling {
                 let _ = answer.send(ended);
             }
             Event::Status(StatusRequest::TestTrunk(trunk, id, order, answer)) => {
-                drop(answer.send(self.pop.test_trunk((&trunk, &id), order.map(|o| *o), now)));
+                drop(answer.send(self.pop.test_trunk(&trunk, &id, order.map(|o| *o), now)));
             }
             Event::Sip(event) => self.sip(event, now),
         }

@@ -10,17 +10,17 @@
 
 use proto::call::CallMoved;
 use proto::call::call_message::Kind;
-use proto::id::{Epoch, PopId};
+use proto::id::{Epoch, LegId, PopId};
 use proto::time::{Duration, Instant};
 
 use super::capsule::{Kept, Name, Place};
 use super::in_place::InPlace;
 use super::info::Infos;
 use super::leg::SDP;
-use super::liveness::Liveness;
+use super::liveness::{Liveness, RestoredTimer};
 use super::reinvite::{Draft, Exchange, full_offer};
 use super::session::Session;
-use super::{Begun, Call, Half, Leg, Opening, Side, State};
+use super::{Begun, Call, Half, Leg, Opening, Side, State, Turn};
 use crate::media::Direction;
 use crate::resources::{CallKey, EndCause, Link, Resources};
 use crate::sip::answers::ALLOW;
@@ -50,7 +50,7 @@ pub(crate) struct Move {
     pub(super) at: Option<Instant>,
     pub(super) since: Instant,
     /// Since when it is its turn to be called over.
-    pub(super) turn: Option<Instant>,
+    pub(super) first_try: Option<Instant>,
     tries: u32,
     /// It is not asked again.
     aborted: bool,
@@ -102,7 +102,7 @@ pub(crate) struct Arrived {
 #[derive(Debug)]
 pub(crate) struct Taking {
     pub(crate) key: CallKey,
-    pub(crate) leg: proto::id::LegId,
+    pub(crate) leg: LegId,
     pub(crate) from: PopId,
     /// When the peer is called over.
     pub(crate) at: Instant,
@@ -154,18 +154,19 @@ impl Call {
         record.peer = far;
         let mut half = Half::new(begun, leg, record, resources);
         half.far = Some(kept.far);
-        let passed_on = kept.passed_on || until.is_some();
-        let timer = (kept.terms, kept.min_se_s, kept.updates, passed_on);
-        let mut liveness = Liveness::resume(timer, &half, resources, now);
+        let passed_on = kept.timer.passed_on || until.is_some();
+        let timer = RestoredTimer { passed_on, ..kept.timer };
+        let turn = &mut Turn { half: &mut half, resources, now };
+        let mut liveness = Liveness::resume(timer, turn);
         if !asked {
-            liveness.await_turn(at, &half, resources, now);
+            liveness.await_reinvite(at, turn);
         }
         let moving = Move {
             from,
             opened: false,
             at: Some(at),
             since: now,
-            turn: None,
+            first_try: None,
             tries: 0,
             aborted: false,
             wide: false,
@@ -227,7 +228,7 @@ impl Call {
     }
 
     /// When its peer is called over; `None`: it need not be, or its re-INVITE is under way.
-    pub(crate) fn turn(&self) -> Option<Instant> {
+    pub(crate) fn reinvite_at(&self) -> Option<Instant> {
         let State::Talking(session) = &self.state else { return None };
         session.moving.as_ref()?.at
     }
@@ -248,27 +249,29 @@ impl Call {
     /// answered by no one: the peer that asked asks again.
     pub(crate) fn pair(
         &mut self,
-        other: (CallKey, proto::id::LegId),
+        other: CallKey,
+        other_leg: LegId,
         resources: &mut Resources,
         now: Instant,
     ) {
         let State::Talking(session) = &mut self.state else { return };
         session.orphaned = None;
         session.exchange.forget_far(resources, now);
+        let turn = &mut Turn { half: &mut self.half, resources, now };
         // Its POP may live: the half there is not its own any more.
-        self.half.part(Kind::Moved(CallMoved {}), resources);
-        self.half.recount(resources, |half| {
-            half.link = Some(Link::Local(other.0));
-            half.peer_leg = Some(other.1);
+        turn.part(Kind::Moved(CallMoved {}));
+        turn.recount(|half| {
+            half.link = Some(Link::Local(other));
+            half.peer_leg = Some(other_leg);
             // Of one that came here, too, its own POP before is told.
             half.record.other_from = half.record.peer.take();
         });
-        if let Some(far) = self.half.far
-            && self.half.leg.agreed.is_some()
+        if let Some(far) = turn.half.far
+            && turn.half.leg.agreed.is_some()
         {
-            self.half.connect(far, resources);
+            turn.connect(far);
         }
-        session.settled(&self.half, resources, now);
+        session.settled(turn);
     }
 }
 
@@ -286,86 +289,76 @@ impl Session {
     }
 
     /// The peer may believe the leg to be at a POP that did not keep it: it is called back.
-    pub(super) fn call_back(&mut self, half: &mut Half, resources: &Resources, now: Instant) {
+    pub(super) fn call_back(&mut self, turn: &mut Turn<'_>) {
         // That one jumped, perhaps twice.
-        half.leg.skip_versions(JUMPS_MAX);
+        turn.half.leg.skip_versions(JUMPS_MAX);
         jump(&mut self.dialog, JUMPS_MAX);
-        let direction = half.leg.remote.as_ref().map(|remote| remote.direction);
-        let from = resources.config.id.clone();
-        self.moving = Some(Box::new(Move::new(from, direction.unwrap_or_default(), now)));
+        let direction = turn.half.leg.remote.as_ref().map(|remote| remote.direction);
+        let from = turn.resources.config.id.clone();
+        self.moving = Some(Box::new(Move::new(from, direction.unwrap_or_default(), turn.now)));
     }
 
     /// The media port is ours, or another program's.
-    pub(super) fn port_opened(
-        mut self: Box<Self>,
-        is_ours: bool,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    pub(super) fn port_opened(mut self: Box<Self>, is_ours: bool, turn: &mut Turn<'_>) -> State {
         let moving = self.moving.as_mut().filter(|moving| !moving.opened);
         match (is_ours, moving) {
-            (true, Some(moving)) if moving.in_place.is_some() => self.go_on(half, resources, now),
-            (false, Some(moving)) if moving.in_place.is_some() => {
-                self.go_home(half, resources, now)
-            }
+            (true, Some(moving)) if moving.in_place.is_some() => self.go_on(turn),
+            (false, Some(moving)) if moving.in_place.is_some() => self.go_home(turn),
             (true, Some(moving)) => {
                 moving.opened = true;
                 match moving.at {
-                    Some(at) if at <= now => self.call_over(half, resources, now),
+                    Some(at) if at <= turn.now => self.call_over(turn),
                     _ => State::Talking(self),
                 }
             }
-            (false, Some(_)) if half.leg.open_another(resources, now) => State::Talking(self),
-            (false, Some(_)) => self.lost(EndCause::NoMedia, 503, half, resources, now),
+            (false, Some(_)) if turn.half.leg.open_another(turn.resources, turn.now) => {
+                State::Talking(self)
+            }
+            (false, Some(_)) => self.lost(EndCause::NoMedia, 503, turn),
             (true, None) => State::Talking(self),
             // The peer was told the port already.
-            (false, None) => self.end(EndCause::NoMedia, 503, half, resources, now),
+            (false, None) => self.end(EndCause::NoMedia, 503, turn),
         }
     }
 
     /// The time has come to call the peer over.
-    pub(super) fn call_over(
-        mut self: Box<Self>,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    pub(super) fn call_over(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         let Some(moving) = &mut self.moving else { return State::Talking(self) };
         if moving.in_place.is_some() {
-            return self.go_home(half, resources, now);
+            return self.go_home(turn);
         }
         if moving.aborted {
-            return self.lost(EndCause::TakeoverAborted, 503, half, resources, now);
+            return self.lost(EndCause::TakeoverAborted, 503, turn);
         }
-        let turn = *moving.turn.get_or_insert(now);
+        let first_try = *moving.first_try.get_or_insert(turn.now);
         // A POP that has the half yet does not wait for longer in all.
-        let since = if moving.asked { moving.since } else { turn };
-        let is_late = moving.until.is_some_and(|until| until <= now) || since + LIMIT <= now;
+        let since = if moving.asked { moving.since } else { first_try };
+        let is_late =
+            moving.until.is_some_and(|until| until <= turn.now) || since + LIMIT <= turn.now;
         if is_late || moving.tries >= TRIES_MAX {
-            return self.lost(EndCause::NotMoved, 408, half, resources, now);
+            return self.lost(EndCause::NotMoved, 408, turn);
         }
         if !matches!(self.exchange, Exchange::Idle) {
-            moving.at = Some(now + RETRY);
+            moving.at = Some(turn.now + RETRY);
             return State::Talking(self);
         }
         moving.at = None;
         moving.tries += 1;
         let body = match moving.wide {
-            true => Some(half.leg.offer(full_offer(half, self.wish))),
-            false => half.leg.offer_again(),
+            true => Some(turn.half.leg.offer(full_offer(turn.half, self.wish))),
+            false => turn.half.leg.offer_again(),
         };
         let Some(body) = body else {
-            return self.lost(EndCause::NoMedia, 488, half, resources, now);
+            return self.lost(EndCause::NoMedia, 488, turn);
         };
         let mut request = self.dialog.request(Method::Invite);
         request.headers.push(HeaderName::Allow, ALLOW);
         self.liveness.put(&mut request.headers);
         request.set_body(SDP, body);
-        self.invite(Draft::of_move(request), half, resources, now);
+        self.invite(Draft::of_move(request), turn);
         if matches!(self.exchange, Exchange::Idle) {
             // No room for a transaction now.
-            self.call_over_later(now + RETRY);
+            self.call_over_later(turn.now + RETRY);
         }
         State::Talking(self)
     }
@@ -380,9 +373,7 @@ impl Session {
     pub(super) fn not_called_over(
         mut self: Box<Self>,
         response: &Response,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
+        turn: &mut Turn<'_>,
     ) -> State {
         let status = response.status;
         let retry = response
@@ -390,20 +381,20 @@ impl Session {
             .retry_after()
             .map(|after| Duration::from_secs(after.into()).min(RETRY_MAX));
         let at = match status {
-            491 => now + glare(half, resources, now),
+            491 => turn.now + glare(turn),
             500 => {
                 jump(&mut self.dialog, 1);
-                now + retry.unwrap_or(RETRY)
+                turn.now + retry.unwrap_or(RETRY)
             }
-            480 | 486 | 502..=504 | 600 => now + retry.unwrap_or(RETRY * 2),
-            415 | 488 | 606 if self.moving.as_ref().is_some_and(|moving| !moving.wide) => now,
-            415 | 488 | 606 => return self.lost(EndCause::NoMedia, status, half, resources, now),
-            401 | 407 => return self.lost(EndCause::NotMoved, status, half, resources, now),
+            480 | 486 | 502..=504 | 600 => turn.now + retry.unwrap_or(RETRY * 2),
+            415 | 488 | 606 if self.moving.as_ref().is_some_and(|moving| !moving.wide) => turn.now,
+            415 | 488 | 606 => return self.lost(EndCause::NoMedia, status, turn),
+            401 | 407 => return self.lost(EndCause::NotMoved, status, turn),
             // The dialog is gone at the peer (RFC 3261 §12.2.1.2).
-            408 | 481 => return self.lost(EndCause::DialogLost, status, half, resources, now),
+            408 | 481 => return self.lost(EndCause::DialogLost, status, turn),
             _ => match retry {
-                Some(after) => now + after,
-                None => return self.lost(EndCause::NotMoved, status, half, resources, now),
+                Some(after) => turn.now + after,
+                None => return self.lost(EndCause::NotMoved, status, turn),
             },
         };
         if let Some(moving) = &mut self.moving {
@@ -417,61 +408,42 @@ impl Session {
     pub(super) fn call_over_failed(
         mut self: Box<Self>,
         reason: FailReason,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
+        turn: &mut Turn<'_>,
     ) -> State {
         if reason != FailReason::Transport {
-            return self.lost(EndCause::PeerVanished, 408, half, resources, now);
+            return self.lost(EndCause::PeerVanished, 408, turn);
         }
-        half.leg.reconnect(&self.dialog, resources, now);
-        self.call_over_later(now + RETRY);
+        turn.reconnect(&self.dialog);
+        self.call_over_later(turn.now + RETRY);
         State::Talking(self)
     }
 
     /// The peer is here; what it said it would do at the POP before. Until the other half knows where this
     /// one is, another guardian may have to take both.
-    pub(super) fn arrived(
-        &mut self,
-        half: &Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> Option<Direction> {
-        if half.unjoined().is_some() {
+    pub(super) fn arrived(&mut self, turn: &mut Turn<'_>) -> Option<Direction> {
+        if turn.half.unjoined().is_some() {
             let moving = self.moving.as_mut()?;
             moving.followed = true;
             return Some(moving.direction);
         }
         let moving = self.moving.take()?;
-        resources.arrivals.push(moving.arrived(200, half, now));
+        turn.resources.arrivals.push(moving.arrived(200, turn.half, turn.now));
         Some(moving.direction)
     }
 
     /// The call is over while the peer was called over: the POP that has the half yet need not keep it,
     /// and those that would have taken it, too, must not.
-    pub(super) fn over_here(
-        &mut self,
-        status: u16,
-        half: &Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
-        if let Some(moving) = self.moving.take_if(|moving| moving.from != resources.config.id) {
-            resources.arrivals.push(moving.arrived(status, half, now));
+    pub(super) fn over_here(&mut self, status: u16, turn: &mut Turn<'_>) {
+        if let Some(moving) = self.moving.take_if(|moving| moving.from != turn.resources.config.id)
+        {
+            turn.resources.arrivals.push(moving.arrived(status, turn.half, turn.now));
         }
     }
 
     /// Nobody is called over any more: what was asked already may still come of it.
-    pub(super) fn abort_move(
-        mut self: Box<Self>,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    pub(super) fn abort_move(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         match &mut self.moving {
-            Some(moving) if moving.at.is_some() => {
-                self.lost(EndCause::TakeoverAborted, 503, half, resources, now)
-            }
+            Some(moving) if moving.at.is_some() => self.lost(EndCause::TakeoverAborted, 503, turn),
             Some(moving) => {
                 moving.aborted = true;
                 State::Talking(self)
@@ -481,26 +453,19 @@ impl Session {
     }
 
     /// The peer is not to be had. A POP that still has it keeps it; else the call is over.
-    fn lost(
-        mut self: Box<Self>,
-        cause: EndCause,
-        status: u16,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    fn lost(mut self: Box<Self>, cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
         let Some(moving) = self.moving.take() else {
-            return self.end(cause, status, half, resources, now);
+            return self.end(cause, status, turn);
         };
-        if moving.from == resources.config.id && !matches!(status, 408 | 481) {
+        if moving.from == turn.resources.config.id && !matches!(status, 408 | 481) {
             // Only called back: what it refuses changes nothing (RFC 3261 §14.1).
             return State::Talking(self);
         }
-        resources.arrivals.push(moving.arrived(status, half, now));
+        turn.resources.arrivals.push(moving.arrived(status, turn.half, turn.now));
         match (moving.asked, moving.until) {
-            (false, _) => self.end(cause, status, half, resources, now),
-            (true, None) => self.leave(half, resources, now),
-            (true, Some(_)) => self.dismiss(half, resources, now),
+            (false, _) => self.end(cause, status, turn),
+            (true, None) => self.leave(turn),
+            (true, Some(_)) => self.dismiss(turn),
         }
     }
 
@@ -509,25 +474,18 @@ impl Session {
         self: Box<Self>,
         cause: EndCause,
         status: u16,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
+        turn: &mut Turn<'_>,
     ) -> State {
         if self.moving.as_ref().is_some_and(|moving| moving.asked) {
-            return self.lost(cause, status, half, resources, now);
+            return self.lost(cause, status, turn);
         }
-        self.end(cause, status, half, resources, now)
+        self.end(cause, status, turn)
     }
 
     /// The half goes on elsewhere: nobody is told, and no record written.
-    pub(super) fn leave(
-        mut self: Box<Self>,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
-        self.exchange.refuse_pending(resources, now);
-        half.leave(resources, now);
+    pub(super) fn leave(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
+        self.exchange.refuse_pending(turn.resources, turn.now);
+        turn.leave();
         State::Over
     }
 }
@@ -540,7 +498,7 @@ impl Move {
             opened: true,
             at: Some(now),
             since: now,
-            turn: None,
+            first_try: None,
             tries: 0,
             aborted: false,
             wide: false,
@@ -562,9 +520,9 @@ impl Move {
 
 /// How long after 491 (RFC 3261 §14.1): longer for whoever chose the Call-ID, which is the side that
 /// called.
-fn glare(half: &Half, resources: &Resources, now: Instant) -> Duration {
-    let spread = |range| resources.ids.spread(half.key, now, Duration::from_millis(range));
-    match half.side {
+fn glare(turn: &Turn<'_>) -> Duration {
+    let spread = |range| turn.spread(Duration::from_millis(range));
+    match turn.half.side {
         Side::Egress => Duration::from_millis(2_100) + spread(1_900),
         Side::Ingress => spread(2_000),
     }

@@ -17,6 +17,7 @@ use proto::id::{CallId, Epoch, PopId, TrunkId};
 use proto::time::{Duration, Instant};
 
 use super::leg::FarMedia;
+use super::liveness::RestoredTimer;
 use super::session::Session;
 use super::timer::Terms;
 use super::{Half, Side, media};
@@ -89,11 +90,7 @@ pub(crate) struct Kept {
     pub(crate) direction: Direction,
     pub(crate) far: FarMedia,
     pub(crate) wish: Direction,
-    pub(crate) terms: Option<Terms>,
-    pub(crate) min_se_s: u32,
-    pub(crate) updates: bool,
-    /// Another POP did not reach the peer.
-    pub(crate) passed_on: bool,
+    pub(crate) timer: RestoredTimer,
     pub(crate) record: Record,
 }
 
@@ -257,13 +254,15 @@ impl Kept {
             direction: media::direction(&theirs),
             far: FarMedia::of(&far, None)?,
             wish: media::direction(&wish),
-            terms: (timer.interval_s != 0).then(|| Terms {
-                interval: Duration::from_secs(timer.interval_s.into()),
-                ours: timer.ours,
-            }),
-            min_se_s: timer.min_se_s,
-            updates: timer.updates,
-            passed_on: timer.passed_on,
+            timer: RestoredTimer {
+                terms: (timer.interval_s != 0).then(|| Terms {
+                    interval: Duration::from_secs(timer.interval_s.into()),
+                    ours: timer.ours,
+                }),
+                min_se_s: timer.min_se_s,
+                updates: timer.updates,
+                passed_on: timer.passed_on,
+            },
             record: read_record(capsule.record?, capsule.now_ms, at)?,
         })
     }

@@ -8,9 +8,9 @@ use proto::call::Media;
 
 use super::leg::FarMedia;
 use super::reinvite::answer_description;
-use super::{Half, Offer, info, media};
+use super::{Offer, Turn, info, media};
 use crate::media::Direction;
-use crate::resources::{Refusal, Resources};
+use crate::resources::Refusal;
 use crate::sip::answers::{other_request, plain};
 use crate::sip::{HeaderName, Method, Request, Response};
 
@@ -28,22 +28,24 @@ pub(super) struct Exchanged {
 pub(super) fn answer_offer(
     request: &Request,
     wish: Direction,
-    half: &mut Half,
-    resources: &mut Resources,
+    turn: &mut Turn<'_>,
 ) -> Result<Exchanged, u16> {
-    let agreed = half.leg.agreed.ok_or(500_u16)?;
-    let offer = Offer::of(request, &half.leg.allowed, half.leg.insists_on_srtp())
-        .inspect_err(|_| resources.counters.refuse(Refusal::BadOffer))?
+    let agreed = turn.half.leg.agreed.ok_or(500_u16)?;
+    let offer = Offer::of(request, &turn.half.leg.allowed, turn.half.leg.insists_on_srtp())
+        .inspect_err(|_| turn.resources.counters.refuse(Refusal::BadOffer))?
         .ok_or(400_u16)?;
     // Before a callee has described its media, ours stays as it is.
-    let far =
-        half.far.unwrap_or_else(|| FarMedia::with(&half.media(agreed, agreed.codec), agreed.codec));
+    let far = turn
+        .half
+        .far
+        .unwrap_or_else(|| FarMedia::with(&turn.half.media(agreed, agreed.codec), agreed.codec));
     let wanted = Media { direction: media::direction_to_proto(wish).into(), ..far.to_proto() };
-    let what = answer_description(&offer.remote, &half.leg, far, &wanted);
+    let what = answer_description(&offer.remote, &turn.half.leg, far, &wanted);
     if what.codecs.is_empty() {
         return Err(488);
     }
-    let answer = half.leg.answer(&offer.description, offer.remote.clone(), what, resources);
+    let answer =
+        turn.half.leg.answer(&offer.description, offer.remote.clone(), what, turn.resources);
     Ok(Exchanged { offer, answer })
 }
 

@@ -3,10 +3,8 @@
 //! A UAS may not send BYE before its 2xx is acknowledged or given up (RFC 3261 §15), so a call that
 //! ends in between waits for that first. Trunks may challenge a BYE like any request.
 
-use proto::time::Instant;
-
-use super::{Half, Input, State, is_of};
-use crate::resources::{Handle, Resources};
+use super::{Input, SipInput, State, Turn, is_of};
+use crate::resources::Handle;
 use crate::sip::answers::plain;
 use crate::sip::digest::RETRIES_MAX;
 use crate::sip::{ClientTx, Dialog, FailReason, HeaderName, Method, Request, Response, ServerTx};
@@ -37,29 +35,21 @@ pub(super) fn end(
     dialog: Dialog,
     unacknowledged: Option<ServerTx>,
     reason: Option<String>,
-    half: &mut Half,
-    resources: &mut Resources,
-    now: Instant,
+    turn: &mut Turn<'_>,
 ) -> State {
     match unacknowledged {
         Some(tx) => State::Ending(Box::new(Ending { dialog, reason, wait: Wait::Ack(tx) })),
-        None => bye(dialog, reason, half, resources, now),
+        None => bye(dialog, reason, turn),
     }
 }
 
-fn bye(
-    mut dialog: Dialog,
-    reason: Option<String>,
-    half: &mut Half,
-    resources: &mut Resources,
-    now: Instant,
-) -> State {
+fn bye(mut dialog: Dialog, reason: Option<String>, turn: &mut Turn<'_>) -> State {
     let mut request = dialog.request(Method::Bye);
     if let Some(reason) = &reason {
         request.headers.push(HeaderName::Reason, reason.as_str());
     }
-    let flow = half.leg.dialog_flow(&dialog, resources, now);
-    let Some(tx) = resources.request(half.key, request.clone(), flow, now) else {
+    let flow = turn.dialog_flow(&dialog);
+    let Some(tx) = turn.request(request.clone(), flow) else {
         return State::Over;
     };
     let wait = Wait::Bye { tx, request: Box::new(request), retries: 0, moved: false };
@@ -67,97 +57,57 @@ fn bye(
 }
 
 impl Ending {
-    pub(super) fn handle(
-        self: Box<Self>,
-        half: &mut Half,
-        input: Input,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    pub(super) fn handle(self: Box<Self>, input: Input, turn: &mut Turn<'_>) -> State {
         match (input, &self.wait) {
-            (Input::Ack { tx, .. } | Input::AckMissing { tx }, Wait::Ack(waited))
-                if tx == *waited =>
-            {
-                bye(self.dialog, self.reason, half, resources, now)
-            }
-            (Input::Failed { tx, reason: FailReason::Transport }, Wait::Bye { tx: sent, .. })
+            (
+                Input::Sip(SipInput::Ack { tx, .. }) | Input::Sip(SipInput::AckMissing { tx }),
+                Wait::Ack(waited),
+            ) if tx == *waited => bye(self.dialog, self.reason, turn),
+            (
+                Input::Sip(SipInput::Failed { tx, reason: FailReason::Transport }),
+                Wait::Bye { tx: sent, .. },
+            ) if tx == *sent => self.moved(turn),
+            (Input::Sip(SipInput::Failed { tx, .. }), Wait::Bye { tx: sent, .. })
                 if tx == *sent =>
             {
-                self.moved(half, resources, now)
+                State::Over
             }
-            (Input::Failed { tx, .. }, Wait::Bye { tx: sent, .. }) if tx == *sent => State::Over,
-            (Input::Response { tx, response }, Wait::Bye { tx: sent, .. })
+            (Input::Sip(SipInput::Response { tx, response }), Wait::Bye { tx: sent, .. })
                 if tx == *sent && response.is_final() =>
             {
-                self.answered(&response, half, resources, now)
+                self.answered(&response, turn)
             }
-            (Input::Request { tx, request, .. }, _) => {
+            (Input::Sip(SipInput::Request { tx, request, .. }), _) => {
                 let crossing = request.method == Method::Bye && is_of(&self.dialog, &request);
                 let status = if crossing { 200 } else { 481 };
-                resources.respond(tx, plain(&request, status), now);
+                turn.respond(tx, plain(&request, status));
                 // Whoever says BYE will not send the ACK we wait for.
                 let done = crossing && matches!(self.wait, Wait::Ack(_));
                 if done { State::Over } else { State::Ending(self) }
             }
-            (
-                Input::Aborted
-                | Input::Ack { .. }
-                | Input::AckMissing { .. }
-                | Input::Cancelled { .. }
-                | Input::Dismissed
-                | Input::Failed { .. }
-                | Input::Far(_)
-                | Input::FarLost
-                | Input::Forsaken
-                | Input::Heard
-                | Input::Home(_)
-                | Input::Kept
-                | Input::Key(_)
-                | Input::LinkUp
-                | Input::Moved
-                | Input::Opened
-                | Input::PortTaken
-                | Input::PrackMissing { .. }
-                | Input::Resolved(_)
-                | Input::Response { .. }
-                | Input::Shutdown
-                | Input::Silent
-                | Input::Timeout,
-                _,
-            ) => State::Ending(self),
+            _ => State::Ending(self),
         }
     }
 
     /// The connection died: once more over a new one.
-    fn moved(
-        mut self: Box<Self>,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    fn moved(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         let Wait::Bye { request, retries, moved: false, .. } = self.wait else {
             return State::Over;
         };
-        if !half.leg.reconnect(&self.dialog, resources, now) {
+        if !turn.reconnect(&self.dialog) {
             return State::Over;
         }
         let mut request = request;
         self.dialog.renumber(&mut request);
-        let flow = half.leg.dialog_flow(&self.dialog, resources, now);
-        let Some(tx) = resources.request(half.key, (*request).clone(), flow, now) else {
+        let flow = turn.dialog_flow(&self.dialog);
+        let Some(tx) = turn.request((*request).clone(), flow) else {
             return State::Over;
         };
         self.wait = Wait::Bye { tx, request, retries, moved: true };
         State::Ending(self)
     }
 
-    fn answered(
-        mut self: Box<Self>,
-        response: &Response,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    fn answered(mut self: Box<Self>, response: &Response, turn: &mut Turn<'_>) -> State {
         let Wait::Bye { request, retries, tx, moved } = &self.wait else {
             return State::Over;
         };
@@ -165,13 +115,13 @@ impl Ending {
         if !matches!(response.status, 401 | 407) || retries >= RETRIES_MAX {
             return State::Over;
         }
-        let Some(mut again) = half.leg.authorized(request, response, resources) else {
+        let Some(mut again) = turn.authorize(request, response) else {
             return State::Over;
         };
         self.dialog.renumber(&mut again);
-        resources.index.remove(&Handle::Client(*tx));
-        let flow = half.leg.dialog_flow(&self.dialog, resources, now);
-        let Some(tx) = resources.request(half.key, again.clone(), flow, now) else {
+        turn.resources.index.remove(&Handle::Client(*tx));
+        let flow = turn.dialog_flow(&self.dialog);
+        let Some(tx) = turn.request(again.clone(), flow) else {
             return State::Over;
         };
         self.wait = Wait::Bye { tx, request: Box::new(again), retries: retries + 1, moved };

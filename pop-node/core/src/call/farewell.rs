@@ -32,7 +32,7 @@ pub(crate) fn farewell(
         say(bye, flow, &kept.trunk, resources, now);
     }
     let Kept { name, record, far, codec, peer, .. } = kept;
-    let mut cdr = record.close(resources.config.id.clone(), name.call_id, (cause, 200), now);
+    let mut cdr = record.close(resources.config.id.clone(), name.call_id, cause, 200, now);
     (cdr.moved_from, cdr.peer) = (Some(from), peer);
     (cdr.role, cdr.codec_in, cdr.codec_out) = match (name.side, &cdr.peer) {
         // The record of a call of one POP is that of where it came in.

@@ -9,7 +9,7 @@ use proto::time::Instant;
 
 use super::far_leg::Told;
 use super::leg::{Agreed, FarMedia, Leg};
-use super::{Name, Side, media};
+use super::{Name, Side, Turn, media};
 use crate::codec::Codec;
 use crate::media::Direction;
 use crate::resources::{
@@ -81,23 +81,6 @@ impl Half {
         self.side == Side::Ingress || self.peer_leg.is_none()
     }
 
-    /// Changes what may make it a call of its own, or none.
-    pub(crate) fn recount(&mut self, resources: &mut Resources, change: impl FnOnce(&mut Self)) {
-        resources.remove_calls(usize::from(self.counts()));
-        change(self);
-        resources.add_calls(usize::from(self.counts()));
-    }
-
-    /// It goes on at another POP: no word to anybody, no record.
-    pub(crate) fn leave(&mut self, resources: &mut Resources, now: Instant) {
-        if std::mem::replace(&mut self.finished, true) {
-            return;
-        }
-        self.drop_link(resources);
-        self.leg.close(resources, now);
-        resources.remove_calls(usize::from(self.counts()));
-    }
-
     /// The POP of the other half, if another.
     pub(crate) fn peer(&self) -> Option<&PopId> {
         self.record.peer.as_ref().filter(|_| self.peer_leg.is_none())
@@ -114,18 +97,6 @@ impl Half {
         self.peer().filter(|_| !self.is_joined())
     }
 
-    /// The other half calls the media it receives so; 0: as before.
-    pub(crate) fn rejoin(&mut self, send: StreamId, resources: &mut Resources) {
-        // It may be at a POP that was told nothing.
-        self.told = None;
-        if let Some(far) = self.far.filter(|far| send != StreamId(0) && far.send != send) {
-            self.far = Some(FarMedia { send, ..far });
-        }
-        if let Some(far) = self.far.filter(|_| self.leg.agreed.is_some()) {
-            self.connect(far, resources);
-        }
-    }
-
     /// Tells the other half.
     pub(crate) fn tell(&self, kind: Kind, resources: &mut Resources) {
         if let Some(link) = &self.link {
@@ -133,53 +104,10 @@ impl Half {
         }
     }
 
-    /// The last word to the other half.
-    pub(crate) fn part(&mut self, kind: Kind, resources: &mut Resources) {
-        if let Some(link) = self.link.take() {
-            resources.send(&link, kind);
-            resources.close_link(link);
-        }
-    }
-
     /// The other half is gone, or had the last word.
     pub(crate) fn drop_link(&mut self, resources: &mut Resources) {
         if let Some(link) = self.link.take() {
             resources.close_link(link);
-        }
-    }
-
-    /// Ends the other half. `status` 0: an ordinary end.
-    pub(crate) fn part_with_bye(
-        &mut self,
-        status: u16,
-        reason: &str,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
-        let (reason, leg) = (reason.to_owned(), self.latest_report(now));
-        let bye = CallBye { status: u32::from(status), reason, leg, ..CallBye::default() };
-        self.part(Kind::Bye(bye), resources);
-    }
-
-    /// Ends the other half because our peer hung up, with the causes that it gave.
-    pub(crate) fn pass_bye(
-        &mut self,
-        bye: &crate::sip::Request,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
-        let (causes, leg) = (super::cause::read(&bye.headers), self.latest_report(now));
-        self.record.details.q850 = super::cause::q850(&causes);
-        self.part(Kind::Bye(CallBye { causes, leg, ..CallBye::default() }), resources);
-    }
-
-    /// Takes over what the other half said of its media, and joins the leg with it.
-    pub(crate) fn connect(&mut self, far: FarMedia, resources: &mut Resources) {
-        self.far = Some(far);
-        let link = self.link.as_ref().filter(|_| self.is_joined());
-        let joined = link.and_then(|l| far.far(l, (self.leg.id, self.receive), self.peer_leg));
-        if let Some(to) = joined {
-            self.leg.connect(to, resources);
         }
     }
 
@@ -233,40 +161,9 @@ impl Half {
         }
     }
 
-    /// The call is over for its users: closes the leg, hands in the record.
-    pub(crate) fn finish(
-        &mut self,
-        cause: EndCause,
-        status: u16,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
-        if std::mem::replace(&mut self.finished, true) {
-            return;
-        }
-        self.drop_link(resources);
-        // If its POP is lost it may never hear of this.
-        resources.guard.note_end(Name::of(self).other(), cause);
-        self.leg.close(resources, now);
-        if self.record.answered.is_some() {
-            resources.records.past.add(self.call_id, self.timeline(), (now, cause));
-        }
-        resources.remove_calls(usize::from(self.counts()));
-        if !self.counts() {
-            // The ingress half at this POP writes the record for both.
-            return;
-        }
-        let mut missing = BTreeMap::from([(self.leg.id, self.which())]);
-        if let Some(leg) = self.peer_leg {
-            missing.insert(leg, Which::Out);
-        }
-        let cdr = self.closed_record(resources.config.id.clone(), (cause, status), now);
-        resources.records.add(cdr, missing, now);
-    }
-
     /// The record as it is before the last reports of the legs here.
-    fn closed_record(&mut self, pop: PopId, end: (EndCause, u16), now: Instant) -> Cdr {
-        let mut cdr = self.record.clone().close(pop, self.call_id, end, now);
+    fn closed_record(&mut self, pop: PopId, cause: EndCause, status: u16, now: Instant) -> Cdr {
+        let mut cdr = self.record.clone().close(pop, self.call_id, cause, status, now);
         cdr.role = self.role();
         let ours = self.leg.agreed.map(|agreed| agreed.codec);
         let far = self.far.map(|far| far.codec);
@@ -298,5 +195,100 @@ impl Half {
             Side::Egress => Which::Out,
             Side::Ingress => Which::In,
         }
+    }
+}
+
+impl Turn<'_> {
+    /// Changes what may make it a call of its own, or none.
+    pub(crate) fn recount(&mut self, change: impl FnOnce(&mut Half)) {
+        self.resources.remove_calls(usize::from(self.half.counts()));
+        change(self.half);
+        self.resources.add_calls(usize::from(self.half.counts()));
+    }
+
+    /// It goes on at another POP: no word to anybody, no record.
+    pub(crate) fn leave(&mut self) {
+        if std::mem::replace(&mut self.half.finished, true) {
+            return;
+        }
+        self.drop_link();
+        self.half.leg.close(self.resources, self.now);
+        self.resources.remove_calls(usize::from(self.half.counts()));
+    }
+
+    /// The other half calls the media it receives so; 0: as before.
+    pub(crate) fn rejoin(&mut self, send: StreamId) {
+        // It may be at a POP that was told nothing.
+        self.half.told = None;
+        if let Some(far) = self.half.far.filter(|far| send != StreamId(0) && far.send != send) {
+            self.half.far = Some(FarMedia { send, ..far });
+        }
+        if let Some(far) = self.half.far.filter(|_| self.half.leg.agreed.is_some()) {
+            self.connect(far);
+        }
+    }
+
+    /// The last word to the other half.
+    pub(crate) fn part(&mut self, kind: Kind) {
+        if let Some(link) = self.half.link.take() {
+            self.resources.send(&link, kind);
+            self.resources.close_link(link);
+        }
+    }
+
+    /// Ends the other half. `status` 0: an ordinary end.
+    pub(crate) fn part_with_bye(&mut self, status: u16, reason: &str) {
+        let (reason, leg) = (reason.to_owned(), self.half.latest_report(self.now));
+        let bye = CallBye { status: u32::from(status), reason, leg, ..CallBye::default() };
+        self.part(Kind::Bye(bye));
+    }
+
+    /// Ends the other half because our peer hung up, with the causes that it gave.
+    pub(crate) fn pass_bye(&mut self, bye: &crate::sip::Request) {
+        let (causes, leg) = (super::cause::read(&bye.headers), self.half.latest_report(self.now));
+        self.half.record.details.q850 = super::cause::q850(&causes);
+        self.part(Kind::Bye(CallBye { causes, leg, ..CallBye::default() }));
+    }
+
+    /// Takes over what the other half said of its media, and joins the leg with it.
+    pub(crate) fn connect(&mut self, far: FarMedia) {
+        self.half.far = Some(far);
+        let link = self.half.link.as_ref().filter(|_| self.half.is_joined());
+        let joined =
+            link.and_then(|l| far.far(l, self.half.leg.id, self.half.receive, self.half.peer_leg));
+        if let Some(to) = joined {
+            self.half.leg.connect(to, self.resources);
+        }
+    }
+
+    /// The call is over for its users: closes the leg, hands in the record.
+    pub(crate) fn finish(&mut self, cause: EndCause, status: u16) {
+        if std::mem::replace(&mut self.half.finished, true) {
+            return;
+        }
+        self.drop_link();
+        // If its POP is lost it may never hear of this.
+        self.resources.guard.note_end(Name::of(self.half).other(), cause);
+        self.half.leg.close(self.resources, self.now);
+        if self.half.record.answered.is_some() {
+            self.resources.records.past.add(
+                self.half.call_id,
+                self.half.timeline(),
+                cause,
+                self.now,
+            );
+        }
+        self.resources.remove_calls(usize::from(self.half.counts()));
+        if !self.half.counts() {
+            // The ingress half at this POP writes the record for both.
+            return;
+        }
+        let mut missing = BTreeMap::from([(self.half.leg.id, self.half.which())]);
+        if let Some(leg) = self.half.peer_leg {
+            missing.insert(leg, Which::Out);
+        }
+        let cdr =
+            self.half.closed_record(self.resources.config.id.clone(), cause, status, self.now);
+        self.resources.records.add(cdr, missing, self.now);
     }
 }

@@ -9,9 +9,8 @@ use proto::time::{Duration, Instant};
 
 use super::adopt::Move;
 use super::session::Session;
-use super::{Half, State};
+use super::{State, Turn};
 use crate::codec::Codec;
-use crate::resources::Resources;
 use crate::sdp::offer_answer::RemoteMedia;
 
 /// For BGP to bring the peer's packets here; longer than it takes from one router to the next ones.
@@ -36,89 +35,76 @@ impl InPlace {
 
 impl Session {
     /// The media port of the POP before is ours.
-    pub(super) fn go_on(
-        mut self: Box<Self>,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    pub(super) fn go_on(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         let place = self.moving.as_mut().and_then(|moving| moving.in_place.as_mut());
         let session = place.filter(|place| !place.leaves).and_then(|place| place.session.take());
-        if !session.is_some_and(|(theirs, codec)| half.leg.go_on(theirs, codec, resources)) {
-            return self.go_home(half, resources, now);
+        if !session
+            .is_some_and(|(theirs, codec)| turn.half.leg.go_on(theirs, codec, turn.resources))
+        {
+            return self.go_home(turn);
         }
         if let Some(moving) = &mut self.moving {
-            (moving.opened, moving.at) = (true, Some(now + PATIENCE));
+            (moving.opened, moving.at) = (true, Some(turn.now + PATIENCE));
         }
-        if let Some(far) = half.far {
-            half.connect(far, resources);
+        if let Some(far) = turn.half.far {
+            turn.connect(far);
         }
         State::Talking(self)
     }
 
     /// The first packet of the peer.
-    pub(super) fn heard(&mut self, half: &Half, resources: &mut Resources, now: Instant) {
+    pub(super) fn heard(&mut self, turn: &mut Turn<'_>) {
         let Some(moving) = &mut self.moving else { return };
         if let Some(place) = moving.in_place.as_mut().filter(|place| !place.leaves) {
             (place.heard, moving.at) = (true, None);
         }
-        self.settled(half, resources, now);
+        self.settled(turn);
     }
 
     /// It is here once the peer is heard and the other half knows where it is: until then another
     /// guardian may have to take both.
-    pub(super) fn settled(&mut self, half: &Half, resources: &mut Resources, now: Instant) {
+    pub(super) fn settled(&mut self, turn: &mut Turn<'_>) {
         if self.moving.as_ref().is_some_and(|moving| moving.followed) {
-            self.arrived(half, resources, now);
+            self.arrived(turn);
             return;
         }
         let place = self.moving.as_ref().and_then(|moving| moving.in_place.as_ref());
-        if place.is_some_and(|place| place.heard && !place.leaves) && half.is_joined() {
-            self.arrived(half, resources, now);
-            self.liveness.hurry(half, resources, now);
+        if place.is_some_and(|place| place.heard && !place.leaves) && turn.half.is_joined() {
+            self.arrived(turn);
+            self.liveness.hurry(turn);
         }
     }
 
     /// The POP before is back, or its addresses were not to be had: the peer is called over from `at` on.
-    pub(super) fn leave_place(
-        &mut self,
-        at: Instant,
-        half: &Half,
-        resources: &Resources,
-        now: Instant,
-    ) {
-        if !half.leg.is_away() {
+    pub(super) fn leave_place(&mut self, at: Instant, turn: &Turn<'_>) {
+        if !turn.half.leg.is_away() {
             return;
         }
-        let from = half.record.moved_from.as_ref().unwrap_or(&resources.config.id).clone();
-        let direction = half.leg.remote.as_ref().map(|remote| remote.direction);
-        let new = Move::new(from, direction.unwrap_or_default(), now);
+        let from =
+            turn.half.record.moved_from.as_ref().unwrap_or(&turn.resources.config.id).clone();
+        let direction = turn.half.leg.remote.as_ref().map(|remote| remote.direction);
+        let new = Move::new(from, direction.unwrap_or_default(), turn.now);
         let moving = self.moving.get_or_insert_with(|| Box::new(new));
         let place = moving.in_place.get_or_insert_default();
         (place.leaves, moving.at) = (true, Some(at));
     }
 
     /// The peer is called over to our own addresses, as soon as its carrier may be asked.
-    pub(super) fn go_home(
-        mut self: Box<Self>,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    pub(super) fn go_home(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         if let Some(moving) = &mut self.moving {
             let later = moving.in_place.take().filter(|place| place.leaves).and(moving.at);
             let at = match later {
-                Some(at) => at.max(now),
+                Some(at) => at.max(turn.now),
                 // An emergency call waits for nobody.
-                None if half.record.to.short_code().is_some() => now,
-                None => resources.pace(half.leg.trunk.clone(), now),
+                None if turn.half.record.to.short_code().is_some() => turn.now,
+                None => turn.resources.pace(turn.half.leg.trunk.clone(), turn.now),
             };
             (moving.opened, moving.at) = (false, Some(at));
-            (moving.since, moving.turn) = (now, None);
-            self.liveness.await_turn(at, half, resources, now);
+            (moving.since, moving.first_try) = (turn.now, None);
+            self.liveness.await_reinvite(at, turn);
         }
-        half.leg.go_home(&self.dialog, resources, now);
-        self.dialog.contact = resources.contact_in(&self.dialog, None, &half.leg.flow);
+        turn.half.leg.go_home(&self.dialog, turn.resources, turn.now);
+        self.dialog.contact = turn.resources.contact_in(&self.dialog, None, &turn.half.leg.flow);
         State::Talking(self)
     }
 }

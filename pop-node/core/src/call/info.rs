@@ -11,10 +11,9 @@ use proto::call::call_message::Kind;
 use proto::control::DtmfMode;
 use proto::time::{Duration, Instant};
 
-use super::Half;
+use super::Turn;
 use super::session::Session;
 use crate::media::MediaCommand;
-use crate::resources::Resources;
 use crate::rtp::telephone_event::{Event, Key};
 use crate::sip::answers::plain;
 use crate::sip::digest::RETRIES_MAX;
@@ -132,122 +131,88 @@ fn write(Key { code, duration_ms }: Key) -> CallInfo {
 
 impl Session {
     /// An INFO of the near peer.
-    pub(super) fn informed(
-        &mut self,
-        request: &Request,
-        half: &Half,
-        resources: &mut Resources,
-    ) -> Response {
+    pub(super) fn informed(&mut self, request: &Request, turn: &mut Turn<'_>) -> Response {
         let (response, info) = take(request);
         if let Some(info) = info {
-            half.tell(Kind::Info(info), resources);
+            turn.tell(Kind::Info(info));
         }
         response
     }
 
     /// One for the near peer.
-    pub(super) fn inform(
-        &mut self,
-        info: CallInfo,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
-        let leg = &half.leg;
+    pub(super) fn inform(&mut self, info: CallInfo, turn: &mut Turn<'_>) {
+        let leg = &turn.half.leg;
         let has_events =
             leg.agreed.is_some_and(|agreed| agreed.telephone_event && agreed.direction.sends());
         match read(&info.body) {
             // Few peers take a hook flash as an event: RFC 4733 has none.
             Some(key) if !leg.treatment.sends_info(has_events && key.code != Key::FLASH) => {
-                resources.media(MediaCommand::PlayKey { leg: leg.id, key });
+                turn.resources.media(MediaCommand::PlayKey { leg: leg.id, key });
             }
-            Some(key) if !self.infos.admit(key, Way::Info, now) => {
-                resources.counters.infos_dropped += 1
+            Some(key) if !self.infos.admit(key, Way::Info, turn.now) => {
+                turn.resources.counters.infos_dropped += 1
             }
-            None if leg.treatment.dtmf == DtmfMode::Rtp => resources.counters.infos_dropped += 1,
-            Some(_) | None => self.queue_info(info, half, resources, now),
+            None if leg.treatment.dtmf == DtmfMode::Rtp => {
+                turn.resources.counters.infos_dropped += 1
+            }
+            Some(_) | None => self.queue_info(info, turn),
         }
     }
 
     /// A telephone event of the other party, for a near peer that takes keys by INFO.
-    pub(super) fn pass_key(
-        &mut self,
-        key: Key,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
-        if self.infos.admit(key, Way::Event, now) {
-            self.queue_info(write(key), half, resources, now);
+    pub(super) fn pass_key(&mut self, key: Key, turn: &mut Turn<'_>) {
+        if self.infos.admit(key, Way::Event, turn.now) {
+            self.queue_info(write(key), turn);
         } else {
-            resources.counters.infos_dropped += 1;
+            turn.resources.counters.infos_dropped += 1;
         }
     }
 
     /// Sends an INFO to the near peer, after those that wait.
-    fn queue_info(
-        &mut self,
-        info: CallInfo,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
+    fn queue_info(&mut self, info: CallInfo, turn: &mut Turn<'_>) {
         let known = TYPES.contains(&info.content_type.as_str()) && info.body.len() <= BODY_MAX;
         if !known || self.infos.waiting.len() >= WAITING_MAX {
-            resources.counters.infos_dropped += 1;
+            turn.resources.counters.infos_dropped += 1;
             return;
         }
         self.infos.waiting.push_back(info);
         if self.infos.sent.is_none() {
-            self.send_info(half, resources, now);
+            self.send_info(turn);
         }
     }
 
-    fn send_info(&mut self, half: &mut Half, resources: &mut Resources, now: Instant) {
+    fn send_info(&mut self, turn: &mut Turn<'_>) {
         self.infos.sent = None;
         let Some(info) = self.infos.waiting.pop_front() else { return };
         let Some(kind) = TYPES.iter().find(|known| **known == info.content_type) else { return };
         let mut request = self.dialog.request(Method::Info);
         request.set_body(kind, info.body.into());
-        self.transmit_info(request, 0, half, resources, now);
+        self.transmit_info(request, 0, turn);
     }
 
-    fn transmit_info(
-        &mut self,
-        request: Request,
-        retries: u8,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
-        let flow = half.leg.dialog_flow(&self.dialog, resources, now);
-        let tx = resources.request(half.key, request.clone(), flow, now);
+    fn transmit_info(&mut self, request: Request, retries: u8, turn: &mut Turn<'_>) {
+        let flow = turn.dialog_flow(&self.dialog);
+        let tx = turn.request(request.clone(), flow);
         self.infos.sent = tx.map(|tx| Box::new(Sent { tx, request, retries }));
-        resources.counters.infos_dropped += u64::from(self.infos.sent.is_none());
+        turn.resources.counters.infos_dropped += u64::from(self.infos.sent.is_none());
     }
 
     /// The one sent has a final response (`None`: will have none).
-    pub(super) fn info_answered(
-        &mut self,
-        response: Option<&Response>,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
+    pub(super) fn info_answered(&mut self, response: Option<&Response>, turn: &mut Turn<'_>) {
         if let Some(challenge) = response.filter(|response| matches!(response.status, 401 | 407))
             && let Some(sent) = self.infos.sent.take_if(|sent| sent.retries < RETRIES_MAX)
-            && let Some(mut again) = half.leg.authorized(&sent.request, challenge, resources)
+            && let Some(mut again) = turn.authorize(&sent.request, challenge)
         {
             self.dialog.renumber(&mut again);
-            return self.transmit_info(again, sent.retries + 1, half, resources, now);
+            return self.transmit_info(again, sent.retries + 1, turn);
         }
         match response.map(|response| response.status) {
             Some(status) if status < 200 => return,
             Some(200..300) => {}
-            Some(408 | 481) | None => self.liveness.doubt(half, resources, now),
-            Some(_) => resources.counters.infos_dropped += 1,
+            Some(408 | 481) | None => self.liveness.doubt(turn),
+            Some(_) => turn.resources.counters.infos_dropped += 1,
         }
-        self.send_info(half, resources, now);
+        self.send_info(turn);
     }
 }
 

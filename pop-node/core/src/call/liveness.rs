@@ -11,8 +11,8 @@ use proto::time::{Duration, Instant, earlier};
 
 use super::resort::Resort;
 use super::timer::{Terms, Wish};
-use super::{Half, State};
-use crate::resources::{EndCause, Resources};
+use super::{Half, State, Turn};
+use crate::resources::EndCause;
 use crate::sip::digest::RETRIES_MAX;
 use crate::sip::{
     ClientTx, FailReason, HeaderName, Headers, Method, Refresher, Request, Response, SessionExpires,
@@ -60,6 +60,18 @@ pub(crate) struct Liveness {
     pub(super) resort: Resort,
 }
 
+/// The session timer as a capsule has it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RestoredTimer {
+    pub(crate) terms: Option<Terms>,
+    /// The peer takes no shorter interval.
+    pub(crate) min_se_s: u32,
+    /// The peer takes UPDATE.
+    pub(crate) updates: bool,
+    /// Another POP did not reach the peer.
+    pub(crate) passed_on: bool,
+}
+
 /// What an answer to a question means for the call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
@@ -71,23 +83,16 @@ pub(super) enum Verdict {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Due {
     Expired,
-    Forsaken,
+    PeerUnreachable,
     Refresh,
     Probe,
 }
 
 impl Liveness {
     /// Of a leg that was just answered; `peer` is its INVITE or 2xx.
-    pub(crate) fn new(
-        terms: Option<Terms>,
-        wish: Wish,
-        peer: &Headers,
-        half: &Half,
-        resources: &Resources,
-        now: Instant,
-    ) -> Self {
+    pub(crate) fn new(terms: Option<Terms>, wish: Wish, peer: &Headers, turn: &Turn<'_>) -> Self {
         let mut liveness = Self::with(wish, peer.has_token(&HeaderName::Allow, "UPDATE"));
-        liveness.agree(terms, half, resources, now);
+        liveness.agree(terms, turn);
         liveness
     }
 
@@ -106,22 +111,19 @@ impl Liveness {
         }
     }
 
-    /// Of a leg that another POP had: terms, the shortest interval its peer takes in seconds,
-    /// whether it takes UPDATE, whether that POP or one before did not reach it.
+    /// Goes on with the session timer of a leg that another POP had.
     pub(super) fn resume(
-        (terms, min_se_s, updates, passed_on): (Option<Terms>, u32, bool, bool),
-        half: &Half,
-        resources: &Resources,
-        now: Instant,
+        RestoredTimer { terms, min_se_s, updates, passed_on }: RestoredTimer,
+        turn: &Turn<'_>,
     ) -> Self {
-        let mut wish = Wish::new(&resources.config.timing);
+        let mut wish = Wish::new(&turn.resources.config.timing);
         wish.min_se = wish.min_se.max(min_se_s);
         wish.seconds = wish.seconds.max(min_se_s);
         let mut liveness = Self::with(wish, updates);
         if passed_on {
             liveness.resort = Resort::Spent;
         }
-        liveness.agree(terms, half, resources, now);
+        liveness.agree(terms, turn);
         liveness
     }
 
@@ -136,71 +138,59 @@ impl Liveness {
     }
 
     /// A refresh came to these terms, or to none.
-    pub(super) fn agree(
-        &mut self,
-        terms: Option<Terms>,
-        half: &Half,
-        resources: &Resources,
-        now: Instant,
-    ) {
+    pub(super) fn agree(&mut self, terms: Option<Terms>, turn: &Turn<'_>) {
         self.terms = terms;
         self.refresh_at = None;
         self.expires_at = None;
         if let Some(Terms { interval, ours }) = terms {
-            self.expires_at = Some(now + (interval - EXPIRY_MARGIN.min(interval / 3)));
+            self.expires_at = Some(turn.now + (interval - EXPIRY_MARGIN.min(interval / 3)));
             // At half of it, or a little before: calls that began together part.
-            let early = resources.ids.spread(half.key, now, interval / 20);
-            self.refresh_at = ours.then(|| now + (interval / 2 - early));
+            let early = turn.spread(interval / 20);
+            self.refresh_at = ours.then(|| turn.now + (interval / 2 - early));
         }
-        self.seen(half, resources, now);
+        self.seen(turn);
     }
 
     /// The terms are those of another POP, which may have been about to refresh: the peer waits no
     /// longer than it would have (RFC 4028 §10).
-    pub(super) fn hurry(&mut self, half: &Half, resources: &Resources, now: Instant) {
+    pub(super) fn hurry(&mut self, turn: &Turn<'_>) {
         if let Some(Terms { interval, ours: true }) = self.terms {
-            self.refresh_at = Some(now + resources.ids.spread(half.key, now, interval / 8));
+            self.refresh_at = Some(turn.now + turn.spread(interval / 8));
         }
     }
 
-    /// The peer is called over at `turn`, which refreshes the session, and cannot reach us before: until then
+    /// The peer is called over at `at`, which refreshes the session, and cannot reach us before: until then
     /// nothing is overdue. But it may count on a refresh of ours (RFC 4028 §10); INVITEs have to wait.
-    pub(super) fn await_turn(
-        &mut self,
-        turn: Instant,
-        half: &Half,
-        resources: &Resources,
-        now: Instant,
-    ) {
-        if turn <= now {
+    pub(super) fn await_reinvite(&mut self, at: Instant, turn: &mut Turn<'_>) {
+        if at <= turn.now {
             return;
         }
-        self.agree(self.terms, half, resources, turn);
+        self.agree(self.terms, &turn.at(at));
         if let Some(Terms { interval, ours: true }) = self.terms.filter(|_| self.updates) {
-            let soon = now + resources.ids.spread(half.key, now, interval / 8);
-            if soon < turn {
+            let soon = turn.now + turn.spread(interval / 8);
+            if soon < at {
                 self.refresh_at = Some(soon);
             }
         }
     }
 
     /// The peer gave a sign of life.
-    pub(super) fn seen(&mut self, half: &Half, resources: &Resources, now: Instant) {
+    pub(super) fn seen(&mut self, turn: &Turn<'_>) {
         if let Resort::Asked(_, cause) = &mut self.resort {
             *cause = None;
         }
-        let probes = self.terms.is_none().then_some(resources.config.timing.probe_interval);
-        let seconds = half.leg.sip.keep_alive_seconds;
+        let probes = self.terms.is_none().then_some(turn.resources.config.timing.probe_interval);
+        let seconds = turn.half.leg.sip.keep_alive_seconds;
         let keep_alive = (seconds != 0).then(|| Duration::from_secs(seconds.into()));
         self.probe_at = probes.into_iter().chain(keep_alive).min().map(|every| {
-            let early = resources.ids.spread(half.key, now, every / 4);
-            now + (every - early)
+            let early = turn.spread(every / 4);
+            turn.now + (every - early)
         });
     }
 
     /// The media of the peer fell silent, or it did not answer something else: ask it.
-    pub(super) fn doubt(&mut self, half: &Half, resources: &Resources, now: Instant) {
-        let soon = now + resources.ids.spread(half.key, now, resources.config.timing.probe_spread);
+    pub(super) fn doubt(&mut self, turn: &Turn<'_>) {
+        let soon = turn.now + turn.spread(turn.resources.config.timing.probe_spread);
         let at = self.probed.map_or(soon, |probed| soon.max(probed + PROBE_GAP));
         self.probe_at = Some(self.probe_at.map_or(at, |planned| planned.min(at)));
     }
@@ -210,7 +200,7 @@ impl Liveness {
         match due {
             Due::Refresh => self.refresh_at = Some(now + RETRY),
             Due::Probe => self.probe_at = Some(now + RETRY),
-            Due::Expired | Due::Forsaken => {}
+            Due::Expired | Due::PeerUnreachable => {}
         }
     }
 
@@ -229,7 +219,7 @@ impl Liveness {
     pub(super) fn due(&self, now: Instant) -> Option<Due> {
         let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
         if let Resort::Asked(at, _) = self.resort {
-            is_due(Some(at)).then_some(Due::Forsaken)
+            is_due(Some(at)).then_some(Due::PeerUnreachable)
         } else if is_due(self.expires_at) {
             Some(Due::Expired)
         } else if self.question.is_some() {
@@ -271,84 +261,67 @@ impl Liveness {
 
 impl super::session::Session {
     /// The time of the liveness has come.
-    pub(super) fn look_after(
-        mut self: Box<Self>,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
-        let Some(due) = self.liveness.due(now) else { return State::Talking(self) };
+    pub(super) fn look_after(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
+        let Some(due) = self.liveness.due(turn.now) else { return State::Talking(self) };
         if due == Due::Expired {
-            return self.end(EndCause::SessionExpired, 408, half, resources, now);
+            return self.end(EndCause::SessionExpired, 408, turn);
         }
-        if due == Due::Forsaken {
-            return self.forsaken(half, resources, now);
+        if due == Due::PeerUnreachable {
+            return self.forsaken(turn);
         }
         let is_free = self.exchange.first_unacknowledged().is_none();
         let sent = match due {
             Due::Refresh if self.liveness.refreshes_by_invite() => {
-                self.liveness.later(due, now);
+                self.liveness.later(due, turn.now);
                 if !self.calls_over() {
-                    self.refresh_by_invite(half, resources, now);
+                    self.refresh_by_invite(turn);
                 }
                 return State::Talking(self);
             }
-            Due::Refresh => is_free && self.ask(Method::Update, half, resources, now),
-            Due::Probe | Due::Expired | Due::Forsaken => {
-                is_free && self.ask(Method::Options, half, resources, now)
+            Due::Refresh => is_free && self.ask(Method::Update, turn),
+            Due::Probe | Due::Expired | Due::PeerUnreachable => {
+                is_free && self.ask(Method::Options, turn)
             }
         };
         if !sent {
-            self.liveness.later(due, now);
+            self.liveness.later(due, turn.now);
         }
         State::Talking(self)
     }
 
-    fn ask(
-        &mut self,
-        method: Method,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> bool {
+    fn ask(&mut self, method: Method, turn: &mut Turn<'_>) -> bool {
         let mut request = self.dialog.request(method.clone());
         match method {
             Method::Update => self.liveness.put(&mut request.headers),
             _ => request.headers.push(HeaderName::Accept, super::SDP),
         }
-        resources.counters.probes += 1;
-        self.liveness.probed = Some(now);
-        self.send_question((request, 0, false), half, resources, now)
+        turn.resources.counters.probes += 1;
+        self.liveness.probed = Some(turn.now);
+        self.send_question(request, 0, false, turn)
     }
 
     fn send_question(
         &mut self,
-        (request, retries, moved): (Request, u8, bool),
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
+        request: Request,
+        retries: u8,
+        moved: bool,
+        turn: &mut Turn<'_>,
     ) -> bool {
-        let flow = half.leg.dialog_flow(&self.dialog, resources, now);
-        let tx = resources.request(half.key, request.clone(), flow, now);
+        let flow = turn.dialog_flow(&self.dialog);
+        let tx = turn.request(request.clone(), flow);
         self.liveness.question = tx.map(|tx| Box::new(Question { tx, request, retries, moved }));
         self.liveness.question.is_some()
     }
 
     /// A response to the question.
-    pub(super) fn told(
-        mut self: Box<Self>,
-        response: &Response,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    pub(super) fn told(mut self: Box<Self>, response: &Response, turn: &mut Turn<'_>) -> State {
         if !response.is_final() {
             return State::Talking(self);
         }
         let Some(question) = self.liveness.question.take() else { return State::Talking(self) };
-        match self.judge(*question, response, half, resources, now) {
+        match self.judge(*question, response, turn) {
             Verdict::Alive => State::Talking(self),
-            Verdict::Gone(cause, status) => self.end(cause, status, half, resources, now),
+            Verdict::Gone(cause, status) => self.end(cause, status, turn),
         }
     }
 
@@ -356,69 +329,58 @@ impl super::session::Session {
         &mut self,
         Question { request, retries, moved, .. }: Question,
         response: &Response,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
+        turn: &mut Turn<'_>,
     ) -> Verdict {
         let refresh = request.method == Method::Update;
-        self.liveness.seen(half, resources, now);
+        self.liveness.seen(turn);
         match response.status {
-            408 if !refresh && sends_media(half, now) => {}
+            408 if !refresh && sends_media(turn.half, turn.now) => {}
             408 => return Verdict::Gone(EndCause::PeerVanished, 408),
             481 => return Verdict::Gone(EndCause::DialogLost, 481),
             200..=299 if refresh => {
                 self.dialog.update_from_response(response);
                 let terms = Terms::as_client(&response.headers);
-                self.liveness.agree(terms, half, resources, now);
+                self.liveness.agree(terms, turn);
             }
             401 | 407 | 422 if retries < RETRIES_MAX => {
                 let again = match response.status {
                     422 => self.liveness.raise(&request, response),
-                    _ => half.leg.authorized(&request, response, resources),
+                    _ => turn.authorize(&request, response),
                 };
                 if let Some(mut again) = again {
                     self.dialog.renumber(&mut again);
-                    self.send_question((again, retries + 1, moved), half, resources, now);
+                    self.send_question(again, retries + 1, moved, turn);
                 }
                 if refresh {
-                    self.liveness.later(Due::Refresh, now);
+                    self.liveness.later(Due::Refresh, turn.now);
                 }
             }
             405 | 501 if refresh => {
                 self.liveness.updates = false;
-                self.liveness.later(Due::Refresh, now);
+                self.liveness.later(Due::Refresh, turn.now);
             }
             // The session lives until it expires.
-            _ if refresh => self.liveness.later(Due::Refresh, now),
+            _ if refresh => self.liveness.later(Due::Refresh, turn.now),
             _ => {}
         }
         Verdict::Alive
     }
 
     /// No response to the question will come.
-    pub(super) fn untold(
-        mut self: Box<Self>,
-        reason: FailReason,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    pub(super) fn untold(mut self: Box<Self>, reason: FailReason, turn: &mut Turn<'_>) -> State {
         let Some(question) = self.liveness.question.take() else { return State::Talking(self) };
         let Question { mut request, retries, moved, .. } = *question;
         let is_probe = request.method == Method::Options;
-        if reason == FailReason::Transport
-            && !moved
-            && half.leg.reconnect(&self.dialog, resources, now)
-        {
+        if reason == FailReason::Transport && !moved && turn.reconnect(&self.dialog) {
             self.dialog.renumber(&mut request);
-            if self.send_question((request, retries, true), half, resources, now) {
+            if self.send_question(request, retries, true, turn) {
                 return State::Talking(self);
             }
         }
-        if is_probe && sends_media(half, now) {
-            self.liveness.seen(half, resources, now);
+        if is_probe && sends_media(turn.half, turn.now) {
+            self.liveness.seen(turn);
             return State::Talking(self);
         }
-        self.give_up(EndCause::PeerVanished, half, resources, now)
+        self.give_up(EndCause::PeerVanished, turn)
     }
 }

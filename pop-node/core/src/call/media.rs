@@ -175,7 +175,8 @@ pub(crate) fn preferred(first: &[Codec], allowed: &[Codec]) -> Vec<Codec> {
 /// What a peer's description means for the other half.
 pub(crate) fn to_far(
     remote: &RemoteMedia,
-    (allowed, treatment): (&[Codec], Treatment),
+    allowed: &[Codec],
+    treatment: Treatment,
     receive: StreamId,
 ) -> Media {
     let codecs = remote.codecs.iter().map(|n| n.codec).filter(|c| allowed.contains(c));

@@ -32,6 +32,7 @@ mod half;
 mod in_place;
 mod info;
 mod ingress;
+mod input;
 mod leg;
 mod liveness;
 mod media;
@@ -40,15 +41,16 @@ mod reliable;
 mod resort;
 mod session;
 pub(crate) mod timer;
+mod turn;
 
 use proto::call::call_message::Kind;
 use proto::call::{Capsule, MediaLoss};
 use proto::time::Instant;
 
 use crate::media::MediaCommand;
-use crate::resources::{Begin, Refusal, Resolved, Resources, Timing};
+use crate::resources::{Begin, Refusal, Resources, Timing};
 use crate::sip::answers::plain;
-use crate::sip::{ClientTx, FailReason, Flow, HeaderName, Request, Response, ServerTx, Text};
+use crate::sip::{HeaderName, Request, Response, Text};
 
 pub use crate::resources::{Called, Cdr, CdrRole, Details, EndCause};
 pub(crate) use adopt::{Arrived, Taking};
@@ -56,77 +58,18 @@ pub(crate) use capsule::{Kept, Name, Place};
 pub(crate) use farewell::{farewell, farewell_answered, stray_answer};
 pub(crate) use half::{Begun, Half};
 pub(crate) use ingress::{Early, Hunt, Offer};
+pub(crate) use input::{Input, LinkInput, MediaInput, SipInput, TakeoverInput};
 pub(crate) use leg::{Leg, Opening, SDP};
 pub(crate) use media::{security, trunk_codecs};
 pub(crate) use reliable::Reliable;
 pub(crate) use resort::LAST_CHANCE;
+pub(crate) use turn::Turn;
 
 /// Which half.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Side {
     Egress,
     Ingress,
-}
-
-/// Whatever can happen to a call.
-#[derive(Debug)]
-pub(crate) enum Input {
-    /// An operator gives up what waits to be called over.
-    Aborted,
-    Ack {
-        tx: ServerTx,
-        request: Request,
-    },
-    AckMissing {
-        tx: ServerTx,
-    },
-    Cancelled {
-        tx: ServerTx,
-        causes: Vec<proto::call::Cause>,
-    },
-    Failed {
-        tx: ClientTx,
-        reason: FailReason,
-    },
-    /// We were asked to take the half, and it does not stay: its peer hears so from us.
-    Dismissed,
-    Far(Kind),
-    FarLost,
-    /// Its peer answers nothing here, and follows to no other POP.
-    Forsaken,
-    /// The first packet of the peer's media.
-    Heard,
-    /// The addresses of another POP that it has are to be left from then on.
-    Home(Instant),
-    /// The other party pressed a key in RTP, and the peer is to hear of it by INFO.
-    Key(crate::rtp::telephone_event::Key),
-    /// A link that was waited for is there.
-    LinkUp,
-    /// The half was to go on at another POP, and its peer did not follow or not for good.
-    Kept,
-    /// The half goes on at another POP.
-    Moved,
-    /// The media port of the leg is ours.
-    Opened,
-    /// Another program has the media port of the leg.
-    PortTaken,
-    PrackMissing {
-        tx: ServerTx,
-    },
-    Request {
-        tx: ServerTx,
-        flow: Flow,
-        request: Request,
-    },
-    Resolved(Resolved),
-    Response {
-        tx: ClientTx,
-        response: Response,
-    },
-    Shutdown,
-    /// The media of the leg stopped although its peer may send.
-    Silent,
-    Timeout,
 }
 
 /// How far a call is.
@@ -159,10 +102,14 @@ pub(crate) struct Call {
 
 impl Call {
     /// A call that came in: tries the first candidate.
-    pub(crate) fn ingress(half: Half, hunt: Hunt, resources: &mut Resources, now: Instant) -> Self {
-        let mut call = Self { half, state: State::Over };
-        call.state = Box::new(hunt).start(&mut call.half, resources, now);
-        call
+    pub(crate) fn ingress(
+        mut half: Half,
+        hunt: Hunt,
+        resources: &mut Resources,
+        now: Instant,
+    ) -> Self {
+        let state = Box::new(hunt).start(&mut Turn { half: &mut half, resources, now });
+        Self { half, state }
     }
 
     /// A call that shall leave here; `None` if it was rejected at once.
@@ -178,7 +125,7 @@ impl Call {
 
     pub(crate) fn handle(&mut self, input: Input, resources: &mut Resources, now: Instant) {
         let half = &mut self.half;
-        if let Input::Request { tx, flow, request } = &input
+        if let Input::Sip(SipInput::Request { tx, flow, request }) = &input
             && flow.is_weaker_than(&half.leg.flow)
         {
             // The answer could carry the keys of the media.
@@ -201,13 +148,14 @@ impl Call {
         {
             half.leg.note_far(far);
         }
+        let turn = &mut Turn { half, resources, now };
         self.state = match std::mem::replace(&mut self.state, State::Over) {
-            State::Hunting(hunt) => hunt.handle(half, input, resources, now),
-            State::Opening(opening) => opening.handle(half, input, resources, now),
-            State::Resolving(resolving) => resolving.handle(half, input, resources, now),
-            State::Inviting(inviting) => inviting.handle(half, input, resources, now),
-            State::Talking(session) => session.handle(half, input, resources, now),
-            State::Ending(ending) => ending.handle(half, input, resources, now),
+            State::Hunting(hunt) => hunt.handle(input, turn),
+            State::Opening(opening) => opening.handle(input, turn),
+            State::Resolving(resolving) => resolving.handle(input, turn),
+            State::Inviting(inviting) => inviting.handle(input, turn),
+            State::Talking(session) => session.handle(input, turn),
+            State::Ending(ending) => ending.handle(input, turn),
             State::Over => State::Over,
         };
         if let State::Talking(session) = &mut self.state {

@@ -71,7 +71,8 @@ impl Reliable {
     /// held.
     pub(super) fn acknowledged(
         &mut self,
-        (tx, invite): (ServerTx, &Request),
+        tx: ServerTx,
+        invite: &Request,
         prack: &Request,
         resources: &mut Resources,
     ) -> Option<Option<Held>> {

@@ -8,8 +8,8 @@
 use proto::time::{Duration, Instant};
 
 use super::session::Session;
-use super::{Half, State, ending, reason};
-use crate::resources::{EndCause, Resources};
+use super::{State, Turn, ending, reason};
+use crate::resources::EndCause;
 
 /// For a guardian to call the peer over, and for its word about that.
 pub(crate) const LAST_CHANCE: Duration = Duration::from_secs(10);
@@ -27,55 +27,39 @@ pub(super) enum Resort {
 
 impl Session {
     /// The peer answers nothing.
-    pub(super) fn give_up(
-        mut self: Box<Self>,
-        cause: EndCause,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    pub(super) fn give_up(mut self: Box<Self>, cause: EndCause, turn: &mut Turn<'_>) -> State {
         match self.liveness.resort {
             Resort::Left => {
-                self.liveness.resort = Resort::Asked(now + LAST_CHANCE, Some(cause));
-                resources.unanswered.push(half.key);
+                self.liveness.resort = Resort::Asked(turn.now + LAST_CHANCE, Some(cause));
+                turn.resources.unanswered.push(turn.half.key);
                 State::Talking(self)
             }
             Resort::Asked(..) => State::Talking(self),
-            Resort::Spent => self.end(cause, 408, half, resources, now),
+            Resort::Spent => self.end(cause, 408, turn),
         }
     }
 
     /// No other POP reaches the peer, or none could try.
-    pub(super) fn forsaken(
-        mut self: Box<Self>,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    pub(super) fn forsaken(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         let cause = match self.liveness.resort {
             Resort::Asked(_, Some(cause)) => cause,
             Resort::Asked(_, None) => {
                 self.liveness.resort = Resort::Left;
-                self.call_back(half, resources, now);
+                self.call_back(turn);
                 return State::Talking(self);
             }
             // It was offered with the other half of its call.
             Resort::Left | Resort::Spent => EndCause::PeerVanished,
         };
-        self.end(cause, 408, half, resources, now)
+        self.end(cause, 408, turn)
     }
 
     /// We were asked to take the half, and it comes to nothing. Its POP writes the record, and does not
     /// reach the peer: we tell it.
-    pub(super) fn dismiss(
-        mut self: Box<Self>,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
-        self.exchange.refuse_pending(resources, now);
-        half.leave(resources, now);
+    pub(super) fn dismiss(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
+        self.exchange.refuse_pending(turn.resources, turn.now);
+        turn.leave();
         let told = reason(408, EndCause::PeerVanished.name());
-        ending::end(self.dialog, None, Some(told), half, resources, now)
+        ending::end(self.dialog, None, Some(told), turn)
     }
 }

@@ -10,9 +10,12 @@ use super::capsule::Name;
 use super::info::Infos;
 use super::liveness::Liveness;
 use super::reinvite::{Exchange, Mismatch};
-use super::{Half, Input, State, cause, ending, is_of, reason, status};
+use super::{
+    Input, LinkInput, MediaInput, SipInput, State, TakeoverInput, Turn, cause, ending, is_of,
+    reason, status,
+};
 use crate::media::Direction;
-use crate::resources::{EndCause, Refusal, Resources};
+use crate::resources::{EndCause, Refusal};
 use crate::sip::answers::{other_request, plain};
 use crate::sip::{Dialog, Flow, Method, Request, ServerTx, Transport};
 
@@ -43,211 +46,187 @@ impl Session {
         earlier(own, earlier(self.moving_at(), self.orphaned))
     }
 
-    pub(super) fn handle(
-        mut self: Box<Self>,
-        half: &mut Half,
-        input: Input,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    pub(super) fn handle(mut self: Box<Self>, input: Input, turn: &mut Turn<'_>) -> State {
         match input {
-            Input::Ack { tx, request } => self.acknowledged(tx, &request, half, resources, now),
-            Input::AckMissing { tx } if self.exchange.unacknowledged() == Some(tx) => {
-                self.exchange = Exchange::Idle;
-                self.end(EndCause::AckMissing, 408, half, resources, now)
-            }
-            Input::AckMissing { .. } => State::Talking(self),
-            Input::Cancelled { tx, .. } => {
-                self.cancelled(tx, resources, now);
-                State::Talking(self)
-            }
-            Input::Aborted => self.abort_move(half, resources, now),
-            Input::Dismissed => self.dismiss(half, resources, now),
-            Input::Failed { tx, reason } if self.liveness.is_asking(tx) => {
-                self.untold(reason, half, resources, now)
-            }
-            Input::Failed { tx, .. } if self.infos.is_sent(tx) => {
-                self.info_answered(None, half, resources, now);
-                State::Talking(self)
-            }
-            Input::Failed { tx, reason } => self.reinvite_failed(tx, reason, half, resources, now),
-            Input::Far(kind) => self.far(kind, half, resources, now),
-            Input::FarLost => {
-                half.drop_link(resources);
-                if self.moving.is_none() && !resources.guard.holds(Name::of(half).other()) {
-                    return self.end(EndCause::LinkLost, 503, half, resources, now);
+            Input::Sip(input) => self.handle_sip(input, turn),
+            Input::Far(kind) => self.far(kind, turn),
+            Input::Link(LinkInput::Lost) => {
+                turn.drop_link();
+                if self.moving.is_none() && !turn.resources.guard.holds(Name::of(turn.half).other())
+                {
+                    return self.end(EndCause::LinkLost, 503, turn);
                 }
-                self.orphaned.get_or_insert(now + ORPHAN);
+                self.orphaned.get_or_insert(turn.now + ORPHAN);
                 State::Talking(self)
             }
-            Input::Forsaken => self.forsaken(half, resources, now),
-            Input::Heard => {
-                self.heard(half, resources, now);
-                State::Talking(self)
-            }
-            Input::Home(at) => {
-                self.leave_place(at, half, resources, now);
-                State::Talking(self)
-            }
-            Input::Kept => {
-                self.call_back(half, resources, now);
-                State::Talking(self)
-            }
-            Input::Key(key) => {
-                self.pass_key(key, half, resources, now);
-                State::Talking(self)
-            }
-            Input::Moved => self.leave(half, resources, now),
-            Input::Request { tx, flow, request } => {
-                self.follow_sender(&request, flow, half, resources);
-                self.request(tx, &request, half, resources, now)
-            }
-            Input::Response { tx, response } if self.liveness.is_asking(tx) => {
-                self.told(&response, half, resources, now)
-            }
-            Input::Response { tx, response } if self.infos.is_sent(tx) => {
-                self.info_answered(Some(&response), half, resources, now);
-                State::Talking(self)
-            }
-            Input::Response { tx, response } => self.response(tx, &response, half, resources, now),
-            Input::Shutdown => self.end_here(EndCause::Shutdown, 503, half, resources, now),
-            Input::Silent => {
-                self.liveness.doubt(half, resources, now);
-                State::Talking(self)
-            }
-            Input::Timeout => self.timed(half, resources, now),
-            Input::Opened => self.port_opened(true, half, resources, now),
-            Input::PortTaken => self.port_opened(false, half, resources, now),
-            Input::LinkUp | Input::PrackMissing { .. } | Input::Resolved(_) => State::Talking(self),
+            Input::Media(input) => self.handle_media(input, turn),
+            Input::Takeover(input) => self.handle_takeover(input, turn),
+            Input::Shutdown => self.end_here(EndCause::Shutdown, 503, turn),
+            Input::Timeout => self.timed(turn),
+            Input::Link(LinkInput::Up) | Input::Resolved(_) => State::Talking(self),
         }
     }
 
-    /// Our requests go the way that this one of the peer came, where that is the better one.
-    fn follow_sender(
-        &mut self,
-        request: &Request,
-        flow: Flow,
-        half: &mut Half,
-        resources: &Resources,
-    ) {
-        if flow.transport != Transport::Udp
-            && !half.leg.flow.is_weaker_than(&flow)
-            && is_of(&self.dialog, request)
-        {
-            let flow = Flow { trunk: half.leg.flow.trunk, ..flow };
-            // The peer has a new connection: the old one may be dead.
-            half.leg.flow = if half.leg.is_away() { flow } else { resources.at_home(flow) };
-        }
-        if flow.transport == half.leg.flow.transport {
-            self.dialog.locate_sender(request, flow, half.leg.sip.nat());
+    fn handle_sip(mut self: Box<Self>, input: SipInput, turn: &mut Turn<'_>) -> State {
+        match input {
+            SipInput::Request { tx, flow, request } => {
+                self.follow_sender(&request, flow, turn);
+                self.request(tx, &request, turn)
+            }
+            SipInput::Response { tx, response } if self.liveness.is_asking(tx) => {
+                self.told(&response, turn)
+            }
+            SipInput::Response { tx, response } if self.infos.is_sent(tx) => {
+                self.info_answered(Some(&response), turn);
+                State::Talking(self)
+            }
+            SipInput::Response { tx, response } => self.response(tx, &response, turn),
+            SipInput::Failed { tx, reason } if self.liveness.is_asking(tx) => {
+                self.untold(reason, turn)
+            }
+            SipInput::Failed { tx, .. } if self.infos.is_sent(tx) => {
+                self.info_answered(None, turn);
+                State::Talking(self)
+            }
+            SipInput::Failed { tx, reason } => self.reinvite_failed(tx, reason, turn),
+            SipInput::Cancelled { tx, .. } => {
+                self.cancelled(tx, turn.resources, turn.now);
+                State::Talking(self)
+            }
+            SipInput::Ack { tx, request } => self.acknowledged(tx, &request, turn),
+            SipInput::AckMissing { tx } if self.exchange.unacknowledged() == Some(tx) => {
+                self.exchange = Exchange::Idle;
+                self.end(EndCause::AckMissing, 408, turn)
+            }
+            SipInput::AckMissing { .. } | SipInput::PrackMissing { .. } => State::Talking(self),
         }
     }
 
-    fn timed(self: Box<Self>, half: &mut Half, resources: &mut Resources, now: Instant) -> State {
-        let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
-        if is_due(self.exchange.deadline()) {
-            self.timeout(half, resources, now)
-        } else if is_due(self.moving_at()) {
-            self.call_over(half, resources, now)
-        } else if is_due(self.realign_at()) {
-            self.realign(half, resources, now)
-        } else if is_due(self.orphaned) {
-            self.end(EndCause::LinkLost, 503, half, resources, now)
-        } else {
-            self.look_after(half, resources, now)
+    fn handle_media(mut self: Box<Self>, input: MediaInput, turn: &mut Turn<'_>) -> State {
+        match input {
+            MediaInput::Opened => return self.port_opened(true, turn),
+            MediaInput::PortTaken => return self.port_opened(false, turn),
+            MediaInput::FirstPacket => self.heard(turn),
+            MediaInput::Silent => self.liveness.doubt(turn),
+            MediaInput::Key(key) => self.pass_key(key, turn),
         }
-    }
-
-    fn request(
-        mut self: Box<Self>,
-        tx: ServerTx,
-        request: &Request,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
-        if !is_of(&self.dialog, request) {
-            resources.counters.refuse(Refusal::NoDialog);
-            resources.respond(tx, plain(request, 481), now);
-            return State::Talking(self);
-        }
-        self.liveness.seen(half, resources, now);
-        if request.method == Method::Invite
-            || (request.method == Method::Update && !request.body.is_empty())
-        {
-            return self.invited(tx, request, half, resources, now);
-        }
-        if self.dialog.accept_request(request).is_err() {
-            resources.respond(tx, plain(request, 500), now);
-            return State::Talking(self);
-        }
-        if request.method == Method::Bye {
-            resources.respond(tx, plain(request, 200), now);
-            self.exchange.refuse_pending(resources, now);
-            self.over_here(200, half, resources, now);
-            half.pass_bye(request, resources, now);
-            half.finish(half.near_hung_up(), 200, resources, now);
-            return State::Over;
-        }
-        let response = match request.method {
-            Method::Update => self.refreshed_by_peer(request, half, resources, now),
-            Method::Info => self.informed(request, half, resources),
-            _ => other_request(request),
-        };
-        resources.respond(tx, response, now);
         State::Talking(self)
     }
 
-    fn far(
-        mut self: Box<Self>,
-        kind: Kind,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    fn handle_takeover(mut self: Box<Self>, input: TakeoverInput, turn: &mut Turn<'_>) -> State {
+        match input {
+            TakeoverInput::Moved => return self.leave(turn),
+            TakeoverInput::HandoverAbandoned => return self.dismiss(turn),
+            TakeoverInput::PeerUnreachable => return self.forsaken(turn),
+            TakeoverInput::Aborted => return self.abort_move(turn),
+            TakeoverInput::HandoverFailed => self.call_back(turn),
+            TakeoverInput::ReturnToOwnAddress(at) => self.leave_place(at, turn),
+        }
+        State::Talking(self)
+    }
+
+    /// Our requests go the way that this one of the peer came, where that is the better one.
+    fn follow_sender(&mut self, request: &Request, flow: Flow, turn: &mut Turn<'_>) {
+        if flow.transport != Transport::Udp
+            && !turn.half.leg.flow.is_weaker_than(&flow)
+            && is_of(&self.dialog, request)
+        {
+            let flow = Flow { trunk: turn.half.leg.flow.trunk, ..flow };
+            // The peer has a new connection: the old one may be dead.
+            turn.half.leg.flow =
+                if turn.half.leg.is_away() { flow } else { turn.resources.at_home(flow) };
+        }
+        if flow.transport == turn.half.leg.flow.transport {
+            self.dialog.locate_sender(request, flow, turn.half.leg.sip.nat());
+        }
+    }
+
+    fn timed(self: Box<Self>, turn: &mut Turn<'_>) -> State {
+        let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= turn.now);
+        if is_due(self.exchange.deadline()) {
+            self.timeout(turn)
+        } else if is_due(self.moving_at()) {
+            self.call_over(turn)
+        } else if is_due(self.realign_at()) {
+            self.realign(turn)
+        } else if is_due(self.orphaned) {
+            self.end(EndCause::LinkLost, 503, turn)
+        } else {
+            self.look_after(turn)
+        }
+    }
+
+    fn request(mut self: Box<Self>, tx: ServerTx, request: &Request, turn: &mut Turn<'_>) -> State {
+        if !is_of(&self.dialog, request) {
+            turn.resources.counters.refuse(Refusal::NoDialog);
+            turn.respond(tx, plain(request, 481));
+            return State::Talking(self);
+        }
+        self.liveness.seen(turn);
+        if request.method == Method::Invite
+            || (request.method == Method::Update && !request.body.is_empty())
+        {
+            return self.invited(tx, request, turn);
+        }
+        if self.dialog.accept_request(request).is_err() {
+            turn.respond(tx, plain(request, 500));
+            return State::Talking(self);
+        }
+        if request.method == Method::Bye {
+            turn.respond(tx, plain(request, 200));
+            self.exchange.refuse_pending(turn.resources, turn.now);
+            self.over_here(200, turn);
+            turn.pass_bye(request);
+            turn.finish(turn.half.near_hung_up(), 200);
+            return State::Over;
+        }
+        let response = match request.method {
+            Method::Update => self.refreshed_by_peer(request, turn),
+            Method::Info => self.informed(request, turn),
+            _ => other_request(request),
+        };
+        turn.respond(tx, response);
+        State::Talking(self)
+    }
+
+    fn far(mut self: Box<Self>, kind: Kind, turn: &mut Turn<'_>) -> State {
         match kind {
             Kind::Bye(bye) => {
-                let cause = half.far_ended(&bye);
-                self.over_here(200, half, resources, now);
-                half.drop_link(resources);
+                let cause = turn.half.far_ended(&bye);
+                self.over_here(200, turn);
+                turn.drop_link();
                 let told = (bye.status != 0).then(|| reason(status(bye.status, 500), &bye.reason));
-                half.record.details.q850 = cause::q850(&bye.causes);
-                self.close(cause, told.or_else(|| cause::write(&bye.causes)), half, resources, now)
+                turn.half.record.details.q850 = cause::q850(&bye.causes);
+                self.close(cause, told.or_else(|| cause::write(&bye.causes)), turn)
             }
             // It crossed our answer: a hang-up like any other.
             Kind::Cancel(cancel) => {
-                half.record.details.q850 = cause::q850(&cancel.causes);
-                self.over_here(200, half, resources, now);
-                half.drop_link(resources);
-                self.close(
-                    EndCause::CallerCancelled,
-                    cause::write(&cancel.causes),
-                    half,
-                    resources,
-                    now,
-                )
+                turn.half.record.details.q850 = cause::q850(&cancel.causes);
+                self.over_here(200, turn);
+                turn.drop_link();
+                self.close(EndCause::CallerCancelled, cause::write(&cancel.causes), turn)
             }
             Kind::Update(update) => {
-                self.update(update.media.unwrap_or_default(), half, resources, now);
+                self.update(update.media.unwrap_or_default(), turn);
                 State::Talking(self)
             }
             Kind::UpdateAnswer(answer) => {
-                self.updated(&answer.media.unwrap_or_default(), half, resources, now);
+                self.updated(&answer.media.unwrap_or_default(), turn);
                 State::Talking(self)
             }
             Kind::UpdateReject(reject) => {
-                self.update_rejected(status(reject.status, 488), resources, now);
+                self.update_rejected(status(reject.status, 488), turn.resources, turn.now);
                 State::Talking(self)
             }
             Kind::Info(info) => {
-                self.inform(info, half, resources, now);
+                self.inform(info, turn);
                 State::Talking(self)
             }
-            Kind::Moved(_) => self.leave(half, resources, now),
+            Kind::Moved(_) => self.leave(turn),
             Kind::Rejoin(rejoin) => {
                 self.orphaned = None;
-                half.rejoin(StreamId(rejoin.stream), resources);
-                self.settled(half, resources, now);
+                turn.rejoin(StreamId(rejoin.stream));
+                self.settled(turn);
                 State::Talking(self)
             }
             Kind::Setup(_)
@@ -259,45 +238,36 @@ impl Session {
             | Kind::Loss(_)
             | Kind::Leg(_)
             | Kind::Ack(_) => {
-                resources.counters.refuse(Refusal::BadPeerMessage);
+                turn.resources.counters.refuse(Refusal::BadPeerMessage);
                 State::Talking(self)
             }
         }
     }
 
     /// Ends the call on both sides for a reason of ours.
-    pub(super) fn end(
-        self: Box<Self>,
-        cause: EndCause,
-        status: u16,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
-        half.part_with_bye(status, cause.name(), resources, now);
+    pub(super) fn end(self: Box<Self>, cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
+        turn.part_with_bye(status, cause.name());
         let told = Some(reason(status, cause.name()));
-        self.close(cause, told, half, resources, now)
+        self.close(cause, told, turn)
     }
 
     fn close(
         mut self: Box<Self>,
         cause: EndCause,
         told: Option<String>,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
+        turn: &mut Turn<'_>,
     ) -> State {
-        self.exchange.refuse_pending(resources, now);
-        if resources.guard.is_offered(Name::of(half)) {
+        self.exchange.refuse_pending(turn.resources, turn.now);
+        if turn.resources.guard.is_offered(Name::of(turn.half)) {
             // The peer may have heard more from whom it was offered to (RFC 3261 §12.2.2).
             jump(&mut self.dialog, JUMPS_MAX);
         }
         if self.moving.as_ref().is_some_and(|moving| !moving.asked) {
-            self.over_here(487, half, resources, now);
+            self.over_here(487, turn);
         }
-        half.finish(cause, 200, resources, now);
+        turn.finish(cause, 200);
         // Only the first INVITE holds a BYE back: later ones change no dialog (RFC 3261 §15).
         let unacknowledged = self.exchange.first_unacknowledged();
-        ending::end(self.dialog, unacknowledged, told, half, resources, now)
+        ending::end(self.dialog, unacknowledged, told, turn)
     }
 }

@@ -25,7 +25,9 @@ use proto::id::{Epoch, PopId, Revision};
 use proto::time::{Instant, earlier};
 
 use crate::admission;
-use crate::call::{Call, Input, Name, farewell_answered, stray_answer};
+use crate::call::{
+    Call, Input, LinkInput, MediaInput, Name, SipInput, farewell_answered, stray_answer,
+};
 use crate::media::{MediaEvent, SilenceCause};
 use crate::resources::{CallKey, Handle, Mail, Resources};
 use crate::sip::{self, Event, Flow, Method, Request, ServerTx};
@@ -155,11 +157,11 @@ impl Pop {
         self.resources.set_link(peer.clone(), state);
         if state == LinkState::Down {
             for key in self.resources.index.with_peer(&peer) {
-                self.deliver(key, Input::FarLost, now);
+                self.deliver(key, Input::Link(LinkInput::Lost), now);
             }
         } else {
             for key in self.resources.index.awaiting(&peer) {
-                self.deliver(key, Input::LinkUp, now);
+                self.deliver(key, Input::Link(LinkInput::Up), now);
             }
             self.guard_link(&peer);
         }
@@ -191,20 +193,20 @@ impl Pop {
                 return;
             }
             MediaEvent::Silent { leg, .. } => {
-                self.deliver_to(&Handle::Leg(leg), Input::Silent, now);
+                self.deliver_to(&Handle::Leg(leg), Input::Media(MediaInput::Silent), now);
             }
             MediaEvent::Key { leg, key } => {
-                self.deliver_to(&Handle::Leg(leg), Input::Key(key), now);
+                self.deliver_to(&Handle::Leg(leg), Input::Media(MediaInput::Key(key)), now);
             }
             MediaEvent::Opened { leg } => {
-                self.deliver_to(&Handle::Leg(leg), Input::Opened, now);
+                self.deliver_to(&Handle::Leg(leg), Input::Media(MediaInput::Opened), now);
             }
             MediaEvent::PortTaken { leg } => {
                 self.resources.counters.ports_taken += 1;
-                self.deliver_to(&Handle::Leg(leg), Input::PortTaken, now);
+                self.deliver_to(&Handle::Leg(leg), Input::Media(MediaInput::PortTaken), now);
             }
             MediaEvent::FirstPacket { leg } => {
-                self.deliver_to(&Handle::Leg(leg), Input::Heard, now);
+                self.deliver_to(&Handle::Leg(leg), Input::Media(MediaInput::FirstPacket), now);
             }
             MediaEvent::Latched { .. } | MediaEvent::Probed { .. } => return,
         }
@@ -366,19 +368,35 @@ impl Pop {
             Event::Request { tx, flow, request } => self.request(tx, flow, request, now),
             Event::Cancelled { tx, request } => {
                 let causes = crate::call::cause::read(&request.headers);
-                self.deliver_to(&Handle::Server(tx), Input::Cancelled { tx, causes }, now);
+                self.deliver_to(
+                    &Handle::Server(tx),
+                    Input::Sip(SipInput::Cancelled { tx, causes }),
+                    now,
+                );
             }
             Event::Ack { tx, request, .. } => {
-                self.deliver_to(&Handle::Server(tx), Input::Ack { tx, request }, now);
+                self.deliver_to(
+                    &Handle::Server(tx),
+                    Input::Sip(SipInput::Ack { tx, request }),
+                    now,
+                );
             }
             Event::AckMissing { tx } => {
-                self.deliver_to(&Handle::Server(tx), Input::AckMissing { tx }, now);
+                self.deliver_to(&Handle::Server(tx), Input::Sip(SipInput::AckMissing { tx }), now);
             }
             Event::PrackMissing { tx } => {
-                self.deliver_to(&Handle::Server(tx), Input::PrackMissing { tx }, now);
+                self.deliver_to(
+                    &Handle::Server(tx),
+                    Input::Sip(SipInput::PrackMissing { tx }),
+                    now,
+                );
             }
             Event::ClientFailed { tx, reason } => {
-                self.deliver_to(&Handle::Client(tx), Input::Failed { tx, reason }, now);
+                self.deliver_to(
+                    &Handle::Client(tx),
+                    Input::Sip(SipInput::Failed { tx, reason }),
+                    now,
+                );
                 self.resources.index.remove(&Handle::Client(tx));
                 self.resources.farewells.remove(&tx);
             }
@@ -387,7 +405,7 @@ impl Pop {
                     Some(key) => {
                         let is_last =
                             response.is_final() && response.method() != Some(Method::Invite);
-                        self.deliver(key, Input::Response { tx, response }, now);
+                        self.deliver(key, Input::Sip(SipInput::Response { tx, response }), now);
                         if is_last {
                             self.resources.index.remove(&Handle::Client(tx));
                         }
@@ -413,7 +431,9 @@ impl Pop {
         let dialog =
             tag.map(|tag| Handle::Dialog(request.headers.call_id().unwrap_or_default(), tag));
         match dialog.and_then(|dialog| self.resources.index.find(&dialog)) {
-            Some(key) => self.deliver(key, Input::Request { tx, flow, request }, now),
+            Some(key) => {
+                self.deliver(key, Input::Sip(SipInput::Request { tx, flow, request }), now)
+            }
             None => {
                 let response = admission::answer_outside(&mut self.resources, &request);
                 self.resources.respond(tx, response, now);

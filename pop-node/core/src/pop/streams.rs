@@ -7,7 +7,7 @@ use proto::id::CallId;
 use proto::time::Instant;
 
 use super::Pop;
-use crate::call::{Call, Input};
+use crate::call::{Call, Input, LinkInput};
 use crate::media::Lane;
 use crate::resources::{Begin, CallStream, Handle, Initiator, Link, Refusal, StreamEvent};
 
@@ -25,7 +25,7 @@ impl Pop {
             },
             (StreamEvent::Message(message), None) => self.first(stream, message.kind, now),
             (StreamEvent::Closed | StreamEvent::Failed, Some(key)) => {
-                self.deliver(key, Input::FarLost, now);
+                self.deliver(key, Input::Link(LinkInput::Lost), now);
             }
             (StreamEvent::Opened, _) | (StreamEvent::Closed | StreamEvent::Failed, None) => {}
         }

@@ -6,13 +6,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use proto::time::Instant;
 
 use crate::call::early::{self, Exchanged};
 use crate::call::leg::{Agreed, Negotiation, SDP};
-use crate::call::{Half, Offer, fork};
+use crate::call::{Offer, Turn, fork};
 use crate::media::Direction;
-use crate::resources::Resources;
 use crate::sip::answers::plain;
 use crate::sip::digest::RETRIES_MAX;
 use crate::sip::{ClientTx, Dialog, HeaderName, Method, RAck, Request, Response, Text};
@@ -70,9 +68,7 @@ impl Forks {
         &mut self,
         invite: &Request,
         response: &Response,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
+        turn: &mut Turn<'_>,
     ) -> bool {
         let (tag, headers) = (fork(response), &response.headers);
         if self.forks.len() >= FORKS_MAX && !self.forks.contains_key(&tag) {
@@ -99,20 +95,20 @@ impl Forks {
             && let Ok(dialog) = Dialog::uac(invite, response)
         {
             fork.dialog = Dialog { remote_cseq: fork.dialog.remote_cseq, ..dialog };
-            fork.dialog.locate_callee(half.leg.flow.remote, half.leg.sip.nat());
+            fork.dialog.locate_callee(turn.half.leg.flow.remote, turn.half.leg.sip.nat());
         }
         let mut request = fork.dialog.request(Method::Prack);
         request.headers.push(HeaderName::RAck, &RAck { rseq, cseq });
         let mut signed = request.clone();
-        half.leg.reuse_credentials(
+        turn.half.leg.reuse_credentials(
             &mut signed,
             &self.signed.as_ref().unwrap_or(invite).headers,
-            resources,
+            turn.resources,
         );
         self.signed = Some(signed.clone());
-        let flow = half.leg.dialog_flow(&fork.dialog, resources, now);
+        let flow = turn.dialog_flow(&fork.dialog);
         // Without room for a transaction, the callee sends it again.
-        let Some(tx) = resources.request(half.key, signed, flow, now) else { return false };
+        let Some(tx) = turn.request(signed, flow) else { return false };
         (fork.rseq, fork.prack) = (Some(rseq), Some(Prack { tx, request, retries: 0 }));
         true
     }
@@ -122,29 +118,22 @@ impl Forks {
         &mut self,
         tx: ClientTx,
         challenge: &Response,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
+        turn: &mut Turn<'_>,
     ) {
         let Some(fork) = self.forks.get_mut(&fork(challenge)) else { return };
         if let Some(prack) = fork.prack.take_if(|prack| prack.tx == tx)
             && prack.retries < RETRIES_MAX
-            && let Some(mut request) = half.leg.authorized(&prack.request, challenge, resources)
+            && let Some(mut request) = turn.authorize(&prack.request, challenge)
         {
             fork.dialog.renumber(&mut request);
-            let flow = half.leg.dialog_flow(&fork.dialog, resources, now);
-            let sent = resources.request(half.key, request.clone(), flow, now);
+            let flow = turn.dialog_flow(&fork.dialog);
+            let sent = turn.request(request.clone(), flow);
             fork.prack = sent.map(|tx| Prack { tx, request, retries: prack.retries + 1 });
         }
     }
 
     /// Turns the leg to the media of the fork that sent this 18x or 2xx; `None` if it has none of use.
-    pub(super) fn follow(
-        &mut self,
-        response: &Response,
-        half: &mut Half,
-        resources: &mut Resources,
-    ) -> Option<Agreed> {
+    pub(super) fn follow(&mut self, response: &Response, turn: &mut Turn<'_>) -> Option<Agreed> {
         if response.body.is_empty() && !response.is_final() {
             return None;
         }
@@ -153,19 +142,19 @@ impl Forks {
             // A description here repeats an answer that the UPDATE has outdated (RFC 6337 §3.1.1).
             let Update { offer, negotiation } = update.as_ref();
             let what = negotiation.described.clone()?;
-            self.offered.get_or_insert_with(|| Box::new(half.leg.save_negotiation()));
-            half.leg.restore_negotiation(negotiation.clone(), resources);
-            half.leg.answer(&offer.description, offer.remote.clone(), what, resources);
-            return half.leg.agreed;
+            self.offered.get_or_insert_with(|| Box::new(turn.half.leg.save_negotiation()));
+            turn.half.leg.restore_negotiation(negotiation.clone(), turn.resources);
+            turn.half.leg.answer(&offer.description, offer.remote.clone(), what, turn.resources);
+            return turn.half.leg.agreed;
         }
         let body = match response.body.is_empty() {
             true => fork.as_ref()?.answer.clone()?,
             false => response.body.clone(),
         };
         if let Some(offered) = self.offered.take() {
-            half.leg.restore_negotiation(*offered, resources);
+            turn.half.leg.restore_negotiation(*offered, turn.resources);
         }
-        let agreed = half.leg.accept_answer(&body, resources)?;
+        let agreed = turn.half.leg.accept_answer(&body, turn.resources)?;
         if let Some(fork) = fork {
             fork.answer = Some(body);
         }
@@ -177,8 +166,7 @@ impl Forks {
         &mut self,
         request: &Request,
         wish: Direction,
-        half: &mut Half,
-        resources: &mut Resources,
+        turn: &mut Turn<'_>,
     ) -> Response {
         match request.method {
             Method::Update => {}
@@ -200,13 +188,14 @@ impl Forks {
             // Our own offer is still open (RFC 3311 §5.2).
             return plain(request, 491);
         }
-        let offered = self.offered.get_or_insert_with(|| Box::new(half.leg.save_negotiation()));
+        let offered =
+            self.offered.get_or_insert_with(|| Box::new(turn.half.leg.save_negotiation()));
         let before = fork.update.as_ref().map_or(&**offered, |update| &update.negotiation);
-        half.leg.restore_negotiation(before.clone(), resources);
-        match early::answer_offer(request, wish, half, resources) {
+        turn.half.leg.restore_negotiation(before.clone(), turn.resources);
+        match early::answer_offer(request, wish, turn) {
             Ok(Exchanged { offer, answer }) => {
                 fork.update =
-                    Some(Box::new(Update { offer, negotiation: half.leg.save_negotiation() }));
+                    Some(Box::new(Update { offer, negotiation: turn.half.leg.save_negotiation() }));
                 response.set_body(SDP, answer);
                 response
             }

@@ -26,7 +26,9 @@ use super::liveness::Liveness;
 use super::reinvite::Exchange;
 use super::session::Session;
 use super::timer::{Terms, Wish};
-use super::{Begun, Half, Input, Leg, Opening, Side, State, media};
+use super::{
+    Begun, Half, Input, Leg, LinkInput, MediaInput, Opening, Side, SipInput, State, Turn, media,
+};
 use crate::codec::Codec;
 use crate::pop::guard::is_lost;
 use crate::resources::{Begin, Details, EndCause, Handle, Link, Record, Refusal, Resources};
@@ -191,35 +193,24 @@ fn literal(host: &str) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).parse().ok()
 }
 
-fn call_out(
-    mut wanted: Wanted,
-    host: String,
-    port: u16,
-    half: &mut Half,
-    resources: &mut Resources,
-    now: Instant,
-) -> State {
+fn call_out(mut wanted: Wanted, host: String, port: u16, turn: &mut Turn<'_>) -> State {
     wanted.port = (port != 0).then_some(port);
     if let Some(address) = literal(&host) {
-        let address =
-            SocketAddr::new(address, wanted.port.unwrap_or(half.leg.flow.transport.default_port()));
-        let addresses = servers::choose(vec![address], half, resources, now);
-        return Inviting::start(wanted, host, addresses, half, resources, now);
+        let address = SocketAddr::new(
+            address,
+            wanted.port.unwrap_or(turn.half.leg.flow.transport.default_port()),
+        );
+        let addresses = servers::choose(vec![address], turn);
+        return Inviting::start(wanted, host, addresses, turn);
     }
     let host = host.trim_matches(['[', ']']).to_owned();
-    resources.resolve(half.key, host.clone(), port, half.leg.flow.transport);
-    let deadline = now + resources.config.timing.first_response;
+    turn.resources.resolve(turn.half.key, host.clone(), port, turn.half.leg.flow.transport);
+    let deadline = turn.now + turn.resources.config.timing.first_response;
     State::Resolving(Box::new(Resolving { wanted, host, deadline }))
 }
 
 /// Ends the half with a verdict for the other one.
-fn reject(
-    cause: EndCause,
-    status: u16,
-    half: &mut Half,
-    resources: &mut Resources,
-    now: Instant,
-) -> State {
+fn reject(cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
     let reason = match cause {
         EndCause::Overload | EndCause::Unreachable | EndCause::Unresolved => cause.name(),
         EndCause::Shutdown => Refusal::ShuttingDown.name(),
@@ -227,15 +218,15 @@ fn reject(
     };
     let reason = reason.to_owned();
     let reject = CallReject { status: u32::from(status), reason, ..CallReject::default() };
-    half.part(Kind::Reject(reject), resources);
-    half.finish(cause, status, resources, now);
+    turn.part(Kind::Reject(reject));
+    turn.finish(cause, status);
     State::Over
 }
 
 /// The other half gave up or is gone.
-fn give_up(cause: EndCause, half: &mut Half, resources: &mut Resources, now: Instant) -> State {
-    half.drop_link(resources);
-    half.finish(cause, 487, resources, now);
+fn give_up(cause: EndCause, turn: &mut Turn<'_>) -> State {
+    turn.drop_link();
+    turn.finish(cause, 487);
     State::Over
 }
 
@@ -243,7 +234,7 @@ fn give_up(cause: EndCause, half: &mut Half, resources: &mut Resources, now: Ins
 fn gave_up(input: &Input) -> Option<EndCause> {
     match input {
         Input::Far(Kind::Cancel(_) | Kind::Bye(_)) => Some(EndCause::CallerCancelled),
-        Input::FarLost => Some(EndCause::LinkLost),
+        Input::Link(LinkInput::Lost) => Some(EndCause::LinkLost),
         _ => None,
     }
 }
@@ -278,35 +269,31 @@ impl Preparing {
         self.deadline
     }
 
-    pub(super) fn handle(
-        self: Box<Self>,
-        half: &mut Half,
-        input: Input,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    pub(super) fn handle(self: Box<Self>, input: Input, turn: &mut Turn<'_>) -> State {
         if let Some(cause) = gave_up(&input) {
-            return give_up(cause, half, resources, now);
+            return give_up(cause, turn);
         }
         match input {
-            Input::Opened if self.addresses.is_empty() => {
-                call_out(self.wanted, self.host, self.port, half, resources, now)
+            Input::Media(MediaInput::Opened) if self.addresses.is_empty() => {
+                call_out(self.wanted, self.host, self.port, turn)
             }
-            Input::Opened => {
-                Inviting::start(self.wanted, self.host, self.addresses, half, resources, now)
+            Input::Media(MediaInput::Opened) => {
+                Inviting::start(self.wanted, self.host, self.addresses, turn)
             }
-            Input::PortTaken if half.leg.open_another(resources, now) => State::Opening(self),
-            Input::PortTaken => {
-                resources.counters.refuse(Refusal::NoPort);
-                reject(EndCause::Overload, 503, half, resources, now)
+            Input::Media(MediaInput::PortTaken)
+                if turn.half.leg.open_another(turn.resources, turn.now) =>
+            {
+                State::Opening(self)
             }
-            Input::Shutdown => reject(EndCause::Shutdown, 503, half, resources, now),
-            Input::Timeout if self.deadline <= now => {
-                reject(EndCause::Overload, 503, half, resources, now)
+            Input::Media(MediaInput::PortTaken) => {
+                turn.resources.counters.refuse(Refusal::NoPort);
+                reject(EndCause::Overload, 503, turn)
             }
+            Input::Shutdown => reject(EndCause::Shutdown, 503, turn),
+            Input::Timeout if self.deadline <= turn.now => reject(EndCause::Overload, 503, turn),
             // Of a server that was given up.
-            Input::Request { tx, request, .. } => {
-                resources.respond(tx, plain(&request, 481), now);
+            Input::Sip(SipInput::Request { tx, request, .. }) => {
+                turn.respond(tx, plain(&request, 481));
                 State::Opening(self)
             }
             _ => State::Opening(self),
@@ -328,26 +315,18 @@ impl Resolving {
         self.deadline
     }
 
-    pub(super) fn handle(
-        self: Box<Self>,
-        half: &mut Half,
-        input: Input,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    pub(super) fn handle(self: Box<Self>, input: Input, turn: &mut Turn<'_>) -> State {
         if let Some(cause) = gave_up(&input) {
-            return give_up(cause, half, resources, now);
+            return give_up(cause, turn);
         }
         match input {
             Input::Resolved(Ok(addresses)) => {
-                let addresses = servers::choose(addresses, half, resources, now);
-                Inviting::start(self.wanted, self.host, addresses, half, resources, now)
+                let addresses = servers::choose(addresses, turn);
+                Inviting::start(self.wanted, self.host, addresses, turn)
             }
-            Input::Resolved(Err(_)) => reject(EndCause::Unresolved, 503, half, resources, now),
-            Input::Shutdown => reject(EndCause::Shutdown, 503, half, resources, now),
-            Input::Timeout if self.deadline <= now => {
-                reject(EndCause::Unresolved, 408, half, resources, now)
-            }
+            Input::Resolved(Err(_)) => reject(EndCause::Unresolved, 503, turn),
+            Input::Shutdown => reject(EndCause::Shutdown, 503, turn),
+            Input::Timeout if self.deadline <= turn.now => reject(EndCause::Unresolved, 408, turn),
             _ => State::Resolving(self),
         }
     }

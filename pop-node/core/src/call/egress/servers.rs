@@ -11,7 +11,7 @@ use proto::time::Instant;
 
 use super::Wanted;
 use crate::call::failover::{self, Circumstances, Ringing, Wait};
-use crate::call::{Half, Input, State, cause};
+use crate::call::{Input, SipInput, State, Turn, cause};
 use crate::health::{Fault, Sign};
 use crate::resources::{EndCause, Resources};
 use crate::sip::{ClientTx, Response, reason_phrase};
@@ -28,16 +28,14 @@ pub(super) enum Failure {
 
 impl Failure {
     /// Ends the half, because no other server is tried.
-    pub(super) fn end(self, half: &mut Half, resources: &mut Resources, now: Instant) -> State {
+    pub(super) fn end(self, turn: &mut Turn<'_>) -> State {
         match self {
-            Self::Unreachable(status) => {
-                super::reject(EndCause::Unreachable, status, half, resources, now)
-            }
+            Self::Unreachable(status) => super::reject(EndCause::Unreachable, status, turn),
             Self::Refused(refusal) => {
                 let status = crate::call::status(refusal.status, 500);
-                half.record.details.q850 = cause::q850(&refusal.causes);
-                half.part(Kind::Reject(refusal), resources);
-                half.finish(EndCause::Rejected, status, resources, now);
+                turn.half.record.details.q850 = cause::q850(&refusal.causes);
+                turn.part(Kind::Reject(refusal));
+                turn.finish(EndCause::Rejected, status);
                 State::Over
             }
         }
@@ -54,70 +52,58 @@ pub(super) fn is_passed_over(setup: &CallSetup, resources: &mut Resources, now: 
 }
 
 /// Those of the host's addresses that this call tries, in turn.
-pub(super) fn choose(
-    mut addresses: Vec<SocketAddr>,
-    half: &Half,
-    resources: &mut Resources,
-    now: Instant,
-) -> VecDeque<SocketAddr> {
-    addresses.retain(|remote| resources.local_sip(half.leg.flow.transport, remote.ip()).is_some());
-    resources.health.order(&half.leg.trunk, &mut addresses, now);
+pub(super) fn choose(mut addresses: Vec<SocketAddr>, turn: &mut Turn<'_>) -> VecDeque<SocketAddr> {
+    addresses.retain(|remote| {
+        turn.resources.local_sip(turn.half.leg.flow.transport, remote.ip()).is_some()
+    });
+    turn.resources.health.order(&turn.half.leg.trunk, &mut addresses, turn.now);
     addresses.truncate(ADDRESSES_MAX);
     addresses.into()
 }
 
 /// The waiting times of an INVITE that is sent now.
-pub(super) fn wait(half: &Half, resources: &Resources, now: Instant) -> Wait {
-    let (options, timing) =
-        (failover::options(resources.view.trunk(&half.leg.trunk)), &resources.config.timing);
+pub(super) fn wait(turn: &Turn<'_>) -> Wait {
+    let (options, timing) = (
+        failover::options(turn.resources.view.trunk(&turn.half.leg.trunk)),
+        &turn.resources.config.timing,
+    );
     let first_response = first_response_time(options).unwrap_or(timing.first_response);
-    Wait::new(first_response, Ringing::new(options, timing.ring_limit, now), now)
+    Wait::new(first_response, Ringing::new(options, timing.ring_limit, turn.now), turn.now)
 }
 
 /// Notes what an input says of the server that has our INVITE.
-pub(super) fn observe(
-    invite: ClientTx,
-    input: &Input,
-    wait: &mut Wait,
-    half: &Half,
-    resources: &mut Resources,
-    now: Instant,
-) {
-    let (trunk, sent) = (&half.leg.trunk, wait.began);
+pub(super) fn observe(invite: ClientTx, input: &Input, wait: &mut Wait, turn: &mut Turn<'_>) {
+    let (trunk, sent) = (&turn.half.leg.trunk, wait.began);
     let sign = match input {
-        Input::Response { tx, response } if *tx == invite => {
-            wait.note_response(response.status, now);
+        Input::Sip(SipInput::Response { tx, response }) if *tx == invite => {
+            wait.note_response(response.status, turn.now);
             let asked = (response.status == 503).then(|| response.headers.retry_after()).flatten();
             asked
-                .and_then(|asked| rest_time(failover::options(resources.view.trunk(trunk)), asked))
+                .and_then(|asked| {
+                    rest_time(failover::options(turn.resources.view.trunk(trunk)), asked)
+                })
                 .map_or(Sign::CallResponse(response.status), Sign::RetryAfter)
         }
-        Input::Failed { tx, reason } if *tx == invite => {
+        Input::Sip(SipInput::Failed { tx, reason }) if *tx == invite => {
             Sign::CallFailed { fault: (*reason).into(), sent }
         }
-        Input::Timeout if !wait.is_heard() && wait.deadline() <= now => {
+        Input::Timeout if !wait.is_heard() && wait.deadline() <= turn.now => {
             Sign::CallFailed { fault: Fault::Silent, sent }
         }
         _ => return,
     };
-    resources.health.note(trunk, half.leg.flow.remote, sign, now);
+    turn.resources.health.note(trunk, turn.half.leg.flow.remote, sign, turn.now);
 }
 
 /// Gives the INVITE up, with the causes that the caller gave.
-pub(super) fn cancel(
-    tx: ClientTx,
-    input: &Input,
-    half: &mut Half,
-    resources: &mut Resources,
-    now: Instant,
-) {
+pub(super) fn cancel(tx: ClientTx, input: &Input, turn: &mut Turn<'_>) {
     if let Input::Far(Kind::Cancel(cancel)) = input
         && let Some(reason) = cause::write(&cancel.causes)
     {
-        half.record.details.q850 = cause::q850(&cancel.causes);
-        resources.endpoint.set_cancel_reason(tx, reason);
+        turn.half.record.details.q850 = cause::q850(&cancel.causes);
+        turn.resources.endpoint.set_cancel_reason(tx, reason);
     }
-    resources.abandon(tx, now);
+    turn.abandon(tx);
 }
 
 /// A final response as the other half is told it.

@@ -7,7 +7,7 @@ use proto::time::Instant;
 
 use super::Hunt;
 use crate::call::failover::{self, Attempt, Circumstances, Ringing, TRUNK_DOWN};
-use crate::call::{Half, State, cause, status};
+use crate::call::{Half, State, Turn, cause, status};
 use crate::resources::{EndCause, Refusal, Resources};
 use crate::route::Candidate;
 
@@ -31,59 +31,46 @@ impl Hunt {
         });
     }
 
-    pub(super) fn cancel(
-        self: Box<Self>,
-        causes: Vec<Cause>,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
-        half.record.details.q850 = cause::q850(&causes);
-        half.part(Kind::Cancel(CallCancel { causes }), resources);
-        self.refuse(EndCause::CallerCancelled, 487, half, resources, now)
+    pub(super) fn cancel(self: Box<Self>, causes: Vec<Cause>, turn: &mut Turn<'_>) -> State {
+        turn.half.record.details.q850 = cause::q850(&causes);
+        turn.part(Kind::Cancel(CallCancel { causes }));
+        self.refuse(EndCause::CallerCancelled, 487, turn)
     }
 
-    pub(super) fn timeout(
-        mut self: Box<Self>,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
-        if self.deadline().is_none_or(|deadline| deadline > now) {
+    pub(super) fn timeout(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
+        if self.deadline().is_none_or(|deadline| deadline > turn.now) {
             return State::Hunting(self);
         }
         // Without an attempt, it was a link that did not come.
-        let Some(attempt) = &self.ways.attempt else { return self.next(half, resources, now) };
-        self.cancel_far(half, resources);
+        let Some(attempt) = &self.ways.attempt else { return self.next(turn) };
+        self.cancel_far(turn);
         if self.silence_limit.is_some() {
-            return self.failed((EndCause::Unreachable, 408), half, resources, now);
+            return self.failed(EndCause::Unreachable, 408, turn);
         }
-        let options = failover::options(resources.view.trunk(&attempt.candidate.trunk));
-        let is_urgent = self.is_urgent(half);
+        let options = failover::options(turn.resources.view.trunk(&attempt.candidate.trunk));
+        let is_urgent = self.is_urgent(turn.half);
         if !attempt.ringing.has_begun() || options.next_after_ringing || is_urgent {
             // This trunk has had the call, and would take as long again from another POP.
             if !is_urgent {
                 self.candidates.retain(|way| way.trunk != attempt.candidate.trunk);
             }
-            return self.failed((EndCause::RingTimeout, 480), half, resources, now);
+            return self.failed(EndCause::RingTimeout, 480, turn);
         }
-        self.refuse(EndCause::RingTimeout, 480, half, resources, now)
+        self.refuse(EndCause::RingTimeout, 480, turn)
     }
 
     pub(super) fn rejected(
         mut self: Box<Self>,
         mut reject: CallReject,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
+        turn: &mut Turn<'_>,
     ) -> State {
-        half.drop_link(resources);
-        let is_urgent = self.is_urgent(half);
+        turn.drop_link();
+        let is_urgent = self.is_urgent(turn.half);
         let Some(attempt) = &mut self.ways.attempt else { return State::Hunting(self) };
         if reject.reason == TRUNK_DOWN && self.setup.has_alternative {
             self.ways.down.push_back(attempt.candidate.clone());
-            half.record.attempts = half.record.attempts.saturating_sub(1);
-            return self.next(half, resources, now);
+            turn.half.record.attempts = turn.half.record.attempts.saturating_sub(1);
+            return self.next(turn);
         }
         let status = status(reject.status, 500);
         reject.status = status.into();
@@ -92,19 +79,19 @@ impl Hunt {
         if lacks_codec || cause != EndCause::Rejected {
             // It is not the trunk that says so, so its options have no say.
             let cause = if status == 488 { EndCause::Rejected } else { cause };
-            return self.failed((cause, status), half, resources, now);
+            return self.failed(cause, status, turn);
         }
-        let has_rung = attempt.ringing.has_rung(now);
+        let has_rung = attempt.ringing.has_rung(turn.now);
         let call = Circumstances { has_rung, is_urgent };
-        let options = failover::options(resources.view.trunk(&attempt.candidate.trunk));
+        let options = failover::options(turn.resources.view.trunk(&attempt.candidate.trunk));
         if failover::leads_on(&reject, call, options) {
             attempt.refusal = Some(reject);
-            return self.failed((EndCause::Rejected, status), half, resources, now);
+            return self.failed(EndCause::Rejected, status, turn);
         }
-        let caller = failover::options(resources.view.trunk(&half.leg.trunk));
+        let caller = failover::options(turn.resources.view.trunk(&turn.half.leg.trunk));
         let status = failover::status_for_caller(EndCause::Rejected, status, caller);
         (self.failure, self.ways.refusal) = ((EndCause::Rejected, status), Some(reject));
-        self.refuse(EndCause::Rejected, status, half, resources, now)
+        self.refuse(EndCause::Rejected, status, turn)
     }
 
     fn is_urgent(&self, half: &Half) -> bool {

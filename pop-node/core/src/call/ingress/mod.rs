@@ -21,10 +21,12 @@ use super::reinvite::{Exchange, full_offer};
 use super::reliable::{Held, Reliable};
 use super::session::Session;
 use super::timer::{self, Terms, Wish};
-use super::{Half, Input, State, cause, early, is_of, media, status};
+use super::{
+    Half, Input, LinkInput, MediaInput, SipInput, State, Turn, cause, early, is_of, media, status,
+};
 use crate::codec::Codec;
 use crate::media::Lane;
-use crate::resources::{Begin, EndCause, Handle, Link, Refusal, Resources};
+use crate::resources::{Begin, EndCause, Handle, Link, Refusal};
 use crate::route::{Candidate, Sample};
 use crate::sdp::SessionDescription;
 use crate::sdp::offer_answer::RemoteMedia;
@@ -93,72 +95,63 @@ impl Hunt {
         proto::time::earlier(self.ways.attempt.as_ref().map(Attempt::deadline), limit)
     }
 
-    pub(super) fn start(
-        mut self: Box<Self>,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
-        resources.counters.calls_in += 1;
-        self.dialog.locate_sender(&self.request, half.leg.flow, half.leg.sip.nat());
-        self.next(half, resources, now)
+    pub(super) fn start(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
+        turn.resources.counters.calls_in += 1;
+        self.dialog.locate_sender(&self.request, turn.half.leg.flow, turn.half.leg.sip.nat());
+        self.next(turn)
     }
 
     /// Tries the next candidate, or tells the caller that there is none.
-    fn next(
-        mut self: Box<Self>,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
-        half.leg.disconnect(resources);
-        half.far = None;
-        half.peer_leg = None;
+    fn next(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
+        turn.half.leg.disconnect(turn.resources);
+        turn.half.far = None;
+        turn.half.peer_leg = None;
         if let Some(reliable) = &mut self.reliable {
             reliable.forget_held();
         }
         self.ways.attempt = None;
-        if let Some(candidate) = self.choose(half, resources) {
-            self.begin_attempt(&candidate, resources, now);
+        if let Some(candidate) = self.choose(turn) {
+            self.begin_attempt(&candidate, turn.resources, turn.now);
             let Candidate { pop, trunk, .. } = candidate;
-            half.record.attempts += 1;
-            half.record_attempt(&trunk, resources, now);
-            half.receive = resources.ids.new_stream_id();
+            turn.half.record.attempts += 1;
+            turn.record_attempt(&trunk);
+            turn.half.receive = turn.resources.ids.new_stream_id();
             let mut setup = self.setup.clone();
             setup.trunk_id = trunk.as_str().to_owned();
-            setup.media = Some(self.media(half));
-            if pop == resources.config.id {
-                half.record.peer = None;
-                self.begin_here(setup, half, resources);
+            setup.media = Some(self.media(turn.half));
+            if pop == turn.resources.config.id {
+                turn.half.record.peer = None;
+                self.begin_here(setup, turn);
             } else {
-                half.record.peer = Some(pop.clone());
-                let link = resources.open_stream(half.key, pop);
-                resources.send(&link, Kind::Setup(Box::new(setup)));
-                half.link = Some(link);
+                turn.half.record.peer = Some(pop.clone());
+                let link = turn.resources.open_stream(turn.half.key, pop);
+                turn.resources.send(&link, Kind::Setup(Box::new(setup)));
+                turn.half.link = Some(link);
             }
-            self.silence_limit = Some(now + resources.config.timing.first_response);
+            self.silence_limit = Some(turn.now + turn.resources.config.timing.first_response);
             return State::Hunting(self);
         }
-        let limit = *self.link_limit.get_or_insert(now + resources.config.timing.link_wait);
-        if self.linkless.is_empty() || limit <= now {
+        let limit =
+            *self.link_limit.get_or_insert(turn.now + turn.resources.config.timing.link_wait);
+        if self.linkless.is_empty() || limit <= turn.now {
             let (cause, status) = self.failure;
-            return self.refuse(cause, status, half, resources, now);
+            return self.refuse(cause, status, turn);
         }
         self.waiting = true;
         for Candidate { pop, .. } in &self.linkless {
-            resources.index.add(Handle::Awaited(pop.clone(), half.key), half.key);
+            turn.resources.index.add(Handle::Awaited(pop.clone(), turn.half.key), turn.half.key);
         }
         State::Hunting(self)
     }
 
     /// The next candidate that can be reached; others are kept for when there is none.
-    fn choose(&mut self, half: &Half, resources: &mut Resources) -> Option<Candidate> {
+    fn choose(&mut self, turn: &mut Turn<'_>) -> Option<Candidate> {
         if std::mem::replace(&mut self.waiting, false) {
             for Candidate { pop, .. } in &self.linkless {
-                resources.index.remove(&Handle::Awaited(pop.clone(), half.key));
+                turn.resources.index.remove(&Handle::Awaited(pop.clone(), turn.half.key));
             }
         }
-        let is_down = |candidate: &Candidate| resources.is_out_of_reach(&candidate.pop);
+        let is_down = |candidate: &Candidate| turn.resources.is_out_of_reach(&candidate.pop);
         while let Some(candidate) =
             self.candidates.pop_front().or_else(|| self.ways.down.pop_front())
         {
@@ -172,19 +165,20 @@ impl Hunt {
         Some(self.linkless.remove(at))
     }
 
-    fn begin_here(&self, setup: CallSetup, half: &mut Half, resources: &mut Resources) {
-        let (key, leg) = (resources.ids.new_key(), resources.ids.new_leg(Lane::of(half.leg.id)));
+    fn begin_here(&self, setup: CallSetup, turn: &mut Turn<'_>) {
+        let (key, leg) =
+            (turn.resources.ids.new_key(), turn.resources.ids.new_leg(Lane::of(turn.half.leg.id)));
         let begin = Begin {
             key,
-            back: Link::Local(half.key),
+            back: Link::Local(turn.half.key),
             leg,
-            peer_leg: Some(half.leg.id),
-            call_id: half.call_id,
+            peer_leg: Some(turn.half.leg.id),
+            call_id: turn.half.call_id,
             setup,
         };
-        resources.begin_here(begin);
-        half.peer_leg = Some(leg);
-        half.link = Some(Link::Local(key));
+        turn.resources.begin_here(begin);
+        turn.half.peer_leg = Some(leg);
+        turn.half.link = Some(Link::Local(key));
     }
 
     /// What the caller offers; without an offer, all the trunk may use.
@@ -202,183 +196,144 @@ impl Hunt {
         }
     }
 
-    pub(super) fn handle(
-        mut self: Box<Self>,
-        half: &mut Half,
-        input: Input,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    pub(super) fn handle(mut self: Box<Self>, input: Input, turn: &mut Turn<'_>) -> State {
         match input {
-            Input::Cancelled { tx, causes } if tx == self.tx => {
-                self.cancel(causes, half, resources, now)
+            Input::Sip(SipInput::Cancelled { tx, causes }) if tx == self.tx => {
+                self.cancel(causes, turn)
             }
-            Input::Request { tx, request, .. } => self.request(tx, &request, half, resources, now),
+            Input::Sip(SipInput::Request { tx, request, .. }) => self.request(tx, &request, turn),
             Input::Far(Kind::Progress(progress)) => {
-                self.ways.note_progress(progress.status, now);
-                self.progress(&progress, half, resources, now);
+                self.ways.note_progress(progress.status, turn.now);
+                self.progress(&progress, turn);
                 State::Hunting(self)
             }
-            Input::Far(Kind::Answer(answer)) => self.answered(&answer, half, resources, now),
-            Input::Far(Kind::Reject(reject)) => self.rejected(reject, half, resources, now),
+            Input::Far(Kind::Answer(answer)) => self.answered(&answer, turn),
+            Input::Far(Kind::Reject(reject)) => self.rejected(reject, turn),
             Input::Far(Kind::Bye(bye)) => {
-                half.drop_link(resources);
+                turn.drop_link();
                 if self.reliable.as_ref().is_some_and(Reliable::holds_answer) {
                     // Hung up before the caller heard that it was answered.
-                    return self.refuse(half.far_ended(&bye), 480, half, resources, now);
+                    return self.refuse(turn.half.far_ended(&bye), 480, turn);
                 }
-                self.failed((EndCause::Rejected, status(bye.status, 503)), half, resources, now)
+                self.failed(EndCause::Rejected, status(bye.status, 503), turn)
             }
-            Input::FarLost => {
-                half.drop_link(resources);
-                self.failed((EndCause::Unreachable, 503), half, resources, now)
+            Input::Link(LinkInput::Lost) => {
+                turn.drop_link();
+                self.failed(EndCause::Unreachable, 503, turn)
             }
             Input::Far(_) => {
-                resources.counters.refuse(Refusal::BadPeerMessage);
-                self.cancel_far(half, resources);
-                self.failed((EndCause::Rejected, 502), half, resources, now)
+                turn.resources.counters.refuse(Refusal::BadPeerMessage);
+                self.cancel_far(turn);
+                self.failed(EndCause::Rejected, 502, turn)
             }
             Input::Shutdown => {
-                self.cancel_far(half, resources);
-                self.refuse(EndCause::Shutdown, 503, half, resources, now)
+                self.cancel_far(turn);
+                self.refuse(EndCause::Shutdown, 503, turn)
             }
-            Input::Timeout => self.timeout(half, resources, now),
-            Input::LinkUp if self.waiting => self.next(half, resources, now),
-            Input::PortTaken if self.early == Early::Undescribed => {
-                if half.leg.open_another(resources, now) {
+            Input::Timeout => self.timeout(turn),
+            Input::Link(LinkInput::Up) if self.waiting => self.next(turn),
+            Input::Media(MediaInput::PortTaken) if self.early == Early::Undescribed => {
+                if turn.half.leg.open_another(turn.resources, turn.now) {
                     return State::Hunting(self);
                 }
-                resources.counters.refuse(Refusal::NoPort);
-                self.cancel_far(half, resources);
-                self.refuse(EndCause::Overload, 503, half, resources, now)
+                turn.resources.counters.refuse(Refusal::NoPort);
+                self.cancel_far(turn);
+                self.refuse(EndCause::Overload, 503, turn)
             }
-            Input::PrackMissing { tx } if tx == self.tx => {
-                self.cancel_far(half, resources);
-                self.refuse(EndCause::PeerVanished, 504, half, resources, now)
+            Input::Sip(SipInput::PrackMissing { tx }) if tx == self.tx => {
+                self.cancel_far(turn);
+                self.refuse(EndCause::PeerVanished, 504, turn)
             }
-            Input::Aborted
-            | Input::Ack { .. }
-            | Input::AckMissing { .. }
-            | Input::Cancelled { .. }
-            | Input::Dismissed
-            | Input::Failed { .. }
-            | Input::Forsaken
-            | Input::Heard
-            | Input::Home(_)
-            | Input::Kept
-            | Input::Key(_)
-            | Input::LinkUp
-            | Input::Moved
-            | Input::Opened
-            | Input::PortTaken
-            | Input::PrackMissing { .. }
+            Input::Link(_)
+            | Input::Media(_)
             | Input::Resolved(_)
-            | Input::Response { .. }
-            | Input::Silent => State::Hunting(self),
+            | Input::Sip(_)
+            | Input::Takeover(_) => State::Hunting(self),
         }
     }
 
-    fn cancel_far(&self, half: &mut Half, resources: &mut Resources) {
-        half.part(Kind::Cancel(CallCancel::default()), resources);
+    fn cancel_far(&self, turn: &mut Turn<'_>) {
+        turn.part(Kind::Cancel(CallCancel::default()));
     }
 
     /// A request of the caller before the answer. BYE in an early dialog ends the call as CANCEL
     /// does (RFC 3261 §15).
-    fn request(
-        mut self: Box<Self>,
-        tx: ServerTx,
-        request: &Request,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    fn request(mut self: Box<Self>, tx: ServerTx, request: &Request, turn: &mut Turn<'_>) -> State {
         match request.method {
             _ if !is_of(&self.dialog, request) => {
-                resources.respond(tx, plain(request, 481), now);
+                turn.respond(tx, plain(request, 481));
                 State::Hunting(self)
             }
             Method::Bye => {
-                resources.respond(tx, plain(request, 200), now);
-                self.cancel(cause::read(&request.headers), half, resources, now)
+                turn.respond(tx, plain(request, 200));
+                self.cancel(cause::read(&request.headers), turn)
             }
             Method::Invite => {
                 // RFC 3261 §14.2: the first INVITE has no final response yet.
                 let mut response = plain(request, 500);
                 response.headers.push(HeaderName::RetryAfter, 2);
-                resources.respond(tx, response, now);
+                turn.respond(tx, response);
                 State::Hunting(self)
             }
             // RFC 3262 §3: also before the answer the numbers must grow.
             _ if self.dialog.accept_request(request).is_err() => {
-                resources.respond(tx, plain(request, 500), now);
+                turn.respond(tx, plain(request, 500));
                 State::Hunting(self)
             }
-            Method::Prack => self.pracked(tx, request, half, resources, now),
+            Method::Prack => self.pracked(tx, request, turn),
             Method::Update => {
-                let response = self.update(request, half, resources);
-                resources.respond(tx, response, now);
+                let response = self.update(request, turn);
+                turn.respond(tx, response);
                 State::Hunting(self)
             }
             _ => {
-                resources.respond(tx, early::answer_other(request), now);
+                turn.respond(tx, early::answer_other(request));
                 State::Hunting(self)
             }
         }
     }
 
-    fn progress(
-        &mut self,
-        progress: &CallProgress,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
+    fn progress(&mut self, progress: &CallProgress, turn: &mut Turn<'_>) {
         self.silence_limit = None;
         if progress.invited.is_some() {
-            half.record.details.side_out.clone_from(&progress.invited);
+            turn.half.record.details.side_out.clone_from(&progress.invited);
         }
         let status = match u16::try_from(progress.status) {
             Ok(status @ 180..=199) => status.min(183),
             // 100: the other POP has the call; the caller knows that of us.
             _ => return,
         };
-        half.record.ringing.get_or_insert(now);
+        turn.half.record.ringing.get_or_insert(turn.now);
         if let Some(reliable) = self.reliable.as_mut().filter(|reliable| reliable.is_waiting()) {
             return reliable.hold(Held::Progress(progress.clone()));
         }
-        self.ring(status, progress.media.as_ref(), half, resources, now);
+        self.ring(status, progress.media.as_ref(), turn);
     }
 
-    fn answered(
-        mut self: Box<Self>,
-        answer: &CallAnswer,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    fn answered(mut self: Box<Self>, answer: &CallAnswer, turn: &mut Turn<'_>) -> State {
         if let Some(reliable) = self.reliable.as_mut().filter(|reliable| reliable.is_waiting()) {
             self.silence_limit = None;
-            self.ways.note_progress(200, now);
+            self.ways.note_progress(200, turn.now);
             reliable.hold(Held::Answer(answer.clone()));
             return State::Hunting(self);
         }
         let media = answer.media.clone().unwrap_or_default();
         let Some(far) = FarMedia::of(&media, None) else {
-            resources.counters.refuse(Refusal::BadPeerMessage);
-            half.part_with_bye(502, "answer without media", resources, now);
-            return self.failed((EndCause::Rejected, 502), half, resources, now);
+            turn.resources.counters.refuse(Refusal::BadPeerMessage);
+            turn.part_with_bye(502, "answer without media");
+            return self.failed(EndCause::Rejected, 502, turn);
         };
-        resources.counters.calls_answered += 1;
-        half.record.answered = Some(now);
-        half.measure_trunk(Sample::Answered, resources, now);
-        let answered = self.answer(far, &media, half, resources);
-        half.connect(far, resources);
+        turn.resources.counters.calls_answered += 1;
+        turn.half.record.answered = Some(turn.now);
+        turn.measure_trunk(Sample::Answered);
+        let answered = self.answer(far, &media, turn);
+        turn.connect(far);
         let offered = matches!(self.early, Early::Undescribed | Early::Offered);
         let body = match offered {
-            true => Some(half.leg.offer(full_offer(half, media::direction(&media)))),
+            true => Some(turn.half.leg.offer(full_offer(turn.half, media::direction(&media)))),
             false => answered,
         };
-        let timing = resources.config.timing;
+        let timing = turn.resources.config.timing;
         // A wish too short was refused at admission.
         let agreed = timer::answer(&self.request.headers, &timing).unwrap_or_default();
         let mut response = self.dialog.respond(&self.request, 200);
@@ -387,12 +342,12 @@ impl Hunt {
         if let Some(body) = body {
             response.set_body(SDP, body);
         }
-        resources.respond(self.tx, response, now);
+        turn.respond(self.tx, response);
         self.dialog.confirm();
         let told = self.offer.as_ref().map(|offer| offer.remote.direction);
         let exchange = Exchange::AwaitingAck { tx: self.tx, first: true, offered, told };
         let (terms, peer) = (agreed.map(Terms::as_server), &self.request.headers);
-        let liveness = Liveness::new(terms, Wish::new(&timing), peer, half, resources, now);
+        let liveness = Liveness::new(terms, Wish::new(&timing), peer, turn);
         let infos = Infos::default();
         // An answer only mirrors what the caller wanted: the far party's own wish is not known.
         let wish = crate::media::Direction::SendRecv;
@@ -403,39 +358,26 @@ impl Hunt {
     }
 
     /// This candidate is lost; the link is closed already.
-    fn failed(
-        mut self: Box<Self>,
-        (cause, status): (EndCause, u16),
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
-        resources.counters.candidates_failed += 1;
-        let caller = failover::options(resources.view.trunk(&half.leg.trunk));
+    fn failed(mut self: Box<Self>, cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
+        turn.resources.counters.candidates_failed += 1;
+        let caller = failover::options(turn.resources.view.trunk(&turn.half.leg.trunk));
         self.failure = (cause, failover::status_for_caller(cause, status, caller));
         self.ways.refusal = self.ways.attempt.take().and_then(|attempt| attempt.refusal);
-        self.next(half, resources, now)
+        self.next(turn)
     }
 
     /// The caller's final answer; the endpoint sees it acknowledged.
-    fn refuse(
-        self: Box<Self>,
-        cause: EndCause,
-        status: u16,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    fn refuse(self: Box<Self>, cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
         let mut response: Response = self.dialog.respond(&self.request, status);
         if let Some(refusal) = self.ways.refusal.as_ref().filter(|_| self.failure.0 == cause) {
-            half.record.details.q850 = cause::q850(&refusal.causes);
+            turn.half.record.details.q850 = cause::q850(&refusal.causes);
             cause::put_refusal(refusal, &mut response);
         }
         if status == 503 && cause == EndCause::Shutdown {
             response.headers.push(HeaderName::RetryAfter, 10);
         }
-        resources.respond(self.tx, response, now);
-        half.finish(cause, status, resources, now);
+        turn.respond(self.tx, response);
+        turn.finish(cause, status);
         State::Over
     }
 }

@@ -5,15 +5,13 @@
 
 use bytes::Bytes;
 use proto::call::Media;
-use proto::time::Instant;
 
 use super::{Hunt, Offer};
 use crate::call::leg::{FarMedia, SDP};
 use crate::call::reinvite::{answer_description, full_offer};
 use crate::call::reliable::{Held, Reliable};
-use crate::call::{Half, State, early, media};
+use crate::call::{State, Turn, early, media};
 use crate::media::Direction;
-use crate::resources::Resources;
 use crate::sip::answers::{ALLOW, plain};
 use crate::sip::{HeaderName, Request, Response, ServerTx};
 
@@ -32,29 +30,22 @@ pub(crate) enum Early {
 
 impl Hunt {
     /// Sends a 18x; `callee` describes its early media.
-    pub(super) fn ring(
-        &mut self,
-        status: u16,
-        callee: Option<&Media>,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
+    pub(super) fn ring(&mut self, status: u16, callee: Option<&Media>, turn: &mut Turn<'_>) {
         let far = callee.and_then(|media| FarMedia::of(media, None));
         let is_late = self.offer.is_none();
-        let wants_prack = if is_late { far.is_some() } else { half.leg.sip.reliable_ringing };
+        let wants_prack = if is_late { far.is_some() } else { turn.half.leg.sip.reliable_ringing };
         if wants_prack && self.request.headers.has_token(&HeaderName::Supported, "100rel") {
-            self.reliable.get_or_insert_with(|| Reliable::new(resources.ids.random()));
+            self.reliable.get_or_insert_with(|| Reliable::new(turn.resources.ids.random()));
         }
         let mut body = None;
         if let (Some(far), Some(callee)) = (far, callee) {
             // An announcement often only sends, but this answer also holds for the talk after it.
             let direction = media::direction_to_proto(Direction::SendRecv).into();
-            body = self.answer(far, &Media { direction, ..callee.clone() }, half, resources);
-            half.connect(far, resources);
+            body = self.answer(far, &Media { direction, ..callee.clone() }, turn);
+            turn.connect(far);
         }
         if is_late && self.reliable.is_some() && self.early == Early::Undescribed {
-            body = Some(half.leg.offer(full_offer(half, Direction::SendRecv)));
+            body = Some(turn.half.leg.offer(full_offer(turn.half, Direction::SendRecv)));
             self.early = Early::Offered;
         }
         let is_unheard = status == 183 && far.is_some() && self.early == Early::Undescribed;
@@ -65,8 +56,8 @@ impl Hunt {
         }
         response.headers.push(HeaderName::Allow, ALLOW);
         match &mut self.reliable {
-            Some(reliable) => reliable.send(self.tx, response, resources, now),
-            None => resources.respond(self.tx, response, now),
+            Some(reliable) => reliable.send(self.tx, response, turn.resources, turn.now),
+            None => turn.respond(self.tx, response),
         }
     }
 
@@ -75,14 +66,14 @@ impl Hunt {
         &mut self,
         far: FarMedia,
         media: &Media,
-        half: &mut Half,
-        resources: &mut Resources,
+        turn: &mut Turn<'_>,
     ) -> Option<Bytes> {
         match &self.early {
             Early::Undescribed => {
                 let Offer { description, remote } = self.offer.as_ref()?;
-                let what = answer_description(remote, &half.leg, far, media);
-                let answer = half.leg.answer(description, remote.clone(), what, resources);
+                let what = answer_description(remote, &turn.half.leg, far, media);
+                let answer =
+                    turn.half.leg.answer(description, remote.clone(), what, turn.resources);
                 self.early = Early::Answered(answer.clone());
                 Some(answer)
             }
@@ -92,12 +83,7 @@ impl Hunt {
     }
 
     /// The response to an UPDATE or PRACK, with the answer to its offer if it has one.
-    pub(super) fn update(
-        &mut self,
-        request: &Request,
-        half: &mut Half,
-        resources: &mut Resources,
-    ) -> Response {
+    pub(super) fn update(&mut self, request: &Request, turn: &mut Turn<'_>) -> Response {
         let mut response = self.dialog.respond(request, 200);
         if request.body.is_empty() {
             return response;
@@ -107,7 +93,7 @@ impl Hunt {
             Early::Undescribed => Err(500),
             Early::Offered => Err(491),
             Early::Answered(_) | Early::Settled => {
-                early::answer_offer(request, Direction::SendRecv, half, resources)
+                early::answer_offer(request, Direction::SendRecv, turn)
             }
         };
         let answer = match exchanged {
@@ -125,30 +111,30 @@ impl Hunt {
         mut self: Box<Self>,
         tx: ServerTx,
         prack: &Request,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
+        turn: &mut Turn<'_>,
     ) -> State {
-        let invite = (self.tx, &self.request);
-        let held = self.reliable.as_mut().and_then(|r| r.acknowledged(invite, prack, resources));
+        let held = self
+            .reliable
+            .as_mut()
+            .and_then(|r| r.acknowledged(self.tx, &self.request, prack, turn.resources));
         let Some(held) = held else {
-            resources.respond(tx, plain(prack, 481), now);
+            turn.respond(tx, plain(prack, 481));
             return State::Hunting(self);
         };
         let response = if self.early == Early::Offered {
             // A caller that fails to answer here is asked again in the 2xx.
-            if half.leg.accept_answer(&prack.body, resources).is_some() {
+            if turn.half.leg.accept_answer(&prack.body, turn.resources).is_some() {
                 self.early = Early::Settled;
             }
             self.dialog.respond(prack, 200)
         } else {
-            self.update(prack, half, resources)
+            self.update(prack, turn)
         };
-        resources.respond(tx, response, now);
+        turn.respond(tx, response);
         match held {
-            Some(Held::Answer(answer)) => self.answered(&answer, half, resources, now),
+            Some(Held::Answer(answer)) => self.answered(&answer, turn),
             Some(Held::Progress(progress)) => {
-                self.progress(&progress, half, resources, now);
+                self.progress(&progress, turn);
                 State::Hunting(self)
             }
             None => State::Hunting(self),

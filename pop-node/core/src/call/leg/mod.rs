@@ -470,7 +470,8 @@ impl FarMedia {
     pub(crate) fn far(
         self,
         link: &Link,
-        (leg, receive): (LegId, StreamId),
+        leg: LegId,
+        receive: StreamId,
         peer_leg: Option<LegId>,
     ) -> Option<Far> {
         match link {

@@ -99,7 +99,7 @@ impl Leg {
 
     /// What the peer's description means for the other half.
     pub(crate) fn to_far(&self, remote: &RemoteMedia, receive: StreamId) -> Media {
-        media::to_far(remote, (&self.allowed, self.treatment), receive)
+        media::to_far(remote, &self.allowed, self.treatment, receive)
     }
 
     /// The peer's answer to our offer; `None` if it is of no use, which is counted.

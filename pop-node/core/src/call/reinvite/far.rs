@@ -4,28 +4,22 @@ use super::*;
 
 impl Session {
     /// The other half's peer wants other media: re-INVITE ours.
-    pub(in crate::call) fn update(
-        &mut self,
-        media: Media,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
+    pub(in crate::call) fn update(&mut self, media: Media, turn: &mut Turn<'_>) {
         let codecs = media::codecs(&media);
         if codecs.is_empty() {
-            resources.counters.refuse(Refusal::BadPeerMessage);
-            return reject_update(488, half, resources);
+            turn.resources.counters.refuse(Refusal::BadPeerMessage);
+            return reject_update(488, turn);
         }
         if !matches!(self.exchange, Exchange::Idle) {
-            resources.counters.glare += 1;
-            return reject_update(491, half, resources);
+            turn.resources.counters.glare += 1;
+            return reject_update(491, turn);
         }
-        let codecs = media::preferred(&codecs, &half.leg.allowed);
+        let codecs = media::preferred(&codecs, &turn.half.leg.allowed);
         if codecs.is_empty() {
-            return reject_update(488, half, resources);
+            return reject_update(488, turn);
         }
         self.wish = media::direction(&media);
-        let body = half.leg.propose(
+        let body = turn.half.leg.propose(
             &media,
             Description {
                 codecs,
@@ -40,41 +34,30 @@ impl Session {
         let mut request = self.dialog.request(Method::Invite);
         self.liveness.put(&mut request.headers);
         request.set_body(SDP, body);
-        self.invite(Draft::new(request, Some(media)), half, resources, now);
+        self.invite(Draft::new(request, Some(media)), turn);
     }
 
     /// The session timer wants a refresh, and the peer takes no UPDATE: the same offer again.
-    pub(in crate::call) fn refresh_by_invite(
-        &mut self,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
+    pub(in crate::call) fn refresh_by_invite(&mut self, turn: &mut Turn<'_>) {
         if !matches!(self.exchange, Exchange::Idle) {
             return;
         }
-        let Some(body) = half.leg.offer_again() else { return };
+        let Some(body) = turn.half.leg.offer_again() else { return };
         let mut request = self.dialog.request(Method::Invite);
         self.liveness.put(&mut request.headers);
         request.set_body(SDP, body);
-        resources.counters.probes += 1;
-        self.invite(Draft::new(request, None), half, resources, now);
+        turn.resources.counters.probes += 1;
+        self.invite(Draft::new(request, None), turn);
     }
 
-    pub(in crate::call) fn invite(
-        &mut self,
-        draft: Draft,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
-        let flow = half.leg.dialog_flow(&self.dialog, resources, now);
-        let Some(tx) = resources.request(half.key, draft.request.clone(), flow, now) else {
+    pub(in crate::call) fn invite(&mut self, draft: Draft, turn: &mut Turn<'_>) {
+        let flow = turn.dialog_flow(&self.dialog);
+        let Some(tx) = turn.request(draft.request.clone(), flow) else {
             self.exchange = Exchange::Idle;
-            return draft.fail(503, half, resources);
+            return draft.fail(503, turn);
         };
         // A little less than the other half waits, so that it hears our verdict.
-        let deadline = now + resources.config.timing.update_limit.mul_f32(0.9);
+        let deadline = turn.now + turn.resources.config.timing.update_limit.mul_f32(0.9);
         // A POP that gives its half up waits no longer than that.
         let until = self.moving.as_ref().and_then(|moving| moving.until);
         let deadline = until.map_or(deadline, |until| until.min(deadline));
@@ -87,52 +70,50 @@ impl Session {
         mut self: Box<Self>,
         tx: ClientTx,
         response: &Response,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
+        turn: &mut Turn<'_>,
     ) -> State {
         let ours = matches!(&self.exchange, Exchange::Inviting { invite, .. } if invite.tx == tx);
         if !ours || !response.is_final() {
             return State::Talking(self);
         }
-        resources.index.remove(&Handle::Client(tx));
+        turn.resources.index.remove(&Handle::Client(tx));
         let Exchange::Inviting { invite, .. } =
             std::mem::replace(&mut self.exchange, Exchange::Idle)
         else {
             return State::Talking(self);
         };
         match response.status {
-            200..=299 => return self.reinvited(&invite, response, half, resources, now),
+            200..=299 => return self.reinvited(&invite, response, turn),
             status if invite.draft.calls_over && !matches!(status, 401 | 407 | 422) => {
-                return self.not_called_over(response, half, resources, now);
+                return self.not_called_over(response, turn);
             }
             // The dialog is gone at the peer (RFC 3261 §12.2.1.2).
             408 | 481 => {
-                return self.end(EndCause::DialogLost, response.status, half, resources, now);
+                return self.end(EndCause::DialogLost, response.status, turn);
             }
             401 | 407 | 422 if invite.draft.retries < RETRIES_MAX => {
                 let again = match response.status {
                     422 => self.liveness.raise(&invite.draft.request, response),
-                    _ => half.leg.authorized(&invite.draft.request, response, resources),
+                    _ => turn.authorize(&invite.draft.request, response),
                 };
                 match again {
                     Some(mut request) => {
                         self.dialog.renumber(&mut request);
                         let retries = invite.draft.retries + 1;
                         let draft = Draft { request, retries, ..invite.draft };
-                        self.invite(draft, half, resources, now);
+                        self.invite(draft, turn);
                     }
                     None if invite.draft.calls_over => {
-                        return self.not_called_over(response, half, resources, now);
+                        return self.not_called_over(response, turn);
                     }
-                    None => invite.draft.fail(488, half, resources),
+                    None => invite.draft.fail(488, turn),
                 }
             }
             401 | 407 | 422 if invite.draft.calls_over => {
-                return self.not_called_over(response, half, resources, now);
+                return self.not_called_over(response, turn);
             }
-            401 | 407 | 422 => invite.draft.fail(488, half, resources),
-            status => invite.draft.fail(status, half, resources),
+            401 | 407 | 422 => invite.draft.fail(488, turn),
+            status => invite.draft.fail(status, turn),
         }
         State::Talking(self)
     }
@@ -141,55 +122,53 @@ impl Session {
         mut self: Box<Self>,
         invite: &Invite,
         response: &Response,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
+        turn: &mut Turn<'_>,
     ) -> State {
         self.dialog.update_from_response(response);
         let cseq = invite.draft.request.headers.cseq().map_or(self.dialog.local_cseq, |c| c.number);
-        let flow = half.leg.dialog_flow(&self.dialog, resources, now);
-        resources.endpoint.send_ack(invite.tx, self.dialog.ack(cseq), flow, now);
-        self.liveness.agree(Terms::as_client(&response.headers), half, resources, now);
+        let flow = turn.dialog_flow(&self.dialog);
+        turn.resources.endpoint.send_ack(invite.tx, self.dialog.ack(cseq), flow, turn.now);
+        self.liveness.agree(Terms::as_client(&response.headers), turn);
         let refreshes = invite.draft.media.is_none() && !invite.draft.calls_over;
         if refreshes && response.body.is_empty() {
             // A refresh: not what RFC 3264 §4 asks for, but nothing is to change.
             return State::Talking(self);
         }
         if let Some(wanted) = &invite.draft.media {
-            half.leg.note_far(wanted);
+            turn.half.leg.note_far(wanted);
         }
-        let before = half.leg.remote.clone();
-        let Some(agreed) = half.leg.accept_answer(&response.body, resources) else {
+        let before = turn.half.leg.remote.clone();
+        let Some(agreed) = turn.half.leg.accept_answer(&response.body, turn.resources) else {
             // The peer took the offer, so it sends what nobody agreed on: the session cannot be as
             // it was (RFC 3261 §14.1, §13.2.2.4).
-            return self.end_here(EndCause::NoMedia, 488, half, resources, now);
+            return self.end_here(EndCause::NoMedia, 488, turn);
         };
         let Some(wanted) = &invite.draft.media else {
             let before = before.as_ref().map(|before| before.direction);
             let before = if invite.draft.calls_over {
-                if let Some(far) = half.far {
-                    half.connect(far, resources);
+                if let Some(far) = turn.half.far {
+                    turn.connect(far);
                 }
-                self.arrived(half, resources, now)
+                self.arrived(turn)
             } else {
                 before
             };
-            self.tell_of_change(before, half, resources, now);
+            self.tell_of_change(before, turn);
             return State::Talking(self);
         };
         // The egress never transcodes: its codec is what lies between the halves. At the ingress
         // that is one the other half offered, ours if it did.
         let offered = media::codecs(wanted);
-        let between = match half.side {
+        let between = match turn.half.side {
             Side::Ingress if !offered.contains(&agreed.codec) => {
                 offered.iter().copied().find(|codec| codec.reaches(agreed.codec))
             }
             Side::Ingress | Side::Egress => Some(agreed.codec),
         };
         if let Some(far) = FarMedia::of(wanted, between) {
-            half.connect(far, resources);
-            let media = half.media(agreed, far.codec);
-            half.tell(Kind::UpdateAnswer(MediaUpdateAnswer { media: Some(media) }), resources);
+            turn.connect(far);
+            let media = turn.half.media(agreed, far.codec);
+            turn.tell(Kind::UpdateAnswer(MediaUpdateAnswer { media: Some(media) }));
         }
         State::Talking(self)
     }
@@ -198,9 +177,7 @@ impl Session {
         mut self: Box<Self>,
         failed: ClientTx,
         reason: FailReason,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
+        turn: &mut Turn<'_>,
     ) -> State {
         let ours =
             matches!(&self.exchange, Exchange::Inviting { invite, .. } if invite.tx == failed);
@@ -214,41 +191,33 @@ impl Session {
         };
         let mut draft = invite.draft;
         if draft.calls_over {
-            return self.call_over_failed(reason, half, resources, now);
+            return self.call_over_failed(reason, turn);
         }
-        if reason == FailReason::Transport
-            && !draft.moved
-            && half.leg.reconnect(&self.dialog, resources, now)
-        {
+        if reason == FailReason::Transport && !draft.moved && turn.reconnect(&self.dialog) {
             self.dialog.renumber(&mut draft.request);
-            self.invite(Draft { moved: true, ..draft }, half, resources, now);
+            self.invite(Draft { moved: true, ..draft }, turn);
             return State::Talking(self);
         }
         let cause =
             if draft.media.is_some() { EndCause::DialogLost } else { EndCause::PeerVanished };
-        self.give_up(cause, half, resources, now)
+        self.give_up(cause, turn)
     }
 
     /// The deadline of the exchange came.
-    pub(in crate::call) fn timeout(
-        mut self: Box<Self>,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    pub(in crate::call) fn timeout(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         match std::mem::replace(&mut self.exchange, Exchange::Idle) {
             Exchange::AwaitingFar { then, .. } => {
-                self.drop_offer(then, 500, resources, now);
+                self.drop_offer(then, 500, turn.resources, turn.now);
                 State::Talking(self)
             }
             // Answered only provisionally for so long: nobody knows what the peer thinks.
             Exchange::Inviting { invite, .. } if invite.draft.calls_over => {
-                resources.abandon(invite.tx, now);
-                self.call_over_failed(FailReason::Timeout, half, resources, now)
+                turn.abandon(invite.tx);
+                self.call_over_failed(FailReason::Timeout, turn)
             }
             Exchange::Inviting { invite, .. } => {
-                resources.abandon(invite.tx, now);
-                self.give_up(EndCause::DialogLost, half, resources, now)
+                turn.abandon(invite.tx);
+                self.give_up(EndCause::DialogLost, turn)
             }
             other @ (Exchange::Idle | Exchange::AwaitingAck { .. }) => {
                 self.exchange = other;

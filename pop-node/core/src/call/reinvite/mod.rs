@@ -18,7 +18,7 @@ use proto::time::{Duration, Instant};
 use super::leg::{FarMedia, Leg, SDP};
 use super::session::Session;
 use super::timer::{self, Terms};
-use super::{Half, Offer, Side, State, media, too_short};
+use super::{Half, Offer, Side, State, Turn, media, too_short};
 use crate::media::Direction;
 use crate::resources::{EndCause, Handle, Refusal, Resources};
 use crate::sdp::SessionDescription;
@@ -171,9 +171,9 @@ impl Draft {
     }
 
     /// The update it was for, if any, came to nothing.
-    fn fail(&self, status: u16, half: &Half, resources: &mut Resources) {
+    fn fail(&self, status: u16, turn: &mut Turn<'_>) {
         if self.media.is_some() {
-            reject_update(status, half, resources);
+            reject_update(status, turn);
         }
     }
 }
@@ -184,10 +184,10 @@ fn refuse(asked: &Asked, status: u16, resources: &mut Resources, now: Instant) {
     resources.index.remove(&Handle::Server(asked.tx));
 }
 
-fn reject_update(status: u16, half: &Half, resources: &mut Resources) {
+fn reject_update(status: u16, turn: &mut Turn<'_>) {
     let reason = crate::sip::reason_phrase(status).to_owned();
     let reject = MediaUpdateReject { status: u32::from(status), reason };
-    half.tell(Kind::UpdateReject(reject), resources);
+    turn.tell(Kind::UpdateReject(reject));
 }
 
 /// All we could do on a leg, what is in use first.

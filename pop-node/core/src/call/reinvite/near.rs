@@ -9,14 +9,12 @@ impl Session {
         mut self: Box<Self>,
         tx: ServerTx,
         request: &Request,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
+        turn: &mut Turn<'_>,
     ) -> State {
         let refusal = match &self.exchange {
             Exchange::Idle => None,
             Exchange::AwaitingFar { then: Then::Answer(_), .. } => {
-                let wait = u32::try_from(resources.ids.random() % 11).unwrap_or(0);
+                let wait = u32::try_from(turn.resources.ids.random() % 11).unwrap_or(0);
                 let mut response = plain(request, 500);
                 response.headers.push(HeaderName::RetryAfter, wait);
                 Some(response)
@@ -24,7 +22,7 @@ impl Session {
             Exchange::AwaitingAck { .. }
             | Exchange::AwaitingFar { .. }
             | Exchange::Inviting { .. } => {
-                resources.counters.glare += 1;
+                turn.resources.counters.glare += 1;
                 Some(plain(request, 491))
             }
         };
@@ -33,90 +31,71 @@ impl Session {
             (!in_order).then(|| plain(request, 500))
         });
         let refusal = refusal.or_else(|| {
-            let timing = &resources.config.timing;
+            let timing = &turn.resources.config.timing;
             timer::answer(&request.headers, timing).is_err().then(|| too_short(request, timing))
         });
         if let Some(response) = refusal {
-            resources.respond(tx, response, now);
+            turn.respond(tx, response);
             return State::Talking(self);
         }
-        resources.index.add(Handle::Server(tx), half.key);
+        turn.resources.index.add(Handle::Server(tx), turn.half.key);
         let asked = Asked { tx, request: request.clone() };
-        match Offer::of(request, &half.leg.allowed, half.leg.insists_on_srtp()) {
+        match Offer::of(request, &turn.half.leg.allowed, turn.half.leg.insists_on_srtp()) {
             Err(status) => {
-                resources.counters.refuse(Refusal::BadOffer);
-                refuse(&asked, status, resources, now);
+                turn.resources.counters.refuse(Refusal::BadOffer);
+                refuse(&asked, status, turn.resources, turn.now);
             }
             Ok(None) => {
                 // We offer what the far party wants, and all our codecs (RFC 3261 §14.2). The
                 // answer comes in the ACK.
-                let body = half.leg.offer(full_offer(half, self.wish));
-                self.accept(&asked, (body, true), half, resources, now);
+                let body = turn.half.leg.offer(full_offer(turn.half, self.wish));
+                self.accept(&asked, body, true, turn);
             }
-            Ok(Some(offer)) => self.offered(asked, offer, half, resources, now),
+            Ok(Some(offer)) => self.offered(asked, offer, turn),
         }
         State::Talking(self)
     }
 
-    fn offered(
-        &mut self,
-        asked: Asked,
-        Offer { description, remote }: Offer,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
-        let changes = half
+    fn offered(&mut self, asked: Asked, Offer { description, remote }: Offer, turn: &mut Turn<'_>) {
+        let changes = turn
+            .half
             .leg
             .remote
             .as_ref()
             .is_none_or(|old| old.direction != remote.direction || !old.has_codecs_of(&remote));
         if !changes
-            && let Some(body) = half.leg.answer_again(&description, remote.clone(), resources)
+            && let Some(body) =
+                turn.half.leg.answer_again(&description, remote.clone(), turn.resources)
         {
-            return self.accept(&asked, (body, false), half, resources, now);
+            return self.accept(&asked, body, false, turn);
         }
         if self.orphaned.is_some() {
             // Nobody could be asked now; the peer asks again (RFC 3261 §14.1).
-            resources.counters.glare += 1;
-            return refuse(&asked, 491, resources, now);
+            turn.resources.counters.glare += 1;
+            return refuse(&asked, 491, turn.resources, turn.now);
         }
-        let media = half.leg.to_far(&remote, half.receive);
+        let media = turn.half.leg.to_far(&remote, turn.half.receive);
         let pending = Pending { asked, offer: description, remote };
-        self.tell(media, Then::Answer(Box::new(pending)), half, resources, now);
+        self.tell(media, Then::Answer(Box::new(pending)), turn);
     }
 
-    pub(super) fn tell(
-        &mut self,
-        media: Media,
-        then: Then,
-        half: &Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
-        half.tell(Kind::Update(MediaUpdate { media: Some(media) }), resources);
-        let limit = resources.config.timing.update_limit;
+    pub(super) fn tell(&mut self, media: Media, then: Then, turn: &mut Turn<'_>) {
+        turn.tell(Kind::Update(MediaUpdate { media: Some(media) }));
+        let limit = turn.resources.config.timing.update_limit;
         let limit = if then.is_for_update() { limit.min(UPDATE_LIMIT) } else { limit };
-        self.exchange = Exchange::AwaitingFar { then, deadline: now + limit };
+        self.exchange = Exchange::AwaitingFar { then, deadline: turn.now + limit };
     }
 
-    fn accept(
-        &mut self,
-        asked: &Asked,
-        (body, offered): (bytes::Bytes, bool),
-        half: &Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
-        let mut response = self.refreshed_by_peer(&asked.request, half, resources, now);
+    fn accept(&mut self, asked: &Asked, body: bytes::Bytes, offered: bool, turn: &mut Turn<'_>) {
+        let mut response = self.refreshed_by_peer(&asked.request, turn);
         response.set_body(SDP, body);
-        resources.respond(asked.tx, response, now);
+        turn.respond(asked.tx, response);
         self.exchange = match asked.request.method {
             Method::Update => Exchange::Idle,
             _ => Exchange::AwaitingAck { tx: asked.tx, first: false, offered, told: None },
         };
         if matches!(self.exchange, Exchange::Idle) {
-            resources.index.remove(&Handle::Server(asked.tx));
+            turn.resources.index.remove(&Handle::Server(asked.tx));
         }
     }
 
@@ -125,28 +104,20 @@ impl Session {
     pub(in crate::call) fn refreshed_by_peer(
         &mut self,
         request: &Request,
-        half: &Half,
-        resources: &mut Resources,
-        now: Instant,
+        turn: &mut Turn<'_>,
     ) -> Response {
-        let Ok(answer) = timer::answer(&request.headers, &resources.config.timing) else {
-            return too_short(request, &resources.config.timing);
+        let Ok(answer) = timer::answer(&request.headers, &turn.resources.config.timing) else {
+            return too_short(request, &turn.resources.config.timing);
         };
         let mut response = self.dialog.respond(request, 200);
         response.headers.push(HeaderName::Allow, ALLOW);
         timer::put_answer(answer, &mut response.headers);
-        self.liveness.agree(answer.map(Terms::as_server), half, resources, now);
+        self.liveness.agree(answer.map(Terms::as_server), turn);
         response
     }
 
     /// The other half answered an update of ours.
-    pub(in crate::call) fn updated(
-        &mut self,
-        answer: &Media,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
+    pub(in crate::call) fn updated(&mut self, answer: &Media, turn: &mut Turn<'_>) {
         let then = match std::mem::replace(&mut self.exchange, Exchange::Idle) {
             Exchange::AwaitingFar { then, .. } => then,
             other => {
@@ -155,24 +126,24 @@ impl Session {
             }
         };
         let Some(far) = FarMedia::of(answer, None) else {
-            resources.counters.refuse(Refusal::BadPeerMessage);
-            return self.drop_offer(then, 500, resources, now);
+            turn.resources.counters.refuse(Refusal::BadPeerMessage);
+            return self.drop_offer(then, 500, turn.resources, turn.now);
         };
         match then {
-            Then::Settle => half.connect(far, resources),
+            Then::Settle => turn.connect(far),
             Then::Undo => {
-                half.connect(far, resources);
-                if let Some(remote) = &half.leg.remote {
-                    let media = half.leg.to_far(remote, half.receive);
-                    self.tell(media, Then::Settle, half, resources, now);
+                turn.connect(far);
+                if let Some(remote) = &turn.half.leg.remote {
+                    let media = turn.half.leg.to_far(remote, turn.half.receive);
+                    self.tell(media, Then::Settle, turn);
                 }
             }
             Then::Answer(pending) => {
                 let Pending { asked, offer, remote } = *pending;
-                let what = answer_description(&remote, &half.leg, far, answer);
-                let body = half.leg.answer(&offer, remote, what, resources);
-                half.connect(far, resources);
-                self.accept(&asked, (body, false), half, resources, now);
+                let what = answer_description(&remote, &turn.half.leg, far, answer);
+                let body = turn.half.leg.answer(&offer, remote, what, turn.resources);
+                turn.connect(far);
+                self.accept(&asked, body, false, turn);
             }
         }
     }
@@ -221,9 +192,7 @@ impl Session {
         mut self: Box<Self>,
         acknowledged: ServerTx,
         ack: &Request,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
+        turn: &mut Turn<'_>,
     ) -> State {
         let (first, offered, told) = match self.exchange {
             Exchange::AwaitingAck { tx, first, offered, told } if tx == acknowledged => {
@@ -231,43 +200,37 @@ impl Session {
             }
             _ => return State::Talking(self),
         };
-        resources.index.remove(&Handle::Server(acknowledged));
+        turn.resources.index.remove(&Handle::Server(acknowledged));
         self.exchange = Exchange::Idle;
         if !offered {
             if first {
-                self.tell_of_change(told, half, resources, now);
+                self.tell_of_change(told, turn);
             }
             return State::Talking(self);
         }
-        let before = half.leg.remote.clone();
-        match half.leg.accept_answer(&ack.body, resources) {
-            None if first => return self.end(EndCause::NoMedia, 488, half, resources, now),
+        let before = turn.half.leg.remote.clone();
+        match turn.half.leg.accept_answer(&ack.body, turn.resources) {
+            None if first => return self.end(EndCause::NoMedia, 488, turn),
             // The session stays as it was before (RFC 3264 §8).
             None => {}
             Some(_) => {
-                if let Some(far) = half.far {
-                    half.connect(far, resources);
+                if let Some(far) = turn.half.far {
+                    turn.connect(far);
                 }
                 let before = before.map(|before| before.direction);
-                self.tell_of_change(before, half, resources, now);
+                self.tell_of_change(before, turn);
             }
         }
         State::Talking(self)
     }
 
     /// After an answer in an ACK, the other half must know what it did not ask for.
-    pub(super) fn tell_of_change(
-        &mut self,
-        before: Option<Direction>,
-        half: &Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
-        let Some(remote) = &half.leg.remote else { return };
+    pub(super) fn tell_of_change(&mut self, before: Option<Direction>, turn: &mut Turn<'_>) {
+        let Some(remote) = &turn.half.leg.remote else { return };
         let old = before.unwrap_or(Direction::SendRecv);
         if old != remote.direction {
-            let media = half.leg.to_far(remote, half.receive);
-            self.tell(media, Then::Settle, half, resources, now);
+            let media = turn.half.leg.to_far(remote, turn.half.receive);
+            self.tell(media, Then::Settle, turn);
         }
     }
 }

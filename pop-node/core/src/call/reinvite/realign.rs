@@ -32,22 +32,17 @@ impl Session {
     }
 
     /// Offers the peer what reaches the other party.
-    pub(in crate::call) fn realign(
-        mut self: Box<Self>,
-        half: &mut Half,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> State {
+    pub(in crate::call) fn realign(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         let tries = self.mismatch.map_or(0, |mismatch| mismatch.tries);
-        let what = full_offer(half, self.wish);
+        let what = full_offer(turn.half, self.wish);
         if tries >= TRIES_MAX || what.codecs.is_empty() {
-            return self.end(EndCause::NoMedia, 488, half, resources, now);
+            return self.end(EndCause::NoMedia, 488, turn);
         }
-        self.mismatch = Some(Mismatch { next_try: now + RETRY, tries: tries + 1 });
+        self.mismatch = Some(Mismatch { next_try: turn.now + RETRY, tries: tries + 1 });
         let mut request = self.dialog.request(Method::Invite);
         self.liveness.put(&mut request.headers);
-        request.set_body(SDP, half.leg.offer(what));
-        self.invite(Draft::new(request, None), half, resources, now);
+        request.set_body(SDP, turn.half.leg.offer(what));
+        self.invite(Draft::new(request, None), turn);
         State::Talking(self)
     }
 }

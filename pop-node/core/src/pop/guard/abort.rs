@@ -7,7 +7,7 @@ use proto::id::TrunkId;
 use proto::time::Instant;
 
 use super::takeover::is_urgent;
-use crate::call::{Call, Input};
+use crate::call::{Call, Input, TakeoverInput};
 use crate::pop::Pop;
 use crate::resources::CallKey;
 
@@ -29,7 +29,7 @@ impl Pop {
         for call in taken {
             let takeover = found.entry(call.half.leg.trunk.clone()).or_default();
             takeover.halves += 1;
-            takeover.until = takeover.until.max(call.turn());
+            takeover.until = takeover.until.max(call.reinvite_at());
         }
         found
     }
@@ -46,9 +46,9 @@ impl Pop {
         };
         let meant = self.calls.iter().filter(|(_, call)| is_meant(call));
         let meant: Vec<(CallKey, bool)> =
-            meant.map(|(key, call)| (*key, call.turn().is_some())).collect();
+            meant.map(|(key, call)| (*key, call.reinvite_at().is_some())).collect();
         for (key, _) in &meant {
-            self.deliver(*key, Input::Aborted, now);
+            self.deliver(*key, Input::Takeover(TakeoverInput::Aborted), now);
         }
         // The other half of a call that is here hears of it by that.
         self.settle(now);
@@ -60,7 +60,9 @@ impl Pop {
     fn repace(&mut self) {
         let gap = self.resources.gap();
         let mut left: BTreeMap<&TrunkId, Instant> = BTreeMap::new();
-        for (of, at) in self.calls.values().filter_map(|c| Some((&c.half.leg.trunk, c.turn()?))) {
+        for (of, at) in
+            self.calls.values().filter_map(|c| Some((&c.half.leg.trunk, c.reinvite_at()?)))
+        {
             let next = left.entry(of).or_insert(at + gap);
             *next = (*next).max(at + gap);
         }

@@ -35,16 +35,17 @@ struct Other<'a> {
 /// that of the other one if it is here, too.
 pub(super) fn guardians(
     view: &View,
-    (own, heir): (&PopId, Option<&PopId>),
+    own: &PopId,
+    heir: Option<&PopId>,
     peer: Option<&PopId>,
     trunks: &[TrunkId],
     call: CallId,
 ) -> Vec<(PopId, Epoch)> {
-    let others = others(view, (own, peer), trunks, call);
+    let others = others(view, own, peer, trunks, call);
     let heir = heir.filter(|heir| *heir != own && stays(view, heir));
     let heir = heir.filter(|heir| !trunks.iter().any(|trunk| lacks_tls(view, trunk, heir)));
     let chosen = match peer {
-        Some(peer) => between(&others, heir, (peer, Accepted::by_all(view, trunks, peer))),
+        Some(peer) => between(&others, heir, peer, Accepted::by_all(view, trunks, peer)),
         None => local(&others, heir),
     };
     let epoch = |id: &PopId| Epoch(view.pop(id).map_or(0, |pop| pop.epoch));
@@ -55,7 +56,8 @@ pub(super) fn guardians(
 fn between<'a>(
     others: &[Other<'a>],
     heir: Option<&'a PopId>,
-    (peer, accepted): (&'a PopId, Accepted),
+    peer: &'a PopId,
+    accepted: Accepted,
 ) -> Vec<&'a PopId> {
     let named = others.iter().filter(|other| other.strange == 0);
     let named = match accepted {
@@ -92,7 +94,8 @@ fn local<'a>(others: &[Other<'a>], heir: Option<&'a PopId>) -> Vec<&'a PopId> {
 
 fn others<'a>(
     view: &'a View,
-    (own, peer): (&PopId, Option<&PopId>),
+    own: &PopId,
+    peer: Option<&PopId>,
     trunks: &[TrunkId],
     call: CallId,
 ) -> Vec<Other<'a>> {
@@ -169,7 +172,7 @@ mod tests {
     fn chosen(view: &View, peer: Option<&str>, call: u8) -> Vec<String> {
         let peer = peer.map(pop);
         let call = CallId([call; 16]);
-        let chosen = guardians(view, (&pop("fra1"), None), peer.as_ref(), &[], call);
+        let chosen = guardians(view, &pop("fra1"), None, peer.as_ref(), &[], call);
         assert!(chosen.iter().all(|(_, epoch)| *epoch == Epoch(3)));
         chosen.into_iter().map(|(id, _)| id.as_str().to_owned()).collect()
     }
@@ -183,7 +186,8 @@ mod tests {
             assert!(guardians[1].starts_with("iad"), "{guardians:?}");
             let other = super::guardians(
                 &view,
-                (&pop("sin1"), None),
+                &pop("sin1"),
+                None,
                 Some(&pop("fra1")),
                 &[],
                 CallId([call; 16]),
@@ -211,8 +215,9 @@ mod tests {
     fn an_heir_comes_first_unless_it_leaves() {
         let chosen = |view: &View, heir: &str, peer: Option<&str>| -> Vec<String> {
             let (heir, peer) = (pop(heir), peer.map(pop));
-            let own = (&pop("fra1"), Some(&heir));
-            let chosen = guardians(view, own, peer.as_ref(), &[], CallId([7; 16]));
+
+            let chosen =
+                guardians(view, &pop("fra1"), Some(&heir), peer.as_ref(), &[], CallId([7; 16]));
             chosen.into_iter().map(|(id, _)| id.as_str().to_owned()).collect()
         };
         let all = view(MESH, "");
@@ -232,7 +237,7 @@ mod tests {
     }
 
     /// A trunk, and the POPs it names.
-    fn put((trunk_id, pops): (&str, &[&str])) -> Change {
+    fn put(trunk_id: &str, pops: &[&str]) -> Change {
         let pop_ids = pops.iter().map(|pop| (*pop).to_owned()).collect();
         let trunk = Trunk { trunk_id: trunk_id.to_owned(), pop_ids, ..Trunk::default() };
         let put = change::Kind::Put(Resource { kind: Some(Kind::Trunk(trunk)) });
@@ -247,13 +252,13 @@ mod tests {
             ("alone", &["fra1"]),
             ("abroad", &["fra1", "iad2"]),
         ];
-        let (changes, mut view) = (trunks.map(put).into(), view(MESH, ""));
+        let (changes, mut view) = (trunks.map(|(id, pops)| put(id, pops)).into(), view(MESH, ""));
         view.apply(ViewUpdate::Event(Event { prev_revision: 1, revision: 2, changes })).unwrap();
         let chosen = |peer: Option<&str>, trunks: &[&str], call| -> Vec<String> {
             let (own, peer) = (pop("fra1"), peer.map(pop));
             let trunks: Vec<_> = trunks.iter().map(|id| TrunkId::new(id).unwrap()).collect();
             let call = CallId([call; 16]);
-            let chosen = guardians(&view, (&own, None), peer.as_ref(), &trunks, call);
+            let chosen = guardians(&view, &own, None, peer.as_ref(), &trunks, call);
             chosen.into_iter().map(|(id, _)| id.as_str().to_owned()).collect()
         };
         for call in 0..20 {

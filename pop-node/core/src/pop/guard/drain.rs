@@ -8,7 +8,7 @@ use proto::time::{Duration, Instant};
 
 use super::feed::Own;
 use super::stop::Stop;
-use crate::call::{Input, Name};
+use crate::call::{Input, Name, TakeoverInput};
 use crate::pop::Pop;
 use crate::resources::{CallKey, Resources};
 
@@ -117,7 +117,7 @@ impl Pop {
         if status == 200 {
             self.resources.guard.came.remove(&name);
             self.resources.counters.halves_handed_over += 1;
-            return self.deliver(key, Input::Moved, now);
+            return self.deliver(key, Input::Takeover(TakeoverInput::Moved), now);
         }
         if let (Some(Handing::Offered(_, to)), Some(call)) = (&handing, self.calls.get_mut(&key)) {
             call.half.failed_move = Some((to.clone(), status));
@@ -125,7 +125,7 @@ impl Pop {
         if let Some(last @ Handing::Last(..)) = handing {
             // It counts as offered yet: its BYE needs a CSeq above those of that POP.
             self.resources.guard.handing.insert(name, last);
-            self.deliver(key, Input::Forsaken, now);
+            self.deliver(key, Input::Takeover(TakeoverInput::PeerUnreachable), now);
             if self.is_moving(key) {
                 // Heard again meanwhile: it is called back.
                 self.resources.guard.handing.insert(name, Handing::Refused(now + AGAIN));
@@ -138,7 +138,7 @@ impl Pop {
         // 404: it was never tried. Else the peer may have followed, also when a repeated word had the half
         // taken a second time.
         if status != 404 {
-            self.deliver(key, Input::Kept, now);
+            self.deliver(key, Input::Takeover(TakeoverInput::HandoverFailed), now);
         }
     }
 }

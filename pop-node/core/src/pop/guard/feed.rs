@@ -23,8 +23,16 @@ const REOPEN: Duration = Duration::from_millis(500);
 /// Halves looked at in one turn: when POPs come and go all are looked at, and calls wait meanwhile.
 const LOOKS: usize = 128;
 
-/// Of the POPs of the view, when the guardians were chosen, for whom, and whether that one knew where the half is.
-type Basis = (u64, Option<PopId>, bool);
+/// What the guardians of a half were chosen by. When it changes, they are chosen anew.
+#[derive(Debug, Default, PartialEq)]
+struct Basis {
+    /// A hash of what the view says of the POPs.
+    pops: u64,
+    /// The POP of the other half.
+    peer: Option<PopId>,
+    /// That POP knows where this half is.
+    joined: bool,
+}
 
 /// A half of ours that is guarded.
 #[derive(Debug)]
@@ -126,7 +134,8 @@ impl Pop {
         let joined = self.calls.get(&key).is_some_and(|call| call.half.unjoined().is_none());
         let trunks = trunks(&self.calls, key);
         let (resources, hash) = (&mut self.resources, hash(&capsule));
-        let basis = (resources.guard.pops, PopId::new(&capsule.peer).ok(), joined);
+        let basis =
+            Basis { pops: resources.guard.pops, peer: PopId::new(&capsule.peer).ok(), joined };
         resources.guard.names.insert(key, name);
         let before = resources.guard.own.remove(&name).filter(|own| own.key == key);
         let stay = before.as_ref().is_some_and(|own| own.chosen == basis);
@@ -290,7 +299,7 @@ impl Pop {
         // The same for both halves of a call. Of a call with another POP nobody but that one: it has
         // the other half.
         let local = self.resources.guard.own.contains_key(&name.other());
-        let may = |keeper: &&Keeper| local || own.chosen.1.as_ref() == Some(&keeper.pop);
+        let may = |keeper: &&Keeper| local || own.chosen.peer.as_ref() == Some(&keeper.pop);
         let feed =
             |id: &PopId| self.resources.guard.feeds.get(id).filter(|feed| feed.stream.is_some());
         let stays = |keeper: &&Keeper| !self.resources.guard.is_stopping(&keeper.pop, keeper.epoch);
@@ -328,18 +337,19 @@ impl Resources {
     fn guardians(
         &mut self,
         name: Name,
-        (_, peer, joined): &Basis,
+        Basis { peer, joined, .. }: &Basis,
         trunks: &[TrunkId],
         mut had: Vec<Keeper>,
     ) -> Vec<Keeper> {
-        let own = (&self.config.id, self.config.heir.as_ref());
-        let mut chosen = choose::guardians(&self.view, own, peer.as_ref(), trunks, name.call_id);
+        let (own, heir) = (&self.config.id, self.config.heir.as_ref());
+        let mut chosen =
+            choose::guardians(&self.view, own, heir, peer.as_ref(), trunks, name.call_id);
         if !joined {
             // Should the POP of the other half be lost, too, others go on with both as they were.
             chosen.retain(|(id, _)| Some(id) == peer.as_ref());
         }
         let mut guardians: Vec<Keeper> =
-            chosen.into_iter().map(|one| keeper(one, &mut had)).collect();
+            chosen.into_iter().map(|(pop, epoch)| keeper(pop, epoch, &mut had)).collect();
         for keeper in &mut guardians {
             keeper.ruled_out = Accepted::by_all(&self.view, trunks, &keeper.pop) == Accepted::No;
         }
@@ -361,7 +371,7 @@ pub(super) fn trunks(calls: &BTreeMap<CallKey, Box<Call>>, key: CallKey) -> Vec<
 }
 
 /// A guardian as it is chosen now; it has what it had, if it is the same process.
-fn keeper((pop, epoch): (PopId, Epoch), had: &mut Vec<Keeper>) -> Keeper {
+fn keeper(pop: PopId, epoch: Epoch, had: &mut Vec<Keeper>) -> Keeper {
     let same = had.iter().position(|had| had.pop == pop && had.epoch == epoch);
     let new = || Keeper { pop, epoch, has: None, kept: false, ruled_out: false };
     same.map_or_else(new, |at| had.swap_remove(at))
@@ -421,7 +431,8 @@ impl super::Guard {
     /// A half was taken over here: those that would have done it after us need not.
     pub(super) fn taken(
         &mut self,
-        (name, from): (Name, &PopId),
+        name: Name,
+        from: &PopId,
         guardians: &[(PopId, Epoch)],
         own: &PopId,
     ) {
@@ -499,7 +510,7 @@ impl super::Guard {
         for own in self.own.values_mut() {
             own.guardians.clear();
             // They are to be chosen anew, though the POPs are the same.
-            own.chosen = (0, None, false);
+            own.chosen = Basis::default();
         }
         self.dirty.extend(self.own.values().map(Own::key));
         feeds.into_values().filter_map(|feed| feed.stream).collect()

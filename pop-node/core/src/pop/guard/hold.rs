@@ -75,13 +75,13 @@ impl Pop {
             return self.resources.counters.refuse(Refusal::StaleEpoch);
         }
         match message.kind {
-            Some(Guarding::Capsule(bytes)) => self.hold(stream, (pop, epoch), bytes, now),
+            Some(Guarding::Capsule(bytes)) => self.hold(stream, pop, epoch, bytes, now),
             Some(Guarding::End(end)) => {
                 let Some(name) = Name::read(end.half.as_ref()) else {
                     return self.resources.counters.refuse(Refusal::BadCapsule);
                 };
                 let taken_from = PopId::new(&end.taken_from).ok();
-                self.resources.guard.half_over(name, (&pop, epoch), taken_from.as_ref());
+                self.resources.guard.half_over(name, &pop, epoch, taken_from.as_ref());
                 self.acknowledge(stream, end.half, 0);
             }
             Some(Guarding::Synced(_)) => self.resources.guard.sweep(stream),
@@ -113,7 +113,8 @@ impl Pop {
     fn hold(
         &mut self,
         stream: &CallStream,
-        (pop, epoch): (PopId, Epoch),
+        pop: PopId,
+        epoch: Epoch,
         bytes: Vec<u8>,
         now: Instant,
     ) {
@@ -168,7 +169,7 @@ impl Resources {
 impl super::Guard {
     /// A POP says that a half is over: its own, or one that it was to take over and did, perhaps
     /// before the POP that had it is known to be lost here.
-    fn half_over(&mut self, name: Name, (sender, epoch): (&PopId, Epoch), from: Option<&PopId>) {
+    fn half_over(&mut self, name: Name, sender: &PopId, epoch: Epoch, from: Option<&PopId>) {
         // The other half is here, and hears from whoever has this one now (`rejoined`).
         let waits = self.halves.contains_key(&name.other());
         let Some(wards) = self.held.get_mut(&name) else { return };

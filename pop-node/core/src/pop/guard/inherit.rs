@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use proto::id::PopId;
 use proto::time::Instant;
 
-use crate::call::{Call, Input, Kept, Place};
+use crate::call::{Call, Input, Kept, Place, TakeoverInput};
 use crate::pop::Pop;
 use crate::resources::{CallKey, PopCommand, Resources};
 use crate::sip::Flow;
@@ -83,7 +83,7 @@ impl Pop {
         for key in self.guests(pop) {
             let Some(call) = self.calls.get(&key) else { continue };
             let at = self.resources.pace(call.half.leg.trunk.clone(), now);
-            self.deliver(key, Input::Home(at), now);
+            self.deliver(key, Input::Takeover(TakeoverInput::ReturnToOwnAddress(at)), now);
         }
     }
 

@@ -126,7 +126,8 @@ impl Resources {
     pub(super) fn refuse_other(
         &mut self,
         key: CallKey,
-        (name, from): (Name, &PopId),
+        name: Name,
+        from: &PopId,
         peer: PopId,
         declined: bool,
     ) {

@@ -10,7 +10,7 @@ use proto::time::{Duration, Instant};
 
 use super::drain::Handing;
 use super::takeover::is_urgent;
-use crate::call::{Input, Kept, LAST_CHANCE, Name};
+use crate::call::{Input, Kept, LAST_CHANCE, Name, TakeoverInput};
 use crate::pop::Pop;
 use crate::resources::{CallKey, Resources};
 
@@ -28,7 +28,7 @@ impl Pop {
             return;
         }
         if !self.may_leave(name, true) || !self.has_fit_taker(name) {
-            return self.deliver(key, Input::Forsaken, now);
+            return self.deliver(key, Input::Takeover(TakeoverInput::PeerUnreachable), now);
         }
         let until = now + LAST_CHANCE.saturating_sub(WORDS);
         for half in [name, name.other()] {

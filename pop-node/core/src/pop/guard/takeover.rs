@@ -12,7 +12,9 @@ use proto::time::{Duration, Instant};
 use super::drain::AGAIN;
 use super::feed::say;
 use super::{Owner, is_lost, successor};
-use crate::call::{Arrived, Call, Input, Kept, Name, Place, Taking, farewell};
+use crate::call::{
+    Arrived, Call, Input, Kept, LinkInput, Name, Place, TakeoverInput, Taking, farewell,
+};
 use crate::media::Lane;
 use crate::pop::Pop;
 use crate::resources::{CallKey, EndCause, Record, Resources};
@@ -33,6 +35,14 @@ struct Due {
 /// Somebody called an emergency number, or another short code: those are few.
 pub(super) fn is_urgent(record: &Record) -> bool {
     record.to.short_code().is_some()
+}
+
+/// An answered half at this POP.
+#[derive(Clone, Copy)]
+struct LocalHalf {
+    name: Name,
+    key: CallKey,
+    leg: LegId,
 }
 
 /// How a half is taken.
@@ -114,7 +124,7 @@ impl Pop {
             self.resources.view.pops().filter(|(_, pop)| pop.fenced).map(|(id, _)| id.clone());
         for pop in lost.collect::<Vec<_>>() {
             for key in self.resources.index.with_peer(&pop) {
-                self.deliver(key, Input::FarLost, now);
+                self.deliver(key, Input::Link(LinkInput::Lost), now);
             }
             self.leave_unjoined(&pop, now);
         }
@@ -130,7 +140,15 @@ impl Pop {
         let unjoined: Vec<(CallKey, bool)> =
             self.calls.iter().filter_map(|(key, call)| Some((*key, is_others(call)?))).collect();
         for (key, is_others) in unjoined {
-            self.deliver(key, if is_others { Input::Moved } else { Input::FarLost }, now);
+            self.deliver(
+                key,
+                if is_others {
+                    Input::Takeover(TakeoverInput::Moved)
+                } else {
+                    Input::Link(LinkInput::Lost)
+                },
+                now,
+            );
         }
     }
 
@@ -166,7 +184,7 @@ impl Pop {
 
     /// One call's halves: both, or the one whose other half is here.
     fn take_call(&mut self, halves: Vec<Due>, now: Instant) {
-        let mut here: Vec<(Name, CallKey, LegId)> = Vec::new();
+        let mut here: Vec<LocalHalf> = Vec::new();
         let (mut over, mut due) = (None, Vec::new());
         for half in halves {
             self.resources.guard.held.remove(&half.owner.name);
@@ -174,50 +192,49 @@ impl Pop {
             match self.half(half.owner.name) {
                 // Its POP asked for it while it lived: now it is ours.
                 Some(taken) => {
-                    self.keep_asked(taken.1);
-                    self.resources.guard.stays(taken.0);
+                    self.keep_asked(taken.key);
+                    self.resources.guard.stays(taken.name);
                     here.push(taken);
                 }
                 None => due.push(half),
             }
         }
-        let names = due.iter().map(|half| half.owner.name).chain(here.iter().map(|half| half.0));
+        let names = due.iter().map(|half| half.owner.name).chain(here.iter().map(|half| half.name));
         let names: Vec<Name> = names.collect();
         if let [name] = names.as_slice() {
             here.extend(self.half(name.other()));
         }
         let far = due.first().filter(|_| names.len() == 1 && here.is_empty() && over.is_none());
         let far = far.and_then(|half| Some((self.resources.far_of(&half.kept)?, half.kept.lane)));
-        let lane = here.first().map(|half| Lane::of(half.2)).or(far.as_ref().map(|far| far.1));
+        let lane = here.first().map(|half| Lane::of(half.leg)).or(far.as_ref().map(|far| far.1));
         let lane = lane.unwrap_or_else(|| self.resources.ports.idlest());
         let far = far.map(|(far, _)| far);
         let whole = far.is_some() || due.len() + here.len() == 2 && over.is_none();
         for Due { owner, kept, over, .. } in due {
             if !whole {
                 let own = self.resources.config.id.clone();
-                self.resources.guard.taken((owner.name, &owner.pop), &kept.guardians, &own);
+                self.resources.guard.taken(owner.name, &owner.pop, &kept.guardians, &own);
                 self.part(owner, kept, over.unwrap_or(EndCause::LinkLost), now);
                 continue;
             }
-            let name = owner.name;
             let place = self.resources.place(&owner.pop, &kept);
             let at = match &place {
                 Some(_) => now,
                 None => self.pace(&kept, now),
             };
             let how = How { lane, at, asked: false, until: None, far: far.clone(), place };
-            let taken = self.take((owner, kept), how, now);
-            here.extend(taken.map(|(key, leg)| (name, key, leg)));
+            let taken = self.take(owner, kept, how, now);
+            here.extend(taken);
         }
         match here.as_slice() {
             [one] if far.is_some() => {
-                far.iter().for_each(|far| self.look_for_other(one.1, far));
+                far.iter().for_each(|far| self.look_for_other(one.key, far));
             }
-            [one, other] if !self.is_paired(one.1) || !self.is_paired(other.1) => {
+            [one, other] if !self.is_paired(one.key) || !self.is_paired(other.key) => {
                 self.join(*one, *other, now);
             }
             // The other one could not be taken, or is over.
-            [one] => self.deliver(one.1, Input::FarLost, now),
+            [one] => self.deliver(one.key, Input::Link(LinkInput::Lost), now),
             _ => {}
         }
     }
@@ -230,17 +247,18 @@ impl Pop {
     }
 
     /// A half of ours, with its leg.
-    fn half(&self, name: Name) -> Option<(Name, CallKey, LegId)> {
+    fn half(&self, name: Name) -> Option<LocalHalf> {
         let key = *self.resources.guard.halves.get(&name)?;
-        Some((name, key, self.calls.get(&key)?.half.leg.id))
+        Some(LocalHalf { name, key, leg: self.calls.get(&key)?.half.leg.id })
     }
 
     fn take(
         &mut self,
-        (owner, kept): (Owner, Kept),
+        owner: Owner,
+        kept: Kept,
         How { lane, at, asked, until, far, place }: How,
         now: Instant,
-    ) -> Option<(CallKey, LegId)> {
+    ) -> Option<LocalHalf> {
         let resources = &mut self.resources;
         let (key, leg) = (resources.ids.new_key(), resources.ids.new_leg(lane));
         let (from, peer) = (owner.pop, far.clone());
@@ -249,7 +267,7 @@ impl Pop {
         match Call::adopt(kept.clone(), taking, resources, now) {
             Some(call) => {
                 self.keep(key, Box::new(call));
-                Some((key, leg))
+                Some(LocalHalf { name: kept.name, key, leg })
             }
             None if asked => {
                 resources.index.forget(key);
@@ -270,7 +288,7 @@ impl Pop {
                 let next = |peer: &PopId| kept.guardians.iter().any(|(id, _)| id == peer);
                 let goes_on = peer.as_ref().is_some_and(next);
                 if let Some(peer) = peer {
-                    resources.refuse_other(key, (kept.name, &from), peer, goes_on);
+                    resources.refuse_other(key, kept.name, &from, peer, goes_on);
                 }
                 resources.index.forget(key);
                 if goes_on {
@@ -289,14 +307,14 @@ impl Pop {
         farewell(kept, owner.pop, cause, &mut self.resources, now);
     }
 
-    fn join(&mut self, one: (Name, CallKey, LegId), other: (Name, CallKey, LegId), now: Instant) {
+    fn join(&mut self, one: LocalHalf, other: LocalHalf, now: Instant) {
         for (half, far) in [(one, other), (other, one)] {
-            let Some(mut call) = self.calls.remove(&half.1) else { continue };
+            let Some(mut call) = self.calls.remove(&half.key) else { continue };
             if let Some(at) = call.deadline() {
-                self.deadlines.remove(&(at, half.1));
+                self.deadlines.remove(&(at, half.key));
             }
-            call.pair((far.1, far.2), &mut self.resources, now);
-            self.keep(half.1, call);
+            call.pair(far.key, far.leg, &mut self.resources, now);
+            self.keep(half.key, call);
         }
     }
 
@@ -330,7 +348,7 @@ impl Pop {
         if self.resources.guard.has_come(name, &from) {
             return self.answer_handover(&from, name, 200);
         }
-        if let Some((_, key, _)) = self.half(name) {
+        if let Some(LocalHalf { key, .. }) = self.half(name) {
             // Asked again: it comes yet, as long as its other half does, or is here and that was not heard.
             let comes = self.is_moving(key) || self.resources.guard.waiting.contains_key(&name);
             let call = self.calls.get(&key).filter(|_| !comes);
@@ -340,7 +358,7 @@ impl Pop {
             return;
         }
         let existing = self.half(name.other());
-        let with_other = existing.is_some_and(|(_, key, _)| self.is_moving(key));
+        let with_other = existing.is_some_and(|other| self.is_moving(other.key));
         let may = |kept: &Kept| match until {
             Some(until) => self.resources.can_rescue(kept, until, now),
             None => with_other || !self.has_to_wait(kept, now),
@@ -350,15 +368,15 @@ impl Pop {
         };
         let other = Owner { name: name.other(), ..owner.clone() };
         let lane =
-            existing.map_or_else(|| self.resources.ports.idlest(), |(.., leg)| Lane::of(leg));
+            existing.map_or_else(|| self.resources.ports.idlest(), |other| Lane::of(other.leg));
         let at = self.pace(&kept, now);
         let how = How { lane, at, asked: true, until, far: None, place: None };
-        let taken = self.take((owner, kept), how, now);
-        let Some((key, leg)) = taken else { return };
+        let taken = self.take(owner, kept, how, now);
+        let Some(taken) = taken else { return };
         // Both of one call came: they belong together from now on. One whose other half is here
         // already has it from its old POP until the peer is here, too.
-        if let Some(other) = existing.filter(|(_, key, _)| self.is_moving(*key)) {
-            self.join((name, key, leg), other, now);
+        if let Some(other) = existing.filter(|other| self.is_moving(other.key)) {
+            self.join(taken, other, now);
         }
         // Its POP has both and asks for both: the peer of this one may have followed before it asks
         // for the other.
@@ -388,8 +406,8 @@ impl Pop {
             } else {
                 // Those that would have taken it after us need not.
                 let own = self.resources.config.id.clone();
-                let half = (arrived.name, &arrived.from);
-                self.resources.guard.taken(half, &arrived.guardians, &own);
+
+                self.resources.guard.taken(arrived.name, &arrived.from, &arrived.guardians, &own);
             }
         }
     }
@@ -398,12 +416,12 @@ impl Pop {
     fn arrived_asked(&mut self, arrived: Arrived, now: Instant) {
         let Arrived { name, from, last, status, .. } = arrived;
         let other = self.half(name.other());
-        let other_moves = other.is_some_and(|(_, key, _)| self.is_moving(key));
+        let other_moves = other.is_some_and(|other| self.is_moving(other.key));
         if status != 200 {
             self.resources.guard.doomed.remove(&name);
             self.answer_handover(&from, name, status);
             if self.resources.guard.waiting.remove(&name.other()).is_some() {
-                self.send_back(name.other(), &from, (status, last), now);
+                self.send_back(name.other(), &from, status, last, now);
             } else if other_moves {
                 // Its INVITE is out: it goes back when that is answered.
                 self.resources.guard.doomed.insert(name.other());
@@ -414,17 +432,17 @@ impl Pop {
             return self.over_on_the_way(name, &from, now);
         }
         if self.resources.guard.doomed.remove(&name) {
-            return self.send_back(name, &from, (487, last), now);
+            return self.send_back(name, &from, 487, last, now);
         }
         if other_moves {
             self.resources.guard.waiting.insert(name, from);
             return;
         }
         match (self.half(name), other) {
-            (Some(here), Some(other)) if !self.is_paired(here.1) => self.join(here, other, now),
+            (Some(here), Some(other)) if !self.is_paired(here.key) => self.join(here, other, now),
             // Its other half was here and is over, which its old POP hears from that one; or it is not
             // here at all.
-            (Some(_), None) => return self.send_back(name, &from, (487, last), now),
+            (Some(_), None) => return self.send_back(name, &from, 487, last, now),
             _ => {}
         }
         self.keep_handed(name, &from, now);
@@ -441,7 +459,7 @@ impl Pop {
             self.keep_handed(name.other(), &from, now);
         }
         // Paired ones heard of it from each other.
-        if let Some((_, key, _)) = self.half(name.other()) {
+        if let Some(LocalHalf { key, .. }) = self.half(name.other()) {
             self.deliver(key, Input::Far(FarKind::Bye(CallBye::default())), now);
         }
     }
@@ -454,15 +472,23 @@ impl Pop {
         self.resources.guard.remember(name, from, now);
         let own = self.resources.config.id.clone();
         for guardians in self.resources.guard.release(name, from) {
-            self.resources.guard.taken((name, from), &guardians, &own);
+            self.resources.guard.taken(name, from, &guardians, &own);
         }
     }
 
     /// A half whose peer is here, and which is its old POP's all the same. `last`: that one ends the call.
-    fn send_back(&mut self, name: Name, pop: &PopId, (status, last): (u16, bool), now: Instant) {
+    fn send_back(&mut self, name: Name, pop: &PopId, status: u16, last: bool, now: Instant) {
         self.answer_handover(pop, name, status);
-        if let Some((_, key, _)) = self.half(name) {
-            self.deliver(key, if last { Input::Dismissed } else { Input::Moved }, now);
+        if let Some(LocalHalf { key, .. }) = self.half(name) {
+            self.deliver(
+                key,
+                if last {
+                    Input::Takeover(TakeoverInput::HandoverAbandoned)
+                } else {
+                    Input::Takeover(TakeoverInput::Moved)
+                },
+                now,
+            );
         }
     }
 
@@ -499,7 +525,7 @@ impl Pop {
         self.resources.guard.incoming.clear();
         for (key, is_kept) in calls {
             match is_kept {
-                true => self.deliver(key, Input::Moved, now),
+                true => self.deliver(key, Input::Takeover(TakeoverInput::Moved), now),
                 false if all => self.deliver(key, Input::Shutdown, now),
                 false => {}
             }

@@ -27,7 +27,7 @@ fn trunk_of(order: &TestOrder) -> TrunkId {
 
 fn ask(world: &mut World, id: &str, order: &TestOrder) -> Result<TestState, TestRefusal> {
     let now = world.now;
-    let state = world.pop(&fra1()).test_trunk((&trunk_of(order), id), Some(order.clone()), now);
+    let state = world.pop(&fra1()).test_trunk(&trunk_of(order), id, Some(order.clone()), now);
     world.drain();
     state
 }

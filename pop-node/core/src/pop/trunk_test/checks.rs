@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use super::{TestReport, TestVerdict};
-use crate::call::{Input, Leg};
+use crate::call::{Input, Leg, SipInput};
 use crate::codec::Codec;
 use crate::health::Fault;
 use crate::resources::ResolveError;
@@ -68,7 +68,9 @@ impl Seen {
         match input {
             // Later names are those of media.
             Input::Resolved(Ok(found)) if self.pings.is_empty() => self.addresses.clone_from(found),
-            Input::Response { response, .. } if response.method() == Some(Method::Invite) => {
+            Input::Sip(SipInput::Response { response, .. })
+                if response.method() == Some(Method::Invite) =>
+            {
                 self.note_response(response);
             }
             _ => {}

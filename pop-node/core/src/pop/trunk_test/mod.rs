@@ -109,7 +109,8 @@ impl Pop {
     /// places one call.
     pub fn test_trunk(
         &mut self,
-        (trunk, id): (&TrunkId, &str),
+        trunk: &TrunkId,
+        id: &str,
         order: Option<TestOrder>,
         now: Instant,
     ) -> Result<TestState, TestRefusal> {

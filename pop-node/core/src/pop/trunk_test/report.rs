@@ -5,7 +5,7 @@ use proto::time::Duration;
 
 use super::TestOrder;
 use super::checks::Seen;
-use crate::call::{Input, Leg};
+use crate::call::{Input, Leg, MediaInput, SipInput};
 use crate::media::{Heard, QualityReport};
 use crate::resources::ResolveError;
 use crate::sdp::offer_answer::NegotiationError;
@@ -132,14 +132,18 @@ impl TestReport {
     pub(super) fn note_input(&mut self, input: &Input) {
         self.seen.note_input(input);
         match input {
-            Input::Opened => {
+            Input::Media(MediaInput::Opened) => {
                 // A name is looked up now; if no result ever comes, that is why the call ends.
                 let is_name = self.order.trunk.host.parse::<std::net::IpAddr>().is_err();
                 self.unresolved = is_name.then_some(ResolveError::Timeout);
             }
             Input::Resolved(result) => self.unresolved = result.as_ref().err().copied(),
-            Input::Failed { reason, .. } => self.unreachable = *reason == FailReason::Transport,
-            Input::Response { response, .. } if response.method() == Some(Method::Invite) => {
+            Input::Sip(SipInput::Failed { reason, .. }) => {
+                self.unreachable = *reason == FailReason::Transport
+            }
+            Input::Sip(SipInput::Response { response, .. })
+                if response.method() == Some(Method::Invite) =>
+            {
                 self.challenged |= matches!(response.status, 401 | 407);
                 self.response = Some((response.status, words(response)));
             }

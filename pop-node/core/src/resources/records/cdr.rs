@@ -248,12 +248,13 @@ impl Record {
         self,
         pop: PopId,
         call_id: CallId,
-        end: (EndCause, u16),
+        cause: EndCause,
+        status: u16,
         now: Instant,
     ) -> Cdr {
         let Self { from, to, trunk_in, trunk_out, peer, started, ringing, answered, .. } = self;
         let Self { attempts, moved_from, other_from, .. } = self;
-        let (cause, status) = end;
+
         Cdr {
             call_id,
             pop,

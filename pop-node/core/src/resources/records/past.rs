@@ -43,10 +43,10 @@ pub(crate) struct Past {
 
 impl Past {
     /// A leg of an answered call is closed.
-    pub(crate) fn add(&mut self, call: CallId, leg: LegTimeline, end: (Instant, EndCause)) {
+    pub(crate) fn add(&mut self, call: CallId, leg: LegTimeline, cause: EndCause, now: Instant) {
         let past = self.calls.entry(call).or_default();
         if past.ended.is_none() {
-            past.ended = Some(end);
+            past.ended = Some((now, cause));
             self.order.push_back(call);
         }
         // Two at most, whatever other POPs call their calls.
@@ -92,7 +92,7 @@ mod tests {
             for which in [Which::Out, Which::In] {
                 let hop = Timeline::default();
                 let leg = LegTimeline { which, timeline: timeline.clone(), hop, quality: None };
-                past.add(id(n), leg, end);
+                past.add(id(n), leg, end.1, end.0);
             }
         }
         assert_eq!((past.calls.len(), past.order.len()), (CALLS_MAX, CALLS_MAX));

@@ -1,0 +1,74 @@
+//! All that can happen to a half, grouped by where it comes from.
+
+use proto::call::Cause;
+use proto::call::call_message::Kind;
+use proto::time::Instant;
+
+use crate::resources::Resolved;
+use crate::rtp::telephone_event::Key;
+use crate::sip::{ClientTx, FailReason, Flow, Request, Response, ServerTx};
+
+#[derive(Debug)]
+pub(crate) enum Input {
+    Sip(SipInput),
+    /// The other half sent a message.
+    Far(Kind),
+    Link(LinkInput),
+    Media(MediaInput),
+    Takeover(TakeoverInput),
+    /// The host name of the trunk was looked up.
+    Resolved(Resolved),
+    Shutdown,
+    Timeout,
+}
+
+/// What the SIP peer of the leg did, or failed to do.
+#[derive(Debug)]
+pub(crate) enum SipInput {
+    Request { tx: ServerTx, flow: Flow, request: Request },
+    Response { tx: ClientTx, response: Response },
+    Failed { tx: ClientTx, reason: FailReason },
+    Cancelled { tx: ServerTx, causes: Vec<Cause> },
+    Ack { tx: ServerTx, request: Request },
+    AckMissing { tx: ServerTx },
+    PrackMissing { tx: ServerTx },
+}
+
+#[derive(Debug)]
+pub(crate) enum LinkInput {
+    /// The stream to the other half broke, or its POP is lost.
+    Lost,
+    /// A link that the half waited for is up.
+    Up,
+}
+
+/// What the media plane says of the leg.
+#[derive(Debug)]
+pub(crate) enum MediaInput {
+    /// The media port is ours.
+    Opened,
+    /// Another program has the media port.
+    PortTaken,
+    FirstPacket,
+    /// The peer's media stopped although it may send.
+    Silent,
+    /// The other party pressed a key in RTP, and the peer is to hear of it by INFO.
+    Key(Key),
+}
+
+/// What was decided about a half that moves between POPs.
+#[derive(Debug)]
+pub(crate) enum TakeoverInput {
+    /// The half goes on at another POP.
+    Moved,
+    /// The half was offered to another POP and stays here, so its peer is re-INVITEd back.
+    HandoverFailed,
+    /// This POP was asked to rescue the half and does not keep it, so it hangs up on the peer.
+    HandoverAbandoned,
+    /// The peer answers nothing here, and follows to no other POP.
+    PeerUnreachable,
+    /// The half has to leave the inherited addresses of another POP at this time.
+    ReturnToOwnAddress(Instant),
+    /// An operator gave up the halves that wait for their re-INVITE.
+    Aborted,
+}

@@ -1,0 +1,61 @@
+//! What a half has at hand while it handles one input.
+
+use proto::call::call_message::Kind;
+use proto::time::{Duration, Instant};
+
+use super::Half;
+use crate::resources::Resources;
+use crate::sip::{ClientTx, Dialog, Flow, Request, Response, ServerTx};
+
+pub(crate) struct Turn<'a> {
+    pub(crate) half: &'a mut Half,
+    pub(crate) resources: &'a mut Resources,
+    pub(crate) now: Instant,
+}
+
+impl Turn<'_> {
+    /// The same turn as if it were later, to plan timers from then on.
+    pub(super) fn at(&mut self, now: Instant) -> Turn<'_> {
+        Turn { half: self.half, resources: self.resources, now }
+    }
+
+    /// A part of `range` that differs from call to call.
+    pub(super) fn spread(&self, range: Duration) -> Duration {
+        self.resources.ids.spread(self.half.key, self.now, range)
+    }
+
+    /// Sends a message to the other half.
+    pub(super) fn tell(&mut self, kind: Kind) {
+        self.half.tell(kind, self.resources);
+    }
+
+    pub(super) fn drop_link(&mut self) {
+        self.half.drop_link(self.resources);
+    }
+
+    /// Sends a request to the peer; `None` if there are too many transactions.
+    pub(super) fn request(&mut self, request: Request, flow: Flow) -> Option<ClientTx> {
+        self.resources.request(self.half.key, request, flow, self.now)
+    }
+
+    pub(super) fn respond(&mut self, tx: ServerTx, response: Response) {
+        self.resources.respond(tx, response, self.now);
+    }
+
+    /// Gives up an INVITE of ours.
+    pub(super) fn abandon(&mut self, tx: ClientTx) {
+        self.resources.abandon(tx, self.now);
+    }
+
+    pub(super) fn dialog_flow(&mut self, dialog: &Dialog) -> Flow {
+        self.half.leg.dialog_flow(dialog, self.resources, self.now)
+    }
+
+    pub(super) fn reconnect(&mut self, dialog: &Dialog) -> bool {
+        self.half.leg.reconnect(dialog, self.resources, self.now)
+    }
+
+    pub(super) fn authorize(&mut self, request: &Request, challenge: &Response) -> Option<Request> {
+        self.half.leg.authorized(request, challenge, self.resources)
+    }
+}
