@@ -19,8 +19,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use pop_core::media::MediaEvent;
 use pop_core::pop::{
-    CallStream, CallSummary, CallTimeline, GuardFigures, LinkState, Pop, PopCounters, RouteAnswer,
-    RouteQuestion, StreamEvent, Takeover, TestOrder, TestRefusal, TestState,
+    Backlog, CallStream, CallSummary, CallTimeline, GuardFigures, LinkState, Pop, PopCounters,
+    RouteAnswer, RouteQuestion, StreamEvent, TestOrder, TestRefusal, TestState,
 };
 use pop_core::sip::{Counters as SipCounters, Flow};
 use proto::id::{CallId, Epoch, PopId, Revision, TrunkId};
@@ -86,7 +86,7 @@ pub enum StatusRequest {
     /// Which way a call would go.
     Route(RouteQuestion, oneshot::Sender<RouteAnswer>),
     /// What is left to do of takeovers, by trunk.
-    Takeovers(oneshot::Sender<BTreeMap<TrunkId, Takeover>>),
+    Takeovers(oneshot::Sender<BTreeMap<TrunkId, Backlog>>),
     /// Gives up what is left of them, of one trunk or of all: how many halves ended; `None`: this POP
     /// may have been found lost itself, and ends nobody's call.
     AbortTakeover(Option<TrunkId>, oneshot::Sender<Option<usize>>),

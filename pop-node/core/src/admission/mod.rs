@@ -18,14 +18,14 @@ use proto::time::Instant;
 use self::matching::Caller;
 use self::routing::{hindrance, why_unread};
 use crate::call::{
-    Begun, Call, Early, Half, Hunt, Leg, Offer, Opening, Reliable, Side, security, timer,
+    Begun, Call, Custody, Early, Half, Hunt, Leg, Offer, Opening, Reliable, Side, security, timer,
     too_short, trunk_codecs,
 };
 use crate::caller::{Identified, emergency, identify};
 use crate::dialplan::DialPlan;
 use crate::media::Lane;
 use crate::resources::{
-    CallKey, Called, Cdr, CdrRole, Details, EndCause, Handle, Record, Refusal, Resources,
+    Called, Cdr, CdrRole, Details, EndCause, Handle, Record, Refusal, Resources,
 };
 use crate::route::{Candidate, Query};
 use crate::sdp::offer_answer::Policy;
@@ -65,8 +65,9 @@ pub(crate) fn admit(
     tx: ServerTx,
     flow: Flow,
     mut request: Request,
+    custody: &mut dyn Custody,
     now: Instant,
-) -> Option<(CallKey, Call)> {
+) -> Option<Call> {
     let trunk_id = find_trunk(resources, &flow, &request).ok();
     let flow =
         Flow { trunk: trunk_id.as_ref().map_or(flow.trunk, crate::sip::TrunkTag::of), ..flow };
@@ -83,7 +84,7 @@ pub(crate) fn admit(
     let arrival =
         Arrival { tx, flow, request, trunk_id, trunk, from, caller, needs_unknown_part, to };
     match check(resources, &arrival, now) {
-        Ok(admitted) => call(resources, arrival, admitted, now),
+        Ok(admitted) => call(resources, arrival, admitted, custody, now),
         Err((response, refusal)) => refuse(resources, &arrival, response, refusal, now),
     }
 }
@@ -161,8 +162,9 @@ fn call(
     resources: &mut Resources,
     arrival: Arrival,
     Admitted { trunk_id, offer, to, candidates }: Admitted,
+    custody: &mut dyn Custody,
     now: Instant,
-) -> Option<(CallKey, Call)> {
+) -> Option<Call> {
     let record = record(&arrival, to, now);
     let lane = resources.ports.idlest();
     let (key, id) = (resources.ids.new_key(), resources.ids.new_leg(lane));
@@ -207,7 +209,7 @@ fn call(
         early: Early::Undescribed,
         failure: (EndCause::Unreachable, 503),
     };
-    Some((key, Call::ingress(half, hunt, resources, now)))
+    Some(Call::ingress(half, hunt, resources, custody, now))
 }
 
 fn refuse(
@@ -216,7 +218,7 @@ fn refuse(
     response: Response,
     refusal: Refusal,
     now: Instant,
-) -> Option<(CallKey, Call)> {
+) -> Option<Call> {
     if !matches!(refusal, Refusal::AuthChallenge | Refusal::SessionInterval) {
         let cdr = Cdr {
             call_id: resources.ids.new_call_id(),

@@ -66,7 +66,7 @@ impl Ending {
             (
                 Input::Sip(SipInput::Failed { tx, reason: FailReason::Transport }),
                 Wait::Bye { tx: sent, .. },
-            ) if tx == *sent => self.moved(turn),
+            ) if tx == *sent => self.resend_bye(turn),
             (Input::Sip(SipInput::Failed { tx, .. }), Wait::Bye { tx: sent, .. })
                 if tx == *sent =>
             {
@@ -75,7 +75,7 @@ impl Ending {
             (Input::Sip(SipInput::Response { tx, response }), Wait::Bye { tx: sent, .. })
                 if tx == *sent && response.is_final() =>
             {
-                self.answered(&response, turn)
+                self.handle_response(&response, turn)
             }
             (Input::Sip(SipInput::Request { tx, request, .. }), _) => {
                 let crossing = request.method == Method::Bye && is_of(&self.dialog, &request);
@@ -90,7 +90,7 @@ impl Ending {
     }
 
     /// The connection died: once more over a new one.
-    fn moved(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
+    fn resend_bye(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         let Wait::Bye { request, retries, moved: false, .. } = self.wait else {
             return State::Over;
         };
@@ -107,7 +107,7 @@ impl Ending {
         State::Ending(self)
     }
 
-    fn answered(mut self: Box<Self>, response: &Response, turn: &mut Turn<'_>) -> State {
+    fn handle_response(mut self: Box<Self>, response: &Response, turn: &mut Turn<'_>) -> State {
         let Wait::Bye { request, retries, tx, moved } = &self.wait else {
             return State::Over;
         };

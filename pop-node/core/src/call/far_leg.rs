@@ -42,7 +42,7 @@ impl Told {
 
 impl Half {
     /// The regular report of the leg.
-    pub(crate) fn measured(
+    pub(crate) fn note_report(
         &mut self,
         report: Box<QualityReport>,
         resources: &mut Resources,
@@ -55,7 +55,7 @@ impl Half {
             self.told = Some(told);
             self.tell(Kind::Leg(write(&report, now)), resources);
         }
-        self.leg.measured(report);
+        self.leg.note_report(report);
     }
 
     /// The record that is billed is written at another POP.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use proto::id::{PopId, TrunkId};
 use proto::time::Instant;
 
-use super::adopt::{jump, rank};
-use super::{Kept, Side, leg};
+use super::moving::{jump, rank};
+use super::{RestoredHalf, Side, leg};
 use crate::resources::{CdrRole, EndCause, Farewell, Resources};
 use crate::sip::digest::RETRIES_MAX;
 use crate::sip::{
@@ -15,23 +15,23 @@ use crate::sip::{
 
 /// Ends a half that cannot go on, here or anywhere: BYE to its peer, and its record.
 pub(crate) fn farewell(
-    kept: Kept,
+    restored: RestoredHalf,
     from: PopId,
     cause: EndCause,
     resources: &mut Resources,
     now: Instant,
 ) {
-    let (transport, remote) = (kept.transport, kept.remote);
-    let mut dialog = kept.dialog;
-    jump(&mut dialog, rank(&kept.guardians, resources));
-    if let Some(flow) = resources.flow_to(&kept.trunk, transport, remote) {
+    let (transport, remote) = (restored.transport, restored.remote);
+    let mut dialog = restored.dialog;
+    jump(&mut dialog, rank(&restored.guardians, resources));
+    if let Some(flow) = resources.flow_to(&restored.trunk, transport, remote) {
         let mut bye = dialog.request(Method::Bye);
         bye.headers.push(HeaderName::Reason, super::reason(503, cause.name()));
         let next = dialog.next_address();
         let flow = Flow { remote: next.unwrap_or(remote), ..flow };
-        say(bye, flow, &kept.trunk, resources, now);
+        say(bye, flow, &restored.trunk, resources, now);
     }
-    let Kept { name, record, far, codec, peer, .. } = kept;
+    let RestoredHalf { name, record, far, codec, peer, .. } = restored;
     let mut cdr = record.close(resources.config.id.clone(), name.call_id, cause, 200, now);
     (cdr.moved_from, cdr.peer) = (Some(from), peer);
     (cdr.role, cdr.codec_in, cdr.codec_out) = match (name.side, &cdr.peer) {
@@ -90,7 +90,7 @@ fn say(bye: Request, flow: Flow, trunk: &TrunkId, resources: &mut Resources, now
 }
 
 /// A response to a request of no call: to a challenge the BYE is said again (RFC 3261 §22.2).
-pub(crate) fn farewell_answered(
+pub(crate) fn handle_farewell_response(
     tx: ClientTx,
     response: &Response,
     resources: &mut Resources,

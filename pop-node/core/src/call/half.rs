@@ -45,7 +45,7 @@ pub(crate) struct Half {
     pub(crate) record: Record,
     /// The POP that last failed to take it in a drain, and the status it reported.
     pub(crate) failed_move: Option<(PopId, u32)>,
-    /// It is all there is of a test call (`pop/trunk_test`): nobody guards it.
+    /// It is all there is of a test call (`probe/trunk_test`): nobody guards it.
     pub(crate) is_test: bool,
     /// Handed in its record and closed its leg.
     finished: bool,
@@ -268,7 +268,7 @@ impl Turn<'_> {
         }
         self.drop_link();
         // If its POP is lost it may never hear of this.
-        self.resources.guard.note_end(Name::of(self.half).other(), cause);
+        self.custody.note_end(Name::of(self.half).other(), cause);
         self.half.leg.close(self.resources, self.now);
         if self.half.record.answered.is_some() {
             self.resources.records.past.add(

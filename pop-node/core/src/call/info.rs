@@ -131,7 +131,7 @@ fn write(Key { code, duration_ms }: Key) -> CallInfo {
 
 impl Session {
     /// An INFO of the near peer.
-    pub(super) fn informed(&mut self, request: &Request, turn: &mut Turn<'_>) -> Response {
+    pub(super) fn handle_info(&mut self, request: &Request, turn: &mut Turn<'_>) -> Response {
         let (response, info) = take(request);
         if let Some(info) = info {
             turn.tell(Kind::Info(info));
@@ -140,7 +140,7 @@ impl Session {
     }
 
     /// One for the near peer.
-    pub(super) fn inform(&mut self, info: CallInfo, turn: &mut Turn<'_>) {
+    pub(super) fn pass_info(&mut self, info: CallInfo, turn: &mut Turn<'_>) {
         let leg = &turn.half.leg;
         let has_events =
             leg.agreed.is_some_and(|agreed| agreed.telephone_event && agreed.direction.sends());
@@ -198,7 +198,7 @@ impl Session {
     }
 
     /// The one sent has a final response (`None`: will have none).
-    pub(super) fn info_answered(&mut self, response: Option<&Response>, turn: &mut Turn<'_>) {
+    pub(super) fn finish_info(&mut self, response: Option<&Response>, turn: &mut Turn<'_>) {
         if let Some(challenge) = response.filter(|response| matches!(response.status, 401 | 407))
             && let Some(sent) = self.infos.sent.take_if(|sent| sent.retries < RETRIES_MAX)
             && let Some(mut again) = turn.authorize(&sent.request, challenge)

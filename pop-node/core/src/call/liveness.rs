@@ -4,12 +4,12 @@
 //! peer takes it, else by re-INVITE; when nobody did in time, the call ends. Any other peer is
 //! asked with an OPTIONS in the dialog every few minutes, and every peer soon after its media fell
 //! silent though it may send. Whatever it answers, it lives, but for 408 and 481; if it answers nothing,
-//! another POP may reach it (`resort.rs`). While its RTP arrives, it need not answer OPTIONS at all.
+//! another POP may reach it (`rescue.rs`). While its RTP arrives, it need not answer OPTIONS at all.
 //! Bound: one question at a time, with [`PROBE_GAP`] between; moments are spread by the seed.
 
 use proto::time::{Duration, Instant, earlier};
 
-use super::resort::Resort;
+use super::moving::rescue::RescueAttempt;
 use super::timer::{Terms, Wish};
 use super::{Half, State, Turn};
 use crate::resources::EndCause;
@@ -57,7 +57,7 @@ pub(crate) struct Liveness {
     probed: Option<Instant>,
     /// Boxed: most calls ask nothing, and it holds a whole request.
     pub(super) question: Option<Box<Question>>,
-    pub(super) resort: Resort,
+    pub(super) rescue: RescueAttempt,
 }
 
 /// The session timer as a capsule has it.
@@ -107,7 +107,7 @@ impl Liveness {
             expires_at: None,
             probed: None,
             question: None,
-            resort: Resort::Left,
+            rescue: RescueAttempt::NotTried,
         }
     }
 
@@ -121,7 +121,7 @@ impl Liveness {
         wish.seconds = wish.seconds.max(min_se_s);
         let mut liveness = Self::with(wish, updates);
         if passed_on {
-            liveness.resort = Resort::Spent;
+            liveness.rescue = RescueAttempt::Spent;
         }
         liveness.agree(terms, turn);
         liveness
@@ -129,7 +129,7 @@ impl Liveness {
 
     /// No third POP is to try.
     pub(super) const fn is_passed_on(&self) -> bool {
-        matches!(self.resort, Resort::Spent)
+        matches!(self.rescue, RescueAttempt::Spent)
     }
 
     /// The terms, the shortest interval in seconds, whether the peer takes UPDATE.
@@ -148,7 +148,7 @@ impl Liveness {
             let early = turn.spread(interval / 20);
             self.refresh_at = ours.then(|| turn.now + (interval / 2 - early));
         }
-        self.seen(turn);
+        self.note_sign_of_life(turn);
     }
 
     /// The terms are those of another POP, which may have been about to refresh: the peer waits no
@@ -159,7 +159,7 @@ impl Liveness {
         }
     }
 
-    /// The peer is called over at `at`, which refreshes the session, and cannot reach us before: until then
+    /// The peer is re-INVITEd at `at`, which refreshes the session, and cannot reach us before: until then
     /// nothing is overdue. But it may count on a refresh of ours (RFC 4028 §10); INVITEs have to wait.
     pub(super) fn await_reinvite(&mut self, at: Instant, turn: &mut Turn<'_>) {
         if at <= turn.now {
@@ -175,8 +175,8 @@ impl Liveness {
     }
 
     /// The peer gave a sign of life.
-    pub(super) fn seen(&mut self, turn: &Turn<'_>) {
-        if let Resort::Asked(_, cause) = &mut self.resort {
+    pub(super) fn note_sign_of_life(&mut self, turn: &Turn<'_>) {
+        if let RescueAttempt::Asked(_, cause) = &mut self.rescue {
             *cause = None;
         }
         let probes = self.terms.is_none().then_some(turn.resources.config.timing.probe_interval);
@@ -205,7 +205,7 @@ impl Liveness {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        if let Resort::Asked(at, _) = self.resort {
+        if let RescueAttempt::Asked(at, _) = self.rescue {
             return Some(at);
         }
         let next = match &self.question {
@@ -218,7 +218,7 @@ impl Liveness {
 
     pub(super) fn due(&self, now: Instant) -> Option<Due> {
         let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
-        if let Resort::Asked(at, _) = self.resort {
+        if let RescueAttempt::Asked(at, _) = self.rescue {
             is_due(Some(at)).then_some(Due::PeerUnreachable)
         } else if is_due(self.expires_at) {
             Some(Due::Expired)
@@ -261,19 +261,19 @@ impl Liveness {
 
 impl super::session::Session {
     /// The time of the liveness has come.
-    pub(super) fn look_after(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
+    pub(super) fn check_liveness(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         let Some(due) = self.liveness.due(turn.now) else { return State::Talking(self) };
         if due == Due::Expired {
             return self.end(EndCause::SessionExpired, 408, turn);
         }
         if due == Due::PeerUnreachable {
-            return self.forsaken(turn);
+            return self.end_rescue(turn);
         }
         let is_free = self.exchange.first_unacknowledged().is_none();
         let sent = match due {
             Due::Refresh if self.liveness.refreshes_by_invite() => {
                 self.liveness.later(due, turn.now);
-                if !self.calls_over() {
+                if !self.moves_peer() {
                     self.refresh_by_invite(turn);
                 }
                 return State::Talking(self);
@@ -314,7 +314,11 @@ impl super::session::Session {
     }
 
     /// A response to the question.
-    pub(super) fn told(mut self: Box<Self>, response: &Response, turn: &mut Turn<'_>) -> State {
+    pub(super) fn handle_probe_response(
+        mut self: Box<Self>,
+        response: &Response,
+        turn: &mut Turn<'_>,
+    ) -> State {
         if !response.is_final() {
             return State::Talking(self);
         }
@@ -332,7 +336,7 @@ impl super::session::Session {
         turn: &mut Turn<'_>,
     ) -> Verdict {
         let refresh = request.method == Method::Update;
-        self.liveness.seen(turn);
+        self.liveness.note_sign_of_life(turn);
         match response.status {
             408 if !refresh && sends_media(turn.half, turn.now) => {}
             408 => return Verdict::Gone(EndCause::PeerVanished, 408),
@@ -367,7 +371,11 @@ impl super::session::Session {
     }
 
     /// No response to the question will come.
-    pub(super) fn untold(mut self: Box<Self>, reason: FailReason, turn: &mut Turn<'_>) -> State {
+    pub(super) fn handle_probe_failure(
+        mut self: Box<Self>,
+        reason: FailReason,
+        turn: &mut Turn<'_>,
+    ) -> State {
         let Some(question) = self.liveness.question.take() else { return State::Talking(self) };
         let Question { mut request, retries, moved, .. } = *question;
         let is_probe = request.method == Method::Options;
@@ -378,7 +386,7 @@ impl super::session::Session {
             }
         }
         if is_probe && sends_media(turn.half, turn.now) {
-            self.liveness.seen(turn);
+            self.liveness.note_sign_of_life(turn);
             return State::Talking(self);
         }
         self.give_up(EndCause::PeerVanished, turn)

@@ -18,8 +18,6 @@
 //! Deliberately absent: REFER, following redirections, preconditions (RFC 3312).
 //! Stories: `pop/tests`.
 
-mod adopt;
-mod capsule;
 pub(crate) mod cause;
 mod details;
 mod early;
@@ -29,17 +27,17 @@ pub(crate) mod failover;
 mod far_leg;
 mod farewell;
 mod half;
-mod in_place;
 mod info;
 mod ingress;
 mod input;
 mod leg;
 mod liveness;
 mod media;
+mod moving;
 mod reinvite;
 mod reliable;
-mod resort;
 mod session;
+mod table;
 pub(crate) mod timer;
 mod turn;
 
@@ -53,17 +51,18 @@ use crate::sip::answers::plain;
 use crate::sip::{HeaderName, Request, Response, Text};
 
 pub use crate::resources::{Called, Cdr, CdrRole, Details, EndCause};
-pub(crate) use adopt::{Arrived, Taking};
-pub(crate) use capsule::{Kept, Name, Place};
-pub(crate) use farewell::{farewell, farewell_answered, stray_answer};
+pub(crate) use farewell::{farewell, handle_farewell_response, stray_answer};
 pub(crate) use half::{Begun, Half};
 pub(crate) use ingress::{Early, Hunt, Offer};
 pub(crate) use input::{Input, LinkInput, MediaInput, SipInput, TakeoverInput};
 pub(crate) use leg::{Leg, Opening, SDP};
 pub(crate) use media::{security, trunk_codecs};
+pub(crate) use moving::capsule::{Name, Place, RestoredHalf};
+pub(crate) use moving::rescue::LAST_CHANCE;
+pub(crate) use moving::{Arrival, Taking};
 pub(crate) use reliable::Reliable;
-pub(crate) use resort::LAST_CHANCE;
-pub(crate) use turn::Turn;
+pub(crate) use table::Calls;
+pub(crate) use turn::{Custody, Turn};
 
 /// Which half.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -106,9 +105,10 @@ impl Call {
         mut half: Half,
         hunt: Hunt,
         resources: &mut Resources,
+        custody: &mut dyn Custody,
         now: Instant,
     ) -> Self {
-        let state = Box::new(hunt).start(&mut Turn { half: &mut half, resources, now });
+        let state = Box::new(hunt).start(&mut Turn { half: &mut half, resources, custody, now });
         Self { half, state }
     }
 
@@ -123,7 +123,13 @@ impl Call {
         self.half.tell(Kind::Loss(MediaLoss { percent: percent.into() }), resources);
     }
 
-    pub(crate) fn handle(&mut self, input: Input, resources: &mut Resources, now: Instant) {
+    pub(crate) fn handle(
+        &mut self,
+        input: Input,
+        resources: &mut Resources,
+        custody: &mut dyn Custody,
+        now: Instant,
+    ) {
         let half = &mut self.half;
         if let Input::Sip(SipInput::Request { tx, flow, request }) = &input
             && flow.is_weaker_than(&half.leg.flow)
@@ -148,7 +154,7 @@ impl Call {
         {
             half.leg.note_far(far);
         }
-        let turn = &mut Turn { half, resources, now };
+        let turn = &mut Turn { half, resources, custody, now };
         self.state = match std::mem::replace(&mut self.state, State::Over) {
             State::Hunting(hunt) => hunt.handle(input, turn),
             State::Opening(opening) => opening.handle(input, turn),

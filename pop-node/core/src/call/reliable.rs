@@ -69,7 +69,7 @@ impl Reliable {
 
     /// A PRACK for the INVITE `tx` with this CSeq: `None` if nothing waits for it, else what was
     /// held.
-    pub(super) fn acknowledged(
+    pub(super) fn accept_prack(
         &mut self,
         tx: ServerTx,
         invite: &Request,

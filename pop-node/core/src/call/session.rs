@@ -5,10 +5,10 @@ use proto::call::call_message::Kind;
 use proto::id::StreamId;
 use proto::time::{Duration, Instant, earlier};
 
-use super::adopt::{JUMPS_MAX, Move, jump};
-use super::capsule::Name;
 use super::info::Infos;
 use super::liveness::Liveness;
+use super::moving::capsule::Name;
+use super::moving::{JUMPS_MAX, Move, jump};
 use super::reinvite::{Exchange, Mismatch};
 use super::{
     Input, LinkInput, MediaInput, SipInput, State, TakeoverInput, Turn, cause, ending, is_of,
@@ -49,11 +49,10 @@ impl Session {
     pub(super) fn handle(mut self: Box<Self>, input: Input, turn: &mut Turn<'_>) -> State {
         match input {
             Input::Sip(input) => self.handle_sip(input, turn),
-            Input::Far(kind) => self.far(kind, turn),
+            Input::Far(kind) => self.handle_far(kind, turn),
             Input::Link(LinkInput::Lost) => {
                 turn.drop_link();
-                if self.moving.is_none() && !turn.resources.guard.holds(Name::of(turn.half).other())
-                {
+                if self.moving.is_none() && !turn.custody.holds(Name::of(turn.half).other()) {
                     return self.end(EndCause::LinkLost, 503, turn);
                 }
                 self.orphaned.get_or_insert(turn.now + ORPHAN);
@@ -62,7 +61,7 @@ impl Session {
             Input::Media(input) => self.handle_media(input, turn),
             Input::Takeover(input) => self.handle_takeover(input, turn),
             Input::Shutdown => self.end_here(EndCause::Shutdown, 503, turn),
-            Input::Timeout => self.timed(turn),
+            Input::Timeout => self.handle_timeout(turn),
             Input::Link(LinkInput::Up) | Input::Resolved(_) => State::Talking(self),
         }
     }
@@ -74,26 +73,28 @@ impl Session {
                 self.request(tx, &request, turn)
             }
             SipInput::Response { tx, response } if self.liveness.is_asking(tx) => {
-                self.told(&response, turn)
+                self.handle_probe_response(&response, turn)
             }
             SipInput::Response { tx, response } if self.infos.is_sent(tx) => {
-                self.info_answered(Some(&response), turn);
+                self.finish_info(Some(&response), turn);
                 State::Talking(self)
             }
-            SipInput::Response { tx, response } => self.response(tx, &response, turn),
+            SipInput::Response { tx, response } => {
+                self.handle_reinvite_response(tx, &response, turn)
+            }
             SipInput::Failed { tx, reason } if self.liveness.is_asking(tx) => {
-                self.untold(reason, turn)
+                self.handle_probe_failure(reason, turn)
             }
             SipInput::Failed { tx, .. } if self.infos.is_sent(tx) => {
-                self.info_answered(None, turn);
+                self.finish_info(None, turn);
                 State::Talking(self)
             }
-            SipInput::Failed { tx, reason } => self.reinvite_failed(tx, reason, turn),
+            SipInput::Failed { tx, reason } => self.handle_reinvite_failure(tx, reason, turn),
             SipInput::Cancelled { tx, .. } => {
-                self.cancelled(tx, turn.resources, turn.now);
+                self.handle_cancel(tx, turn.resources, turn.now);
                 State::Talking(self)
             }
-            SipInput::Ack { tx, request } => self.acknowledged(tx, &request, turn),
+            SipInput::Ack { tx, request } => self.handle_ack(tx, &request, turn),
             SipInput::AckMissing { tx } if self.exchange.unacknowledged() == Some(tx) => {
                 self.exchange = Exchange::Idle;
                 self.end(EndCause::AckMissing, 408, turn)
@@ -104,9 +105,9 @@ impl Session {
 
     fn handle_media(mut self: Box<Self>, input: MediaInput, turn: &mut Turn<'_>) -> State {
         match input {
-            MediaInput::Opened => return self.port_opened(true, turn),
-            MediaInput::PortTaken => return self.port_opened(false, turn),
-            MediaInput::FirstPacket => self.heard(turn),
+            MediaInput::Opened => return self.handle_port(true, turn),
+            MediaInput::PortTaken => return self.handle_port(false, turn),
+            MediaInput::FirstPacket => self.note_first_packet(turn),
             MediaInput::Silent => self.liveness.doubt(turn),
             MediaInput::Key(key) => self.pass_key(key, turn),
         }
@@ -116,10 +117,10 @@ impl Session {
     fn handle_takeover(mut self: Box<Self>, input: TakeoverInput, turn: &mut Turn<'_>) -> State {
         match input {
             TakeoverInput::Moved => return self.leave(turn),
-            TakeoverInput::HandoverAbandoned => return self.dismiss(turn),
-            TakeoverInput::PeerUnreachable => return self.forsaken(turn),
+            TakeoverInput::HandoverAbandoned => return self.abandon_handover(turn),
+            TakeoverInput::PeerUnreachable => return self.end_rescue(turn),
             TakeoverInput::Aborted => return self.abort_move(turn),
-            TakeoverInput::HandoverFailed => self.call_back(turn),
+            TakeoverInput::HandoverFailed => self.reinvite_back(turn),
             TakeoverInput::ReturnToOwnAddress(at) => self.leave_place(at, turn),
         }
         State::Talking(self)
@@ -141,18 +142,18 @@ impl Session {
         }
     }
 
-    fn timed(self: Box<Self>, turn: &mut Turn<'_>) -> State {
+    fn handle_timeout(self: Box<Self>, turn: &mut Turn<'_>) -> State {
         let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= turn.now);
         if is_due(self.exchange.deadline()) {
-            self.timeout(turn)
+            self.expire_exchange(turn)
         } else if is_due(self.moving_at()) {
-            self.call_over(turn)
+            self.reinvite_here(turn)
         } else if is_due(self.realign_at()) {
             self.realign(turn)
         } else if is_due(self.orphaned) {
             self.end(EndCause::LinkLost, 503, turn)
         } else {
-            self.look_after(turn)
+            self.check_liveness(turn)
         }
     }
 
@@ -162,11 +163,11 @@ impl Session {
             turn.respond(tx, plain(request, 481));
             return State::Talking(self);
         }
-        self.liveness.seen(turn);
+        self.liveness.note_sign_of_life(turn);
         if request.method == Method::Invite
             || (request.method == Method::Update && !request.body.is_empty())
         {
-            return self.invited(tx, request, turn);
+            return self.handle_reinvite(tx, request, turn);
         }
         if self.dialog.accept_request(request).is_err() {
             turn.respond(tx, plain(request, 500));
@@ -175,25 +176,25 @@ impl Session {
         if request.method == Method::Bye {
             turn.respond(tx, plain(request, 200));
             self.exchange.refuse_pending(turn.resources, turn.now);
-            self.over_here(200, turn);
+            self.report_end_of_move(200, turn);
             turn.pass_bye(request);
             turn.finish(turn.half.near_hung_up(), 200);
             return State::Over;
         }
         let response = match request.method {
-            Method::Update => self.refreshed_by_peer(request, turn),
-            Method::Info => self.informed(request, turn),
+            Method::Update => self.accept_refresh(request, turn),
+            Method::Info => self.handle_info(request, turn),
             _ => other_request(request),
         };
         turn.respond(tx, response);
         State::Talking(self)
     }
 
-    fn far(mut self: Box<Self>, kind: Kind, turn: &mut Turn<'_>) -> State {
+    fn handle_far(mut self: Box<Self>, kind: Kind, turn: &mut Turn<'_>) -> State {
         match kind {
             Kind::Bye(bye) => {
                 let cause = turn.half.far_ended(&bye);
-                self.over_here(200, turn);
+                self.report_end_of_move(200, turn);
                 turn.drop_link();
                 let told = (bye.status != 0).then(|| reason(status(bye.status, 500), &bye.reason));
                 turn.half.record.details.q850 = cause::q850(&bye.causes);
@@ -202,31 +203,31 @@ impl Session {
             // It crossed our answer: a hang-up like any other.
             Kind::Cancel(cancel) => {
                 turn.half.record.details.q850 = cause::q850(&cancel.causes);
-                self.over_here(200, turn);
+                self.report_end_of_move(200, turn);
                 turn.drop_link();
                 self.close(EndCause::CallerCancelled, cause::write(&cancel.causes), turn)
             }
             Kind::Update(update) => {
-                self.update(update.media.unwrap_or_default(), turn);
+                self.offer_update(update.media.unwrap_or_default(), turn);
                 State::Talking(self)
             }
             Kind::UpdateAnswer(answer) => {
-                self.updated(&answer.media.unwrap_or_default(), turn);
+                self.handle_update_answer(&answer.media.unwrap_or_default(), turn);
                 State::Talking(self)
             }
             Kind::UpdateReject(reject) => {
-                self.update_rejected(status(reject.status, 488), turn.resources, turn.now);
+                self.handle_update_reject(status(reject.status, 488), turn.resources, turn.now);
                 State::Talking(self)
             }
             Kind::Info(info) => {
-                self.inform(info, turn);
+                self.pass_info(info, turn);
                 State::Talking(self)
             }
             Kind::Moved(_) => self.leave(turn),
             Kind::Rejoin(rejoin) => {
                 self.orphaned = None;
                 turn.rejoin(StreamId(rejoin.stream));
-                self.settled(turn);
+                self.finish_move_if_ready(turn);
                 State::Talking(self)
             }
             Kind::Setup(_)
@@ -258,12 +259,12 @@ impl Session {
         turn: &mut Turn<'_>,
     ) -> State {
         self.exchange.refuse_pending(turn.resources, turn.now);
-        if turn.resources.guard.is_offered(Name::of(turn.half)) {
+        if turn.custody.is_offered(Name::of(turn.half)) {
             // The peer may have heard more from whom it was offered to (RFC 3261 §12.2.2).
             jump(&mut self.dialog, JUMPS_MAX);
         }
         if self.moving.as_ref().is_some_and(|moving| !moving.asked) {
-            self.over_here(487, turn);
+            self.report_end_of_move(487, turn);
         }
         turn.finish(cause, 200);
         // Only the first INVITE holds a BYE back: later ones change no dialog (RFC 3261 §15).

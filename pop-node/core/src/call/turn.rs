@@ -1,22 +1,42 @@
 //! What a half has at hand while it handles one input.
 
 use proto::call::call_message::Kind;
+use proto::id::TrunkId;
 use proto::time::{Duration, Instant};
 
-use super::Half;
-use crate::resources::Resources;
+use super::{Arrival, Half, Name};
+use crate::resources::{CallKey, EndCause, Limits, Resources};
 use crate::sip::{ClientTx, Dialog, Flow, Request, Response, ServerTx};
+
+/// All that a half asks of, or tells to, whoever lets it outlive its POP.
+pub(crate) trait Custody {
+    /// Whether this POP has a capsule of that half.
+    fn holds(&self, name: Name) -> bool;
+    /// Whether another POP was asked to take this half, and has not said how it went.
+    fn is_offered(&self, name: Name) -> bool;
+    /// Reserves a time for a re-INVITE: carriers take only so many a second.
+    fn pace(&mut self, trunk: TrunkId, limits: &Limits, now: Instant) -> Instant;
+    /// Notes that a half may have changed, and whether it is answered and goes on.
+    fn touch(&mut self, name: Name, key: CallKey, answered: bool);
+    /// Notes that the call of another POP's half has ended here; that half may never hear of it.
+    fn note_end(&mut self, name: Name, cause: EndCause);
+    /// Notes whether the peer of a half has followed it to this POP.
+    fn note_arrival(&mut self, arrived: Arrival);
+    /// Asks that another POP try to reach a peer that answers nothing here.
+    fn ask_for_rescue(&mut self, key: CallKey);
+}
 
 pub(crate) struct Turn<'a> {
     pub(crate) half: &'a mut Half,
     pub(crate) resources: &'a mut Resources,
+    pub(crate) custody: &'a mut dyn Custody,
     pub(crate) now: Instant,
 }
 
 impl Turn<'_> {
     /// The same turn as if it were later, to plan timers from then on.
     pub(super) fn at(&mut self, now: Instant) -> Turn<'_> {
-        Turn { half: self.half, resources: self.resources, now }
+        Turn { half: self.half, resources: self.resources, custody: self.custody, now }
     }
 
     /// A part of `range` that differs from call to call.
@@ -56,6 +76,6 @@ impl Turn<'_> {
     }
 
     pub(super) fn authorize(&mut self, request: &Request, challenge: &Response) -> Option<Request> {
-        self.half.leg.authorized(request, challenge, self.resources)
+        self.half.leg.authorize(request, challenge, self.resources)
     }
 }

@@ -9,61 +9,59 @@
 //!
 //! Stories: `pop/tests`.
 
-pub(crate) mod guard;
-mod pings;
+mod failover;
 mod streams;
 mod summary;
 #[cfg(test)]
 mod tests;
-mod trunk_test;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use proto::control::{Change, Resource, ResourceKey, change, resource, resource_key};
-use proto::id::{Epoch, PopId, Revision};
+use proto::id::{PopId, Revision, TrunkId};
 use proto::time::{Instant, earlier};
 
 use crate::admission;
 use crate::call::{
-    Call, Input, LinkInput, MediaInput, Name, SipInput, farewell_answered, stray_answer,
+    Call, Calls, Input, LinkInput, MediaInput, SipInput, handle_farewell_response, stray_answer,
 };
 use crate::media::{MediaEvent, SilenceCause};
+use crate::probe::{Pings, Prober, Tests};
 use crate::resources::{CallKey, Handle, Mail, Resources};
 use crate::sip::{self, Event, Flow, Method, Request, ServerTx};
+use crate::takeover::Guard;
 use crate::view::{Gap, View, ViewUpdate};
 
 pub use crate::admission::{Prospect, RouteAnswer, RouteQuestion};
 pub use crate::call::Phase;
+pub use crate::probe::{Check, Grade, TestOrder, TestRefusal, TestReport, TestState, TestVerdict};
 pub use crate::resources::{
     Advertise, CallStream, CallTimeline, Heritage, Initiator, LegTimeline, Limits, LinkState,
     MediaAddresses, Notice, PopCommand, PopConfig, PopCounters, Refusal, ResolveError, Secret,
     StreamEvent, Timing, TlsPeer, Which,
 };
-pub use guard::{Accepted, Guardian, Obstacle, Takeover};
+pub use crate::takeover::{Accepted, Backlog, Guardian, Obstacle};
 pub use summary::{CallGuard, CallSummary, GuardFigures};
-pub use trunk_test::{Check, Grade, TestOrder, TestRefusal, TestReport, TestState, TestVerdict};
 
 /// A POP: SIP, routing, calls and their records, without IO.
 #[derive(Debug)]
 pub struct Pop {
     resources: Resources,
-    /// Boxed: a map's nodes are half empty.
-    calls: BTreeMap<CallKey, Box<Call>>,
-    deadlines: BTreeSet<(Instant, CallKey)>,
-    tests: trunk_test::Tests,
-    pings: pings::Pings,
+    calls: Calls,
+    guard: Guard,
+    tests: Tests,
+    pings: Pings,
 }
 
 impl Pop {
     /// A POP without a view: it knows no trunk and is silent to all until it has one.
     pub fn new(config: PopConfig, now: Instant) -> Self {
         Self {
+            guard: Guard::new(&config.limits),
             resources: Resources::new(config, now),
-            calls: BTreeMap::new(),
-            deadlines: BTreeSet::new(),
-            tests: trunk_test::Tests::default(),
-            pings: pings::Pings::default(),
+            calls: Calls::default(),
+            tests: Tests::default(),
+            pings: Pings::default(),
         }
     }
 
@@ -124,9 +122,9 @@ impl Pop {
         let pops = touches_pops(&update);
         let revision = self.resources.view.apply(update)?;
         if pops {
-            self.watch_trunks(now);
+            self.prober().watch_trunks(now);
             self.resources.index_addresses();
-            self.resources.guard.view_changed(&self.resources.view);
+            self.guard.note_view(&self.resources.view);
             self.settle(now);
         }
         Ok(revision)
@@ -136,19 +134,12 @@ impl Pop {
     /// be long to drop.
     pub fn restore_view(&mut self, view: View, now: Instant) -> View {
         let old = std::mem::replace(&mut self.resources.view, view);
-        self.watch_trunks(now);
+        self.prober().watch_trunks(now);
         self.resources.index_addresses();
-        self.resources.guard.view_changed(&self.resources.view);
-        self.resources.guard.renew();
+        self.guard.note_view(&self.resources.view);
+        self.guard.renew();
         self.settle(now);
         old
-    }
-
-    /// A newer process registered as this POP: no more calls are taken, and those that others guard
-    /// are theirs now. The rest goes on here until it ends.
-    pub fn fence(&mut self, now: Instant) {
-        self.leave_calls(false, now);
-        self.settle(now);
     }
 
     /// A link came up or went down; a POP never heard of counts as up.
@@ -163,7 +154,7 @@ impl Pop {
             for key in self.resources.index.awaiting(&peer) {
                 self.deliver(key, Input::Link(LinkInput::Up), now);
             }
-            self.guard_link(&peer);
+            self.takeover().handle_link_up(&peer);
         }
         self.settle(now);
     }
@@ -178,7 +169,7 @@ impl Pop {
             MediaEvent::LegQuality { leg, report, last: false } => {
                 let key = self.resources.index.find(&Handle::Leg(leg));
                 if let Some(call) = key.and_then(|key| self.calls.get_mut(&key)) {
-                    call.half.measured(report, &mut self.resources, now);
+                    call.half.note_report(report, &mut self.resources, now);
                 }
             }
             MediaEvent::Lossy { leg, percent } => {
@@ -222,7 +213,8 @@ impl Pop {
     ) {
         let handle = Handle::Query(query);
         let Some(key) = self.resources.index.find(&handle) else {
-            return self.ping_resolved(query, result, now);
+            self.prober().ping_resolved(query, result, now);
+            return self.settle(now);
         };
         self.resources.index.remove(&handle);
         let leg = self.calls.get_mut(&key).map(|call| &mut call.half.leg);
@@ -232,28 +224,23 @@ impl Pop {
         self.settle(now);
     }
 
+    /// How far the test `id` of a trunk is. If there is none, `order` begins it: asking twice
+    /// places one call.
+    pub fn test_trunk(
+        &mut self,
+        trunk: &TrunkId,
+        id: &str,
+        order: Option<TestOrder>,
+        now: Instant,
+    ) -> Result<TestState, TestRefusal> {
+        let state = self.prober().test_trunk(trunk, id, order, now);
+        self.settle(now);
+        state
+    }
+
     /// Our name.
     pub fn id(&self) -> &PopId {
         &self.resources.config.id
-    }
-
-    /// The epoch of a new registration.
-    pub fn set_epoch(&mut self, epoch: Epoch, now: Instant) {
-        if self.resources.guard.registered && self.resources.config.epoch == epoch {
-            return;
-        }
-        self.close_feeds();
-        self.resources.config.epoch = epoch;
-        self.resources.ports.begin_at(epoch);
-        self.resources.set_fenced(false);
-        self.resources.guard.registered = true;
-        self.resources.guard.restarted = (epoch.0 > 1).then_some(now);
-        for (key, call) in &self.calls {
-            let answered = call.phase() == Phase::Answered;
-            self.resources.guard.touch(Name::of(&call.half), *key, answered);
-        }
-        self.resources.guard.renew();
-        self.settle(now);
     }
 
     /// Time has come.
@@ -261,25 +248,25 @@ impl Pop {
         self.resources.endpoint.handle_timeout(now);
         self.resources.records.handle_timeout(now);
         self.tests.handle_timeout(&mut self.resources, now);
-        self.ping_due(now);
-        while let Some((at, key)) = self.deadlines.first().copied()
-            && at <= now
-        {
-            self.deadlines.remove(&(at, key));
+        self.prober().ping_due(now);
+        while let Some(key) = self.calls.poll_due(now) {
             self.deliver(key, Input::Timeout, now);
         }
-        self.go_on_stopping(now);
+        if let Some(round) = self.takeover().begin_stop_round(now) {
+            self.settle(now);
+            self.takeover().finish_stop_round(round, now);
+        }
         self.settle(now);
     }
 
     /// When to call `handle_timeout`.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let calls = earlier(self.deadlines.first().map(|(at, _)| *at), self.tests.poll_timeout());
+        let calls = earlier(self.calls.deadline(), self.tests.poll_timeout());
         let parts =
             earlier(self.resources.endpoint.poll_timeout(), self.resources.records.poll_timeout());
         let parts =
             earlier(parts, earlier(self.resources.health.next_round(), self.pings.deadline()));
-        earlier(earlier(calls, self.resources.guard.deadline()), parts)
+        earlier(earlier(calls, self.guard.deadline()), parts)
     }
 
     /// The next effect to execute.
@@ -314,7 +301,7 @@ impl Pop {
 
     /// Calls not yet over for their users.
     pub fn active_calls(&self) -> usize {
-        self.halves().filter(|call| call.phase() != Phase::Ending).count()
+        self.calls.active()
     }
 
     /// Nothing left: no call, transaction, media port, counted address, unwritten record or
@@ -322,46 +309,33 @@ impl Pop {
     pub fn is_idle(&self) -> bool {
         let resources = &self.resources;
         self.calls.is_empty()
-            && self.deadlines.is_empty()
             && resources.endpoint.transactions() == self.pings.under_way()
-            && resources.guard.is_idle()
+            && self.guard.is_idle()
             && resources.is_idle()
-    }
-
-    fn halves(&self) -> impl Iterator<Item = &Call> {
-        self.calls.values().map(|call| &**call).filter(|call| call.half.counts())
     }
 
     // ------------------------------------------------------------ passing events
 
     /// Until nothing is left to pass on.
     fn settle(&mut self, now: Instant) {
-        self.take_over(now);
+        self.takeover().take_over(now);
         loop {
             if let Some(event) = self.resources.endpoint.poll_event() {
                 self.event(event, now);
             } else if let Some(mail) = self.resources.poll_mail() {
                 self.mail(mail, now);
-            } else if !self.resources.arrivals.is_empty() {
-                self.arrive(now);
-            } else if let Some(key) = self.resources.unanswered.pop() {
-                self.rescue(key, now);
-            } else {
+            } else if !self.takeover().handle_report(now) {
                 break;
             }
         }
-        self.let_go();
-        self.notice_takeovers_done();
-        self.notice_drain();
-        self.notice_health();
-        self.drain(now);
-        self.feed(now);
+        self.prober().notice_health();
+        self.takeover().finish_event(now);
         self.resources.collect();
     }
 
     fn event(&mut self, mut event: Event, now: Instant) {
         sip::multipart::unpack_event(&mut event);
-        if self.take_ping_event(&event, now) {
+        if self.prober().take_ping_event(&event, now) {
             return;
         }
         match event {
@@ -413,7 +387,7 @@ impl Pop {
                     None if response.is_success() && response.method() == Some(Method::Invite) => {
                         stray_answer(tx, &response, &mut self.resources, now);
                     }
-                    None => farewell_answered(tx, &response, &mut self.resources, now),
+                    None => handle_farewell_response(tx, &response, &mut self.resources, now),
                 }
             }
         }
@@ -422,9 +396,10 @@ impl Pop {
     fn request(&mut self, tx: ServerTx, flow: Flow, request: Request, now: Instant) {
         let tag = request.headers.to_tag();
         if tag.is_none() && request.method == Method::Invite {
-            if let Some((key, call)) = admission::admit(&mut self.resources, tx, flow, request, now)
+            if let Some(call) =
+                admission::admit(&mut self.resources, tx, flow, request, &mut self.guard, now)
             {
-                self.keep(key, Box::new(call));
+                self.keep(Box::new(call));
             }
             return;
         }
@@ -444,12 +419,11 @@ impl Pop {
     fn mail(&mut self, mail: Mail, now: Instant) {
         match mail {
             Mail::Begin(begin) => {
-                let key = begin.key;
                 if let Some(call) = Call::egress(*begin, &mut self.resources, now) {
-                    self.keep(key, Box::new(call));
+                    self.keep(Box::new(call));
                 }
             }
-            Mail::Message(key, kind) if !self.calls.contains_key(&key) => {
+            Mail::Message(key, kind) if self.calls.get(&key).is_none() => {
                 self.tests.mail(key, kind, &mut self.resources, now);
             }
             Mail::Message(key, kind) => self.deliver(key, Input::Far(kind), now),
@@ -463,29 +437,22 @@ impl Pop {
     }
 
     fn deliver(&mut self, key: CallKey, input: Input, now: Instant) {
-        let Some(mut call) = self.calls.remove(&key) else { return };
-        if let Some(at) = call.deadline() {
-            self.deadlines.remove(&(at, key));
-        }
+        let Some(mut call) = self.calls.take(key) else { return };
         if call.half.is_test {
-            self.deliver_to_test(&mut call, input, now);
+            self.prober().deliver_to_test(&mut call, input, now);
         } else {
-            call.handle(input, &mut self.resources, now);
+            call.handle(input, &mut self.resources, &mut self.guard, now);
         }
-        self.keep(key, call);
+        self.keep(call);
     }
 
-    fn keep(&mut self, key: CallKey, call: Box<Call>) {
-        let answered = call.phase() == Phase::Answered && !call.half.is_test;
-        self.resources.guard.touch(Name::of(&call.half), key, answered);
-        if call.is_over() {
-            self.resources.index.forget(key);
-            return;
-        }
-        if let Some(at) = call.deadline() {
-            self.deadlines.insert((at, key));
-        }
-        self.calls.insert(key, call);
+    fn keep(&mut self, call: Box<Call>) {
+        self.calls.keep(call, &mut self.resources, &mut self.guard);
+    }
+
+    fn prober(&mut self) -> Prober<'_> {
+        let Self { pings, tests, calls, resources, guard } = self;
+        Prober { pings, tests, calls, resources, custody: guard }
     }
 }
 

@@ -14,7 +14,7 @@ use crate::resources::{Begin, CallStream, Handle, Initiator, Link, Refusal, Stre
 impl Pop {
     /// Something happened to a call stream.
     pub fn handle_call_stream(&mut self, stream: CallStream, event: StreamEvent, now: Instant) {
-        if self.guard_stream(&stream, &event, now) {
+        if self.takeover().handle_stream(&stream, &event, now) {
             return self.settle(now);
         }
         let key = self.resources.index.find(&Handle::Stream(stream.clone()));
@@ -32,28 +32,6 @@ impl Pop {
         self.settle(now);
     }
 
-    /// Whether it is one with capsules.
-    fn guard_stream(&mut self, stream: &CallStream, event: &StreamEvent, now: Instant) -> bool {
-        let fed = self.resources.guard.fed(stream);
-        if fed.is_none() && !self.resources.guard.is_incoming(stream) {
-            return false;
-        }
-        match (event, fed) {
-            (StreamEvent::Message(message), _) => match &message.kind {
-                Some(Kind::Guard(guard)) => self.handle_guard(stream, guard.clone(), now),
-                _ => self.resources.counters.refuse(Refusal::BadPeerMessage),
-            },
-            (StreamEvent::Closed | StreamEvent::Failed, Some(guardian)) => {
-                self.feed_lost(&guardian, now);
-            }
-            (StreamEvent::Closed | StreamEvent::Failed, None) => {
-                self.resources.guard.incoming_lost(stream);
-            }
-            (StreamEvent::Opened, _) => {}
-        }
-        true
-    }
-
     /// The first message of a stream is a setup, capsules or a call that goes on, and only a peer's
     /// stream has one.
     fn first(&mut self, stream: CallStream, kind: Option<Kind>, now: Instant) {
@@ -64,9 +42,11 @@ impl Pop {
         let resources = &mut self.resources;
         let setup = match kind {
             Some(Kind::Setup(setup)) => *setup,
-            Some(Kind::Rejoin(rejoin)) => return self.rejoined(stream, &rejoin, now),
+            Some(Kind::Rejoin(rejoin)) => {
+                return self.takeover().handle_rejoin(stream, &rejoin, now);
+            }
             Some(Kind::Guard(GuardMessage { kind: Some(Guarding::Open(open)) })) => {
-                return self.guard_opened(stream, open);
+                return self.takeover().accept_feed(stream, open);
             }
             // Crossed the end of a call that left here.
             Some(
@@ -103,7 +83,7 @@ impl Pop {
         let back = Link::Remote(stream);
         let begin = Begin { key, back, leg, peer_leg: None, call_id, setup };
         match Call::egress(begin, resources, now) {
-            Some(call) => self.keep(key, Box::new(call)),
+            Some(call) => self.keep(Box::new(call)),
             None => resources.index.forget(key),
         }
     }

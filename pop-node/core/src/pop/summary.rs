@@ -3,9 +3,11 @@
 use proto::id::{CallId, PopId, TrunkId};
 use proto::time::Instant;
 
-use super::{Guardian, Obstacle, Pop};
+use super::Pop;
 use crate::call::{Call, Phase};
+use crate::health::TrunkHealth;
 use crate::resources::{CallTimeline, CdrRole};
+use crate::takeover::{Guardian, Obstacle};
 
 /// A call as operators see it.
 #[derive(Debug, Clone, PartialEq)]
@@ -39,7 +41,7 @@ pub struct CallGuard {
     pub guardians: Vec<Guardian>,
     /// The POP that had it before.
     pub moved_from: Option<PopId>,
-    /// Its peer is still being called over.
+    /// Its peer is still being re-INVITEd.
     pub arriving: bool,
     /// Its other half is out of reach.
     pub orphan: bool,
@@ -61,7 +63,7 @@ pub struct GuardFigures {
 impl Pop {
     /// All calls, oldest first; a local call once.
     pub fn calls(&self) -> Vec<CallSummary> {
-        self.halves().map(|call| summary(self, call)).collect()
+        self.calls.distinct().map(|call| summary(self, call)).collect()
     }
 
     /// What the legs of a call at this POP received over time, also if it ended lately.
@@ -77,13 +79,23 @@ impl Pop {
 
     /// Guarding in figures.
     pub fn guarding(&self) -> GuardFigures {
-        let (held, held_bytes) = self.resources.guard.wards();
-        GuardFigures { held, held_bytes, unguarded: self.resources.guard.unguarded() }
+        let (held, held_bytes) = self.guard.count_held();
+        GuardFigures { held, held_bytes, unguarded: self.guard.unguarded() }
+    }
+
+    /// What this POP knows of a trunk's addresses.
+    pub fn trunk_health(&self, trunk: &TrunkId, now: Instant) -> TrunkHealth {
+        self.resources.health.report(trunk, now)
+    }
+
+    /// The same of all trunks that it watches.
+    pub fn watched_trunks(&self, now: Instant) -> Vec<(TrunkId, TrunkHealth)> {
+        self.resources.health.trunks().map(|id| (id.clone(), self.trunk_health(id, now))).collect()
     }
 }
 
 fn summary(pop: &Pop, call: &Call) -> CallSummary {
-    let guardians = pop.guardians_of(call);
+    let guardians = pop.guard.guardians_of(call, &pop.calls, &pop.resources);
     let record = &call.half.record;
     CallSummary {
         call_id: call.half.call_id,
@@ -95,7 +107,7 @@ fn summary(pop: &Pop, call: &Call) -> CallSummary {
         started: record.started,
         answered: record.answered,
         guard: CallGuard {
-            obstacle: pop.obstacle(call, &guardians),
+            obstacle: pop.guard.obstacle(call, &pop.calls, &pop.resources, &guardians),
             guardians,
             moved_from: record.moved_from.clone(),
             arriving: call.is_moving(),

@@ -132,7 +132,7 @@ pub struct Limits {
     pub max_calls: usize,
     /// SIP transactions; each costs about 3 KiB.
     pub max_transactions: usize,
-    /// Peers of calls of a lost POP that are called over, for each trunk and second: carriers take
+    /// Peers of calls of a lost POP that are re-INVITEd, for each trunk and second: carriers take
     /// only so many re-INVITEs.
     pub takeover_rate: u32,
 }
@@ -144,6 +144,11 @@ impl Limits {
         let usual = Self::default();
         let scaled = max_calls.saturating_mul(usual.max_transactions / usual.max_calls);
         Self { max_calls, max_transactions: scaled.max(usual.max_transactions), ..usual }
+    }
+
+    /// The time between two re-INVITEs to one carrier.
+    pub(crate) fn reinvite_gap(&self) -> Duration {
+        Duration::from_secs(1) / self.takeover_rate.max(1)
     }
 }
 

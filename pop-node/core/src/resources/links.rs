@@ -2,9 +2,10 @@
 
 use proto::call::call_message::Kind;
 use proto::call::{CallMessage, CallReject, CallSetup};
-use proto::id::{CallId, LegId, PopId};
+use proto::id::{CallId, Epoch, LegId, PopId};
 
 use super::{CallKey, CallStream, Handle, Initiator, LinkState, PopCommand, Resources};
+use crate::view::View;
 
 /// How to reach the other half.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -109,4 +110,10 @@ impl Resources {
     pub(crate) fn poll_mail(&mut self) -> Option<Mail> {
         self.mail.pop_front()
     }
+}
+
+/// Is the process of this registration lost, as far as the view knows?
+pub(crate) fn is_lost(view: &View, pop: &PopId, epoch: Epoch) -> bool {
+    view.pop(pop)
+        .is_none_or(|known| known.epoch > epoch.0 || (known.epoch == epoch.0 && known.fenced))
 }

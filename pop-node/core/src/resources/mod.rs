@@ -31,7 +31,6 @@ use self::records::Records;
 use self::tls::Handshakes;
 use crate::health::Health;
 use crate::media::MediaCommand;
-use crate::pop::guard::{Arrivals, Guard, Heirlooms};
 use crate::random::splitmix;
 use crate::route::{Router, Sample};
 use crate::sip::digest::Credentials;
@@ -46,7 +45,7 @@ pub use config::{Advertise, Heritage, Limits, MediaAddresses, PopConfig, Secret,
 pub use counters::{PopCounters, Refusal};
 pub(crate) use ids::CallKey;
 pub(crate) use index::Handle;
-pub(crate) use links::{Begin, Link, Mail};
+pub(crate) use links::{Begin, Link, Mail, is_lost};
 pub use records::{CallTimeline, Called, Cdr, CdrRole, Details, EndCause, LegTimeline, Which};
 pub(crate) use records::{Record, sip_side};
 pub use tls::TlsPeer;
@@ -77,13 +76,7 @@ pub(crate) struct Resources {
     links: BTreeMap<PopId, LinkState>,
     pub(crate) index: Index,
     pub(crate) records: Records,
-    pub(crate) guard: Guard,
-    /// POPs whose addresses we have.
-    pub(crate) heirlooms: Heirlooms,
-    /// Halves that were taken over, or could not be.
-    pub(crate) arrivals: Arrivals,
-    /// Halves whose peers answer nothing, until the POP returns to its shell.
-    pub(crate) unanswered: Vec<CallKey>,
+
     pub(crate) farewells: Farewells,
     pub(crate) counters: PopCounters,
     commands: VecDeque<PopCommand>,
@@ -95,10 +88,6 @@ pub(crate) struct Resources {
     /// A newer process has our name.
     fenced: bool,
 }
-
-/// Halves of other POPs guarded here, for each call this one may have: two of its own calls, and as
-/// many of those that have another POP.
-const WARDS_PER_CALL: usize = 4;
 
 fn ports(config: &PopConfig) -> Ports {
     if config.media_shared {
@@ -129,10 +118,7 @@ impl Resources {
             links: BTreeMap::new(),
             index: Index::default(),
             records: Records::new(config.timing.report_limit),
-            guard: Guard::new(config.limits.max_calls.saturating_mul(WARDS_PER_CALL)),
-            heirlooms: Heirlooms::new(),
-            arrivals: Arrivals::new(),
-            unanswered: Vec::new(),
+
             farewells: Farewells::new(),
             counters: PopCounters::default(),
             commands: VecDeque::new(),

@@ -70,8 +70,8 @@ impl Inviting {
                         self.provisional(&response, turn);
                         State::Inviting(self)
                     }
-                    200..=299 => self.answered(&response, turn),
-                    _ => self.refused(&response, turn),
+                    200..=299 => self.handle_answer(&response, turn),
+                    _ => self.handle_refusal(&response, turn),
                 }
             }
             Input::Sip(SipInput::Response { tx, response })
@@ -159,7 +159,7 @@ impl Inviting {
         turn.half.media(agreed, agreed.codec)
     }
 
-    fn answered(mut self: Box<Self>, response: &Response, turn: &mut Turn<'_>) -> State {
+    fn handle_answer(mut self: Box<Self>, response: &Response, turn: &mut Turn<'_>) -> State {
         // From now on, further answers to this INVITE are strays.
         turn.resources.index.remove(&Handle::Client(self.tx));
         let Ok(mut dialog) = Dialog::uac(&self.request, response) else {
@@ -196,7 +196,7 @@ impl Inviting {
         State::Talking(Box::new(session))
     }
 
-    fn refused(mut self: Box<Self>, response: &Response, turn: &mut Turn<'_>) -> State {
+    fn handle_refusal(mut self: Box<Self>, response: &Response, turn: &mut Turn<'_>) -> State {
         turn.resources.index.remove(&Handle::Client(self.tx));
         self.forks.end();
         if matches!(response.status, 401 | 407)

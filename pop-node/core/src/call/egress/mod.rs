@@ -30,8 +30,9 @@ use super::{
     Begun, Half, Input, Leg, LinkInput, MediaInput, Opening, Side, SipInput, State, Turn, media,
 };
 use crate::codec::Codec;
-use crate::pop::guard::is_lost;
-use crate::resources::{Begin, Details, EndCause, Handle, Link, Record, Refusal, Resources};
+use crate::resources::{
+    Begin, Details, EndCause, Handle, Link, Record, Refusal, Resources, is_lost,
+};
 use crate::sdp::offer_answer::Description;
 use crate::sip::answers::plain;
 use crate::sip::{

@@ -45,7 +45,7 @@ impl Hunt {
         let Some(attempt) = &self.ways.attempt else { return self.next(turn) };
         self.cancel_far(turn);
         if self.silence_limit.is_some() {
-            return self.failed(EndCause::Unreachable, 408, turn);
+            return self.fail_candidate(EndCause::Unreachable, 408, turn);
         }
         let options = failover::options(turn.resources.view.trunk(&attempt.candidate.trunk));
         let is_urgent = self.is_urgent(turn.half);
@@ -54,12 +54,12 @@ impl Hunt {
             if !is_urgent {
                 self.candidates.retain(|way| way.trunk != attempt.candidate.trunk);
             }
-            return self.failed(EndCause::RingTimeout, 480, turn);
+            return self.fail_candidate(EndCause::RingTimeout, 480, turn);
         }
         self.refuse(EndCause::RingTimeout, 480, turn)
     }
 
-    pub(super) fn rejected(
+    pub(super) fn handle_reject(
         mut self: Box<Self>,
         mut reject: CallReject,
         turn: &mut Turn<'_>,
@@ -79,14 +79,14 @@ impl Hunt {
         if lacks_codec || cause != EndCause::Rejected {
             // It is not the trunk that says so, so its options have no say.
             let cause = if status == 488 { EndCause::Rejected } else { cause };
-            return self.failed(cause, status, turn);
+            return self.fail_candidate(cause, status, turn);
         }
         let has_rung = attempt.ringing.has_rung(turn.now);
         let call = Circumstances { has_rung, is_urgent };
         let options = failover::options(turn.resources.view.trunk(&attempt.candidate.trunk));
         if failover::leads_on(&reject, call, options) {
             attempt.refusal = Some(reject);
-            return self.failed(EndCause::Rejected, status, turn);
+            return self.fail_candidate(EndCause::Rejected, status, turn);
         }
         let caller = failover::options(turn.resources.view.trunk(&turn.half.leg.trunk));
         let status = failover::status_for_caller(EndCause::Rejected, status, caller);

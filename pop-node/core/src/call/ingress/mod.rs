@@ -207,24 +207,24 @@ impl Hunt {
                 self.progress(&progress, turn);
                 State::Hunting(self)
             }
-            Input::Far(Kind::Answer(answer)) => self.answered(&answer, turn),
-            Input::Far(Kind::Reject(reject)) => self.rejected(reject, turn),
+            Input::Far(Kind::Answer(answer)) => self.handle_answer(&answer, turn),
+            Input::Far(Kind::Reject(reject)) => self.handle_reject(reject, turn),
             Input::Far(Kind::Bye(bye)) => {
                 turn.drop_link();
                 if self.reliable.as_ref().is_some_and(Reliable::holds_answer) {
                     // Hung up before the caller heard that it was answered.
                     return self.refuse(turn.half.far_ended(&bye), 480, turn);
                 }
-                self.failed(EndCause::Rejected, status(bye.status, 503), turn)
+                self.fail_candidate(EndCause::Rejected, status(bye.status, 503), turn)
             }
             Input::Link(LinkInput::Lost) => {
                 turn.drop_link();
-                self.failed(EndCause::Unreachable, 503, turn)
+                self.fail_candidate(EndCause::Unreachable, 503, turn)
             }
             Input::Far(_) => {
                 turn.resources.counters.refuse(Refusal::BadPeerMessage);
                 self.cancel_far(turn);
-                self.failed(EndCause::Rejected, 502, turn)
+                self.fail_candidate(EndCause::Rejected, 502, turn)
             }
             Input::Shutdown => {
                 self.cancel_far(turn);
@@ -280,7 +280,7 @@ impl Hunt {
                 turn.respond(tx, plain(request, 500));
                 State::Hunting(self)
             }
-            Method::Prack => self.pracked(tx, request, turn),
+            Method::Prack => self.handle_prack(tx, request, turn),
             Method::Update => {
                 let response = self.update(request, turn);
                 turn.respond(tx, response);
@@ -310,7 +310,7 @@ impl Hunt {
         self.ring(status, progress.media.as_ref(), turn);
     }
 
-    fn answered(mut self: Box<Self>, answer: &CallAnswer, turn: &mut Turn<'_>) -> State {
+    fn handle_answer(mut self: Box<Self>, answer: &CallAnswer, turn: &mut Turn<'_>) -> State {
         if let Some(reliable) = self.reliable.as_mut().filter(|reliable| reliable.is_waiting()) {
             self.silence_limit = None;
             self.ways.note_progress(200, turn.now);
@@ -321,7 +321,7 @@ impl Hunt {
         let Some(far) = FarMedia::of(&media, None) else {
             turn.resources.counters.refuse(Refusal::BadPeerMessage);
             turn.part_with_bye(502, "answer without media");
-            return self.failed(EndCause::Rejected, 502, turn);
+            return self.fail_candidate(EndCause::Rejected, 502, turn);
         };
         turn.resources.counters.calls_answered += 1;
         turn.half.record.answered = Some(turn.now);
@@ -358,7 +358,12 @@ impl Hunt {
     }
 
     /// This candidate is lost; the link is closed already.
-    fn failed(mut self: Box<Self>, cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
+    fn fail_candidate(
+        mut self: Box<Self>,
+        cause: EndCause,
+        status: u16,
+        turn: &mut Turn<'_>,
+    ) -> State {
         turn.resources.counters.candidates_failed += 1;
         let caller = failover::options(turn.resources.view.trunk(&turn.half.leg.trunk));
         self.failure = (cause, failover::status_for_caller(cause, status, caller));

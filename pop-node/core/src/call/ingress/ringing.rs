@@ -107,7 +107,7 @@ impl Hunt {
         response
     }
 
-    pub(super) fn pracked(
+    pub(super) fn handle_prack(
         mut self: Box<Self>,
         tx: ServerTx,
         prack: &Request,
@@ -116,7 +116,7 @@ impl Hunt {
         let held = self
             .reliable
             .as_mut()
-            .and_then(|r| r.acknowledged(self.tx, &self.request, prack, turn.resources));
+            .and_then(|r| r.accept_prack(self.tx, &self.request, prack, turn.resources));
         let Some(held) = held else {
             turn.respond(tx, plain(prack, 481));
             return State::Hunting(self);
@@ -132,7 +132,7 @@ impl Hunt {
         };
         turn.respond(tx, response);
         match held {
-            Some(Held::Answer(answer)) => self.answered(&answer, turn),
+            Some(Held::Answer(answer)) => self.handle_answer(&answer, turn),
             Some(Held::Progress(progress)) => {
                 self.progress(&progress, turn);
                 State::Hunting(self)

@@ -135,7 +135,7 @@ impl Leg {
     }
 
     /// The regular report.
-    pub(crate) fn measured(&mut self, report: Box<QualityReport>) {
+    pub(crate) fn note_report(&mut self, report: Box<QualityReport>) {
         report.add_to(&mut self.timeline, &mut self.hop);
         self.quality = Some(report);
     }
@@ -324,7 +324,12 @@ impl Leg {
     }
 
     /// Back to addresses of our own, of which the peer knows nothing yet.
-    pub(super) fn go_home(&mut self, dialog: &Dialog, resources: &mut Resources, now: Instant) {
+    pub(super) fn return_to_own_address(
+        &mut self,
+        dialog: &Dialog,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
         let home = resources.flow_to(&self.trunk, self.flow.transport, self.flow.remote);
         let Some(home) = home.filter(|_| std::mem::take(&mut self.away)) else { return };
         self.flow = Flow { local: home.local, ..self.flow };
@@ -337,7 +342,7 @@ impl Leg {
     }
 
     /// The session goes on with what the peer said at the POP before; false if that cannot be.
-    pub(super) fn go_on(
+    pub(super) fn resume_in_place(
         &mut self,
         theirs: RemoteMedia,
         codec: Codec,
@@ -400,7 +405,7 @@ impl Leg {
 
     /// The same request with credentials and the next CSeq (RFC 3261 §22.2); `None` if we have no
     /// credentials for this challenge.
-    pub(crate) fn authorized(
+    pub(crate) fn authorize(
         &self,
         request: &Request,
         challenge: &Response,
@@ -421,7 +426,7 @@ pub(super) fn credentials(trunk: &Trunk) -> Option<Credentials> {
     Some(Credentials { username: auth.username.clone(), password: auth.password.clone() })
 }
 
-/// See [`Leg::authorized`].
+/// See [`Leg::authorize`].
 pub(super) fn authorize(
     request: &Request,
     challenge: &Response,

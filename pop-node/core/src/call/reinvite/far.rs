@@ -4,7 +4,7 @@ use super::*;
 
 impl Session {
     /// The other half's peer wants other media: re-INVITE ours.
-    pub(in crate::call) fn update(&mut self, media: Media, turn: &mut Turn<'_>) {
+    pub(in crate::call) fn offer_update(&mut self, media: Media, turn: &mut Turn<'_>) {
         let codecs = media::codecs(&media);
         if codecs.is_empty() {
             turn.resources.counters.refuse(Refusal::BadPeerMessage);
@@ -66,7 +66,7 @@ impl Session {
     }
 
     /// A response to our re-INVITE.
-    pub(in crate::call) fn response(
+    pub(in crate::call) fn handle_reinvite_response(
         mut self: Box<Self>,
         tx: ClientTx,
         response: &Response,
@@ -83,9 +83,9 @@ impl Session {
             return State::Talking(self);
         };
         match response.status {
-            200..=299 => return self.reinvited(&invite, response, turn),
-            status if invite.draft.calls_over && !matches!(status, 401 | 407 | 422) => {
-                return self.not_called_over(response, turn);
+            200..=299 => return self.accept_reinvite_answer(&invite, response, turn),
+            status if invite.draft.moves_peer && !matches!(status, 401 | 407 | 422) => {
+                return self.handle_move_refusal(response, turn);
             }
             // The dialog is gone at the peer (RFC 3261 §12.2.1.2).
             408 | 481 => {
@@ -103,14 +103,14 @@ impl Session {
                         let draft = Draft { request, retries, ..invite.draft };
                         self.invite(draft, turn);
                     }
-                    None if invite.draft.calls_over => {
-                        return self.not_called_over(response, turn);
+                    None if invite.draft.moves_peer => {
+                        return self.handle_move_refusal(response, turn);
                     }
                     None => invite.draft.fail(488, turn),
                 }
             }
-            401 | 407 | 422 if invite.draft.calls_over => {
-                return self.not_called_over(response, turn);
+            401 | 407 | 422 if invite.draft.moves_peer => {
+                return self.handle_move_refusal(response, turn);
             }
             401 | 407 | 422 => invite.draft.fail(488, turn),
             status => invite.draft.fail(status, turn),
@@ -118,7 +118,7 @@ impl Session {
         State::Talking(self)
     }
 
-    fn reinvited(
+    fn accept_reinvite_answer(
         mut self: Box<Self>,
         invite: &Invite,
         response: &Response,
@@ -129,7 +129,7 @@ impl Session {
         let flow = turn.dialog_flow(&self.dialog);
         turn.resources.endpoint.send_ack(invite.tx, self.dialog.ack(cseq), flow, turn.now);
         self.liveness.agree(Terms::as_client(&response.headers), turn);
-        let refreshes = invite.draft.media.is_none() && !invite.draft.calls_over;
+        let refreshes = invite.draft.media.is_none() && !invite.draft.moves_peer;
         if refreshes && response.body.is_empty() {
             // A refresh: not what RFC 3264 §4 asks for, but nothing is to change.
             return State::Talking(self);
@@ -145,11 +145,11 @@ impl Session {
         };
         let Some(wanted) = &invite.draft.media else {
             let before = before.as_ref().map(|before| before.direction);
-            let before = if invite.draft.calls_over {
+            let before = if invite.draft.moves_peer {
                 if let Some(far) = turn.half.far {
                     turn.connect(far);
                 }
-                self.arrived(turn)
+                self.finish_move(turn)
             } else {
                 before
             };
@@ -173,7 +173,7 @@ impl Session {
         State::Talking(self)
     }
 
-    pub(in crate::call) fn reinvite_failed(
+    pub(in crate::call) fn handle_reinvite_failure(
         mut self: Box<Self>,
         failed: ClientTx,
         reason: FailReason,
@@ -190,8 +190,8 @@ impl Session {
             return State::Talking(self);
         };
         let mut draft = invite.draft;
-        if draft.calls_over {
-            return self.call_over_failed(reason, turn);
+        if draft.moves_peer {
+            return self.handle_move_failure(reason, turn);
         }
         if reason == FailReason::Transport && !draft.moved && turn.reconnect(&self.dialog) {
             self.dialog.renumber(&mut draft.request);
@@ -204,16 +204,16 @@ impl Session {
     }
 
     /// The deadline of the exchange came.
-    pub(in crate::call) fn timeout(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
+    pub(in crate::call) fn expire_exchange(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         match std::mem::replace(&mut self.exchange, Exchange::Idle) {
             Exchange::AwaitingFar { then, .. } => {
                 self.drop_offer(then, 500, turn.resources, turn.now);
                 State::Talking(self)
             }
             // Answered only provisionally for so long: nobody knows what the peer thinks.
-            Exchange::Inviting { invite, .. } if invite.draft.calls_over => {
+            Exchange::Inviting { invite, .. } if invite.draft.moves_peer => {
                 turn.abandon(invite.tx);
-                self.call_over_failed(FailReason::Timeout, turn)
+                self.handle_move_failure(FailReason::Timeout, turn)
             }
             Exchange::Inviting { invite, .. } => {
                 turn.abandon(invite.tx);

@@ -92,7 +92,7 @@ pub(crate) struct Draft {
     /// Sent over a new connection already.
     moved: bool,
     /// Calls the peer over to this POP.
-    calls_over: bool,
+    moves_peer: bool,
 }
 
 #[derive(Debug)]
@@ -162,12 +162,12 @@ impl Then {
 
 impl Draft {
     fn new(request: Request, media: Option<Media>) -> Self {
-        Self { request, media, retries: 0, moved: false, calls_over: false }
+        Self { request, media, retries: 0, moved: false, moves_peer: false }
     }
 
     /// Calls the peer over to this POP.
     pub(super) fn of_move(request: Request) -> Self {
-        Self { calls_over: true, ..Self::new(request, None) }
+        Self { moves_peer: true, ..Self::new(request, None) }
     }
 
     /// The update it was for, if any, came to nothing.

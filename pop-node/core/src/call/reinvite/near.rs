@@ -5,7 +5,7 @@ use crate::sip::answers::ALLOW;
 
 impl Session {
     /// A re-INVITE of the near peer.
-    pub(in crate::call) fn invited(
+    pub(in crate::call) fn handle_reinvite(
         mut self: Box<Self>,
         tx: ServerTx,
         request: &Request,
@@ -51,12 +51,17 @@ impl Session {
                 let body = turn.half.leg.offer(full_offer(turn.half, self.wish));
                 self.accept(&asked, body, true, turn);
             }
-            Ok(Some(offer)) => self.offered(asked, offer, turn),
+            Ok(Some(offer)) => self.handle_offer(asked, offer, turn),
         }
         State::Talking(self)
     }
 
-    fn offered(&mut self, asked: Asked, Offer { description, remote }: Offer, turn: &mut Turn<'_>) {
+    fn handle_offer(
+        &mut self,
+        asked: Asked,
+        Offer { description, remote }: Offer,
+        turn: &mut Turn<'_>,
+    ) {
         let changes = turn
             .half
             .leg
@@ -87,7 +92,7 @@ impl Session {
     }
 
     fn accept(&mut self, asked: &Asked, body: bytes::Bytes, offered: bool, turn: &mut Turn<'_>) {
-        let mut response = self.refreshed_by_peer(&asked.request, turn);
+        let mut response = self.accept_refresh(&asked.request, turn);
         response.set_body(SDP, body);
         turn.respond(asked.tx, response);
         self.exchange = match asked.request.method {
@@ -101,7 +106,7 @@ impl Session {
 
     /// 200 to an INVITE or UPDATE of the peer, with the session timer it agrees on anew
     /// (RFC 4028 §9). An UPDATE without a body is that and no more.
-    pub(in crate::call) fn refreshed_by_peer(
+    pub(in crate::call) fn accept_refresh(
         &mut self,
         request: &Request,
         turn: &mut Turn<'_>,
@@ -117,7 +122,7 @@ impl Session {
     }
 
     /// The other half answered an update of ours.
-    pub(in crate::call) fn updated(&mut self, answer: &Media, turn: &mut Turn<'_>) {
+    pub(in crate::call) fn handle_update_answer(&mut self, answer: &Media, turn: &mut Turn<'_>) {
         let then = match std::mem::replace(&mut self.exchange, Exchange::Idle) {
             Exchange::AwaitingFar { then, .. } => then,
             other => {
@@ -148,7 +153,7 @@ impl Session {
         }
     }
 
-    pub(in crate::call) fn update_rejected(
+    pub(in crate::call) fn handle_update_reject(
         &mut self,
         status: u16,
         resources: &mut Resources,
@@ -173,7 +178,7 @@ impl Session {
     }
 
     /// The near peer cancelled its re-INVITE.
-    pub(in crate::call) fn cancelled(
+    pub(in crate::call) fn handle_cancel(
         &mut self,
         cancelled: ServerTx,
         resources: &mut Resources,
@@ -188,7 +193,7 @@ impl Session {
     }
 
     /// The near peer acknowledged our 2xx.
-    pub(in crate::call) fn acknowledged(
+    pub(in crate::call) fn handle_ack(
         mut self: Box<Self>,
         acknowledged: ServerTx,
         ack: &Request,

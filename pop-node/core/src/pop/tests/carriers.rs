@@ -8,7 +8,8 @@ use super::numbers;
 use super::script::act;
 use super::world::World;
 use crate::media::Lane;
-use crate::pop::{Accepted, CallGuard, Obstacle};
+use crate::pop::CallGuard;
+use crate::takeover::{Accepted, Obstacle};
 use crate::view::ViewUpdate;
 
 /// All POPs hear that Alice's trunk names another one.

@@ -12,7 +12,7 @@ use proto::time::{Duration, Instant};
 
 use super::script::act;
 use super::world::World;
-use crate::call::{Kept, Name, Side};
+use crate::call::{Custody as _, Name, RestoredHalf, Side};
 use crate::resources::{CallStream, Initiator, PopCommand, Refusal, StreamEvent};
 
 /// Alice talks to Carol: a half at fra1, one at sin1.
@@ -87,7 +87,7 @@ fn a_half_is_said_in_little_and_read_as_it_was() {
     let capsule = capsule(&world, "fra1");
     assert!(capsule.encoded_len() < 1_200, "{} bytes", capsule.encoded_len());
     let later = world.now + Duration::from_secs(10);
-    let kept = Kept::read(capsule.clone(), later).unwrap();
+    let kept = RestoredHalf::read(capsule.clone(), later).unwrap();
     assert_eq!(kept.name, Name::read(capsule.half.as_ref()).unwrap());
     // Told 10 s later by another clock: as old as it was when it was said.
     let age = |at: Instant, from: Instant| at.since(from);
@@ -126,7 +126,7 @@ fn damaged_and_oversized_capsules_are_refused_and_said_to_be() {
     assert_eq!(refused, count + 1);
 }
 
-/// What was on its way for long, or comes from a POP that never had the half: Alice is called over as she was.
+/// What was on its way for long, or comes from a POP that never had the half: Alice is re-INVITEd as she was.
 #[test]
 fn a_capsule_gives_way_to_a_newer_one_of_its_own_pop_only() {
     let mut world = talking();
@@ -182,7 +182,7 @@ fn who_is_not_registered_says_of_no_call_that_it_is_over() {
     let rejoin = Kind::Rejoin(CallRejoin { call_id, epoch: 1, ..CallRejoin::default() });
     let said = says(&mut world, &stream(907), rejoin.clone());
     assert!(matches!(said.as_slice(), [Kind::Bye(_)]), "{said:?}");
-    world.pop(&sin1).resources.guard.registered = false;
+    world.pop(&sin1).guard.registered = false;
     assert_eq!(says(&mut world, &stream(908), rejoin), []);
 }
 
@@ -216,14 +216,14 @@ fn both_halves_of_a_call_come_when_one_is_asked_for() {
     let mut world = after("alice calls +4930901820 pcmu\nbob answers pcmu\nalice acks\nwait 1s\n");
     let names = world.pops[&fra1].calls.values().map(|call| Name::of(&call.half));
     let bob = names.into_iter().find(|name| name.side == Side::Egress).unwrap();
-    let s = world.pop(&sin1).resources.guard.incoming_of(&fra1).unwrap();
+    let s = world.pop(&sin1).guard.incoming_of(&fra1).unwrap();
     let handover =
         |name: Name| Guarding::Handover(Handover { half: Some(name.write()), within_ms: 0 });
     hears(&mut world, &s, handover(bob));
-    assert_eq!(world.pops[&sin1].calls.len(), 2);
+    assert_eq!(world.pops[&sin1].calls.values().count(), 2);
     // And when it is, nothing new happens.
     assert_eq!(hears(&mut world, &s, handover(bob.other())), []);
-    assert_eq!(world.pops[&sin1].calls.len(), 2);
+    assert_eq!(world.pops[&sin1].calls.values().count(), 2);
 }
 
 /// Alice followed, Bob has not yet: who asks for her half again must keep it, for he may refuse.
@@ -236,7 +236,7 @@ fn a_half_whose_other_one_is_on_its_way_is_not_said_to_be_here() {
     );
     let names = world.pops[&fra1].calls.values().map(|call| Name::of(&call.half));
     let alice = names.into_iter().find(|name| name.side == Side::Ingress).unwrap();
-    let s = world.pop(&sin1).resources.guard.incoming_of(&fra1).unwrap();
+    let s = world.pop(&sin1).guard.incoming_of(&fra1).unwrap();
     let again = Guarding::Handover(Handover { half: Some(alice.write()), within_ms: 0 });
     assert_eq!(hears(&mut world, &s, again), []);
 }
@@ -275,7 +275,7 @@ fn an_heir_leaves_a_half_to_whoever_guards_both() {
         act(&mut world, &["dies", "iad1"]).unwrap();
         // Another process of fra1 is there, and would be the third guardian.
         act(&mut world, &["returns", "fra1"]).unwrap();
-        let calls = |world: &World| world.pops[&sin1].calls.len();
+        let calls = |world: &World| world.pops[&sin1].calls.values().count();
         let before = calls(&world);
         act(&mut world, &["lost", "iad1"]).unwrap();
         assert_eq!(before - calls(&world), usize::from(left), "{}", world.trace);
@@ -293,7 +293,7 @@ fn an_heir_that_cannot_take_a_half_tells_the_other_one() {
         );
         world.pop(&PopId::new("iad1").unwrap()).resources.config.sip.clear();
         if !is_known {
-            world.pop(&PopId::new("sin1").unwrap()).resources.guard.held.clear();
+            world.pop(&PopId::new("sin1").unwrap()).guard.held.clear();
         }
         act(&mut world, &["lost", "fra1"]).unwrap();
         world.wait(Duration::from_millis(50));
@@ -310,9 +310,9 @@ fn what_is_not_said_again_is_over() {
     let sin1 = PopId::new("sin1").unwrap();
     let s = stream(905);
     hears(&mut world, &s, Guarding::Open(GuardOpen { epoch: 1 }));
-    assert!(world.pop(&sin1).resources.guard.holds(name), "kept until all is said");
+    assert!(world.pop(&sin1).guard.holds(name), "kept until all is said");
     hears(&mut world, &s, Guarding::Synced(proto::call::GuardSynced {}));
-    assert!(!world.pop(&sin1).resources.guard.holds(name));
+    assert!(!world.pop(&sin1).guard.holds(name));
 }
 
 /// As the POP's process sleeps through a verdict against another: it does not act before it knows
@@ -335,11 +335,11 @@ fn an_emergency_call_does_not_wait_for_others_of_its_trunk() {
     let mut world = talking();
     let mut capsule = capsule(&world, "fra1");
     let now = world.now;
-    let kept = Kept::read(capsule.clone(), now).unwrap();
+    let kept = RestoredHalf::read(capsule.clone(), now).unwrap();
     capsule.record.as_mut().unwrap().to = "+41112".to_owned();
-    let urgent = Kept::read(capsule, now).unwrap();
+    let urgent = RestoredHalf::read(capsule, now).unwrap();
     let pop = world.pop(&PopId::new("sin1").unwrap());
-    let at = [&kept, &kept, &urgent, &kept].map(|kept| pop.pace(kept, now).since(now));
+    let at = [&kept, &kept, &urgent, &kept].map(|kept| pop.takeover().pace(kept, now).since(now));
     assert_eq!(at, [0, 5, 0, 15].map(Duration::from_millis));
 }
 
@@ -388,7 +388,7 @@ proptest! {
         if cut.index(4) == 0 {
             bytes.truncate(cut.index(bytes.len()));
         }
-        let read = Capsule::decode(bytes.as_slice()).ok().and_then(|c| Kept::read(c, now));
+        let read = Capsule::decode(bytes.as_slice()).ok().and_then(|c| RestoredHalf::read(c, now));
         if read.is_none() {
             return Ok(());
         }

@@ -8,7 +8,7 @@ use proto::time::Duration;
 use super::guarding::{capsule, hears, talking};
 use super::script::{act, play};
 use super::world::World;
-use crate::call::Kept;
+use crate::call::RestoredHalf;
 
 fn play_on(world: &mut World, acts: &[&str]) {
     for line in acts {
@@ -31,7 +31,7 @@ fn only_a_pop_that_is_well_is_asked() {
     }
 }
 
-/// The carrier takes only so many re-INVITEs a second: who would be called over when the call is over already
+/// The carrier takes only so many re-INVITEs a second: who would be re-INVITEd when the call is over already
 /// is not, and its POP hears so at once. That of a drained POP can wait.
 #[test]
 fn a_half_that_would_come_too_late_is_not_taken() {
@@ -39,16 +39,16 @@ fn a_half_that_would_come_too_late_is_not_taken() {
     let mut world = talking();
     let (capsule, now) = (capsule(&world, "fra1"), world.now);
     let half = capsule.half.clone();
-    let kept = Kept::read(capsule, now).unwrap();
+    let kept = RestoredHalf::read(capsule, now).unwrap();
     for _ in 0..1_500 {
-        world.pop(&sin1).pace(&kept, now);
+        world.pop(&sin1).takeover().pace(&kept, now);
     }
-    let s = world.pop(&sin1).resources.guard.incoming_of(&fra1).unwrap();
+    let s = world.pop(&sin1).guard.incoming_of(&fra1).unwrap();
     let asked = |within_ms| Guarding::Handover(Handover { half: half.clone(), within_ms });
     let said = hears(&mut world, &s, asked(8_000));
     assert!(matches!(said.as_slice(), [Guarding::Taken(taken)] if taken.status == 404), "{said:?}");
     assert_eq!(hears(&mut world, &s, asked(0)), []);
-    assert_eq!(world.pops[&sin1].calls.len(), 2);
+    assert_eq!(world.pops[&sin1].calls.values().count(), 2);
 }
 
 /// Nothing leaves for Alice at all, which her POP knows before a guardian has heard that it asked her.

@@ -119,7 +119,7 @@ fn stop(world: &mut World, word: &str, pop: &str) -> Option<()> {
         "unheard" => world.pop(&id).handle_lease(now + Duration::from_millis(1), now),
         // SIGTERM without time to drain and without a control plane.
         _ => {
-            world.pop(&id).resources.guard.last_lease = None;
+            world.pop(&id).guard.last_lease = None;
             world.pop(&id).stop(Duration::ZERO, now);
         }
     }

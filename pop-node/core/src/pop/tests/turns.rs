@@ -9,7 +9,7 @@ use proto::time::Duration;
 use super::guarding::{after, capsule, hears};
 use super::script::act;
 use super::world::World;
-use crate::call::Kept;
+use crate::call::RestoredHalf;
 
 /// Alice talks to Carol: a half at fra1, one at sin1.
 const TALK: &str = "alice calls +6561234567 pcmu\nwait 50ms\ncarol answers pcmu\nwait 50ms\n\
@@ -29,11 +29,11 @@ fn all(world: &mut World, acts: &[&str]) {
 /// So many of Alice's trunk come before her at sin1, five a second.
 fn behind(world: &mut World, others: u32) {
     let now = world.now;
-    let kept = Kept::read(capsule(world, "fra1"), now).unwrap();
+    let kept = RestoredHalf::read(capsule(world, "fra1"), now).unwrap();
     let sin1 = world.pop(&pop("sin1"));
     sin1.resources.config.limits.takeover_rate = 5;
     for _ in 0..others {
-        sin1.pace(&kept, now);
+        sin1.takeover().pace(&kept, now);
     }
 }
 
@@ -71,7 +71,7 @@ fn a_drained_pop_keeps_a_half_that_would_wait_for_long() {
     let mut world = after(TALK);
     let half = capsule(&world, "fra1").half;
     behind(&mut world, 151);
-    let stream = world.pop(&pop("sin1")).resources.guard.incoming_of(&pop("fra1")).unwrap();
+    let stream = world.pop(&pop("sin1")).guard.incoming_of(&pop("fra1")).unwrap();
     let said = hears(&mut world, &stream, Guarding::Handover(Handover { half, within_ms: 0 }));
     assert!(matches!(said.as_slice(), [Guarding::Taken(taken)] if taken.status == 404), "{said:?}");
 }
@@ -93,7 +93,7 @@ fn guardians_remember_as_long_as_a_half_may_wait_elsewhere() {
 fn an_operator_gives_up_who_waits() {
     let mut world = after(TALK);
     behind(&mut world, 350);
-    let kept = Kept::read(capsule(&world, "fra1"), world.now).unwrap();
+    let kept = RestoredHalf::read(capsule(&world, "fra1"), world.now).unwrap();
     all(&mut world, &["dies fra1", "lost fra1", "wait 1s"]);
     let now = world.now;
     let sin1 = world.pop(&pop("sin1"));
@@ -106,7 +106,7 @@ fn an_operator_gives_up_who_waits() {
     assert_eq!(sin1.takeovers().len(), 1);
     assert_eq!(sin1.abort_takeover(Some(trunk), now), 1);
     assert!(sin1.takeovers().is_empty());
-    assert_eq!(sin1.pace(&kept, now), now);
+    assert_eq!(sin1.takeover().pace(&kept, now), now);
     all(&mut world, &["wait 1s"]);
     for phone in ["alice", "carol"] {
         assert!(world.trace.contains(&format!("sin1 -> {phone}: BYE")), "{}", world.trace);
@@ -119,12 +119,13 @@ fn an_operator_gives_up_who_waits() {
 #[test]
 fn nobody_queues_behind_the_other_halves_of_what_was_given_up() {
     let mut world = after(TALK);
-    let kept = ["fra1", "sin1"].map(|pop| Kept::read(capsule(&world, pop), world.now).unwrap());
+    let kept =
+        ["fra1", "sin1"].map(|pop| RestoredHalf::read(capsule(&world, pop), world.now).unwrap());
     let now = world.now;
     let iad1 = world.pop(&pop("iad1"));
     iad1.resources.config.limits.takeover_rate = 1;
     for half in kept.iter().flat_map(|half| [half; 70]) {
-        iad1.pace(half, now);
+        iad1.takeover().pace(half, now);
     }
     all(&mut world, &["dies fra1", "dies sin1", "lost fra1", "lost sin1", "wait 1s"]);
     let now = world.now;
@@ -132,7 +133,7 @@ fn nobody_queues_behind_the_other_halves_of_what_was_given_up() {
     assert_eq!(iad1.takeovers().len(), 2);
     assert_eq!(iad1.abort_takeover(Some(&kept[0].trunk), now), 1);
     assert!(iad1.takeovers().is_empty());
-    assert_eq!(kept.map(|half| iad1.pace(&half, now)), [now, now]);
+    assert_eq!(kept.map(|half| iad1.takeover().pace(&half, now)), [now, now]);
 }
 
 #[test]
@@ -158,7 +159,8 @@ fn emergency_calls_are_not_given_up() {
     all(&mut world, &["dies fra1", "lost fra1", "wait 1s"]);
     let now = world.now;
     let sin1 = world.pop(&pop("sin1"));
-    let waits = sin1.calls.values_mut().find(|call| call.is_moving()).unwrap();
+    let key = sin1.calls.values().find(|call| call.is_moving()).unwrap().half.key;
+    let waits = sin1.calls.get_mut(&key).unwrap();
     waits.half.record.to = E164::parse_called("+49112").unwrap();
     assert_eq!(sin1.abort_takeover(None, now), 0);
     assert_eq!(sin1.takeovers().len(), 1);

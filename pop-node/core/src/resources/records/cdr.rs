@@ -106,7 +106,7 @@ pub enum EndCause {
     SessionExpired,
     /// This POP was shut down.
     Shutdown,
-    /// The POP that had the leg was lost, and an operator ended what waited to be called over.
+    /// The POP that had the leg was lost, and an operator ended what waited to be re-INVITEd.
     TakeoverAborted,
     /// The last candidate, or its POP, could not be reached or said nothing.
     Unreachable,

@@ -7,17 +7,16 @@ use proto::call::{CallBye, CallMoved, CallRejoin};
 use proto::id::{CallId, Epoch, PopId};
 use proto::time::{Duration, Instant};
 
-use super::is_lost;
+use super::Takeover;
 use crate::call::{Call, Half, Input, Name, Side};
-use crate::pop::Pop;
-use crate::resources::{CallKey, CallStream, EndCause, Handle, Link, Refusal, Resources};
+use crate::resources::{CallKey, CallStream, EndCause, Handle, Link, Refusal, is_lost};
 
 /// So long after a restart, other POPs may not have acted on the new epoch yet.
 const RESTART: Duration = Duration::from_secs(60);
 
-impl Pop {
+impl Takeover<'_> {
     /// There is a link again.
-    pub(in crate::pop) fn rejoin(&mut self, peer: &PopId) {
+    pub(super) fn rejoin(&mut self, peer: &PopId) {
         let waits = |call: &Call| {
             let half = &call.half;
             // Only the heir knows where the two halves are, until the other one has heard of it.
@@ -41,17 +40,12 @@ impl Pop {
     }
 
     /// The other half of a call of ours speaks on this stream from now on.
-    pub(in crate::pop) fn rejoined(
-        &mut self,
-        stream: CallStream,
-        rejoin: &CallRejoin,
-        now: Instant,
-    ) {
+    pub(crate) fn handle_rejoin(&mut self, stream: CallStream, rejoin: &CallRejoin, now: Instant) {
         let side = if rejoin.egress { Side::Egress } else { Side::Ingress };
         let theirs = CallId::from_slice(&rejoin.call_id).map(|call_id| Name { call_id, side });
         let name = theirs.map(Name::other);
         let stale = is_lost(&self.resources.view, &stream.peer, Epoch(rejoin.epoch));
-        let gave = theirs.is_some_and(|theirs| self.resources.guard.has_come(theirs, &stream.peer));
+        let gave = theirs.is_some_and(|theirs| self.guard.has_come(theirs, &stream.peer));
         if stale || gave {
             // The half is its guardians' by now, or ours, and so is its record.
             if stale {
@@ -63,15 +57,15 @@ impl Pop {
         }
         let taken_from = PopId::new(&rejoin.taken_from).ok();
         if let (true, Some(theirs), Some(from)) = (rejoin.declined, theirs, &taken_from)
-            && self.resources.guard.decline(theirs, from, &stream.peer)
+            && self.guard.decline(theirs, from, &stream.peer)
         {
             self.resources.close_stream(stream);
             return;
         }
-        let key = name.and_then(|name| self.resources.guard.halves.get(&name).copied());
+        let key = name.and_then(|name| self.guard.halves.get(&name).copied());
         let link = Link::Remote(stream.clone());
         let call = key.and_then(|key| Some((key, self.calls.get_mut(&key)?)));
-        let guard = &self.resources.guard;
+        let guard = &self.guard;
         // Who was to take the half over from where it was.
         let took = |from: &PopId| {
             taken_from.as_ref() == Some(from)
@@ -82,7 +76,7 @@ impl Pop {
         };
         let Some((key, call)) = call.filter(|(_, call)| is_it(call)) else {
             // Ended, or moved: that one has not heard of it.
-            if self.resources.would_know(name, now) {
+            if self.would_know(name, now) {
                 let reason = "link_lost".to_owned();
                 let bye = CallBye { status: 481, reason, ..CallBye::default() };
                 self.resources.send(&link, Kind::Bye(bye));
@@ -96,28 +90,27 @@ impl Pop {
             self.resources.close_stream(stream);
             return;
         }
-        call.half.drop_link(&mut self.resources);
+        call.half.drop_link(self.resources);
         if call.half.record.peer.as_ref() != Some(&stream.peer) {
-            call.follow(stream.peer.clone(), &mut self.resources, now);
+            call.follow(stream.peer.clone(), self.resources, now);
             for (name, from) in theirs.into_iter().zip(&taken_from) {
-                self.resources.guard.release(name, from);
+                self.guard.release(name, from);
             }
         }
         self.resources.index.add(Handle::Stream(stream), key);
         call.half.link = Some(link);
         let answer = self::rejoin(&call.half, self.resources.config.epoch);
-        call.half.tell(Kind::Rejoin(answer), &mut self.resources);
+        call.half.tell(Kind::Rejoin(answer), self.resources);
         self.resources.counters.calls_rejoined += 1;
         self.deliver(key, Input::Far(Kind::Rejoin(rejoin.clone())), now);
     }
-}
 
-impl Resources {
     /// Whether a half that is not here is over. A new process cannot tell: the half may have been at the one
     /// before it, and whoever asks is about to take it over.
     fn would_know(&self, name: Option<Name>, now: Instant) -> bool {
         let is_new = self.guard.restarted.is_some_and(|at| now.since(at) < RESTART);
-        let ended_here = name.is_some_and(|name| self.records.past.get(name.call_id).is_some());
+        let ended_here =
+            name.is_some_and(|name| self.resources.records.past.get(name.call_id).is_some());
         self.guard.registered && (!is_new || ended_here)
     }
 
@@ -131,20 +124,20 @@ impl Resources {
         peer: PopId,
         declined: bool,
     ) {
-        let link = self.open_stream(key, peer);
+        let link = self.resources.open_stream(key, peer);
         let rejoin = CallRejoin {
             call_id: name.call_id.0.to_vec(),
-            epoch: self.config.epoch.0,
+            epoch: self.resources.config.epoch.0,
             egress: name.side == Side::Egress,
             stream: 0,
             taken_from: from.as_str().to_owned(),
             declined,
         };
-        self.send(&link, Kind::Rejoin(rejoin));
+        self.resources.send(&link, Kind::Rejoin(rejoin));
         let reason = EndCause::NotMoved.name().to_owned();
         let bye = CallBye { status: 503, reason, ..CallBye::default() };
-        self.send(&link, Kind::Bye(bye));
-        self.close_link(link);
+        self.resources.send(&link, Kind::Bye(bye));
+        self.resources.close_link(link);
     }
 }
 

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use proto::id::PopId;
 use proto::time::{Duration, Instant};
 
-use super::feed::Own;
+use super::Takeover;
+use super::feed::OwnHalf;
 use super::stop::Stop;
 use crate::call::{Input, Name, TakeoverInput};
-use crate::pop::Pop;
 use crate::resources::{CallKey, Resources};
 
 /// Halves under way at once.
@@ -34,35 +34,34 @@ pub(super) enum Handing {
     Refused(Instant),
 }
 
-impl Pop {
+impl Takeover<'_> {
     /// Hands over what it can, if this POP is being drained.
-    pub(in crate::pop) fn drain(&mut self, now: Instant) {
-        let resources = &mut self.resources;
-        if !resources.is_draining() {
+    pub(super) fn drain(&mut self, now: Instant) {
+        if !self.guard.is_draining(self.resources) {
             // What is under way may come to something yet, unless its half is over.
-            let own = &resources.guard.own;
-            resources.guard.handing.retain(|name, handing| {
+            let own = &self.guard.own;
+            self.guard.handing.retain(|name, handing| {
                 !matches!(handing, Handing::Refused(_)) && own.contains_key(name)
             });
-            resources.guard.drain_at = None;
+            self.guard.drain_at = None;
             return;
         }
-        if resources.guard.drain_at.is_some_and(|at| at > now) {
+        if self.guard.drain_at.is_some_and(|at| at > now) {
             return;
         }
-        resources.guard.drain_at = (!resources.guard.own.is_empty()).then(|| now + ROUND);
-        let own = &resources.guard.own;
-        resources.guard.handing.retain(|name, handing| match handing {
+        self.guard.drain_at = (!self.guard.own.is_empty()).then(|| now + ROUND);
+        let own = &self.guard.own;
+        self.guard.handing.retain(|name, handing| match handing {
             _ if !own.contains_key(name) => false,
             Handing::Offered(at, _) => now.since(*at) < PATIENCE,
             Handing::Last(..) => true,
             Handing::Refused(until) => *until > now,
         });
         let offered = |handing: &&Handing| matches!(handing, Handing::Offered(..));
-        let room = AT_ONCE.saturating_sub(resources.guard.handing.values().filter(offered).count());
+        let room = AT_ONCE.saturating_sub(self.guard.handing.values().filter(offered).count());
         for name in self.movable(room) {
             if let Some(guardian) = self.hand_over(name, None, now) {
-                self.resources.guard.handing.insert(name, Handing::Offered(now, guardian));
+                self.guard.handing.insert(name, Handing::Offered(now, guardian));
             }
         }
     }
@@ -70,7 +69,7 @@ impl Pop {
     /// Halves to offer now; both of a call that has both here. What no guardian can take yet holds up none
     /// of the others.
     fn movable(&self, room: usize) -> BTreeSet<Name> {
-        let own = &self.resources.guard.own;
+        let own = &self.guard.own;
         let free = own.keys().filter(|name| self.may_leave(**name, false)).take(room);
         let pairs = free.flat_map(|name| [*name, name.other()]);
         pairs.filter(|name| own.contains_key(name)).collect()
@@ -79,43 +78,43 @@ impl Pop {
     /// A guardian could take this half now, and the other one of its call if that is here, too. `older`: as
     /// that was.
     pub(super) fn may_leave(&self, name: Name, older: bool) -> bool {
-        let guard = &self.resources.guard;
+        let guard = &self.guard;
         let settled = |key: CallKey| {
             self.calls.get(&key).is_some_and(|call| !call.is_moving() && !call.is_orphan())
         };
         let is_free = |name: Name| {
             guard.own.get(&name).is_some_and(|own| settled(own.key()))
                 && !guard.handing.contains_key(&name)
-                && self.taker(name, older).is_some()
+                && self.guard.taker(name, older).is_some()
         };
         is_free(name) && (!guard.own.contains_key(&name.other()) || is_free(name.other()))
     }
 
     /// A guardian that was to take halves of ours is lost: their peers may have followed it there.
     pub(super) fn take_back(&mut self, now: Instant) {
-        let (guard, view) = (&self.resources.guard, &self.resources.view);
+        let (guard, view) = (&self.guard, &self.resources.view);
         let is_lost = |pop: &PopId| view.pop(pop).is_none_or(|known| known.fenced);
         let offered = |(name, handing): (&Name, &Handing)| match handing {
             Handing::Offered(_, to) if is_lost(to) => Some(*name),
             Handing::Offered(..) | Handing::Last(..) | Handing::Refused(_) => None,
         };
         for name in guard.handing.iter().filter_map(offered).collect::<Vec<_>>() {
-            self.handed_over(name, 503, now);
+            self.finish_handover(name, 503, now);
         }
     }
 
     /// What a guardian says of a half it was offered.
-    pub(in crate::pop) fn handed_over(&mut self, name: Name, status: u32, now: Instant) {
-        let handing = self.resources.guard.handing.remove(&name);
+    pub(super) fn finish_handover(&mut self, name: Name, status: u32, now: Instant) {
+        let handing = self.guard.handing.remove(&name);
         let offered = matches!(handing, Some(Handing::Offered(..) | Handing::Last(..)));
-        let Some(key) = self.resources.guard.own.get(&name).map(Own::key) else {
+        let Some(key) = self.guard.own.get(&name).map(OwnHalf::key) else {
             // It left by the word of the other half already.
             self.resources.counters.halves_handed_over += u64::from(offered && status == 200);
             return;
         };
         // Late or not: the peer is there.
         if status == 200 {
-            self.resources.guard.came.remove(&name);
+            self.guard.came.remove(&name);
             self.resources.counters.halves_handed_over += 1;
             return self.deliver(key, Input::Takeover(TakeoverInput::Moved), now);
         }
@@ -124,33 +123,22 @@ impl Pop {
         }
         if let Some(last @ Handing::Last(..)) = handing {
             // It counts as offered yet: its BYE needs a CSeq above those of that POP.
-            self.resources.guard.handing.insert(name, last);
+            self.guard.handing.insert(name, last);
             self.deliver(key, Input::Takeover(TakeoverInput::PeerUnreachable), now);
             if self.is_moving(key) {
                 // Heard again meanwhile: it is called back.
-                self.resources.guard.handing.insert(name, Handing::Refused(now + AGAIN));
+                self.guard.handing.insert(name, Handing::Refused(now + AGAIN));
             }
             return;
         }
         let again = if self.resources.is_closing() && status == 404 { AGAIN_SOON } else { AGAIN };
-        self.resources.guard.handing.insert(name, Handing::Refused(now + again));
+        self.guard.handing.insert(name, Handing::Refused(now + again));
         self.resources.counters.halves_kept += u64::from(offered);
         // 404: it was never tried. Else the peer may have followed, also when a repeated word had the half
         // taken a second time.
         if status != 404 {
             self.deliver(key, Input::Takeover(TakeoverInput::HandoverFailed), now);
         }
-    }
-}
-
-impl Resources {
-    /// Halves are to move away: the process stops, or the control plane wants it.
-    pub(super) fn is_draining(&self) -> bool {
-        if let Some(stop) = self.guard.stop {
-            return matches!(stop, Stop::Draining { .. });
-        }
-        let own = self.view.pop(&self.config.id);
-        own.is_some_and(|pop| pop.draining && pop.epoch == self.config.epoch.0)
     }
 }
 
@@ -166,8 +154,12 @@ impl super::Guard {
         self.handing.iter().filter_map(theirs).collect()
     }
 
-    /// Another POP was asked to take this half, and has not said how it went.
-    pub(crate) fn is_offered(&self, name: Name) -> bool {
-        matches!(self.handing.get(&name), Some(Handing::Offered(..) | Handing::Last(..)))
+    /// Halves are to move away: the process stops, or the control plane wants it.
+    pub(super) fn is_draining(&self, resources: &Resources) -> bool {
+        if let Some(stop) = self.stop {
+            return matches!(stop, Stop::Draining { .. });
+        }
+        let own = resources.view.pop(&resources.config.id);
+        own.is_some_and(|pop| pop.draining && pop.epoch == resources.config.epoch.0)
     }
 }

@@ -20,12 +20,12 @@ use proto::id::{LegId, TrunkId};
 use proto::numbering::may_be_emergency;
 use proto::time::{Duration, Instant};
 
-use super::Pop;
+use super::Prober;
 use crate::call::{Call, Input, trunk_codecs};
 use crate::codec::Codec;
 use crate::health::Fault;
 use crate::media::{MediaCommand, MediaEvent};
-use crate::resources::{Begin, CallKey, EndCause, Link, Resources};
+use crate::resources::{Begin, CallKey, EndCause, Link, Refusal, Resources};
 use crate::sip::Transport;
 
 pub use checks::{Check, Grade};
@@ -102,12 +102,10 @@ struct Test {
 
 /// The tests of the last minutes.
 #[derive(Debug, Default)]
-pub(super) struct Tests(Vec<Test>);
+pub(crate) struct Tests(Vec<Test>);
 
-impl Pop {
-    /// How far the test `id` of a trunk is. If there is none, `order` begins it: asking twice
-    /// places one call.
-    pub fn test_trunk(
+impl Prober<'_> {
+    pub(crate) fn test_trunk(
         &mut self,
         trunk: &TrunkId,
         id: &str,
@@ -142,15 +140,15 @@ impl Pop {
 
     /// Gives an input to the egress half of a test, and notes what the carrier did: the half itself
     /// tells no more than a caller may know.
-    pub(super) fn deliver_to_test(&mut self, call: &mut Call, input: Input, now: Instant) {
-        let resources = &mut self.resources;
+    pub(crate) fn deliver_to_test(&mut self, call: &mut Call, input: Input, now: Instant) {
+        let resources = &mut *self.resources;
         let Some(test) = self.tests.running(|test| test.egress == call.half.key) else {
-            return call.handle(input, resources, now);
+            return call.handle(input, resources, self.custody, now);
         };
         if matches!(test.stage, Some((Stage::Ringing, _))) {
             test.report.note_input(&input);
         }
-        call.handle(input, resources, now);
+        call.handle(input, resources, self.custody, now);
         let (report, key, trunk) = (&mut test.report, test.key, &call.half.leg.trunk);
         report.note_leg(&call.half.leg);
         let Some(flow) = report.flow else { return };
@@ -175,7 +173,7 @@ impl Pop {
     }
 
     fn place_test_call(&mut self, id: String, order: TestOrder, now: Instant) {
-        let resources = &mut self.resources;
+        let resources = &mut *self.resources;
         let (lane, call_id) = (resources.ports.idlest(), resources.ids.new_call_id());
         let (key, egress, leg) =
             (resources.ids.new_key(), resources.ids.new_key(), resources.ids.new_leg(lane));
@@ -187,10 +185,9 @@ impl Pop {
         if let Some(mut call) = Call::egress(begin, resources, now) {
             call.half.is_test = true;
             test.report.call_id = Some(call_id);
-            self.keep(egress, Box::new(call));
+            self.calls.keep(Box::new(call), resources, self.custody);
         }
         self.tests.0.push(test);
-        self.settle(now);
     }
 }
 
@@ -221,14 +218,14 @@ impl Tests {
     }
 
     /// Notes the outcome of a ping, also when the call is over.
-    pub(super) fn note_ping(&mut self, key: CallKey, at: SocketAddr, outcome: Result<u16, Fault>) {
+    pub(crate) fn note_ping(&mut self, key: CallKey, at: SocketAddr, outcome: Result<u16, Fault>) {
         if let Some(test) = self.0.iter_mut().find(|test| test.key == key) {
             test.report.seen.pings.insert(at, Some(outcome));
         }
     }
 
     /// Mail for a half that is none of the calls.
-    pub(super) fn mail(
+    pub(crate) fn mail(
         &mut self,
         key: CallKey,
         kind: Kind,
@@ -245,6 +242,8 @@ impl Tests {
             Kind::Reject(reject) => {
                 if test.report.call_id.is_none() || reject.reason == EndCause::Overload.name() {
                     test.report.hindrance = Some(reject.reason);
+                } else if reject.reason == Refusal::ShuttingDown.name() {
+                    test.report.hindrance = Some(EndCause::Shutdown.name().to_owned());
                 }
                 test.stage = None;
             }
@@ -266,7 +265,7 @@ impl Tests {
     }
 
     /// Notes the last words of a test call's leg.
-    pub(super) fn handle_media_event(&mut self, event: &MediaEvent) {
+    pub(crate) fn handle_media_event(&mut self, event: &MediaEvent) {
         match event {
             MediaEvent::Latched { leg, remote } => {
                 if let Some(test) = self.running(|test| test.leg == *leg) {
@@ -288,7 +287,7 @@ impl Tests {
         }
     }
 
-    pub(super) fn handle_timeout(&mut self, resources: &mut Resources, now: Instant) {
+    pub(crate) fn handle_timeout(&mut self, resources: &mut Resources, now: Instant) {
         for test in &mut self.0 {
             let Some((stage, _)) = test.stage.take_if(|(_, at)| *at <= now) else { continue };
             let egress = Link::Local(test.egress);
@@ -303,7 +302,7 @@ impl Tests {
         }
     }
 
-    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         self.0.iter().filter_map(|test| test.stage).map(|(_, at)| at).min()
     }
 }

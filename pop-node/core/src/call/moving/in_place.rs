@@ -3,13 +3,13 @@
 //!
 //! That works if the network brings the addresses here (`[[inherit]]`), and the first packet of the peer
 //! says that it does. If none comes in time, if the port is taken or if the lost POP is back, the peer is
-//! called over to our own addresses, as any other (`adopt.rs`).
+//! re-INVITEd to our own addresses, as any other (`adopt.rs`).
 
 use proto::time::{Duration, Instant};
 
-use super::adopt::Move;
-use super::session::Session;
-use super::{State, Turn};
+use super::Move;
+use crate::call::session::Session;
+use crate::call::{State, Turn};
 use crate::codec::Codec;
 use crate::sdp::offer_answer::RemoteMedia;
 
@@ -28,20 +28,20 @@ pub(crate) struct InPlace {
 }
 
 impl InPlace {
-    pub(super) const fn new(theirs: RemoteMedia, codec: Codec) -> Self {
+    pub(in crate::call) const fn new(theirs: RemoteMedia, codec: Codec) -> Self {
         Self { session: Some((theirs, codec)), heard: false, leaves: false }
     }
 }
 
 impl Session {
     /// The media port of the POP before is ours.
-    pub(super) fn go_on(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
+    pub(in crate::call) fn resume_in_place(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         let place = self.moving.as_mut().and_then(|moving| moving.in_place.as_mut());
         let session = place.filter(|place| !place.leaves).and_then(|place| place.session.take());
-        if !session
-            .is_some_and(|(theirs, codec)| turn.half.leg.go_on(theirs, codec, turn.resources))
-        {
-            return self.go_home(turn);
+        if !session.is_some_and(|(theirs, codec)| {
+            turn.half.leg.resume_in_place(theirs, codec, turn.resources)
+        }) {
+            return self.return_to_own_address(turn);
         }
         if let Some(moving) = &mut self.moving {
             (moving.opened, moving.at) = (true, Some(turn.now + PATIENCE));
@@ -53,30 +53,30 @@ impl Session {
     }
 
     /// The first packet of the peer.
-    pub(super) fn heard(&mut self, turn: &mut Turn<'_>) {
+    pub(in crate::call) fn note_first_packet(&mut self, turn: &mut Turn<'_>) {
         let Some(moving) = &mut self.moving else { return };
         if let Some(place) = moving.in_place.as_mut().filter(|place| !place.leaves) {
             (place.heard, moving.at) = (true, None);
         }
-        self.settled(turn);
+        self.finish_move_if_ready(turn);
     }
 
     /// It is here once the peer is heard and the other half knows where it is: until then another
     /// guardian may have to take both.
-    pub(super) fn settled(&mut self, turn: &mut Turn<'_>) {
+    pub(in crate::call) fn finish_move_if_ready(&mut self, turn: &mut Turn<'_>) {
         if self.moving.as_ref().is_some_and(|moving| moving.followed) {
-            self.arrived(turn);
+            self.finish_move(turn);
             return;
         }
         let place = self.moving.as_ref().and_then(|moving| moving.in_place.as_ref());
         if place.is_some_and(|place| place.heard && !place.leaves) && turn.half.is_joined() {
-            self.arrived(turn);
+            self.finish_move(turn);
             self.liveness.hurry(turn);
         }
     }
 
-    /// The POP before is back, or its addresses were not to be had: the peer is called over from `at` on.
-    pub(super) fn leave_place(&mut self, at: Instant, turn: &Turn<'_>) {
+    /// The POP before is back, or its addresses were not to be had: the peer is re-INVITEd from `at` on.
+    pub(in crate::call) fn leave_place(&mut self, at: Instant, turn: &Turn<'_>) {
         if !turn.half.leg.is_away() {
             return;
         }
@@ -89,21 +89,28 @@ impl Session {
         (place.leaves, moving.at) = (true, Some(at));
     }
 
-    /// The peer is called over to our own addresses, as soon as its carrier may be asked.
-    pub(super) fn go_home(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
+    /// The peer is re-INVITEd to our own addresses, as soon as its carrier may be asked.
+    pub(in crate::call) fn return_to_own_address(
+        mut self: Box<Self>,
+        turn: &mut Turn<'_>,
+    ) -> State {
         if let Some(moving) = &mut self.moving {
             let later = moving.in_place.take().filter(|place| place.leaves).and(moving.at);
             let at = match later {
                 Some(at) => at.max(turn.now),
                 // An emergency call waits for nobody.
                 None if turn.half.record.to.short_code().is_some() => turn.now,
-                None => turn.resources.pace(turn.half.leg.trunk.clone(), turn.now),
+                None => turn.custody.pace(
+                    turn.half.leg.trunk.clone(),
+                    &turn.resources.config.limits,
+                    turn.now,
+                ),
             };
             (moving.opened, moving.at) = (false, Some(at));
             (moving.since, moving.first_try) = (turn.now, None);
             self.liveness.await_reinvite(at, turn);
         }
-        turn.half.leg.go_home(&self.dialog, turn.resources, turn.now);
+        turn.half.leg.return_to_own_address(&self.dialog, turn.resources, turn.now);
         self.dialog.contact = turn.resources.contact_in(&self.dialog, None, &turn.half.leg.flow);
         State::Talking(self)
     }

@@ -147,7 +147,7 @@ impl TestReport {
                 self.challenged |= matches!(response.status, 401 | 407);
                 self.response = Some((response.status, words(response)));
             }
-            Input::Shutdown => self.hindrance = Some("shutdown".into()),
+
             _ => {}
         }
     }

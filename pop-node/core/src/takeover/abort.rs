@@ -3,41 +3,25 @@
 
 use std::collections::BTreeMap;
 
-use proto::id::TrunkId;
+use proto::id::{PopId, TrunkId};
 use proto::time::Instant;
 
-use super::takeover::is_urgent;
-use crate::call::{Call, Input, TakeoverInput};
-use crate::pop::Pop;
+use super::Takeover;
+use super::adopt::is_urgent;
+use crate::call::{Call, Calls, Input, TakeoverInput};
 use crate::resources::CallKey;
 
 /// Halves from lost POPs whose peers have yet to follow, of one trunk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Takeover {
+pub struct Backlog {
     /// How many.
     pub halves: usize,
     /// When the last of them has its turn, or is tried again; `None`: all were asked.
     pub until: Option<Instant>,
 }
 
-impl Pop {
-    /// What is left to do, by trunk; empty: nothing.
-    pub fn takeovers(&self) -> BTreeMap<TrunkId, Takeover> {
-        let mut found: BTreeMap<TrunkId, Takeover> = BTreeMap::new();
-        let taken =
-            self.calls.values().filter(|call| call.is_taken_over(&self.resources.config.id));
-        for call in taken {
-            let takeover = found.entry(call.half.leg.trunk.clone()).or_default();
-            takeover.halves += 1;
-            takeover.until = takeover.until.max(call.reinvite_at());
-        }
-        found
-    }
-
-    /// Gives up the halves from lost POPs whose peers are still to be called over, of one trunk or of all:
-    /// each ends with BYE and a record that says so. How many. One whose re-INVITE is under way stays if its
-    /// peer follows; calls to short codes go on in any case: those are few, and may be emergencies.
-    pub fn abort_takeover(&mut self, trunk: Option<&TrunkId>, now: Instant) -> usize {
+impl Takeover<'_> {
+    pub(crate) fn abort_takeover(&mut self, trunk: Option<&TrunkId>, now: Instant) -> usize {
         let is_meant = |call: &Call| {
             let of_trunk = trunk.is_none_or(|trunk| call.half.leg.trunk == *trunk);
             of_trunk
@@ -50,15 +34,13 @@ impl Pop {
         for (key, _) in &meant {
             self.deliver(*key, Input::Takeover(TakeoverInput::Aborted), now);
         }
-        // The other half of a call that is here hears of it by that.
-        self.settle(now);
-        self.repace();
+
         meant.iter().filter(|(_, waits)| *waits).count()
     }
 
     /// Who comes next queues behind those that are left only.
-    fn repace(&mut self) {
-        let gap = self.resources.gap();
+    pub(crate) fn repace(&mut self) {
+        let gap = self.resources.config.limits.reinvite_gap();
         let mut left: BTreeMap<&TrunkId, Instant> = BTreeMap::new();
         for (of, at) in
             self.calls.values().filter_map(|c| Some((&c.half.leg.trunk, c.reinvite_at()?)))
@@ -66,11 +48,23 @@ impl Pop {
             let next = left.entry(of).or_insert(at + gap);
             *next = (*next).max(at + gap);
         }
-        self.resources.guard.pace.retain(|of, next| {
+        self.guard.pace.retain(|of, next| {
             let Some(last) = left.get(of) else { return false };
             // One that is tried again later keeps nobody waiting.
             *next = (*next).min(*last);
             true
         });
     }
+}
+
+/// What is left to do, by trunk; empty: nothing.
+pub(crate) fn backlogs(calls: &Calls, own: &PopId) -> BTreeMap<TrunkId, Backlog> {
+    let mut found: BTreeMap<TrunkId, Backlog> = BTreeMap::new();
+    let taken = calls.values().filter(|call| call.is_taken_over(own));
+    for call in taken {
+        let backlog = found.entry(call.half.leg.trunk.clone()).or_default();
+        backlog.halves += 1;
+        backlog.until = backlog.until.max(call.reinvite_at());
+    }
+    found
 }

@@ -10,9 +10,9 @@ use proto::id::TrunkId;
 use proto::profile::failover::first_response_time;
 use proto::time::Instant;
 
-use super::Pop;
+use super::Prober;
 use crate::call::{SDP, failover};
-use crate::health::{Fault, Sign, TrunkHealth};
+use crate::health::{Fault, Sign};
 use crate::resources::{CallKey, Notice, ResolveError, Resolved, Resources};
 use crate::sip::{
     CSeq, ClientTx, Event, Flow, HeaderName, Method, NameAddr, Request, Transport, Uri,
@@ -33,7 +33,7 @@ struct Ping {
 
 /// The pings under way.
 #[derive(Debug, Default)]
-pub(super) struct Pings {
+pub(crate) struct Pings {
     sent: BTreeMap<ClientTx, Ping>,
     deadlines: BTreeSet<(Instant, ClientTx)>,
     /// How many wait for each address: no trunk may list it.
@@ -42,15 +42,15 @@ pub(super) struct Pings {
 }
 
 impl Pings {
-    pub(super) fn awaits(&self, ip: IpAddr) -> bool {
+    pub(crate) fn awaits(&self, ip: IpAddr) -> bool {
         self.awaited.contains_key(&ip.to_canonical())
     }
 
-    pub(super) fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         self.deadlines.first().map(|(at, _)| *at)
     }
 
-    pub(super) fn under_way(&self) -> usize {
+    pub(crate) fn under_way(&self) -> usize {
         self.sent.len()
     }
 
@@ -71,34 +71,24 @@ impl Pings {
     }
 }
 
-impl Pop {
-    /// What this POP knows of a trunk's addresses.
-    pub fn trunk_health(&self, trunk: &TrunkId, now: Instant) -> TrunkHealth {
-        self.resources.health.report(trunk, now)
-    }
-
-    /// The same of all trunks that it watches.
-    pub fn watched_trunks(&self, now: Instant) -> Vec<(TrunkId, TrunkHealth)> {
-        self.resources.health.trunks().map(|id| (id.clone(), self.trunk_health(id, now))).collect()
-    }
-
+impl Prober<'_> {
     /// Follows a view whose trunks may have changed.
-    pub(super) fn watch_trunks(&mut self, now: Instant) {
-        let Resources { view, health, config, .. } = &mut self.resources;
+    pub(crate) fn watch_trunks(&mut self, now: Instant) {
+        let Resources { view, health, config, .. } = &mut *self.resources;
         let ours = view.trunks().filter(|(_, trunk)| {
             !trunk.host.is_empty() && trunk.pop_ids.iter().any(|pop| pop == config.id.as_str())
         });
         health.follow(ours, now);
     }
 
-    pub(super) fn notice_health(&mut self) {
+    pub(crate) fn notice_health(&mut self) {
         while let Some(change) = self.resources.health.poll_change() {
             self.resources.notice(Notice::Health(change));
         }
     }
 
     /// Ends the pings whose time is over, and begins the rounds that are due.
-    pub(super) fn ping_due(&mut self, now: Instant) {
+    pub(crate) fn ping_due(&mut self, now: Instant) {
         while let Some((at, tx)) = self.pings.deadlines.first().copied()
             && at <= now
         {
@@ -128,17 +118,21 @@ impl Pop {
     }
 
     /// Takes the answer to a query that is no call's.
-    pub(super) fn ping_resolved(&mut self, query: u64, result: Resolved, now: Instant) {
+    pub(crate) fn ping_resolved(&mut self, query: u64, result: Resolved, now: Instant) {
         if let Some(trunk) = self.pings.queries.remove(&query) {
             let found = match result {
                 // A resolver that is busy or away says nothing of the addresses that we know.
-                Err(ResolveError::Timeout) => {
-                    self.trunk_health(&trunk, now).addresses.iter().map(|(at, _)| *at).collect()
-                }
+                Err(ResolveError::Timeout) => self
+                    .resources
+                    .health
+                    .report(&trunk, now)
+                    .addresses
+                    .iter()
+                    .map(|(at, _)| *at)
+                    .collect(),
                 result => result.unwrap_or_default(),
             };
             self.ping_found(&trunk, found, now);
-            self.settle(now);
         }
     }
 
@@ -153,14 +147,14 @@ impl Pop {
     }
 
     /// Sends one; `None` if there is no room or no socket for it.
-    pub(super) fn ping(
+    pub(crate) fn ping(
         &mut self,
         id: &TrunkId,
         address: SocketAddr,
         test: Option<CallKey>,
         now: Instant,
     ) -> Option<()> {
-        let resources = &mut self.resources;
+        let resources = &mut *self.resources;
         let trunk = resources.view.trunk(id).filter(|_| self.pings.under_way() < PINGS_MAX)?;
         let patience = first_response_time(failover::options(Some(trunk)));
         let deadline = now + patience.unwrap_or(resources.config.timing.first_response);
@@ -178,7 +172,7 @@ impl Pop {
     }
 
     /// Whether the event was the outcome of a ping.
-    pub(super) fn take_ping_event(&mut self, event: &Event, now: Instant) -> bool {
+    pub(crate) fn take_ping_event(&mut self, event: &Event, now: Instant) -> bool {
         match event {
             Event::Response { tx, response } if response.is_final() => {
                 // Whoever refuses OPTIONS is there all the same.

@@ -7,8 +7,8 @@ use proto::time::Instant;
 
 use super::drain::Handing;
 use super::feed::trunks;
-use crate::call::{Call, Name, Phase};
-use crate::pop::Pop;
+use crate::call::{Call, Calls, Name, Phase};
+use crate::resources::Resources;
 use crate::view::View;
 
 /// Whether a carrier goes on with a call at a POP's address, as far as its trunk says. Best first.
@@ -103,26 +103,37 @@ impl fmt::Display for Obstacle {
     }
 }
 
-impl Pop {
+impl super::Guard {
     /// Who would take this call over if this POP were lost.
-    pub(in crate::pop) fn guardians_of(&self, call: &Call) -> Vec<Guardian> {
-        let (config, trunks) = (&self.resources.config, trunks(&self.calls, call.half.key));
+    pub(crate) fn guardians_of(
+        &self,
+        call: &Call,
+        calls: &Calls,
+        resources: &Resources,
+    ) -> Vec<Guardian> {
+        let (config, trunks) = (&resources.config, trunks(calls, call.half.key));
         // An heir goes on at our address, unless it has to tell the carrier of a new key or port.
-        let other = self.resources.guard.halves.get(&Name::of(&call.half).other());
-        let other = other.and_then(|key| self.calls.get(key));
+        let other = self.halves.get(&Name::of(&call.half).other());
+        let other = other.and_then(|key| calls.get(key));
         let encrypted = call.half.leg.is_encrypted()
             || other.is_some_and(|other| other.half.leg.is_encrypted());
         let heir = config.heir.as_ref().filter(|_| !config.media_shared && !encrypted);
-        self.resources.guard.guardians(Name::of(&call.half), |pop| match heir == Some(pop) {
+        self.guardians(Name::of(&call.half), |pop| match heir == Some(pop) {
             true => Accepted::Yes,
-            false => Accepted::by_all(&self.resources.view, &trunks, pop),
+            false => Accepted::by_all(&resources.view, &trunks, pop),
         })
     }
 
     /// What keeps this call here, if this POP is drained.
-    pub(in crate::pop) fn obstacle(&self, call: &Call, guardians: &[Guardian]) -> Option<Obstacle> {
-        let (resources, name) = (&self.resources, Name::of(&call.half));
-        if !resources.is_draining() {
+    pub(crate) fn obstacle(
+        &self,
+        call: &Call,
+        calls: &Calls,
+        resources: &Resources,
+        guardians: &[Guardian],
+    ) -> Option<Obstacle> {
+        let name = Name::of(&call.half);
+        if !self.is_draining(resources) {
             return None;
         }
         match call.phase() {
@@ -130,11 +141,11 @@ impl Pop {
             Phase::Ending => return None,
             Phase::Answered => {}
         }
-        let (taker, trunks) = (self.taker(name, true), trunks(&self.calls, call.half.key));
+        let (taker, trunks) = (self.taker(name, true), trunks(calls, call.half.key));
         let next = taker.as_ref().or(call.half.peer()).or(guardians.first().map(|one| &one.pop));
         let refused =
             next.filter(|pop| Accepted::by_all(&resources.view, &trunks, pop) == Accepted::No);
-        Some(match (refused, &call.half.failed_move, resources.guard.handing.get(&name)) {
+        Some(match (refused, &call.half.failed_move, self.handing.get(&name)) {
             (Some(pop), ..) => Obstacle::NotAccepted(pop.clone()),
             (_, Some((pop, status)), _) => Obstacle::Failed(pop.clone(), *status),
             (.., Some(Handing::Offered(_, pop))) => Obstacle::Pending(pop.clone()),

@@ -8,22 +8,22 @@
 
 use proto::time::{Duration, Instant};
 
+use super::Takeover;
+use super::adopt::is_urgent;
 use super::drain::Handing;
-use super::takeover::is_urgent;
-use crate::call::{Input, Kept, LAST_CHANCE, Name, TakeoverInput};
-use crate::pop::Pop;
-use crate::resources::{CallKey, Resources};
+use crate::call::{Custody as _, Input, LAST_CHANCE, Name, RestoredHalf, TakeoverInput};
+use crate::resources::CallKey;
 
 /// The words to the guardian and back take less.
 const WORDS: Duration = Duration::from_secs(2);
-/// A peer that is called over later than so long before the end would not answer in time.
+/// A peer that is re-INVITEd later than so long before the end would not answer in time.
 const ANSWER: Duration = Duration::from_secs(1);
 
-impl Pop {
+impl Takeover<'_> {
     /// The peer of this half answers nothing: another POP may reach it.
-    pub(in crate::pop) fn rescue(&mut self, key: CallKey, now: Instant) {
+    pub(super) fn rescue(&mut self, key: CallKey, now: Instant) {
         let Some(name) = self.calls.get(&key).map(|call| Name::of(&call.half)) else { return };
-        if self.resources.guard.is_offered(name) {
+        if self.guard.is_offered(name) {
             // With the other half of its call, or as we are drained.
             return;
         }
@@ -33,26 +33,24 @@ impl Pop {
         let until = now + LAST_CHANCE.saturating_sub(WORDS);
         for half in [name, name.other()] {
             if let Some(guardian) = self.hand_over(half, Some(until), now) {
-                self.resources.guard.handing.insert(half, Handing::Last(until, guardian));
+                self.guard.handing.insert(half, Handing::Last(until, guardian));
             }
         }
     }
 
     /// One that may be gone soon, or is to take no calls, is no help.
     fn has_fit_taker(&self, name: Name) -> bool {
-        let taker = self.taker(name, true);
+        let taker = self.guard.taker(name, true);
         let known = taker.and_then(|taker| self.resources.view.pop(&taker));
         known.is_some_and(|pop| !(pop.cordoned || pop.draining || pop.expired || pop.fenced))
     }
-}
 
-impl Resources {
-    /// Whether the peer of a half can be called over before its POP ends the call. If that POP was asked
+    /// Whether the peer of a half can be re-INVITEd before its POP ends the call. If that POP was asked
     /// to take the other half, neither reaches both peers.
-    pub(super) fn can_rescue(&self, kept: &Kept, until: Instant, now: Instant) -> bool {
-        let next = self.guard.pace.get(&kept.trunk).filter(|_| !is_urgent(&kept.record));
+    pub(super) fn can_rescue(&self, restored: &RestoredHalf, until: Instant, now: Instant) -> bool {
+        let next = self.guard.pace.get(&restored.trunk).filter(|_| !is_urgent(&restored.record));
         let at = next.map_or(now, |next| now.max(*next));
-        let in_time = at + ANSWER <= until && self.ports.have_room(now);
-        in_time && !self.guard.is_offered(kept.name.other())
+        let in_time = at + ANSWER <= until && self.resources.ports.have_room(now);
+        in_time && !self.guard.is_offered(restored.name.other())
     }
 }

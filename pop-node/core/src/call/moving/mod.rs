@@ -8,19 +8,23 @@
 //! Carriers take only so many at once, so a half may wait for its turn; that costs it nothing else.
 //! Bounds: [`TRIES_MAX`] tries, [`LIMIT`] from the first on.
 
+pub(super) mod capsule;
+mod in_place;
+pub(super) mod rescue;
+
 use proto::call::CallMoved;
 use proto::call::call_message::Kind;
 use proto::id::{Epoch, LegId, PopId};
 use proto::time::{Duration, Instant};
 
-use super::capsule::{Kept, Name, Place};
-use super::in_place::InPlace;
+use self::capsule::{Name, Place, RestoredHalf};
+use self::in_place::InPlace;
 use super::info::Infos;
 use super::leg::SDP;
 use super::liveness::{Liveness, RestoredTimer};
 use super::reinvite::{Draft, Exchange, full_offer};
 use super::session::Session;
-use super::{Begun, Call, Half, Leg, Opening, Side, State, Turn};
+use super::{Begun, Call, Custody, Half, Leg, Opening, Side, State, Turn};
 use crate::media::Direction;
 use crate::resources::{CallKey, EndCause, Link, Resources};
 use crate::sip::answers::ALLOW;
@@ -30,11 +34,11 @@ use crate::sip::{Dialog, FailReason, Flow, HeaderName, Method, Response};
 /// must be above those (RFC 3261 §12.2.2), and those of a POP that takes over from us above ours.
 const CSEQ_JUMP: u32 = 1_000;
 /// More guardians than two have none.
-pub(super) const JUMPS_MAX: u32 = 3;
+pub(in crate::call) const JUMPS_MAX: u32 = 3;
 /// No CSeq is above (RFC 3261 §8.1.1.5).
 const CSEQ_MAX: u32 = i32::MAX.unsigned_abs();
 const TRIES_MAX: u32 = 12;
-/// The peer has to be called over within this, once it is its turn.
+/// The peer has to be re-INVITEd within this, once it is its turn.
 const LIMIT: Duration = Duration::from_secs(60);
 /// After an answer that names no time.
 const RETRY: Duration = Duration::from_millis(500);
@@ -45,12 +49,12 @@ const RETRY_MAX: Duration = Duration::from_secs(15);
 pub(crate) struct Move {
     from: PopId,
     /// The media port is ours: the offer names it.
-    pub(super) opened: bool,
+    pub(in crate::call) opened: bool,
     /// The next try; `None`: one is under way.
-    pub(super) at: Option<Instant>,
-    pub(super) since: Instant,
-    /// Since when it is its turn to be called over.
-    pub(super) first_try: Option<Instant>,
+    pub(in crate::call) at: Option<Instant>,
+    pub(in crate::call) since: Instant,
+    /// Since when it is its turn to be re-INVITEd.
+    pub(in crate::call) first_try: Option<Instant>,
     tries: u32,
     /// It is not asked again.
     aborted: bool,
@@ -59,32 +63,32 @@ pub(crate) struct Move {
     /// What the peer said it would do, at the POP before.
     direction: Direction,
     /// The POP before lives, and waits to hear how it went.
-    pub(super) asked: bool,
+    pub(in crate::call) asked: bool,
     /// But no longer than that, for it does not reach the peer.
-    pub(super) until: Option<Instant>,
+    pub(in crate::call) until: Option<Instant>,
     /// Who would have taken the half.
     guardians: Vec<(PopId, Epoch)>,
-    /// The peer was called over, and the other half has yet to hear where this one is.
-    pub(super) followed: bool,
-    /// The peer is not called over, for it finds us where the POP before was.
-    pub(super) in_place: Option<InPlace>,
+    /// The peer was re-INVITEd, and the other half has yet to hear where this one is.
+    pub(in crate::call) followed: bool,
+    /// The peer is not re-INVITEd, for it finds us where the POP before was.
+    pub(in crate::call) in_place: Option<InPlace>,
 }
 
 /// A guardian that takes a half over may come after one that did so and was lost before it could say
 /// so: each jumps as often as it stands in the list.
-pub(super) fn rank(guardians: &[(PopId, Epoch)], resources: &Resources) -> u32 {
+pub(in crate::call) fn rank(guardians: &[(PopId, Epoch)], resources: &Resources) -> u32 {
     let place = guardians.iter().position(|(id, _)| *id == resources.config.id).unwrap_or_default();
     u32::try_from(place + 1).map_or(JUMPS_MAX, |rank| rank.min(JUMPS_MAX))
 }
 
 /// Above what so many other POPs may have sent in this dialog.
-pub(super) fn jump(dialog: &mut Dialog, times: u32) {
+pub(in crate::call) fn jump(dialog: &mut Dialog, times: u32) {
     dialog.local_cseq = dialog.local_cseq.saturating_add(times * CSEQ_JUMP).min(CSEQ_MAX);
 }
 
 /// How a leg came over.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Arrived {
+pub(crate) struct Arrival {
     pub(crate) name: Name,
     pub(crate) from: PopId,
     pub(crate) asked: bool,
@@ -104,7 +108,7 @@ pub(crate) struct Taking {
     pub(crate) key: CallKey,
     pub(crate) leg: LegId,
     pub(crate) from: PopId,
-    /// When the peer is called over.
+    /// When the peer is re-INVITEd.
     pub(crate) at: Instant,
     /// Its POP asked for it.
     pub(crate) asked: bool,
@@ -120,43 +124,44 @@ impl Call {
     /// The half of a capsule, at this POP; `None` if there is no port, no trunk or no SIP address
     /// of ours for it.
     pub(crate) fn adopt(
-        kept: Kept,
+        restored: RestoredHalf,
         taking: Taking,
         resources: &mut Resources,
+        custody: &mut dyn Custody,
         now: Instant,
     ) -> Option<Self> {
         let Taking { key, leg, from, at, asked, until, far, place } = taking;
         // Its own is needed in any case, should the peer have to follow after all.
-        let home = resources.flow_to(&kept.trunk, kept.transport, kept.remote)?;
+        let home = resources.flow_to(&restored.trunk, restored.transport, restored.remote)?;
         let local = place.as_ref().map_or(home.local, |place| place.sip);
         let flow = Flow { local, ..home };
-        let (call_id, tag) = (kept.dialog.call_id.clone(), kept.dialog.local.tag());
+        let (call_id, tag) = (restored.dialog.call_id.clone(), restored.dialog.local.tag());
         let media = place.as_ref().map(|place| place.media);
         // The POP before told the peer an address of its family.
-        let told = kept.carried.sent.audio_at(kept.carried.section);
+        let told = restored.carried.sent.audio_at(restored.carried.section);
         let peer = told.map_or(flow.remote.ip(), |told| told.ip());
-        let trunk = kept.trunk.clone();
+        let trunk = restored.trunk.clone();
         let opening = Opening { id: leg, trunk, flow, call_id, tag, media, peer };
         let mut leg = Leg::open(key, opening, resources, now)?;
-        let rank = rank(&kept.guardians, resources);
-        leg.note_far(&kept.far.to_proto());
-        leg.resume(kept.carried, kept.described);
+        let rank = rank(&restored.guardians, resources);
+        leg.note_far(&restored.far.to_proto());
+        leg.resume(restored.carried, restored.described);
         leg.skip_versions(rank);
-        let mut dialog = kept.dialog;
+        let mut dialog = restored.dialog;
         dialog.contact = resources.contact_in(&dialog, None, &flow);
         jump(&mut dialog, rank);
         // A connection that the peer opened ended at the POP before (RFC 3261 §18.4).
         leg.reconnect(&dialog, resources, now);
-        let Name { call_id, side } = kept.name;
+        let Name { call_id, side } = restored.name;
         let begun = Begun { key, call_id, side, link: None, peer_leg: None };
-        let mut record = kept.record;
+        let mut record = restored.record;
         record.moved_from = Some(from.clone());
         record.peer = far;
         let mut half = Half::new(begun, leg, record, resources);
-        half.far = Some(kept.far);
-        let passed_on = kept.timer.passed_on || until.is_some();
-        let timer = RestoredTimer { passed_on, ..kept.timer };
-        let turn = &mut Turn { half: &mut half, resources, now };
+        half.far = Some(restored.far);
+        let passed_on = restored.timer.passed_on || until.is_some();
+        let timer = RestoredTimer { passed_on, ..restored.timer };
+        let turn = &mut Turn { half: &mut half, resources, custody, now };
         let mut liveness = Liveness::resume(timer, turn);
         if !asked {
             liveness.await_reinvite(at, turn);
@@ -170,17 +175,17 @@ impl Call {
             tries: 0,
             aborted: false,
             wide: false,
-            direction: kept.direction,
+            direction: restored.direction,
             asked,
             until,
-            guardians: kept.guardians,
+            guardians: restored.guardians,
             followed: false,
-            in_place: place.map(|place| InPlace::new(place.theirs, kept.codec)),
+            in_place: place.map(|place| InPlace::new(place.theirs, restored.codec)),
         };
         let session = Session {
             dialog,
             mismatch: None,
-            wish: kept.wish,
+            wish: restored.wish,
             exchange: Exchange::Idle,
             liveness,
             infos: Infos::default(),
@@ -227,7 +232,7 @@ impl Call {
         }
     }
 
-    /// When its peer is called over; `None`: it need not be, or its re-INVITE is under way.
+    /// When its peer is re-INVITEd; `None`: it need not be, or its re-INVITE is under way.
     pub(crate) fn reinvite_at(&self) -> Option<Instant> {
         let State::Talking(session) = &self.state else { return None };
         session.moving.as_ref()?.at
@@ -236,11 +241,11 @@ impl Call {
     /// Its POP before is lost, and its peer has yet to follow to `own`.
     pub(crate) fn is_taken_over(&self, own: &PopId) -> bool {
         let State::Talking(session) = &self.state else { return false };
-        let moving = session.moving.as_ref().filter(|_| session.calls_over());
+        let moving = session.moving.as_ref().filter(|_| session.moves_peer());
         moving.is_some_and(|moving| !moving.asked && moving.from != *own)
     }
 
-    /// Its peer is still to be called over.
+    /// Its peer is still to be re-INVITEd.
     pub(crate) fn is_moving(&self) -> bool {
         matches!(&self.state, State::Talking(session) if session.moving.is_some())
     }
@@ -252,12 +257,13 @@ impl Call {
         other: CallKey,
         other_leg: LegId,
         resources: &mut Resources,
+        custody: &mut dyn Custody,
         now: Instant,
     ) {
         let State::Talking(session) = &mut self.state else { return };
         session.orphaned = None;
         session.exchange.forget_far(resources, now);
-        let turn = &mut Turn { half: &mut self.half, resources, now };
+        let turn = &mut Turn { half: &mut self.half, resources, custody, now };
         // Its POP may live: the half there is not its own any more.
         turn.part(Kind::Moved(CallMoved {}));
         turn.recount(|half| {
@@ -271,25 +277,25 @@ impl Call {
         {
             turn.connect(far);
         }
-        session.settled(turn);
+        session.finish_move_if_ready(turn);
     }
 }
 
 impl Session {
     /// The peer has yet to follow a re-INVITE that refreshes the session, too.
-    pub(super) fn calls_over(&self) -> bool {
+    pub(in crate::call) fn moves_peer(&self) -> bool {
         let moving = self.moving.as_ref();
         moving.is_some_and(|moving| moving.in_place.is_none() && !moving.followed)
     }
 
-    /// Is the peer still to be called over?
-    pub(super) fn moving_at(&self) -> Option<Instant> {
+    /// Is the peer still to be re-INVITEd?
+    pub(in crate::call) fn moving_at(&self) -> Option<Instant> {
         let moving = self.moving.as_ref().filter(|moving| moving.opened)?;
         moving.at.map(|at| moving.until.map_or(at, |until| until.min(at)))
     }
 
     /// The peer may believe the leg to be at a POP that did not keep it: it is called back.
-    pub(super) fn call_back(&mut self, turn: &mut Turn<'_>) {
+    pub(in crate::call) fn reinvite_back(&mut self, turn: &mut Turn<'_>) {
         // That one jumped, perhaps twice.
         turn.half.leg.skip_versions(JUMPS_MAX);
         jump(&mut self.dialog, JUMPS_MAX);
@@ -299,22 +305,26 @@ impl Session {
     }
 
     /// The media port is ours, or another program's.
-    pub(super) fn port_opened(mut self: Box<Self>, is_ours: bool, turn: &mut Turn<'_>) -> State {
+    pub(in crate::call) fn handle_port(
+        mut self: Box<Self>,
+        is_ours: bool,
+        turn: &mut Turn<'_>,
+    ) -> State {
         let moving = self.moving.as_mut().filter(|moving| !moving.opened);
         match (is_ours, moving) {
-            (true, Some(moving)) if moving.in_place.is_some() => self.go_on(turn),
-            (false, Some(moving)) if moving.in_place.is_some() => self.go_home(turn),
+            (true, Some(moving)) if moving.in_place.is_some() => self.resume_in_place(turn),
+            (false, Some(moving)) if moving.in_place.is_some() => self.return_to_own_address(turn),
             (true, Some(moving)) => {
                 moving.opened = true;
                 match moving.at {
-                    Some(at) if at <= turn.now => self.call_over(turn),
+                    Some(at) if at <= turn.now => self.reinvite_here(turn),
                     _ => State::Talking(self),
                 }
             }
             (false, Some(_)) if turn.half.leg.open_another(turn.resources, turn.now) => {
                 State::Talking(self)
             }
-            (false, Some(_)) => self.lost(EndCause::NoMedia, 503, turn),
+            (false, Some(_)) => self.fail_move(EndCause::NoMedia, 503, turn),
             (true, None) => State::Talking(self),
             // The peer was told the port already.
             (false, None) => self.end(EndCause::NoMedia, 503, turn),
@@ -322,13 +332,13 @@ impl Session {
     }
 
     /// The time has come to call the peer over.
-    pub(super) fn call_over(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
+    pub(in crate::call) fn reinvite_here(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         let Some(moving) = &mut self.moving else { return State::Talking(self) };
         if moving.in_place.is_some() {
-            return self.go_home(turn);
+            return self.return_to_own_address(turn);
         }
         if moving.aborted {
-            return self.lost(EndCause::TakeoverAborted, 503, turn);
+            return self.fail_move(EndCause::TakeoverAborted, 503, turn);
         }
         let first_try = *moving.first_try.get_or_insert(turn.now);
         // A POP that has the half yet does not wait for longer in all.
@@ -336,7 +346,7 @@ impl Session {
         let is_late =
             moving.until.is_some_and(|until| until <= turn.now) || since + LIMIT <= turn.now;
         if is_late || moving.tries >= TRIES_MAX {
-            return self.lost(EndCause::NotMoved, 408, turn);
+            return self.fail_move(EndCause::NotMoved, 408, turn);
         }
         if !matches!(self.exchange, Exchange::Idle) {
             moving.at = Some(turn.now + RETRY);
@@ -349,7 +359,7 @@ impl Session {
             false => turn.half.leg.offer_again(),
         };
         let Some(body) = body else {
-            return self.lost(EndCause::NoMedia, 488, turn);
+            return self.fail_move(EndCause::NoMedia, 488, turn);
         };
         let mut request = self.dialog.request(Method::Invite);
         request.headers.push(HeaderName::Allow, ALLOW);
@@ -358,19 +368,19 @@ impl Session {
         self.invite(Draft::of_move(request), turn);
         if matches!(self.exchange, Exchange::Idle) {
             // No room for a transaction now.
-            self.call_over_later(turn.now + RETRY);
+            self.reinvite_here_later(turn.now + RETRY);
         }
         State::Talking(self)
     }
 
-    pub(super) fn call_over_later(&mut self, at: Instant) {
+    pub(in crate::call) fn reinvite_here_later(&mut self, at: Instant) {
         if let Some(moving) = &mut self.moving {
             moving.at = Some(at);
         }
     }
 
     /// The peer did not take the re-INVITE that calls it over.
-    pub(super) fn not_called_over(
+    pub(in crate::call) fn handle_move_refusal(
         mut self: Box<Self>,
         response: &Response,
         turn: &mut Turn<'_>,
@@ -388,13 +398,13 @@ impl Session {
             }
             480 | 486 | 502..=504 | 600 => turn.now + retry.unwrap_or(RETRY * 2),
             415 | 488 | 606 if self.moving.as_ref().is_some_and(|moving| !moving.wide) => turn.now,
-            415 | 488 | 606 => return self.lost(EndCause::NoMedia, status, turn),
-            401 | 407 => return self.lost(EndCause::NotMoved, status, turn),
+            415 | 488 | 606 => return self.fail_move(EndCause::NoMedia, status, turn),
+            401 | 407 => return self.fail_move(EndCause::NotMoved, status, turn),
             // The dialog is gone at the peer (RFC 3261 §12.2.1.2).
-            408 | 481 => return self.lost(EndCause::DialogLost, status, turn),
+            408 | 481 => return self.fail_move(EndCause::DialogLost, status, turn),
             _ => match retry {
                 Some(after) => turn.now + after,
-                None => return self.lost(EndCause::NotMoved, status, turn),
+                None => return self.fail_move(EndCause::NotMoved, status, turn),
             },
         };
         if let Some(moving) = &mut self.moving {
@@ -405,45 +415,47 @@ impl Session {
     }
 
     /// No answer to the re-INVITE that calls the peer over will come.
-    pub(super) fn call_over_failed(
+    pub(in crate::call) fn handle_move_failure(
         mut self: Box<Self>,
         reason: FailReason,
         turn: &mut Turn<'_>,
     ) -> State {
         if reason != FailReason::Transport {
-            return self.lost(EndCause::PeerVanished, 408, turn);
+            return self.fail_move(EndCause::PeerVanished, 408, turn);
         }
         turn.reconnect(&self.dialog);
-        self.call_over_later(turn.now + RETRY);
+        self.reinvite_here_later(turn.now + RETRY);
         State::Talking(self)
     }
 
     /// The peer is here; what it said it would do at the POP before. Until the other half knows where this
     /// one is, another guardian may have to take both.
-    pub(super) fn arrived(&mut self, turn: &mut Turn<'_>) -> Option<Direction> {
+    pub(in crate::call) fn finish_move(&mut self, turn: &mut Turn<'_>) -> Option<Direction> {
         if turn.half.unjoined().is_some() {
             let moving = self.moving.as_mut()?;
             moving.followed = true;
             return Some(moving.direction);
         }
         let moving = self.moving.take()?;
-        turn.resources.arrivals.push(moving.arrived(200, turn.half, turn.now));
+        turn.custody.note_arrival(moving.to_arrival(200, turn.half, turn.now));
         Some(moving.direction)
     }
 
-    /// The call is over while the peer was called over: the POP that has the half yet need not keep it,
+    /// The call is over while the peer was re-INVITEd: the POP that has the half yet need not keep it,
     /// and those that would have taken it, too, must not.
-    pub(super) fn over_here(&mut self, status: u16, turn: &mut Turn<'_>) {
+    pub(in crate::call) fn report_end_of_move(&mut self, status: u16, turn: &mut Turn<'_>) {
         if let Some(moving) = self.moving.take_if(|moving| moving.from != turn.resources.config.id)
         {
-            turn.resources.arrivals.push(moving.arrived(status, turn.half, turn.now));
+            turn.custody.note_arrival(moving.to_arrival(status, turn.half, turn.now));
         }
     }
 
-    /// Nobody is called over any more: what was asked already may still come of it.
-    pub(super) fn abort_move(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
+    /// Nobody is re-INVITEd any more: what was asked already may still come of it.
+    pub(in crate::call) fn abort_move(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         match &mut self.moving {
-            Some(moving) if moving.at.is_some() => self.lost(EndCause::TakeoverAborted, 503, turn),
+            Some(moving) if moving.at.is_some() => {
+                self.fail_move(EndCause::TakeoverAborted, 503, turn)
+            }
             Some(moving) => {
                 moving.aborted = true;
                 State::Talking(self)
@@ -453,7 +465,7 @@ impl Session {
     }
 
     /// The peer is not to be had. A POP that still has it keeps it; else the call is over.
-    fn lost(mut self: Box<Self>, cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
+    fn fail_move(mut self: Box<Self>, cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
         let Some(moving) = self.moving.take() else {
             return self.end(cause, status, turn);
         };
@@ -461,29 +473,29 @@ impl Session {
             // Only called back: what it refuses changes nothing (RFC 3261 §14.1).
             return State::Talking(self);
         }
-        turn.resources.arrivals.push(moving.arrived(status, turn.half, turn.now));
+        turn.custody.note_arrival(moving.to_arrival(status, turn.half, turn.now));
         match (moving.asked, moving.until) {
             (false, _) => self.end(cause, status, turn),
             (true, None) => self.leave(turn),
-            (true, Some(_)) => self.dismiss(turn),
+            (true, Some(_)) => self.abandon_handover(turn),
         }
     }
 
     /// Ends the call, or, if this POP was only asked to take the half, gives it back.
-    pub(super) fn end_here(
+    pub(in crate::call) fn end_here(
         self: Box<Self>,
         cause: EndCause,
         status: u16,
         turn: &mut Turn<'_>,
     ) -> State {
         if self.moving.as_ref().is_some_and(|moving| moving.asked) {
-            return self.lost(cause, status, turn);
+            return self.fail_move(cause, status, turn);
         }
         self.end(cause, status, turn)
     }
 
     /// The half goes on elsewhere: nobody is told, and no record written.
-    pub(super) fn leave(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
+    pub(in crate::call) fn leave(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         self.exchange.refuse_pending(turn.resources, turn.now);
         turn.leave();
         State::Over
@@ -491,8 +503,8 @@ impl Session {
 }
 
 impl Move {
-    /// Of a half that is here: its peer is to be called over now.
-    pub(super) const fn new(from: PopId, direction: Direction, now: Instant) -> Self {
+    /// Of a half that is here: its peer is to be re-INVITEd now.
+    pub(in crate::call) const fn new(from: PopId, direction: Direction, now: Instant) -> Self {
         Self {
             from,
             opened: true,
@@ -511,10 +523,10 @@ impl Move {
         }
     }
 
-    fn arrived(&self, status: u16, half: &Half, now: Instant) -> Arrived {
+    fn to_arrival(&self, status: u16, half: &Half, now: Instant) -> Arrival {
         let (name, from) = (Name::of(half), self.from.clone());
         let (asked, last, took) = (self.asked, self.until.is_some(), now.since(self.since));
-        Arrived { name, from, asked, last, status, took, guardians: self.guardians.clone() }
+        Arrival { name, from, asked, last, status, took, guardians: self.guardians.clone() }
     }
 }
 

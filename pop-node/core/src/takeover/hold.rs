@@ -10,10 +10,9 @@ use proto::id::{Epoch, PopId};
 use proto::time::{Duration, Instant};
 
 use super::feed::say;
-use super::{CAPSULE_BYTES_MAX, Owner, WINDOW, Ward, is_lost};
-use crate::call::{Kept, Name};
-use crate::pop::Pop;
-use crate::resources::{CallStream, Initiator, Refusal, Resources};
+use super::{CAPSULE_BYTES_MAX, HeldCapsule, Owner, Takeover, WINDOW};
+use crate::call::{Custody as _, Name, RestoredHalf};
+use crate::resources::{CallStream, Initiator, Refusal, is_lost};
 
 /// A POP that gave us a half asks for it within this, if it did not hear that we have it.
 const REMEMBER: Duration = Duration::from_secs(120);
@@ -26,47 +25,47 @@ pub(super) struct Incoming {
     said: Option<BTreeSet<Name>>,
 }
 
-impl Pop {
+impl Takeover<'_> {
     /// A POP wants its halves guarded.
-    pub(in crate::pop) fn guard_opened(&mut self, stream: CallStream, open: GuardOpen) {
-        let resources = &mut self.resources;
+    pub(crate) fn accept_feed(&mut self, stream: CallStream, open: GuardOpen) {
         let epoch = Epoch(open.epoch);
-        if stream.initiator == Initiator::Local || is_lost(&resources.view, &stream.peer, epoch) {
-            resources.counters.refuse(Refusal::StaleEpoch);
-            resources.close_stream(stream);
+        if stream.initiator == Initiator::Local
+            || is_lost(&self.resources.view, &stream.peer, epoch)
+        {
+            self.resources.counters.refuse(Refusal::StaleEpoch);
+            self.resources.close_stream(stream);
             return;
         }
-        if resources.is_closing() {
-            resources.say_stopping(&stream);
+        if self.resources.is_closing() {
+            self.say_stopping(&stream);
         }
         // One that is open yet is of a connection that is gone here, and not there.
-        resources.guard.incoming.retain(|other, _| other.peer != stream.peer);
-        resources.guard.incoming.insert(stream, Incoming { epoch, said: Some(BTreeSet::new()) });
+        self.guard.incoming.retain(|other, _| other.peer != stream.peer);
+        self.guard.incoming.insert(stream, Incoming { epoch, said: Some(BTreeSet::new()) });
     }
 
     /// On a stream of either direction.
-    pub(in crate::pop) fn handle_guard(
+    pub(super) fn handle_guard(
         &mut self,
         stream: &CallStream,
         message: GuardMessage,
         now: Instant,
     ) {
-        if let Some(guardian) = self.resources.guard.fed(stream) {
+        if let Some(guardian) = self.guard.guardian_on(stream) {
             return match message.kind {
-                Some(Guarding::Ack(ack)) => self.capsule_acknowledged(&guardian, &ack, now),
+                Some(Guarding::Ack(ack)) => self.handle_capsule_ack(&guardian, &ack, now),
                 Some(Guarding::Stopping(stopping)) => {
-                    self.resources.guard.stopping.insert(guardian, Epoch(stopping.epoch));
+                    self.guard.stopping.insert(guardian, Epoch(stopping.epoch));
                 }
                 Some(Guarding::Taken(taken)) => {
                     if let Some(name) = Name::read(taken.half.as_ref()) {
-                        self.handed_over(name, taken.status, now);
+                        self.finish_handover(name, taken.status, now);
                     }
                 }
                 _ => self.resources.counters.refuse(Refusal::BadPeerMessage),
             };
         }
-        let Some(epoch) = self.resources.guard.incoming.get(stream).map(|incoming| incoming.epoch)
-        else {
+        let Some(epoch) = self.guard.incoming.get(stream).map(|incoming| incoming.epoch) else {
             return self.resources.counters.refuse(Refusal::BadPeerMessage);
         };
         let pop = stream.peer.clone();
@@ -81,10 +80,10 @@ impl Pop {
                     return self.resources.counters.refuse(Refusal::BadCapsule);
                 };
                 let taken_from = PopId::new(&end.taken_from).ok();
-                self.resources.guard.half_over(name, &pop, epoch, taken_from.as_ref());
+                self.guard.forget_half(name, &pop, epoch, taken_from.as_ref());
                 self.acknowledge(stream, end.half, 0);
             }
-            Some(Guarding::Synced(_)) => self.resources.guard.sweep(stream),
+            Some(Guarding::Synced(_)) => self.guard.sweep(stream),
             Some(Guarding::Handover(handover)) => match Name::read(handover.half.as_ref()) {
                 Some(name) => {
                     let within = Duration::from_millis(handover.within_ms.into());
@@ -103,11 +102,7 @@ impl Pop {
     }
 
     fn acknowledge(&mut self, stream: &CallStream, half: Option<HalfName>, version: u64) {
-        say(
-            stream,
-            Guarding::Ack(CapsuleAck { half, version, window: WINDOW }),
-            &mut self.resources,
-        );
+        say(stream, Guarding::Ack(CapsuleAck { half, version, window: WINDOW }), self.resources);
     }
 
     fn hold(
@@ -121,13 +116,13 @@ impl Pop {
         let capsule = Capsule::decode(bytes.as_slice()).unwrap_or_default();
         let (half, version) = (capsule.half.clone(), capsule.version);
         let bytes = Bytes::from(bytes);
-        let guard = &self.resources.guard;
-        let refused = match Kept::read(capsule, now) {
+        let guard = &self.guard;
+        let refused = match RestoredHalf::read(capsule, now) {
             None => Err(Refusal::BadCapsule),
             Some(_) if bytes.len() > CAPSULE_BYTES_MAX => Err(Refusal::CapsuleTooLong),
-            Some(kept) => {
-                let owner = Owner { name: kept.name, pop, epoch };
-                let room = guard.held.len() < guard.wards_max || guard.holds(owner.name);
+            Some(restored) => {
+                let owner = Owner { name: restored.name, pop, epoch };
+                let room = guard.held.len() < guard.held_max || guard.holds(owner.name);
                 if room { Ok(owner) } else { Err(Refusal::Overload) }
             }
         };
@@ -139,28 +134,26 @@ impl Pop {
             }
         };
         // Who had it before is lost, or gave it away.
-        self.resources.forget_lost(owner.name);
-        let guard = &mut self.resources.guard;
+        self.forget_lost(owner.name);
+        let guard = &mut self.guard;
         if let Some(said) = guard.incoming.get_mut(stream).and_then(|i| i.said.as_mut()) {
             said.insert(owner.name);
         }
-        let before = guard.ward(&owner);
-        if before.is_some_and(|ward| ward.version > version) {
+        let before = guard.find_held(&owner);
+        if before.is_some_and(|held| held.version > version) {
             self.resources.counters.refuse(Refusal::StaleCapsule);
             return self.acknowledge(stream, half, 0);
         }
-        let over = before.and_then(|ward| ward.over);
-        guard.put(owner, Ward { bytes, version, at: now, over, lost: None, declined: None });
+        let over = before.and_then(|held| held.over);
+        guard.put(owner, HeldCapsule { bytes, version, at: now, over, lost: None, declined: None });
         self.acknowledge(stream, half, version);
     }
-}
 
-impl Resources {
     /// Another POP has this half by now, or had it: not those that are lost.
-    pub(in crate::pop) fn forget_lost(&mut self, name: Name) {
-        let Some(wards) = self.guard.held.get_mut(&name) else { return };
-        wards.retain(|(pop, epoch), _| !is_lost(&self.view, pop, *epoch));
-        if wards.is_empty() {
+    pub(super) fn forget_lost(&mut self, name: Name) {
+        let Some(capsules) = self.guard.held.get_mut(&name) else { return };
+        capsules.retain(|(pop, epoch), _| !is_lost(&self.resources.view, pop, *epoch));
+        if capsules.is_empty() {
             self.guard.held.remove(&name);
         }
     }
@@ -169,21 +162,21 @@ impl Resources {
 impl super::Guard {
     /// A POP says that a half is over: its own, or one that it was to take over and did, perhaps
     /// before the POP that had it is known to be lost here.
-    fn half_over(&mut self, name: Name, sender: &PopId, epoch: Epoch, from: Option<&PopId>) {
-        // The other half is here, and hears from whoever has this one now (`rejoined`).
+    fn forget_half(&mut self, name: Name, sender: &PopId, epoch: Epoch, from: Option<&PopId>) {
+        // The other half is here, and hears from whoever has this one now (`handle_rejoin`).
         let waits = self.halves.contains_key(&name.other());
-        let Some(wards) = self.held.get_mut(&name) else { return };
-        wards.retain(|(pop, of), ward| match from {
+        let Some(capsules) = self.held.get_mut(&name) else { return };
+        capsules.retain(|(pop, of), held| match from {
             None => (pop, *of) != (sender, epoch),
             Some(_) if waits => true,
             // Only who was to take it may say so.
             Some(from) => {
                 let is_sender =
                     |guardian: &proto::call::Guardian| guardian.pop_id == sender.as_str();
-                pop != from || !ward.guardians().iter().any(is_sender)
+                pop != from || !held.guardians().iter().any(is_sender)
             }
         });
-        if wards.is_empty() {
+        if capsules.is_empty() {
             self.held.remove(&name);
         }
     }
@@ -191,7 +184,7 @@ impl super::Guard {
     /// A half of `from` is here now, for good.
     pub(super) fn remember(&mut self, name: Name, from: &PopId, now: Instant) {
         self.came.retain(|_, (_, at)| now.since(*at) < REMEMBER);
-        if self.came.len() < self.wards_max {
+        if self.came.len() < self.held_max {
             self.came.insert(name, (from.clone(), now));
         }
     }
@@ -203,35 +196,37 @@ impl super::Guard {
 
     /// Was a POP to take this half over from `pop`, or has it said so already?
     pub(super) fn names(&self, name: Name, pop: &PopId, guardian: &PopId) -> bool {
-        let mut wards = self.held.get(&name).into_iter().flat_map(|wards| &wards.0);
-        let is_named = |ward: &Ward| ward.guardians().iter().any(|g| g.pop_id == guardian.as_str());
-        wards.any(|((of, _), ward)| of == guardian || of == pop && is_named(ward))
+        let mut capsules = self.held.get(&name).into_iter().flat_map(|capsules| &capsules.0);
+        let is_named =
+            |held: &HeldCapsule| held.guardians().iter().any(|g| g.pop_id == guardian.as_str());
+        capsules.any(|((of, _), held)| of == guardian || of == pop && is_named(held))
     }
 
     /// A guardian of a lost POP's half has no room for it: the next one takes it. Says whether it is here.
     pub(super) fn decline(&mut self, name: Name, pop: &PopId, guardian: &PopId) -> bool {
-        let mut wards = self.held.get_mut(&name).into_iter().flat_map(|wards| &mut wards.0);
-        let Some((_, ward)) = wards.find(|((of, _), _)| of == pop) else { return false };
-        ward.declined = Some(guardian.clone());
+        let mut capsules =
+            self.held.get_mut(&name).into_iter().flat_map(|capsules| &mut capsules.0);
+        let Some((_, held)) = capsules.find(|((of, _), _)| of == pop) else { return false };
+        held.declined = Some(guardian.clone());
         self.stale = true;
         true
     }
 
     /// Forgets a half of `pop`; gives who else guards it.
     pub(super) fn release(&mut self, name: Name, pop: &PopId) -> Vec<Vec<(PopId, Epoch)>> {
-        let Some(wards) = self.held.get_mut(&name) else { return Vec::new() };
+        let Some(capsules) = self.held.get_mut(&name) else { return Vec::new() };
         let mut released = Vec::new();
-        wards.retain(|(of, _), ward| {
+        capsules.retain(|(of, _), held| {
             let is_theirs = of == pop;
             if is_theirs {
                 let read = |one: proto::call::Guardian| {
                     Some((PopId::new(&one.pop_id).ok()?, Epoch(one.epoch)))
                 };
-                released.push(ward.guardians().into_iter().filter_map(read).collect());
+                released.push(held.guardians().into_iter().filter_map(read).collect());
             }
             !is_theirs
         });
-        if wards.is_empty() {
+        if capsules.is_empty() {
             self.held.remove(&name);
         }
         released
@@ -247,17 +242,17 @@ impl super::Guard {
     }
 
     /// The stream is one on which a POP says what it has.
-    pub(in crate::pop) fn is_incoming(&self, stream: &CallStream) -> bool {
+    pub(super) fn is_incoming(&self, stream: &CallStream) -> bool {
         self.incoming.contains_key(stream)
     }
 
     /// It is over. What was said on it stays: its POP may be lost.
-    pub(in crate::pop) fn incoming_lost(&mut self, stream: &CallStream) {
+    pub(super) fn forget_incoming(&mut self, stream: &CallStream) {
         self.incoming.remove(stream);
     }
 
     /// The stream of a POP that may have asked for something.
-    pub(in crate::pop) fn incoming_of(&self, pop: &PopId) -> Option<CallStream> {
+    pub(crate) fn incoming_of(&self, pop: &PopId) -> Option<CallStream> {
         self.incoming.keys().find(|stream| stream.peer == *pop).cloned()
     }
 }

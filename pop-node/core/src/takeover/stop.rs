@@ -18,10 +18,9 @@ use proto::time::{Duration, Instant};
 
 use super::drain::Handing;
 use super::feed::say;
-use super::{Accepted, is_lost};
+use super::{Accepted, Takeover};
 use crate::call::{Call, Input, Name, Phase};
-use crate::pop::Pop;
-use crate::resources::{CallKey, CallStream, Notice, Resources};
+use crate::resources::{CallKey, CallStream, Notice, is_lost};
 
 /// Between two looks at what is left.
 const ROUND: Duration = Duration::from_millis(20);
@@ -44,80 +43,74 @@ pub(super) enum Stop {
     Stopped,
 }
 
-impl Pop {
-    /// Refuses new calls and moves the others away, for `limit` at most; done when
-    /// [`is_stopped`](Self::is_stopped).
-    pub fn stop(&mut self, limit: Duration, now: Instant) {
+/// A round of hanging up. Its outcome is known once the halves have told each other.
+pub(crate) enum StopRound {
+    First { calls: usize },
+    Later { until: Instant },
+}
+
+impl Takeover<'_> {
+    pub(crate) fn stop(&mut self, limit: Duration, now: Instant) {
         if self.resources.is_closing() {
             return;
         }
         self.resources.begin_closing();
-        let guard = &mut self.resources.guard;
+        let guard = &mut self.guard;
         (guard.stop, guard.stop_at) = (Some(Stop::Draining { until: now + limit }), Some(now));
         // A peer that did not follow in an earlier drain gets a last chance.
         guard.handing.retain(|_, handing| !matches!(handing, Handing::Refused(_)));
         let streams: Vec<CallStream> = guard.incoming.keys().cloned().collect();
         for stream in &streams {
-            self.resources.say_stopping(stream);
+            self.say_stopping(stream);
         }
-    }
-
-    /// Whether it was told to stop.
-    pub fn is_stopping(&self) -> bool {
-        self.resources.is_closing()
-    }
-
-    /// The process may end. It need not wait for transactions that only absorb retransmissions.
-    pub fn is_stopped(&self) -> bool {
-        self.resources.guard.stop == Some(Stop::Stopped) && !self.resources.has_commands()
     }
 
     /// Goes on with stopping. Only the timer leads here: a process that stood still gets no timeouts until it
     /// knows whether its calls are still its own.
-    pub(in crate::pop) fn go_on_stopping(&mut self, now: Instant) {
-        if self.resources.guard.stop_at.is_none_or(|at| at > now) {
-            return;
-        }
-        self.resources.guard.stop_at = Some(now + ROUND);
-        match self.resources.guard.stop {
-            Some(Stop::Draining { until }) if until <= now || !self.is_worth_waiting(now) => {
-                self.resources.guard.stop = Some(Stop::Ending { until: now + ENDING });
-                let calls = self.active_calls();
-                self.end_unguarded(now);
-                if calls > 0 {
-                    let (left, quorum) = (self.active_calls(), self.resources.has_quorum(now));
-                    let ended = calls.saturating_sub(left);
-                    self.resources.notice(Notice::NotDrained { left, ended, quorum });
-                }
+    pub(crate) fn begin_stop_round(&mut self, now: Instant) -> Option<StopRound> {
+        self.guard.stop_at.filter(|at| *at <= now)?;
+        self.guard.stop_at = Some(now + ROUND);
+        let round = match self.guard.stop? {
+            Stop::Draining { until } if until <= now || !self.is_worth_waiting(now) => {
+                self.guard.stop = Some(Stop::Ending { until: now + ENDING });
+                StopRound::First { calls: self.calls.active() }
             }
-            Some(Stop::Ending { until }) => {
-                // A guardian may have gone meanwhile.
-                self.end_unguarded(now);
-                if until <= now || self.has_said_all() {
-                    (self.resources.guard.stop, self.resources.guard.stop_at) =
-                        (Some(Stop::Stopped), None);
-                }
+            // A guardian may have gone meanwhile.
+            Stop::Ending { until } => StopRound::Later { until },
+            Stop::Draining { .. } | Stop::Stopped => return None,
+        };
+        self.end_unguarded(now);
+        Some(round)
+    }
+
+    pub(crate) fn finish_stop_round(&mut self, round: StopRound, now: Instant) {
+        match round {
+            StopRound::First { calls } if calls > 0 => {
+                let (left, quorum) = (self.calls.active(), self.has_quorum(now));
+                let ended = calls.saturating_sub(left);
+                self.resources.notice(Notice::NotDrained { left, ended, quorum });
             }
-            Some(Stop::Draining { .. } | Stop::Stopped) | None => {}
+            StopRound::Later { until } if until <= now || self.has_said_all() => {
+                (self.guard.stop, self.guard.stop_at) = (Some(Stop::Stopped), None);
+            }
+            StopRound::First { .. } | StopRound::Later { .. } => {}
         }
     }
 
     fn is_worth_waiting(&self, now: Instant) -> bool {
-        let resources = &self.resources;
-        let may_move = self.active_calls() > 0 && resources.another_stays(now);
-        resources.guard.registered
-            && (may_move || resources.has_quorum(now) && resources.awaits_verdict())
+        let may_move = self.calls.active() > 0 && self.another_stays(now);
+        self.guard.registered && (may_move || self.has_quorum(now) && self.awaits_verdict())
     }
 
     /// Ends all halves that no other POP would go on with.
     fn end_unguarded(&mut self, now: Instant) {
-        let resources = &self.resources;
         // Nobody takes over before a majority of the control nodes has found this POP lost.
-        let may_leave = resources.has_quorum(now) && resources.another_stays(now);
+        let may_leave = self.has_quorum(now) && self.another_stays(now);
         let goes_on = |call: &Call| {
             // One that waits for its other half still belongs to the POP it comes from.
-            resources.guard.waiting.contains_key(&Name::of(&call.half))
-                || may_leave && (self.has_successor(call) || call.is_others(&resources.config.id))
+            self.guard.waiting.contains_key(&Name::of(&call.half))
+                || may_leave
+                    && (self.has_successor(call) || call.is_others(&self.resources.config.id))
         };
         let ends = |call: &Call| call.phase() != Phase::Ending && !goes_on(call);
         let keys: Vec<CallKey> =
@@ -125,14 +118,14 @@ impl Pop {
         for key in keys {
             self.deliver(key, Input::Shutdown, now);
         }
-        self.settle(now);
     }
 
     /// A guardian that stays has this half, and its carrier is not known to refuse that POP.
     fn has_successor(&self, call: &Call) -> bool {
-        let mut keepers = self.resources.guard.keepers(Name::of(&call.half));
-        keepers.find(|(pop, epoch)| self.resources.stays(pop, *epoch)).is_some_and(|(pop, _)| {
-            self.guardians_of(call)
+        let mut holders = self.guard.holders(Name::of(&call.half));
+        holders.find(|(pop, epoch)| self.stays(pop, *epoch)).is_some_and(|(pop, _)| {
+            self.guard
+                .guardians_of(call, self.calls, self.resources)
                 .iter()
                 .any(|one| one.pop == *pop && one.accepted != Accepted::No)
         })
@@ -141,24 +134,21 @@ impl Pop {
     /// BYEs are answered, records written, and guardians up to date: one that missed the end of a call would
     /// take it over, and write a second record.
     fn has_said_all(&self) -> bool {
-        let resources = &self.resources;
         self.calls.values().all(|call| call.phase() == Phase::Answered)
-            && resources.farewells.is_empty()
-            && resources.records.is_empty()
-            && resources.guard.dirty.is_empty()
-            && resources
+            && self.resources.farewells.is_empty()
+            && self.resources.records.is_empty()
+            && self.guard.dirty.is_empty()
+            && self
                 .guard
                 .feeds
                 .iter()
-                .all(|(pop, feed)| !feed.is_busy() || !resources.reaches(pop))
+                .all(|(pop, feed)| !feed.is_busy() || !self.resources.reaches(pop))
     }
-}
 
-impl Resources {
     /// Tells a POP whose halves are guarded here not to count on this one.
     pub(super) fn say_stopping(&mut self, stream: &CallStream) {
-        let epoch = self.config.epoch.0;
-        say(stream, Guarding::Stopping(GuardStopping { epoch }), self);
+        let epoch = self.resources.config.epoch.0;
+        say(stream, Guarding::Stopping(GuardStopping { epoch }), self.resources);
     }
 
     fn has_quorum(&self, now: Instant) -> bool {
@@ -167,24 +157,28 @@ impl Resources {
 
     /// As far as is known here, this process runs and will go on running.
     fn stays(&self, pop: &PopId, epoch: Epoch) -> bool {
-        let is_heard = self.view.pop(pop).is_some_and(|known| !known.expired);
-        (is_heard || self.reaches(pop))
-            && !is_lost(&self.view, pop, epoch)
+        let is_heard = self.resources.view.pop(pop).is_some_and(|known| !known.expired);
+        (is_heard || self.resources.reaches(pop))
+            && !is_lost(&self.resources.view, pop, epoch)
             && !self.guard.is_stopping(pop, epoch)
     }
 
     /// Some POP could take a call. Without a quorum the view does not learn who is gone, so links count.
     fn another_stays(&self, now: Instant) -> bool {
-        let mut others = self.view.pops().filter(|(id, _)| **id != self.config.id);
+        let mut others =
+            self.resources.view.pops().filter(|(id, _)| **id != self.resources.config.id);
         let quorum = self.has_quorum(now);
-        others.any(|(id, pop)| self.stays(id, Epoch(pop.epoch)) && (quorum || self.reaches(id)))
+        others.any(|(id, pop)| {
+            self.stays(id, Epoch(pop.epoch)) && (quorum || self.resources.reaches(id))
+        })
     }
 
     /// Halves are guarded here for a POP that has just gone, and may have left them to this one.
     fn awaits_verdict(&self) -> bool {
-        let is_gone = |pop: &PopId| !self.reaches(pop) || self.guard.incoming_of(pop).is_none();
-        let mut wards = self.guard.held.values().flat_map(|wards| &wards.0);
-        wards.any(|((pop, _), ward)| ward.lost.is_none() && is_gone(pop))
+        let is_gone =
+            |pop: &PopId| !self.resources.reaches(pop) || self.guard.incoming_of(pop).is_none();
+        let mut capsules = self.guard.held.values().flat_map(|capsules| &capsules.0);
+        capsules.any(|((pop, _), held)| held.lost.is_none() && is_gone(pop))
     }
 }
 
@@ -192,5 +186,9 @@ impl super::Guard {
     /// This guardian said that its process is about to end.
     pub(super) fn is_stopping(&self, pop: &PopId, epoch: Epoch) -> bool {
         self.stopping.get(pop) == Some(&epoch)
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.stop == Some(Stop::Stopped)
     }
 }

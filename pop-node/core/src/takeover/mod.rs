@@ -8,16 +8,19 @@
 //! A POP's epoch is *lost* when the control plane says so (`Pop.fenced`), or a newer one is
 //! registered. Then the first guardian of a half that is not lost itself takes it; nobody asks and
 //! nobody answers, so two cannot take one, as long as each acts only while it is sure not to be lost
-//! itself ([`Pop::handle_lease`](super::Pop::handle_lease)). A POP may name an heir, which has its
+//! itself (`Pop::handle_lease`). A POP may name an heir, which has its
 //! addresses then, too (`inherit.rs`).
 //!
 //! Bounds: [`WINDOW`] capsules under way to a guardian, [`CAPSULE_BYTES_MAX`] for each, [`held
-//! halves`](Guard::wards_max) in all.
+//! halves`](Guard::held_max) in all.
 
 mod abort;
+mod adopt;
 mod choose;
 mod drain;
+mod entry;
 mod feed;
+mod handover;
 mod hold;
 mod inherit;
 mod notice;
@@ -25,7 +28,6 @@ mod outlook;
 mod rejoin;
 mod rescue;
 mod stop;
-mod takeover;
 
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,20 +39,25 @@ use proto::call::Capsule;
 use proto::id::{Epoch, PopId, TrunkId};
 use proto::time::Instant;
 
-use crate::call::{Arrived, Name};
-use crate::resources::{CallKey, CallStream, EndCause};
+use self::drain::Handing;
+use self::feed::{Feed, OwnHalf};
+use self::hold::Incoming;
+use self::inherit::InheritedAddresses;
+use crate::call::{Arrival, Name};
+use crate::resources::{CallKey, CallStream, EndCause, Limits, is_lost};
 use crate::view::View;
-use drain::Handing;
-use feed::{Feed, Own};
-use hold::Incoming;
 
-pub use abort::Takeover;
-pub(crate) use inherit::Heirlooms;
+pub use abort::Backlog;
+pub(crate) use abort::backlogs;
+pub(crate) use entry::Takeover;
 
 pub use outlook::{Accepted, Guardian, Obstacle};
 
 /// A capsule has about 1.2 KiB; a longer one is refused.
 pub(crate) const CAPSULE_BYTES_MAX: usize = 4_096;
+/// Halves of other POPs guarded here, for each call this one may have: two of its own calls, and as
+/// many of those that have another POP.
+const HELD_PER_CALL: usize = 4;
 /// Capsules and ends a guardian has not confirmed. A call makes four, so this bounds the calls
 /// that are guarded in one round trip.
 const WINDOW: u32 = 256;
@@ -67,7 +74,7 @@ pub(crate) struct Owner {
 
 /// A half of another POP.
 #[derive(Debug)]
-pub(crate) struct Ward {
+pub(crate) struct HeldCapsule {
     /// The capsule, encoded: it was read once, to see that it can be.
     bytes: Bytes,
     version: u64,
@@ -81,7 +88,7 @@ pub(crate) struct Ward {
     declined: Option<PopId>,
 }
 
-impl Ward {
+impl HeldCapsule {
     /// Who is to take it over.
     fn guardians(&self) -> Vec<proto::call::Guardian> {
         Capsule::decode(self.bytes.clone()).map(|capsule| capsule.guardians).unwrap_or_default()
@@ -90,11 +97,11 @@ impl Ward {
 
 /// One half, by who has it, or had it and is lost. A map would keep room for eleven.
 #[derive(Debug, Default)]
-pub(crate) struct Wards(Vec<((PopId, Epoch), Ward)>);
+pub(crate) struct HeldCapsules(Vec<((PopId, Epoch), HeldCapsule)>);
 
-impl Wards {
-    fn retain(&mut self, mut keep: impl FnMut(&(PopId, Epoch), &mut Ward) -> bool) {
-        self.0.retain_mut(|(owner, ward)| keep(owner, ward));
+impl HeldCapsules {
+    fn retain(&mut self, mut keep: impl FnMut(&(PopId, Epoch), &mut HeldCapsule) -> bool) {
+        self.0.retain_mut(|(owner, held)| keep(owner, held));
     }
 
     fn is_empty(&self) -> bool {
@@ -106,13 +113,13 @@ impl Wards {
 #[derive(Debug, Default)]
 pub(crate) struct Guard {
     /// By half; of several owners all but one are lost, or a half is being handed over.
-    pub(in crate::pop) held: BTreeMap<Name, Wards>,
+    pub(crate) held: BTreeMap<Name, HeldCapsules>,
     incoming: BTreeMap<CallStream, Incoming>,
     feeds: BTreeMap<PopId, Feed>,
     /// All answered halves here, those that still call their peer over, too.
     halves: BTreeMap<Name, CallKey>,
     /// Those that are guarded, or should be.
-    own: BTreeMap<Name, Own>,
+    own: BTreeMap<Name, OwnHalf>,
     /// Of the half that changed last. One count for all: what left and came back is newer than it was.
     version: u64,
     names: BTreeMap<CallKey, Name>,
@@ -128,9 +135,9 @@ pub(crate) struct Guard {
     /// Nobody can have found us lost before.
     lease: Option<Instant>,
     /// The end of the last lease that was valid when it came.
-    pub(in crate::pop) last_lease: Option<Instant>,
+    pub(crate) last_lease: Option<Instant>,
     /// When this process followed an earlier registration of its POP.
-    pub(in crate::pop) restarted: Option<Instant>,
+    restarted: Option<Instant>,
     /// We are registered: there is an epoch to guard.
     pub(crate) registered: bool,
     /// When the next re-INVITE to the peers of a trunk may leave.
@@ -151,60 +158,42 @@ pub(crate) struct Guard {
     came: BTreeMap<Name, (PopId, Instant)>,
     /// Halves that were to come with another one that did not: they go back.
     doomed: BTreeSet<Name>,
-    wards_max: usize,
+    held_max: usize,
+    inherited: InheritedAddresses,
+    /// Halves whose peers have followed, or have not, until the POP returns to its shell.
+    arrivals: Vec<Arrival>,
+    /// Halves whose peers answer nothing, for as long.
+    unanswered: Vec<CallKey>,
 }
 
 impl Guard {
-    /// For so many halves of others.
-    pub(crate) fn new(wards_max: usize) -> Self {
-        Self { wards_max, ..Self::default() }
+    pub(crate) fn new(limits: &Limits) -> Self {
+        Self { held_max: limits.max_calls.saturating_mul(HELD_PER_CALL), ..Self::default() }
     }
 
-    /// Is this half guarded here?
-    pub(crate) fn holds(&self, name: Name) -> bool {
-        self.held.contains_key(&name)
-    }
-
-    fn ward(&self, owner: &Owner) -> Option<&Ward> {
-        let wards = &self.held.get(&owner.name)?.0;
-        wards
+    fn find_held(&self, owner: &Owner) -> Option<&HeldCapsule> {
+        let capsules = &self.held.get(&owner.name)?.0;
+        capsules
             .iter()
             .find(|(of, _)| (&of.0, of.1) == (&owner.pop, owner.epoch))
-            .map(|(_, ward)| ward)
+            .map(|(_, held)| held)
     }
 
-    fn put(&mut self, owner: Owner, ward: Ward) {
-        let wards = &mut self.held.entry(owner.name).or_default().0;
-        wards.retain(|((pop, epoch), _)| (pop, *epoch) != (&owner.pop, owner.epoch));
+    fn put(&mut self, owner: Owner, held: HeldCapsule) {
+        let capsules = &mut self.held.entry(owner.name).or_default().0;
+        capsules.retain(|((pop, epoch), _)| (pop, *epoch) != (&owner.pop, owner.epoch));
         // Nearly always the only one.
-        wards.reserve_exact(1);
-        wards.push(((owner.pop, owner.epoch), ward));
+        capsules.reserve_exact(1);
+        capsules.push(((owner.pop, owner.epoch), held));
     }
 
-    fn retain(&mut self, mut keep: impl FnMut(&Owner, &mut Ward) -> bool) {
-        self.held.retain(|name, wards| {
-            wards.retain(|(pop, epoch), ward| {
-                keep(&Owner { name: *name, pop: pop.clone(), epoch: *epoch }, ward)
+    fn retain(&mut self, mut keep: impl FnMut(&Owner, &mut HeldCapsule) -> bool) {
+        self.held.retain(|name, capsules| {
+            capsules.retain(|(pop, epoch), held| {
+                keep(&Owner { name: *name, pop: pop.clone(), epoch: *epoch }, held)
             });
-            !wards.is_empty()
+            !capsules.is_empty()
         });
-    }
-
-    /// The other half ended here; this one may never hear of it.
-    pub(crate) fn note_end(&mut self, name: Name, cause: EndCause) {
-        for (_, ward) in self.held.get_mut(&name).into_iter().flat_map(|wards| &mut wards.0) {
-            ward.over.get_or_insert(cause);
-        }
-    }
-
-    /// A half changed, perhaps; whether it is answered and goes on.
-    pub(crate) fn touch(&mut self, name: Name, key: CallKey, answered: bool) {
-        self.dirty.insert(key);
-        if answered {
-            self.halves.insert(name, key);
-        } else if self.halves.get(&name) == Some(&key) {
-            self.halves.remove(&name);
-        }
     }
 
     /// A half that came to this POP stays: from now on it is ours to have guarded.
@@ -215,7 +204,7 @@ impl Guard {
 
     /// The view is another one; whether POPs came, went, or were found lost is seen here. Most news of
     /// a POP change nothing for those whose calls it guards.
-    pub(crate) fn view_changed(&mut self, view: &View) {
+    pub(crate) fn note_view(&mut self, view: &View) {
         let pops = hash_of(view);
         self.stale |= std::mem::replace(&mut self.pops, pops) != pops;
     }
@@ -226,9 +215,9 @@ impl Guard {
     }
 
     /// Halves of others kept here, and their bytes.
-    pub(crate) fn wards(&self) -> (usize, usize) {
-        let wards = || self.held.values().flat_map(|wards| &wards.0);
-        (wards().count(), wards().map(|(_, ward)| ward.bytes.len()).sum())
+    pub(crate) fn count_held(&self) -> (usize, usize) {
+        let capsules = || self.held.values().flat_map(|capsules| &capsules.0);
+        (capsules().count(), capsules().map(|(_, held)| held.bytes.len()).sum())
     }
 
     /// Nothing is under way; wards of others may be here.
@@ -255,12 +244,6 @@ fn hash_of(view: &View) -> u64 {
     hasher.finish()
 }
 
-/// Is the process of this registration lost, as far as the view knows?
-pub(crate) fn is_lost(view: &View, pop: &PopId, epoch: Epoch) -> bool {
-    view.pop(pop)
-        .is_none_or(|known| known.epoch > epoch.0 || (known.epoch == epoch.0 && known.fenced))
-}
-
 /// The guardian that takes over a half of a lost POP: the first that is not lost. If the POP of the other
 /// half (`peer`) is lost as well, those after it guard both halves, and an heir before it only one.
 pub(crate) fn successor<'a>(
@@ -274,6 +257,3 @@ pub(crate) fn successor<'a>(
     let after = place.map_or(0, |place| place + 1);
     guardians.iter().skip(after).find(lives).or_else(|| guardians.iter().find(lives))
 }
-
-/// What came of taking halves over, for those who asked and for the counters.
-pub(crate) type Arrivals = Vec<Arrived>;

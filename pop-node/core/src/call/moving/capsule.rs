@@ -16,11 +16,11 @@ use proto::e164::E164;
 use proto::id::{CallId, Epoch, PopId, TrunkId};
 use proto::time::{Duration, Instant};
 
-use super::leg::FarMedia;
-use super::liveness::RestoredTimer;
-use super::session::Session;
-use super::timer::Terms;
-use super::{Half, Side, media};
+use crate::call::leg::FarMedia;
+use crate::call::liveness::{Liveness, RestoredTimer};
+use crate::call::session::Session;
+use crate::call::timer::Terms;
+use crate::call::{Half, Side, media};
 use crate::codec::Codec;
 use crate::media::{Direction, Lane};
 use crate::resources::{Details, Record};
@@ -67,7 +67,7 @@ impl Name {
 
 /// A capsule that was read: all that is in it is valid.
 #[derive(Debug, Clone)]
-pub(crate) struct Kept {
+pub(crate) struct RestoredHalf {
     pub(crate) name: Name,
     pub(crate) trunk: TrunkId,
     /// POP of the other half, if another.
@@ -119,7 +119,7 @@ impl Place {
 impl Session {
     /// The half as it is now, without version, guardians and clock; `None` while it cannot be moved,
     /// as nothing was agreed on yet.
-    pub(super) fn capsule(&self, half: &Half) -> Option<Capsule> {
+    pub(in crate::call) fn capsule(&self, half: &Half) -> Option<Capsule> {
         let leg = &half.leg;
         let (carried, described) = leg.carry()?;
         let (agreed, remote) = (leg.agreed?, leg.remote.as_ref()?);
@@ -208,7 +208,7 @@ fn record(record: &Record) -> RecordState {
     }
 }
 
-impl Kept {
+impl RestoredHalf {
     /// Reads a capsule that came in at `at`; `None` if anything of it is of no use.
     pub(crate) fn read(capsule: Capsule, at: Instant) -> Option<Self> {
         let session = capsule.session?;
@@ -336,7 +336,7 @@ fn read_record(record: RecordState, their_now: u64, at: Instant) -> Option<Recor
     })
 }
 
-impl super::liveness::Liveness {
+impl Liveness {
     fn carry(&self) -> TimerState {
         let (terms, min_se_s, updates) = self.agreed();
         let interval = terms.map_or(Duration::ZERO, |terms| terms.interval);

@@ -13,9 +13,8 @@ use proto::call::{
 use proto::id::{Epoch, PopId, TrunkId};
 use proto::time::{Duration, Instant, earlier};
 
-use super::{Accepted, CAPSULE_BYTES_MAX, FIRST_WINDOW, WINDOW, choose};
-use crate::call::{Call, Name};
-use crate::pop::Pop;
+use super::{Accepted, CAPSULE_BYTES_MAX, FIRST_WINDOW, Takeover, WINDOW, choose};
+use crate::call::{Call, Calls, Name};
 use crate::resources::{CallKey, CallStream, Link, Refusal, Resources};
 
 /// A stream that broke is opened again after this.
@@ -36,18 +35,18 @@ struct Basis {
 
 /// A half of ours that is guarded.
 #[derive(Debug)]
-pub(super) struct Own {
+pub(super) struct OwnHalf {
     key: CallKey,
     /// Of the half as it was last seen, to find out whether it changed.
     hash: u64,
     version: u64,
     chosen: Basis,
-    pub(super) guardians: Vec<Keeper>,
+    pub(super) guardians: Vec<GuardianState>,
 }
 
 /// A guardian of a half.
 #[derive(Debug)]
-pub(super) struct Keeper {
+pub(super) struct GuardianState {
     pop: PopId,
     epoch: Epoch,
     /// The version it is known to have, since when.
@@ -84,7 +83,7 @@ fn handover(name: Name, until: Option<Instant>, now: Instant) -> Guarding {
     Guarding::Handover(Handover { half: Some(name.write()), within_ms })
 }
 
-pub(in crate::pop) fn say(stream: &CallStream, kind: Guarding, resources: &mut Resources) {
+pub(super) fn say(stream: &CallStream, kind: Guarding, resources: &mut Resources) {
     resources.send(&Link::Remote(stream.clone()), wrap(kind));
 }
 
@@ -95,7 +94,7 @@ fn hash(capsule: &Capsule) -> u64 {
     hasher.finish()
 }
 
-/// As it is sent. One that is too long goes without what only an heir needs, and its peer is called over;
+/// As it is sent. One that is too long goes without what only an heir needs, and its peer is re-INVITEd;
 /// `None`: it is too long all the same.
 fn fit(mut capsule: Capsule) -> Option<Vec<u8>> {
     if capsule.encoded_len() > CAPSULE_BYTES_MAX {
@@ -104,23 +103,23 @@ fn fit(mut capsule: Capsule) -> Option<Vec<u8>> {
     Some(capsule.encode_to_vec()).filter(|bytes| bytes.len() <= CAPSULE_BYTES_MAX)
 }
 
-impl Pop {
+impl Takeover<'_> {
     /// Sees which halves changed, and sends what guardians lack.
-    pub(in crate::pop) fn feed(&mut self, now: Instant) {
-        if !self.resources.guard.registered {
+    pub(super) fn feed(&mut self, now: Instant) {
+        if !self.guard.registered {
             // Looked at anew when there is an epoch.
-            return self.resources.guard.dirty.clear();
+            return self.guard.dirty.clear();
         }
         let mut changed = Capsules::new();
         for _ in 0..LOOKS {
-            let Some(key) = self.resources.guard.dirty.pop_first() else { break };
+            let Some(key) = self.guard.dirty.pop_first() else { break };
             self.look_at(key, &mut changed);
         }
-        self.resources.guard.look_at = (!self.resources.guard.dirty.is_empty()).then_some(now);
-        if self.resources.guard.reopens_at().is_some_and(|at| at <= now) {
-            self.resources.guard.pump_all();
+        self.guard.look_at = (!self.guard.dirty.is_empty()).then_some(now);
+        if self.guard.reopens_at().is_some_and(|at| at <= now) {
+            self.guard.pump_all();
         }
-        for guardian in std::mem::take(&mut self.resources.guard.pump) {
+        for guardian in std::mem::take(&mut self.guard.pump) {
             self.pump(&guardian, &changed, now);
         }
     }
@@ -128,39 +127,38 @@ impl Pop {
     /// Whether a half is guarded as it is now.
     fn look_at(&mut self, key: CallKey, changed: &mut Capsules) {
         // One that waits for the other half of its call is its old POP's yet: that one calls the peer back.
-        let waits = |(name, _): &(Name, Capsule)| self.resources.guard.waiting.contains_key(name);
-        let said = self.calls.get(&key).and_then(|call| named(call)).filter(|half| !waits(half));
+        let waits = |(name, _): &(Name, Capsule)| self.guard.waiting.contains_key(name);
+        let said = self.calls.get(&key).and_then(named).filter(|half| !waits(half));
         let Some((name, capsule)) = said else { return self.unguard(key) };
         let joined = self.calls.get(&key).is_some_and(|call| call.half.unjoined().is_none());
-        let trunks = trunks(&self.calls, key);
-        let (resources, hash) = (&mut self.resources, hash(&capsule));
-        let basis =
-            Basis { pops: resources.guard.pops, peer: PopId::new(&capsule.peer).ok(), joined };
-        resources.guard.names.insert(key, name);
-        let before = resources.guard.own.remove(&name).filter(|own| own.key == key);
+        let trunks = trunks(self.calls, key);
+        let hash = hash(&capsule);
+        let basis = Basis { pops: self.guard.pops, peer: PopId::new(&capsule.peer).ok(), joined };
+        self.guard.names.insert(key, name);
+        let before = self.guard.own.remove(&name).filter(|own| own.key == key);
         let stay = before.as_ref().is_some_and(|own| own.chosen == basis);
         if stay && before.as_ref().is_some_and(|own| own.hash == hash) {
-            resources.guard.own.extend(before.map(|own| (name, own)));
+            self.guard.own.extend(before.map(|own| (name, own)));
             return;
         }
         let had = before.map(|own| own.guardians).unwrap_or_default();
         // Both halves of a call chose at one time: their trunks may name other POPs by now.
-        let guardians = if stay { had } else { resources.guardians(name, &basis, &trunks, had) };
+        let guardians = if stay { had } else { self.guardians(name, &basis, &trunks, had) };
         for guardian in &guardians {
-            let feed = resources.guard.feeds.entry(guardian.pop.clone()).or_default();
+            let feed = self.guard.feeds.entry(guardian.pop.clone()).or_default();
             feed.gone.remove(&(name, None));
             feed.pending.insert(name);
-            resources.guard.pump.insert(guardian.pop.clone());
+            self.guard.pump.insert(guardian.pop.clone());
         }
-        resources.guard.version += 1;
-        let own = Own { key, hash, version: resources.guard.version, chosen: basis, guardians };
-        resources.guard.own.insert(name, own);
+        self.guard.version += 1;
+        let own = OwnHalf { key, hash, version: self.guard.version, chosen: basis, guardians };
+        self.guard.own.insert(name, own);
         changed.insert(key, Box::new(capsule));
     }
 
     /// The half is over, or another's.
     fn unguard(&mut self, key: CallKey) {
-        let guard = &mut self.resources.guard;
+        let guard = &mut self.guard;
         let Some(name) = guard.names.remove(&key) else { return };
         let Some(own) = guard.own.remove(&name) else { return };
         for guardian in own.guardians {
@@ -169,7 +167,7 @@ impl Pop {
     }
 
     fn pump(&mut self, guardian: &PopId, changed: &Capsules, now: Instant) {
-        let Some(mut feed) = self.resources.guard.feeds.remove(guardian) else { return };
+        let Some(mut feed) = self.guard.feeds.remove(guardian) else { return };
         if feed.reopen_at.is_some_and(|at| at <= now) {
             feed.reopen_at = None;
         }
@@ -181,13 +179,13 @@ impl Pop {
             self.fill(&stream, &mut feed, changed, now);
         }
         if feed.stream.is_some() || !feed.pending.is_empty() || !feed.gone.is_empty() {
-            self.resources.guard.feeds.insert(guardian.clone(), feed);
+            self.guard.feeds.insert(guardian.clone(), feed);
         }
     }
 
     /// All that this POP guards is said anew.
     fn open_feed(&mut self, guardian: &PopId, feed: &mut Feed) {
-        let own = &self.resources.guard.own;
+        let own = &self.guard.own;
         let theirs = own.iter().filter(|(_, own)| own.is_guarded_by(guardian));
         feed.pending = theirs.map(|(name, _)| *name).collect();
         (feed.in_flight, feed.window, feed.synced) = (0, 0, false);
@@ -196,7 +194,7 @@ impl Pop {
         }
         let stream = self.resources.open_guard_stream(guardian.clone());
         let epoch = self.resources.config.epoch.0;
-        say(&stream, Guarding::Open(GuardOpen { epoch }), &mut self.resources);
+        say(&stream, Guarding::Open(GuardOpen { epoch }), self.resources);
         feed.stream = Some(stream);
     }
 
@@ -207,7 +205,7 @@ impl Pop {
             feed.in_flight += 1;
             let half = Some(name.write());
             let taken_from = from.map_or_else(String::new, |from| from.as_str().to_owned());
-            say(stream, Guarding::End(CapsuleEnd { half, taken_from }), &mut self.resources);
+            say(stream, Guarding::End(CapsuleEnd { half, taken_from }), self.resources);
         }
         while feed.has_room()
             && let Some(name) = feed.pending.pop_first()
@@ -219,26 +217,26 @@ impl Pop {
             };
             feed.in_flight += 1;
             self.resources.counters.capsules_sent += 1;
-            say(stream, Guarding::Capsule(capsule), &mut self.resources);
+            say(stream, Guarding::Capsule(capsule), self.resources);
         }
         if feed.pending.is_empty() && !std::mem::replace(&mut feed.synced, true) {
-            say(stream, Guarding::Synced(GuardSynced {}), &mut self.resources);
+            say(stream, Guarding::Synced(GuardSynced {}), self.resources);
             // What it said of these may have been lost with the stream before.
-            for (name, until) in self.resources.guard.offered_to(&stream.peer) {
-                say(stream, handover(name, until, now), &mut self.resources);
+            for (name, until) in self.guard.offered_to(&stream.peer) {
+                say(stream, handover(name, until, now), self.resources);
             }
         }
     }
 
     fn capsule_of(&self, name: Name, changed: &Capsules, now: Instant) -> Option<Capsule> {
-        let own = self.resources.guard.own.get(&name)?;
+        let own = self.guard.own.get(&name)?;
         let mut capsule = match changed.get(&own.key) {
             Some(capsule) => Capsule::clone(capsule),
             None => self.calls.get(&own.key)?.capsule()?,
         };
-        let guardian = |keeper: &Keeper| Guardian {
-            pop_id: keeper.pop.as_str().to_owned(),
-            epoch: keeper.epoch.0,
+        let guardian = |state: &GuardianState| Guardian {
+            pop_id: state.pop.as_str().to_owned(),
+            epoch: state.epoch.0,
         };
         capsule.guardians = own.guardians.iter().map(guardian).collect();
         (capsule.version, capsule.now_ms) = (own.version, now.as_millis());
@@ -246,112 +244,76 @@ impl Pop {
     }
 
     /// A guardian has a capsule, or forgot one.
-    pub(in crate::pop) fn capsule_acknowledged(
-        &mut self,
-        guardian: &PopId,
-        ack: &CapsuleAck,
-        now: Instant,
-    ) {
-        if let Some(feed) = self.resources.guard.feeds.get_mut(guardian) {
+    pub(super) fn handle_capsule_ack(&mut self, guardian: &PopId, ack: &CapsuleAck, now: Instant) {
+        if let Some(feed) = self.guard.feeds.get_mut(guardian) {
             feed.in_flight = feed.in_flight.saturating_sub(1);
             feed.window = ack.window;
             if !(feed.pending.is_empty() && feed.gone.is_empty()) {
-                self.resources.guard.pump.insert(guardian.clone());
+                self.guard.pump.insert(guardian.clone());
             }
         }
-        let own =
-            Name::read(ack.half.as_ref()).and_then(|name| self.resources.guard.own.get_mut(&name));
+        let own = Name::read(ack.half.as_ref()).and_then(|name| self.guard.own.get_mut(&name));
         let Some(own) = own.filter(|_| ack.version != 0) else { return };
-        if let Some(keeper) = own.guardians.iter_mut().find(|keeper| keeper.pop == *guardian) {
-            keeper.has = Some((ack.version, now));
-            keeper.kept = true;
+        if let Some(state) = own.guardians.iter_mut().find(|state| state.pop == *guardian) {
+            state.has = Some((ack.version, now));
+            state.kept = true;
         }
     }
 
     /// Asks a guardian to take a half of ours now, and gives it; `None` if none has its capsule. Of a
     /// call with both halves here both must be there: they are taken together. `until`: the peer has to
     /// follow by then.
-    pub(in crate::pop) fn hand_over(
+    pub(super) fn hand_over(
         &mut self,
         name: Name,
         until: Option<Instant>,
         now: Instant,
     ) -> Option<PopId> {
         let older = until.is_some();
-        let stream = self.known_at(name, older)?;
-        if self.resources.guard.own.contains_key(&name.other()) {
-            self.known_at(name.other(), older).filter(|other| *other == stream)?;
+        let stream = self.guard.known_at(name, older)?;
+        if self.guard.own.contains_key(&name.other()) {
+            self.guard.known_at(name.other(), older).filter(|other| *other == stream)?;
         }
-        say(&stream, handover(name, until, now), &mut self.resources);
+        say(&stream, handover(name, until, now), self.resources);
         Some(stream.peer)
     }
 
-    /// The guardian that could take it now; see `known_at`.
-    pub(super) fn taker(&self, name: Name, older: bool) -> Option<PopId> {
-        self.known_at(name, older).map(|stream| stream.peer)
-    }
-
-    /// The stream to the first guardian that can be reached, if it has this half of ours as it is. `older`: as it
-    /// was will do. That half changed when its peer was asked whether it lives, and nobody waits for a guardian's
-    /// word about it; what we sent since is jumped over.
-    fn known_at(&self, name: Name, older: bool) -> Option<CallStream> {
-        let own = self.resources.guard.own.get(&name)?;
-        // The same for both halves of a call. Of a call with another POP nobody but that one: it has
-        // the other half.
-        let local = self.resources.guard.own.contains_key(&name.other());
-        let may = |keeper: &&Keeper| local || own.chosen.peer.as_ref() == Some(&keeper.pop);
-        let feed =
-            |id: &PopId| self.resources.guard.feeds.get(id).filter(|feed| feed.stream.is_some());
-        let stays = |keeper: &&Keeper| !self.resources.guard.is_stopping(&keeper.pop, keeper.epoch);
-        let first = own
-            .guardians
-            .iter()
-            .filter(|keeper| may(keeper) && !keeper.ruled_out)
-            .filter(stays)
-            .find(|keeper| feed(&keeper.pop).is_some());
-        let fresh =
-            first.filter(|keeper| keeper.is_fresh(own.version) || older && keeper.has.is_some())?;
-        // Before all was said on a stream, what is offered is said again at its end.
-        feed(&fresh.pop).filter(|feed| feed.synced)?.stream.clone()
-    }
-
     /// The stream to a guardian is gone.
-    pub(in crate::pop) fn feed_lost(&mut self, guardian: &PopId, now: Instant) {
-        let guard = &mut self.resources.guard;
+    pub(super) fn handle_feed_loss(&mut self, guardian: &PopId, now: Instant) {
+        let guard = &mut self.guard;
         if let Some(feed) = guard.feeds.get_mut(guardian) {
             feed.stream = None;
             feed.reopen_at = Some(now + REOPEN);
             let theirs = guard.own.iter().filter(|(_, own)| own.is_guarded_by(guardian));
             feed.pending = theirs.map(|(name, _)| *name).collect();
         }
-        for own in self.resources.guard.own.values_mut() {
-            for keeper in own.guardians.iter_mut().filter(|keeper| keeper.pop == *guardian) {
-                keeper.has = None;
+        for own in self.guard.own.values_mut() {
+            for state in own.guardians.iter_mut().filter(|state| state.pop == *guardian) {
+                state.has = None;
             }
         }
     }
-}
 
-impl Resources {
     /// Who guards a half from now on; others that did shall forget it.
     fn guardians(
         &mut self,
         name: Name,
         Basis { peer, joined, .. }: &Basis,
         trunks: &[TrunkId],
-        mut had: Vec<Keeper>,
-    ) -> Vec<Keeper> {
-        let (own, heir) = (&self.config.id, self.config.heir.as_ref());
+        mut had: Vec<GuardianState>,
+    ) -> Vec<GuardianState> {
+        let (own, heir) = (&self.resources.config.id, self.resources.config.heir.as_ref());
         let mut chosen =
-            choose::guardians(&self.view, own, heir, peer.as_ref(), trunks, name.call_id);
+            choose::guardians(&self.resources.view, own, heir, peer.as_ref(), trunks, name.call_id);
         if !joined {
             // Should the POP of the other half be lost, too, others go on with both as they were.
             chosen.retain(|(id, _)| Some(id) == peer.as_ref());
         }
-        let mut guardians: Vec<Keeper> =
-            chosen.into_iter().map(|(pop, epoch)| keeper(pop, epoch, &mut had)).collect();
-        for keeper in &mut guardians {
-            keeper.ruled_out = Accepted::by_all(&self.view, trunks, &keeper.pop) == Accepted::No;
+        let mut guardians: Vec<GuardianState> =
+            chosen.into_iter().map(|(pop, epoch)| keep_state(pop, epoch, &mut had)).collect();
+        for state in &mut guardians {
+            state.ruled_out =
+                Accepted::by_all(&self.resources.view, trunks, &state.pop) == Accepted::No;
         }
         for lost in had.iter().filter(|had| !guardians.iter().any(|one| one.pop == had.pop)) {
             self.guard.forget_at(&lost.pop, name);
@@ -361,7 +323,7 @@ impl Resources {
 }
 
 /// The trunk of a half, and that of the other one if it is here, too.
-pub(super) fn trunks(calls: &BTreeMap<CallKey, Box<Call>>, key: CallKey) -> Vec<TrunkId> {
+pub(super) fn trunks(calls: &Calls, key: CallKey) -> Vec<TrunkId> {
     let half = calls.get(&key).map(|call| &call.half);
     let other = half.and_then(|half| match &half.link {
         Some(Link::Local(other)) => Some(&calls.get(other)?.half),
@@ -371,9 +333,9 @@ pub(super) fn trunks(calls: &BTreeMap<CallKey, Box<Call>>, key: CallKey) -> Vec<
 }
 
 /// A guardian as it is chosen now; it has what it had, if it is the same process.
-fn keeper(pop: PopId, epoch: Epoch, had: &mut Vec<Keeper>) -> Keeper {
+fn keep_state(pop: PopId, epoch: Epoch, had: &mut Vec<GuardianState>) -> GuardianState {
     let same = had.iter().position(|had| had.pop == pop && had.epoch == epoch);
-    let new = || Keeper { pop, epoch, has: None, kept: false, ruled_out: false };
+    let new = || GuardianState { pop, epoch, has: None, kept: false, ruled_out: false };
     same.map_or_else(new, |at| had.swap_remove(at))
 }
 
@@ -399,22 +361,22 @@ impl Feed {
     }
 }
 
-impl Own {
+impl OwnHalf {
     fn is_guarded_by(&self, guardian: &PopId) -> bool {
-        self.guardians.iter().any(|keeper| keeper.pop == *guardian)
+        self.guardians.iter().any(|state| state.pop == *guardian)
     }
 
     /// Some guardian has it as it is.
-    pub(in crate::pop) fn is_safe(&self) -> bool {
-        self.guardians.iter().any(|keeper| keeper.is_fresh(self.version))
+    pub(super) fn is_safe(&self) -> bool {
+        self.guardians.iter().any(|state| state.is_fresh(self.version))
     }
 
-    pub(in crate::pop) fn key(&self) -> CallKey {
+    pub(super) fn key(&self) -> CallKey {
         self.key
     }
 }
 
-impl Keeper {
+impl GuardianState {
     fn is_fresh(&self, version: u64) -> bool {
         self.has.is_some_and(|(has, _)| has == version)
     }
@@ -429,7 +391,7 @@ impl super::Guard {
     }
 
     /// A half was taken over here: those that would have done it after us need not.
-    pub(super) fn taken(
+    pub(super) fn announce_taken(
         &mut self,
         name: Name,
         from: &PopId,
@@ -444,19 +406,19 @@ impl super::Guard {
     }
 
     /// All guardians may be told more now.
-    pub(in crate::pop) fn pump_all(&mut self) {
+    pub(super) fn pump_all(&mut self) {
         self.pump.extend(self.feeds.keys().cloned());
     }
 
     /// There is a link to this one.
-    pub(in crate::pop) fn pump(&mut self, guardian: &PopId) {
+    pub(super) fn pump(&mut self, guardian: &PopId) {
         if self.feeds.contains_key(guardian) {
             self.pump.insert(guardian.clone());
         }
     }
 
     /// The guardian of a feed's stream.
-    pub(in crate::pop) fn fed(&self, stream: &CallStream) -> Option<PopId> {
+    pub(super) fn guardian_on(&self, stream: &CallStream) -> Option<PopId> {
         let feed = self.feeds.get(&stream.peer)?;
         (feed.stream.as_ref() == Some(stream)).then(|| stream.peer.clone())
     }
@@ -467,53 +429,81 @@ impl super::Guard {
     }
 
     /// When there is something to do.
-    pub(in crate::pop) fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         earlier(earlier(self.reopens_at(), self.drain_at), earlier(self.look_at, self.stop_at))
     }
 
     /// Who has this half of ours.
-    pub(in crate::pop) fn guardians(
+    pub(super) fn guardians(
         &self,
         name: Name,
         accepted: impl Fn(&PopId) -> Accepted,
-    ) -> Vec<crate::pop::Guardian> {
+    ) -> Vec<super::Guardian> {
         let Some(own) = self.own.get(&name) else { return Vec::new() };
-        let guardian = |keeper: &Keeper| crate::pop::Guardian {
-            pop: keeper.pop.clone(),
-            fresh: keeper.is_fresh(own.version),
-            accepted: accepted(&keeper.pop),
-            since: keeper.has.map(|(_, since)| since),
+        let guardian = |state: &GuardianState| super::Guardian {
+            pop: state.pop.clone(),
+            fresh: state.is_fresh(own.version),
+            accepted: accepted(&state.pop),
+            since: state.has.map(|(_, since)| since),
         };
         own.guardians.iter().map(guardian).collect()
     }
 
     /// Halves of ours that nobody has as they are.
-    pub(in crate::pop) fn unguarded(&self) -> usize {
+    pub(crate) fn unguarded(&self) -> usize {
         let safe = self.own.values().filter(|own| own.is_safe()).count();
         self.halves.len().saturating_sub(safe)
     }
 
     /// A guardian that takes it over has this half of ours, or had it when it was last heard.
-    pub(in crate::pop) fn is_kept(&self, name: Name) -> bool {
-        self.keepers(name).next().is_some()
+    pub(super) fn is_kept(&self, name: Name) -> bool {
+        self.holders(name).next().is_some()
     }
 
     /// All such guardians.
-    pub(super) fn keepers(&self, name: Name) -> impl Iterator<Item = (&PopId, Epoch)> {
+    pub(super) fn holders(&self, name: Name) -> impl Iterator<Item = (&PopId, Epoch)> {
         let guardians = self.own.get(&name).into_iter().flat_map(|own| &own.guardians);
-        guardians.filter(|keeper| keeper.kept).map(|keeper| (&keeper.pop, keeper.epoch))
+        guardians.filter(|state| state.kept).map(|state| (&state.pop, state.epoch))
     }
 
     /// All is to be said anew, with another epoch or to nobody.
-    pub(in crate::pop) fn close_feeds(&mut self) -> Vec<CallStream> {
+    pub(super) fn close_feeds(&mut self) -> Vec<CallStream> {
         let feeds = std::mem::take(&mut self.feeds);
         for own in self.own.values_mut() {
             own.guardians.clear();
             // They are to be chosen anew, though the POPs are the same.
             own.chosen = Basis::default();
         }
-        self.dirty.extend(self.own.values().map(Own::key));
+        self.dirty.extend(self.own.values().map(OwnHalf::key));
         feeds.into_values().filter_map(|feed| feed.stream).collect()
+    }
+
+    /// The guardian that could take it now; see `known_at`.
+    pub(super) fn taker(&self, name: Name, older: bool) -> Option<PopId> {
+        self.known_at(name, older).map(|stream| stream.peer)
+    }
+
+    /// The stream to the first guardian that can be reached, if it has this half of ours as it is. `older`: as it
+    /// was will do. That half changed when its peer was asked whether it lives, and nobody waits for a guardian's
+    /// word about it; what we sent since is jumped over.
+    fn known_at(&self, name: Name, older: bool) -> Option<CallStream> {
+        let own = self.own.get(&name)?;
+        // The same for both halves of a call. Of a call with another POP nobody but that one: it has
+        // the other half.
+        let local = self.own.contains_key(&name.other());
+        let may = |state: &&GuardianState| local || own.chosen.peer.as_ref() == Some(&state.pop);
+        let feed = |id: &PopId| self.feeds.get(id).filter(|feed| feed.stream.is_some());
+        let stays = |state: &&GuardianState| !self.is_stopping(&state.pop, state.epoch);
+        let first = own
+            .guardians
+            .iter()
+            .filter(|state| may(state) && !state.ruled_out)
+            .filter(stays)
+            .find(|state| feed(&state.pop).is_some());
+        let fresh =
+            first.filter(|state| state.is_fresh(own.version) || older && state.has.is_some())?;
+        // Before all was said on a stream, what is offered is said again at its end.
+        feed(&fresh.pop).filter(|feed| feed.synced)?.stream.clone()
     }
 }
 

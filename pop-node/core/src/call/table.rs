@@ -1,0 +1,99 @@
+//! The halves at this POP, and their deadlines.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::time::Instant;
+
+use super::{Call, Custody, Input, Name, Phase};
+use crate::resources::{CallKey, Resources};
+
+#[derive(Debug, Default)]
+pub(crate) struct Calls {
+    /// They are boxed because the nodes of a map are half empty.
+    calls: BTreeMap<CallKey, Box<Call>>,
+    deadlines: BTreeSet<(Instant, CallKey)>,
+}
+
+impl Calls {
+    /// Lets a half handle an input, unless it is gone.
+    pub(crate) fn deliver(
+        &mut self,
+        key: CallKey,
+        input: Input,
+        resources: &mut Resources,
+        custody: &mut dyn Custody,
+        now: Instant,
+    ) {
+        let Some(mut call) = self.take(key) else { return };
+        call.handle(input, resources, custody, now);
+        self.keep(call, resources, custody);
+    }
+
+    /// Takes a half out for a change that may move its deadline; [`keep`](Self::keep) puts it back.
+    pub(crate) fn take(&mut self, key: CallKey) -> Option<Box<Call>> {
+        let call = self.calls.remove(&key)?;
+        if let Some(at) = call.deadline() {
+            self.deadlines.remove(&(at, key));
+        }
+        Some(call)
+    }
+
+    /// Stores a new or changed half, or forgets one that is over.
+    pub(crate) fn keep(
+        &mut self,
+        call: Box<Call>,
+        resources: &mut Resources,
+        custody: &mut dyn Custody,
+    ) {
+        let key = call.half.key;
+        let answered = call.phase() == Phase::Answered && !call.half.is_test;
+        custody.touch(Name::of(&call.half), key, answered);
+        if call.is_over() {
+            return resources.index.forget(key);
+        }
+        if let Some(at) = call.deadline() {
+            self.deadlines.insert((at, key));
+        }
+        self.calls.insert(key, call);
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.deadlines.first().map(|(at, _)| *at)
+    }
+
+    /// The next half whose deadline has come.
+    pub(crate) fn poll_due(&mut self, now: Instant) -> Option<CallKey> {
+        self.deadline().filter(|at| *at <= now)?;
+        self.deadlines.pop_first().map(|(_, key)| key)
+    }
+
+    pub(crate) fn get(&self, key: &CallKey) -> Option<&Call> {
+        self.calls.get(key).map(|call| &**call)
+    }
+
+    pub(crate) fn get_mut(&mut self, key: &CallKey) -> Option<&mut Call> {
+        self.calls.get_mut(key).map(|call| &mut **call)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&CallKey, &Call)> {
+        self.calls.iter().map(|(key, call)| (key, &**call))
+    }
+
+    pub(crate) fn values(&self) -> impl Iterator<Item = &Call> {
+        self.calls.values().map(|call| &**call)
+    }
+
+    /// One half of each call.
+    pub(crate) fn distinct(&self) -> impl Iterator<Item = &Call> {
+        self.values().filter(|call| call.half.counts())
+    }
+
+    /// Counts the calls that are not yet over for their users.
+    pub(crate) fn active(&self) -> usize {
+        self.distinct().filter(|call| call.phase() != Phase::Ending).count()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.calls.is_empty() && self.deadlines.is_empty()
+    }
+}

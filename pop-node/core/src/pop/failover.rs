@@ -1,0 +1,86 @@
+//! What the shell tells `takeover`, and asks of it.
+
+use std::collections::BTreeMap;
+
+use proto::id::{Epoch, PopId, TrunkId};
+use proto::time::{Duration, Instant};
+
+use super::Pop;
+use crate::takeover::{Backlog, Takeover, backlogs};
+
+impl Pop {
+    pub(super) fn takeover(&mut self) -> Takeover<'_> {
+        Takeover::new(&mut self.guard, &mut self.calls, &mut self.resources)
+    }
+
+    /// The epoch of a new registration.
+    pub fn set_epoch(&mut self, epoch: Epoch, now: Instant) {
+        if self.takeover().set_epoch(epoch, now) {
+            self.settle(now);
+        }
+    }
+
+    /// No node can have found us lost before `until`: until then we may take over from others. A
+    /// POP that slept, or is cut off, may be lost itself and not know it.
+    pub fn handle_lease(&mut self, until: Instant, now: Instant) {
+        self.takeover().handle_lease(until, now);
+        self.settle(now);
+    }
+
+    /// A newer process registered as this POP: no more calls are taken, and those that others guard
+    /// are theirs now. The rest goes on here until it ends.
+    pub fn fence(&mut self, now: Instant) {
+        self.takeover().leave_calls(false, now);
+        self.settle(now);
+    }
+
+    /// This POP was found lost although it lives: its halves are others' now, and it guards nothing.
+    /// Nobody is told: the peers follow who took them over. What nobody had ends with BYE.
+    pub fn retire(&mut self, now: Instant) {
+        self.takeover().leave_calls(true, now);
+        self.settle(now);
+    }
+
+    /// Refuses new calls and moves the others away, for `limit` at most; done when
+    /// [`is_stopped`](Self::is_stopped).
+    pub fn stop(&mut self, limit: Duration, now: Instant) {
+        self.takeover().stop(limit, now);
+    }
+
+    /// Whether it was told to stop.
+    pub fn is_stopping(&self) -> bool {
+        self.resources.is_closing()
+    }
+
+    /// The process may end. It need not wait for transactions that only absorb retransmissions.
+    pub fn is_stopped(&self) -> bool {
+        self.guard.is_stopped() && !self.resources.has_commands()
+    }
+
+    /// POPs whose addresses are in use here.
+    pub fn inherited(&self) -> Vec<PopId> {
+        self.guard.inherited()
+    }
+
+    /// The SIP addresses of a lost POP cannot be had.
+    pub fn handle_not_inherited(&mut self, pop: &PopId, now: Instant) {
+        self.takeover().handle_not_inherited(pop, now);
+        self.settle(now);
+    }
+
+    /// The halves of lost POPs whose peers have yet to follow, by trunk.
+    pub fn takeovers(&self) -> BTreeMap<TrunkId, Backlog> {
+        backlogs(&self.calls, self.id())
+    }
+
+    /// Gives up the halves from lost POPs whose peers are still to be re-INVITEd, of one trunk or of all:
+    /// each ends with BYE and a record that says so. How many. One whose re-INVITE is under way stays if its
+    /// peer follows; calls to short codes go on in any case: those are few, and may be emergencies.
+    pub fn abort_takeover(&mut self, trunk: Option<&TrunkId>, now: Instant) -> usize {
+        let aborted = self.takeover().abort_takeover(trunk, now);
+        // The other halves of these calls end now, and leave the queue, too.
+        self.settle(now);
+        self.takeover().repace();
+        aborted
+    }
+}

@@ -1,0 +1,346 @@
+//! Halves of a lost POP go on here.
+
+use std::collections::BTreeMap;
+
+use prost::Message as _;
+use proto::call::Capsule;
+use proto::id::{CallId, Epoch, LegId, PopId};
+use proto::time::{Duration, Instant};
+
+use super::{Owner, Takeover, successor};
+use crate::call::{
+    Arrival, Call, Custody as _, Input, LinkInput, Name, Place, RestoredHalf, TakeoverInput,
+    Taking, farewell,
+};
+use crate::media::Lane;
+use crate::resources::{CallKey, EndCause, Record, is_lost};
+
+/// A lost POP's half that another guardian should have taken is forgotten after this, and after what it
+/// may wait there for its turn.
+const FORGET: Duration = Duration::from_secs(300);
+
+/// A half to take.
+struct Due {
+    owner: Owner,
+    restored: RestoredHalf,
+    over: Option<EndCause>,
+    /// When its POP said it.
+    said: Instant,
+}
+
+/// Somebody called an emergency number, or another short code: those are few.
+pub(super) fn is_urgent(record: &Record) -> bool {
+    record.to.short_code().is_some()
+}
+
+/// An answered half at this POP.
+#[derive(Clone, Copy)]
+pub(super) struct LocalHalf {
+    pub(super) name: Name,
+    pub(super) key: CallKey,
+    pub(super) leg: LegId,
+}
+
+/// How a half is taken.
+pub(super) struct How {
+    pub(super) lane: Lane,
+    /// When its peer is re-INVITEd.
+    pub(super) at: Instant,
+    /// Its POP asked for it.
+    pub(super) asked: bool,
+    /// That one does not reach the peer, and ends the call then.
+    pub(super) until: Option<Instant>,
+    /// The POP where its other half stays.
+    pub(super) far: Option<PopId>,
+    /// Where it goes on without a word to its peer.
+    pub(super) place: Option<Place>,
+}
+
+/// Of two POPs that had a half one after the other, the later one counts.
+fn add(halves: &mut Vec<Due>, due: Due) {
+    match halves.iter_mut().find(|other| other.owner.name == due.owner.name) {
+        Some(other) if other.said < due.said => *other = due,
+        Some(_) => {}
+        None => halves.push(due),
+    }
+}
+
+impl Takeover<'_> {
+    /// Finds halves that lost their POP, and takes those that are ours to take.
+    pub(crate) fn take_over(&mut self, now: Instant) {
+        if !self.guard.stale || self.guard.lease.is_none_or(|until| until <= now) {
+            return;
+        }
+        self.guard.stale = false;
+        let keys: Vec<CallKey> = self.guard.names.keys().copied().collect();
+        self.guard.dirty.extend(keys);
+        if self.resources.is_fenced() {
+            return;
+        }
+        self.inherit(now);
+        self.take_back(now);
+        let mut calls: BTreeMap<CallId, Vec<Due>> = BTreeMap::new();
+        for owner in self.find_lost(now) {
+            if let Some(due) = self.is_due(owner) {
+                add(calls.entry(due.owner.name.call_id).or_default(), due);
+            }
+        }
+        let mut calls: Vec<Vec<Due>> = calls.into_values().collect();
+        // Emergencies, then who talks longest: they would miss most.
+        calls.sort_by_key(|halves| {
+            let started = halves.iter().map(|due| due.restored.record.started).min();
+            (!halves.iter().any(|due| is_urgent(&due.restored.record)), started)
+        });
+        self.notice_takeover(calls.iter().flatten().map(|due| &due.owner));
+        for halves in calls {
+            self.take_call(halves, now);
+        }
+        let (guard, view) = (&mut self.guard, &self.resources.view);
+        guard
+            .feeds
+            .retain(|id, feed| feed.is_open() || view.pop(id).is_some_and(|pop| !pop.fenced));
+        self.leave_lost(now);
+    }
+
+    /// Calls that wait for a lost POP to set them up, or that nobody guards, need not wait.
+    fn leave_lost(&mut self, now: Instant) {
+        let lost =
+            self.resources.view.pops().filter(|(_, pop)| pop.fenced).map(|(id, _)| id.clone());
+        for pop in lost.collect::<Vec<_>>() {
+            for key in self.resources.index.with_peer(&pop) {
+                self.deliver(key, Input::Link(LinkInput::Lost), now);
+            }
+            self.leave_unjoined(&pop, now);
+        }
+    }
+
+    /// Halves of which we are the heir, and whose other half is lost before it heard so: others guard both.
+    fn leave_unjoined(&mut self, peer: &PopId, now: Instant) {
+        let (view, own) = (&self.resources.view, &self.resources.config.id);
+        let is_others = |call: &Call| {
+            let (_, guardians) = call.unjoined().filter(|(of, _)| *of == peer)?;
+            Some(successor(view, guardians, Some(peer)).is_some_and(|(id, _)| id != own))
+        };
+        let unjoined: Vec<(CallKey, bool)> =
+            self.calls.iter().filter_map(|(key, call)| Some((*key, is_others(call)?))).collect();
+        for (key, is_others) in unjoined {
+            self.deliver(
+                key,
+                if is_others {
+                    Input::Takeover(TakeoverInput::Moved)
+                } else {
+                    Input::Link(LinkInput::Lost)
+                },
+                now,
+            );
+        }
+    }
+
+    fn find_lost(&mut self, now: Instant) -> Vec<Owner> {
+        // All that a POP guards may be of one trunk.
+        let halves = u32::try_from(self.guard.held_max).unwrap_or(u32::MAX);
+        let forget = FORGET + self.resources.config.limits.reinvite_gap() * halves;
+        let (guard, view) = (&mut self.guard, &self.resources.view);
+        let mut lost = Vec::new();
+        guard.retain(|owner, held| {
+            if !is_lost(view, &owner.pop, owner.epoch) {
+                return true;
+            }
+            lost.push(owner.clone());
+            now.since(*held.lost.get_or_insert(now)) < forget
+        });
+        lost
+    }
+
+    /// Ours to take: all that come before us are lost.
+    fn is_due(&self, owner: Owner) -> Option<Due> {
+        let held = self.guard.find_held(&owner)?;
+        let restored = RestoredHalf::read(Capsule::decode(held.bytes.clone()).ok()?, held.at)?;
+        let declined = |(id, _): &(PopId, Epoch)| held.declined.as_ref() == Some(id);
+        let left: Vec<_> =
+            restored.guardians.iter().filter(|one| !declined(one)).cloned().collect();
+        let first = successor(&self.resources.view, &left, restored.peer.as_ref());
+        let ours = first.is_some_and(|(id, epoch)| {
+            *id == self.resources.config.id && *epoch == self.resources.config.epoch
+        });
+        let (over, said) = (held.over, held.at);
+        ours.then_some(Due { owner, restored, over, said })
+    }
+
+    /// One call's halves: both, or the one whose other half is here.
+    fn take_call(&mut self, halves: Vec<Due>, now: Instant) {
+        let mut here: Vec<LocalHalf> = Vec::new();
+        let (mut over, mut due) = (None, Vec::new());
+        for half in halves {
+            self.guard.held.remove(&half.owner.name);
+            over = over.or(half.over);
+            match self.half(half.owner.name) {
+                // Its POP asked for it while it lived: now it is ours.
+                Some(taken) => {
+                    self.keep_asked(taken.key);
+                    self.guard.stays(taken.name);
+                    here.push(taken);
+                }
+                None => due.push(half),
+            }
+        }
+        let names = due.iter().map(|half| half.owner.name).chain(here.iter().map(|half| half.name));
+        let names: Vec<Name> = names.collect();
+        if let [name] = names.as_slice() {
+            here.extend(self.half(name.other()));
+        }
+        let far = due.first().filter(|_| names.len() == 1 && here.is_empty() && over.is_none());
+        let far = far.and_then(|half| Some((self.far_of(&half.restored)?, half.restored.lane)));
+        let lane = here.first().map(|half| Lane::of(half.leg)).or(far.as_ref().map(|far| far.1));
+        let lane = lane.unwrap_or_else(|| self.resources.ports.idlest());
+        let far = far.map(|(far, _)| far);
+        let whole = far.is_some() || due.len() + here.len() == 2 && over.is_none();
+        for Due { owner, restored, over, .. } in due {
+            if !whole {
+                let own = self.resources.config.id.clone();
+                self.guard.announce_taken(owner.name, &owner.pop, &restored.guardians, &own);
+                self.part(owner, restored, over.unwrap_or(EndCause::LinkLost), now);
+                continue;
+            }
+            let place = self.place(&owner.pop, &restored);
+            let at = match &place {
+                Some(_) => now,
+                None => self.pace(&restored, now),
+            };
+            let how = How { lane, at, asked: false, until: None, far: far.clone(), place };
+            let taken = self.take(owner, restored, how, now);
+            here.extend(taken);
+        }
+        match here.as_slice() {
+            [one] if far.is_some() => {
+                far.iter().for_each(|far| self.look_for_other(one.key, far));
+            }
+            [one, other] if !self.is_paired(one.key) || !self.is_paired(other.key) => {
+                self.join(*one, *other, now);
+            }
+            // The other one could not be taken, or is over.
+            [one] => self.deliver(one.key, Input::Link(LinkInput::Lost), now),
+            _ => {}
+        }
+    }
+
+    /// The POP that asked for this half is lost: whatever becomes of it, it does not go back.
+    fn keep_asked(&mut self, key: CallKey) {
+        if let Some(call) = self.calls.get_mut(&key) {
+            call.keep_asked();
+        }
+    }
+
+    /// A half of ours, with its leg.
+    pub(super) fn half(&self, name: Name) -> Option<LocalHalf> {
+        let key = *self.guard.halves.get(&name)?;
+        Some(LocalHalf { name, key, leg: self.calls.get(&key)?.half.leg.id })
+    }
+
+    pub(super) fn take(
+        &mut self,
+        owner: Owner,
+        restored: RestoredHalf,
+        How { lane, at, asked, until, far, place }: How,
+        now: Instant,
+    ) -> Option<LocalHalf> {
+        let (key, leg) = (self.resources.ids.new_key(), self.resources.ids.new_leg(lane));
+        let (from, peer) = (owner.pop, far.clone());
+        let taking = Taking { key, leg, from: from.clone(), at, asked, until, far, place };
+        self.resources.counters.halves_taken += 1;
+        match Call::adopt(restored.clone(), taking, self.resources, self.guard, now) {
+            Some(call) => {
+                self.keep(Box::new(call));
+                Some(LocalHalf { name: restored.name, key, leg })
+            }
+            None if asked => {
+                self.resources.index.forget(key);
+                let (took, last) = (Duration::ZERO, until.is_some());
+                let (name, status, guardians) = (restored.name, 503, Vec::new());
+                self.guard.arrivals.push(Arrival {
+                    name,
+                    from,
+                    asked,
+                    last,
+                    status,
+                    took,
+                    guardians,
+                });
+                None
+            }
+            None => {
+                let next = |peer: &PopId| restored.guardians.iter().any(|(id, _)| id == peer);
+                let goes_on = peer.as_ref().is_some_and(next);
+                if let Some(peer) = peer {
+                    self.refuse_other(key, restored.name, &from, peer, goes_on);
+                }
+                self.resources.index.forget(key);
+                if goes_on {
+                    return None;
+                }
+                self.resources.counters.halves_lost += 1;
+                farewell(restored, from, EndCause::NotMoved, self.resources, now);
+                None
+            }
+        }
+    }
+
+    /// The peer of a half that cannot go on is told, and its record is written.
+    fn part(&mut self, owner: Owner, restored: RestoredHalf, cause: EndCause, now: Instant) {
+        self.resources.counters.halves_lost += 1;
+        farewell(restored, owner.pop, cause, self.resources, now);
+    }
+
+    pub(super) fn join(&mut self, one: LocalHalf, other: LocalHalf, now: Instant) {
+        for (half, far) in [(one, other), (other, one)] {
+            let Some(mut call) = self.calls.take(half.key) else { continue };
+            call.pair(far.key, far.leg, self.resources, self.guard, now);
+            self.keep(call);
+        }
+    }
+
+    /// When the peer of this half may be re-INVITEd. An emergency call waits for nobody, not even for
+    /// those of a POP that was lost before.
+    pub(crate) fn pace(&mut self, restored: &RestoredHalf, now: Instant) -> Instant {
+        let at = self.guard.pace(restored.trunk.clone(), &self.resources.config.limits, now);
+        if is_urgent(&restored.record) { now } else { at }
+    }
+
+    pub(super) fn is_moving(&self, key: CallKey) -> bool {
+        self.calls.get(&key).is_some_and(|call| call.is_moving())
+    }
+
+    /// What came of taking halves over.
+    pub(super) fn handle_arrivals(&mut self, now: Instant) {
+        for arrived in std::mem::take(&mut self.guard.arrivals) {
+            let (asked, status) = (arrived.asked, arrived.status);
+            let counters = &mut self.resources.counters;
+            if status == 200 {
+                let took = u64::try_from(arrived.took.as_millis()).unwrap_or(u64::MAX);
+                counters.halves_arrived += 1;
+                counters.takeover_ms_max = counters.takeover_ms_max.max(took);
+            } else {
+                counters.halves_lost += u64::from(!asked);
+            }
+            if asked {
+                self.report_handover(arrived, now);
+            } else {
+                // Those that would have taken it after us need not.
+                let own = self.resources.config.id.clone();
+
+                self.guard.announce_taken(arrived.name, &arrived.from, &arrived.guardians, &own);
+            }
+        }
+    }
+
+    pub(super) fn is_paired(&self, key: CallKey) -> bool {
+        self.calls.get(&key).is_some_and(|call| call.half.peer_leg.is_some())
+    }
+
+    /// The POP of the other half, which has it still: it is another one, and not lost.
+    fn far_of(&self, restored: &RestoredHalf) -> Option<PopId> {
+        let peer = restored.peer.as_ref().filter(|peer| **peer != self.resources.config.id)?;
+        let (_, epoch) = restored.guardians.iter().find(|(id, _)| id == peer)?;
+        (!is_lost(&self.resources.view, peer, *epoch)).then(|| peer.clone())
+    }
+}

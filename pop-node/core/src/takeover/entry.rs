@@ -1,0 +1,189 @@
+//! The way into this room: the root machine calls [`Takeover`], and halves call [`Custody`].
+
+use proto::call::call_message::Kind;
+use proto::id::{Epoch, PopId, TrunkId};
+use proto::time::Instant;
+
+use super::Guard;
+use super::drain::Handing;
+use crate::call::{Arrival, Call, Calls, Custody, Input, Name, Phase, TakeoverInput};
+use crate::resources::{CallKey, CallStream, EndCause, Limits, Refusal, Resources, StreamEvent};
+
+/// The [`Guard`] with all that it acts on, for one event.
+pub(crate) struct Takeover<'a> {
+    pub(super) guard: &'a mut Guard,
+    pub(super) calls: &'a mut Calls,
+    pub(super) resources: &'a mut Resources,
+}
+
+impl<'a> Takeover<'a> {
+    pub(crate) fn new(
+        guard: &'a mut Guard,
+        calls: &'a mut Calls,
+        resources: &'a mut Resources,
+    ) -> Self {
+        Self { guard, calls, resources }
+    }
+
+    /// Acts on one thing that halves have reported; false if there is none.
+    pub(crate) fn handle_report(&mut self, now: Instant) -> bool {
+        if !self.guard.arrivals.is_empty() {
+            self.handle_arrivals(now);
+        } else if let Some(key) = self.guard.unanswered.pop() {
+            self.rescue(key, now);
+        } else {
+            return false;
+        }
+        true
+    }
+
+    /// Runs last for each event, when no half has anything left to say.
+    pub(crate) fn finish_event(&mut self, now: Instant) {
+        self.release_addresses();
+        self.notice_takeovers_done();
+        self.notice_drain();
+        self.drain(now);
+        self.feed(now);
+    }
+
+    /// Takes the epoch of a registration; false if it is not a new one.
+    pub(crate) fn set_epoch(&mut self, epoch: Epoch, now: Instant) -> bool {
+        if self.guard.registered && self.resources.config.epoch == epoch {
+            return false;
+        }
+        self.close_feeds();
+        self.resources.config.epoch = epoch;
+        self.resources.ports.begin_at(epoch);
+        self.resources.set_fenced(false);
+        self.guard.registered = true;
+        self.guard.restarted = (epoch.0 > 1).then_some(now);
+        for (key, call) in self.calls.iter() {
+            let answered = call.phase() == Phase::Answered;
+            self.guard.touch(Name::of(&call.half), *key, answered);
+        }
+        self.guard.renew();
+        true
+    }
+
+    pub(crate) fn handle_lease(&mut self, until: Instant, now: Instant) {
+        self.guard.lease = Some(until);
+        if until > now {
+            self.guard.last_lease = Some(until);
+        }
+    }
+
+    /// There is a link to a POP again.
+    pub(crate) fn handle_link_up(&mut self, peer: &PopId) {
+        self.guard.pump(peer);
+        self.rejoin(peer);
+    }
+
+    /// Handles the event if its stream carries capsules, and says whether it does.
+    pub(crate) fn handle_stream(
+        &mut self,
+        stream: &CallStream,
+        event: &StreamEvent,
+        now: Instant,
+    ) -> bool {
+        let fed = self.guard.guardian_on(stream);
+        if fed.is_none() && !self.guard.is_incoming(stream) {
+            return false;
+        }
+        match (event, fed) {
+            (StreamEvent::Message(message), _) => match &message.kind {
+                Some(Kind::Guard(guard)) => self.handle_guard(stream, guard.clone(), now),
+                _ => self.resources.counters.refuse(Refusal::BadPeerMessage),
+            },
+            (StreamEvent::Closed | StreamEvent::Failed, Some(guardian)) => {
+                self.handle_feed_loss(&guardian, now);
+            }
+            (StreamEvent::Closed | StreamEvent::Failed, None) => {
+                self.guard.forget_incoming(stream);
+            }
+            (StreamEvent::Opened, _) => {}
+        }
+        true
+    }
+
+    /// Leaves all halves that somebody guards, without a word, and guards none. Whether the rest ends.
+    pub(crate) fn leave_calls(&mut self, all: bool, now: Instant) {
+        self.resources.set_fenced(true);
+        self.disinherit_all();
+        self.guard.registered = false;
+        let (guard, own) = (&self.guard, &self.resources.config.id);
+        let kept = |call: &Call| {
+            let name = Name::of(&call.half);
+            guard.is_kept(name) || guard.waiting.contains_key(&name) || call.is_others(own)
+        };
+        let calls: Vec<(CallKey, bool)> =
+            self.calls.iter().map(|(key, call)| (*key, kept(call))).collect();
+        self.guard.held.clear();
+        self.guard.incoming.clear();
+        for (key, is_kept) in calls {
+            match is_kept {
+                true => self.deliver(key, Input::Takeover(TakeoverInput::Moved), now),
+                false if all => self.deliver(key, Input::Shutdown, now),
+                false => {}
+            }
+        }
+        self.close_feeds();
+        let guard = &mut self.guard;
+        (guard.own, guard.names) = Default::default();
+        (guard.handing, guard.waiting, guard.doomed) = Default::default();
+        guard.came.clear();
+    }
+
+    fn close_feeds(&mut self) {
+        for stream in self.guard.close_feeds() {
+            self.resources.close_stream(stream);
+        }
+    }
+
+    pub(super) fn deliver(&mut self, key: CallKey, input: Input, now: Instant) {
+        self.calls.deliver(key, input, self.resources, self.guard, now);
+    }
+
+    pub(super) fn keep(&mut self, call: Box<Call>) {
+        self.calls.keep(call, self.resources, self.guard);
+    }
+}
+
+impl Custody for Guard {
+    fn holds(&self, name: Name) -> bool {
+        self.held.contains_key(&name)
+    }
+
+    fn touch(&mut self, name: Name, key: CallKey, answered: bool) {
+        self.dirty.insert(key);
+        if answered {
+            self.halves.insert(name, key);
+        } else if self.halves.get(&name) == Some(&key) {
+            self.halves.remove(&name);
+        }
+    }
+
+    fn note_end(&mut self, name: Name, cause: EndCause) {
+        for (_, held) in self.held.get_mut(&name).into_iter().flat_map(|capsules| &mut capsules.0) {
+            held.over.get_or_insert(cause);
+        }
+    }
+
+    fn is_offered(&self, name: Name) -> bool {
+        matches!(self.handing.get(&name), Some(Handing::Offered(..) | Handing::Last(..)))
+    }
+
+    fn pace(&mut self, trunk: TrunkId, limits: &Limits, now: Instant) -> Instant {
+        let next = self.pace.entry(trunk).or_insert(now);
+        let at = (*next).max(now);
+        *next = at + limits.reinvite_gap();
+        at
+    }
+
+    fn note_arrival(&mut self, arrived: Arrival) {
+        self.arrivals.push(arrived);
+    }
+
+    fn ask_for_rescue(&mut self, key: CallKey) {
+        self.unanswered.push(key);
+    }
+}

@@ -1,0 +1,159 @@
+//! A living POP asks this one to take halves, because it is drained or does not reach their peers.
+
+use prost::Message as _;
+use proto::call::call_message::Kind;
+use proto::call::guard_message::Kind as Guarding;
+use proto::call::{CallBye, Capsule, HandoverResult};
+use proto::id::PopId;
+use proto::time::Instant;
+
+use super::adopt::{How, LocalHalf, is_urgent};
+use super::drain::AGAIN;
+use super::feed::say;
+use super::{Owner, Takeover};
+use crate::call::{Arrival, Input, Name, RestoredHalf, TakeoverInput};
+use crate::media::Lane;
+
+impl Takeover<'_> {
+    /// A POP asks us to take a half while it still has it; `until`: it does not reach the peer, and ends
+    /// the call then.
+    pub(super) fn take_asked(&mut self, owner: Owner, until: Option<Instant>, now: Instant) {
+        let held = self.guard.find_held(&owner);
+        let restored = held.and_then(|held| {
+            RestoredHalf::read(Capsule::decode(held.bytes.clone()).ok()?, held.at)
+        });
+        let (name, from) = (owner.name, owner.pop.clone());
+        if self.guard.has_come(name, &from) {
+            return self.answer_handover(&from, name, 200);
+        }
+        if let Some(LocalHalf { key, .. }) = self.half(name) {
+            // Asked again: it comes yet, as long as its other half does, or is here and that was not heard.
+            let comes = self.is_moving(key) || self.guard.waiting.contains_key(&name);
+            let call = self.calls.get(&key).filter(|_| !comes);
+            if call.is_some_and(|call| call.half.record.moved_from.as_ref() == Some(&from)) {
+                self.answer_handover(&from, name, 200);
+            }
+            return;
+        }
+        let existing = self.half(name.other());
+        let with_other = existing.is_some_and(|other| self.is_moving(other.key));
+        let may = |restored: &RestoredHalf| match until {
+            Some(until) => self.can_rescue(restored, until, now),
+            None => with_other || !self.has_to_wait(restored, now),
+        };
+        let Some(restored) =
+            restored.filter(|restored| self.resources.closed().is_none() && may(restored))
+        else {
+            return self.answer_handover(&from, name, 404);
+        };
+        let other = Owner { name: name.other(), ..owner.clone() };
+        let lane =
+            existing.map_or_else(|| self.resources.ports.idlest(), |other| Lane::of(other.leg));
+        let at = self.pace(&restored, now);
+        let how = How { lane, at, asked: true, until, far: None, place: None };
+        let taken = self.take(owner, restored, how, now);
+        let Some(taken) = taken else { return };
+        // Both of one call came: they belong together from now on. One whose other half is here
+        // already has it from its old POP until the peer is here, too.
+        if let Some(other) = existing.filter(|other| self.is_moving(other.key)) {
+            self.join(taken, other, now);
+        }
+        // Its POP has both and asks for both: the peer of this one may have followed before it asks
+        // for the other.
+        if existing.is_none() && self.guard.find_held(&other).is_some() {
+            self.take_asked(other, until, now);
+        }
+    }
+
+    /// So many of its trunk come first that its POP had better keep it, and ask again.
+    fn has_to_wait(&self, restored: &RestoredHalf, now: Instant) -> bool {
+        let next = self.guard.pace.get(&restored.trunk);
+        next.is_some_and(|next| next.since(now) > AGAIN) && !is_urgent(&restored.record)
+    }
+
+    /// Its POP waits to hear how it went; of both halves of a call only when both are here.
+    pub(super) fn report_handover(&mut self, arrived: Arrival, now: Instant) {
+        let Arrival { name, from, last, status, .. } = arrived;
+        let other = self.half(name.other());
+        let other_moves = other.is_some_and(|other| self.is_moving(other.key));
+        if status != 200 {
+            self.guard.doomed.remove(&name);
+            self.answer_handover(&from, name, status);
+            if self.guard.waiting.remove(&name.other()).is_some() {
+                self.send_back(name.other(), &from, status, last, now);
+            } else if other_moves {
+                // Its INVITE is out: it goes back when that is answered.
+                self.guard.doomed.insert(name.other());
+            }
+            return;
+        }
+        if self.half(name).is_none() {
+            return self.end_during_handover(name, &from, now);
+        }
+        if self.guard.doomed.remove(&name) {
+            return self.send_back(name, &from, 487, last, now);
+        }
+        if other_moves {
+            self.guard.waiting.insert(name, from);
+            return;
+        }
+        match (self.half(name), other) {
+            (Some(here), Some(other)) if !self.is_paired(here.key) => self.join(here, other, now),
+            // Its other half was here and is over, which its old POP hears from that one; or it is not
+            // here at all.
+            (Some(_), None) => return self.send_back(name, &from, 487, last, now),
+            _ => {}
+        }
+        self.keep_handed(name, &from, now);
+        if let Some(from) = self.guard.waiting.remove(&name.other()) {
+            self.keep_handed(name.other(), &from, now);
+        }
+    }
+
+    /// One side hung up while halves of the call were on their way here: it is over everywhere.
+    fn end_during_handover(&mut self, name: Name, from: &PopId, now: Instant) {
+        self.guard.doomed.remove(&name);
+        self.keep_handed(name, from, now);
+        if let Some(from) = self.guard.waiting.remove(&name.other()) {
+            self.keep_handed(name.other(), &from, now);
+        }
+        // Paired ones heard of it from each other.
+        if let Some(LocalHalf { key, .. }) = self.half(name.other()) {
+            self.deliver(key, Input::Far(Kind::Bye(CallBye::default())), now);
+        }
+    }
+
+    /// A half is here for good. Its POP may die before it hears of it: neither we nor those that would
+    /// have come after us need its capsule any more.
+    fn keep_handed(&mut self, name: Name, from: &PopId, now: Instant) {
+        self.answer_handover(from, name, 200);
+        self.guard.stays(name);
+        self.guard.remember(name, from, now);
+        let own = self.resources.config.id.clone();
+        for guardians in self.guard.release(name, from) {
+            self.guard.announce_taken(name, from, &guardians, &own);
+        }
+    }
+
+    /// A half whose peer is here, and which is its old POP's all the same. `last`: that one ends the call.
+    fn send_back(&mut self, name: Name, pop: &PopId, status: u16, last: bool, now: Instant) {
+        self.answer_handover(pop, name, status);
+        if let Some(LocalHalf { key, .. }) = self.half(name) {
+            self.deliver(
+                key,
+                if last {
+                    Input::Takeover(TakeoverInput::HandoverAbandoned)
+                } else {
+                    Input::Takeover(TakeoverInput::Moved)
+                },
+                now,
+            );
+        }
+    }
+
+    fn answer_handover(&mut self, pop: &PopId, name: Name, status: u16) {
+        let Some(stream) = self.guard.incoming_of(pop) else { return };
+        let (half, status) = (Some(name.write()), u32::from(status));
+        say(&stream, Guarding::Taken(HandoverResult { half, status }), self.resources);
+    }
+}

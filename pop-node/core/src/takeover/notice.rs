@@ -1,0 +1,76 @@
+//! What the log says of drains and takeovers: when one begins and when it ends, however many calls it has.
+
+use std::collections::BTreeMap;
+
+use proto::id::PopId;
+
+use super::{Owner, Takeover};
+use crate::call::Name;
+use crate::resources::Notice;
+
+/// What was said to begin, and not yet to end.
+#[derive(Debug, Default)]
+pub(super) struct Noticed {
+    drain: Option<Drain>,
+    takeovers: BTreeMap<PopId, Tally>,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Drain {
+    UnderWay,
+    Done,
+}
+
+#[derive(Debug, Default)]
+struct Tally {
+    /// Each was a ward, so their bound holds here.
+    awaited: Vec<Name>,
+    saved: usize,
+    gone: usize,
+}
+
+impl Takeover<'_> {
+    pub(super) fn notice_drain(&mut self) {
+        let calls = self.resources.live_calls();
+        let (drain, notice) =
+            match (self.guard.noticed.drain, self.guard.is_draining(self.resources)) {
+                (None, true) => (Some(Drain::UnderWay), Notice::Draining { calls }),
+                (Some(Drain::UnderWay), true) if calls == 0 => (Some(Drain::Done), Notice::Drained),
+                (Some(_), false) if !self.resources.is_closing() => (None, Notice::DrainEnded),
+                _ => return,
+            };
+        self.guard.noticed.drain = drain;
+        self.resources.notice(notice);
+    }
+
+    /// This runs after every event, so it looks no further than the first half that is still under way.
+    pub(super) fn notice_takeovers_done(&mut self) {
+        let mut takeovers = std::mem::take(&mut self.guard.noticed.takeovers);
+        takeovers.retain(|from, tally| {
+            while let Some(name) = tally.awaited.last() {
+                match self.guard.halves.get(name) {
+                    Some(key) if self.is_moving(*key) => return true,
+                    Some(_) => tally.saved += 1,
+                    None => tally.gone += 1,
+                }
+                tally.awaited.pop();
+            }
+            let (saved, gone) = (tally.saved, tally.gone);
+            self.resources.notice(Notice::TookOver { from: from.clone(), saved, gone });
+            false
+        });
+        self.guard.noticed.takeovers = takeovers;
+    }
+
+    /// These halves are about to be taken over.
+    pub(super) fn notice_takeover<'a>(&mut self, halves: impl Iterator<Item = &'a Owner>) {
+        let mut by_pop: BTreeMap<PopId, Vec<Name>> = BTreeMap::new();
+        for owner in halves {
+            by_pop.entry(owner.pop.clone()).or_default().push(owner.name);
+        }
+        for (from, names) in by_pop {
+            self.resources.notice(Notice::TakingOver { from: from.clone(), halves: names.len() });
+            self.guard.noticed.takeovers.entry(from).or_default().awaited.extend(names);
+        }
+    }
+}
