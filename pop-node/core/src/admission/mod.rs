@@ -187,7 +187,7 @@ fn call(
         return refuse(resources, &arrival, busy(request), Refusal::NoPort, now);
     };
     let Arrival { tx, request, caller, .. } = arrival;
-    let mut dialog = Dialog::uas(&request, &leg.tag, resources.contact(&flow)).ok()?;
+    let mut dialog = Dialog::uas(&request, &leg.sip.tag, resources.contact(&flow)).ok()?;
     dialog.contact = resources.contact_in(&dialog, Some(&request.uri), &flow);
     resources.index.add(Handle::Server(tx), key);
     let call_id = resources.ids.new_call_id();

@@ -30,10 +30,11 @@ pub(super) fn answer_offer(
     wish: Direction,
     turn: &mut Turn<'_>,
 ) -> Result<Exchanged, u16> {
-    let agreed = turn.half.leg.agreed.ok_or(500_u16)?;
-    let offer = Offer::of(request, &turn.half.leg.allowed, turn.half.leg.insists_on_srtp())
-        .inspect_err(|_| turn.resources.counters.refuse(Refusal::BadOffer))?
-        .ok_or(400_u16)?;
+    let agreed = turn.half.leg.media.agreed.ok_or(500_u16)?;
+    let offer =
+        Offer::of(request, &turn.half.leg.media.allowed, turn.half.leg.media.insists_on_srtp())
+            .inspect_err(|_| turn.resources.counters.refuse(Refusal::BadOffer))?
+            .ok_or(400_u16)?;
     // Before a callee has described its media, ours stays as it is.
     let far = turn
         .half

@@ -55,7 +55,7 @@ impl Half {
             self.told = Some(told);
             self.tell(Kind::Leg(write(&report, now)), resources);
         }
-        self.leg.note_report(report);
+        self.leg.measured.note_report(report);
     }
 
     /// The record that is billed is written at another POP.
@@ -65,7 +65,7 @@ impl Half {
 
     /// What a BYE says of the leg; empty: nothing.
     pub(super) fn latest_report(&self, now: Instant) -> Vec<u8> {
-        let report = self.leg.quality.as_ref().filter(|_| self.is_recorded_elsewhere());
+        let report = self.leg.measured.quality.as_ref().filter(|_| self.is_recorded_elsewhere());
         report.map(|report| write(report, now)).unwrap_or_default()
     }
 

@@ -8,7 +8,7 @@ use proto::id::{CallId, LegId, PopId, StreamId};
 use proto::time::Instant;
 
 use super::far_leg::Told;
-use super::leg::{Agreed, FarMedia, Leg};
+use super::leg::{Agreed, FarMedia, Leg, Measurements};
 use super::{Name, Side, Turn, media};
 use crate::codec::Codec;
 use crate::media::Direction;
@@ -114,13 +114,13 @@ impl Half {
     /// Our media as the other half shall know it, after an agreement on our leg. `codec` is what
     /// will be between the halves.
     pub(crate) fn media(&self, agreed: Agreed, codec: Codec) -> Media {
-        let remote = self.leg.remote.as_ref();
-        let format = remote.and_then(|remote| self.leg.treatment.format(remote, codec));
+        let remote = self.leg.media.remote.as_ref();
+        let format = remote.and_then(|remote| self.leg.media.treatment.format(remote, codec));
         let direction = remote.map_or(Direction::SendRecv, |remote| remote.direction);
         Media {
             codecs: vec![media::to_proto(codec)],
             direction: i32::from(media::direction_to_proto(direction)),
-            telephone_event: self.leg.treatment.takes_keys(agreed.telephone_event),
+            telephone_event: self.leg.media.treatment.takes_keys(agreed.telephone_event),
             fmtp: remote.map(|remote| media::fmtp_to_proto(remote, &[codec])).unwrap_or_default(),
             ptime_ms: format
                 .as_ref()
@@ -165,9 +165,9 @@ impl Half {
     fn closed_record(&mut self, pop: PopId, cause: EndCause, status: u16, now: Instant) -> Cdr {
         let mut cdr = self.record.clone().close(pop, self.call_id, cause, status, now);
         cdr.role = self.role();
-        let ours = self.leg.agreed.map(|agreed| agreed.codec);
+        let ours = self.leg.media.agreed.map(|agreed| agreed.codec);
         let far = self.far.map(|far| far.codec);
-        let quality = self.leg.quality.take().map(|quality| *quality);
+        let quality = self.leg.measured.quality.take().map(|quality| *quality);
         match self.which() {
             Which::In => {
                 (cdr.codec_in, cdr.codec_out) = (ours, far);
@@ -180,7 +180,7 @@ impl Half {
 
     /// What the leg received over time.
     pub(crate) fn timeline(&self) -> LegTimeline {
-        let Leg { timeline, hop, quality, .. } = &self.leg;
+        let Measurements { timeline, hop, quality } = &self.leg.measured;
         LegTimeline {
             which: self.which(),
             timeline: timeline.clone(),
@@ -223,7 +223,7 @@ impl Turn<'_> {
         if let Some(far) = self.half.far.filter(|far| send != StreamId(0) && far.send != send) {
             self.half.far = Some(FarMedia { send, ..far });
         }
-        if let Some(far) = self.half.far.filter(|_| self.half.leg.agreed.is_some()) {
+        if let Some(far) = self.half.far.filter(|_| self.half.leg.media.agreed.is_some()) {
             self.connect(far);
         }
     }

@@ -142,17 +142,19 @@ impl Session {
     /// One for the near peer.
     pub(super) fn pass_info(&mut self, info: CallInfo, turn: &mut Turn<'_>) {
         let leg = &turn.half.leg;
-        let has_events =
-            leg.agreed.is_some_and(|agreed| agreed.telephone_event && agreed.direction.sends());
+        let has_events = leg
+            .media
+            .agreed
+            .is_some_and(|agreed| agreed.telephone_event && agreed.direction.sends());
         match read(&info.body) {
             // Few peers take a hook flash as an event: RFC 4733 has none.
-            Some(key) if !leg.treatment.sends_info(has_events && key.code != Key::FLASH) => {
+            Some(key) if !leg.media.treatment.sends_info(has_events && key.code != Key::FLASH) => {
                 turn.resources.media(MediaCommand::PlayKey { leg: leg.id, key });
             }
             Some(key) if !self.infos.admit(key, Way::Info, turn.now) => {
                 turn.resources.counters.infos_dropped += 1
             }
-            None if leg.treatment.dtmf == DtmfMode::Rtp => {
+            None if leg.media.treatment.dtmf == DtmfMode::Rtp => {
                 turn.resources.counters.infos_dropped += 1
             }
             Some(_) | None => self.queue_info(info, turn),

@@ -30,7 +30,7 @@ const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// Whether RTP of the peer arrived lately.
 fn sends_media(half: &Half, now: Instant) -> bool {
-    let latest = half.leg.quality.as_ref().and_then(|quality| quality.point);
+    let latest = half.leg.measured.quality.as_ref().and_then(|quality| quality.point);
     latest.is_some_and(|point| point.received > 0 && now <= point.end + REPORT_AGE_MAX)
 }
 
@@ -180,7 +180,7 @@ impl Liveness {
             *cause = None;
         }
         let probes = self.terms.is_none().then_some(turn.resources.config.timing.probe_interval);
-        let seconds = turn.half.leg.sip.keep_alive_seconds;
+        let seconds = turn.half.leg.sip.options.keep_alive_seconds;
         let keep_alive = (seconds != 0).then(|| Duration::from_secs(seconds.into()));
         self.probe_at = probes.into_iter().chain(keep_alive).min().map(|every| {
             let early = turn.spread(every / 4);

@@ -132,7 +132,7 @@ impl Call {
     ) {
         let half = &mut self.half;
         if let Input::Sip(SipInput::Request { tx, flow, request }) = &input
-            && flow.is_weaker_than(&half.leg.flow)
+            && flow.is_weaker_than(&half.leg.sip.flow)
         {
             // The answer could carry the keys of the media.
             resources.counters.refuse(Refusal::Insecure);
@@ -152,7 +152,7 @@ impl Call {
         if let Input::Far(kind) = &input
             && let Some(far) = media::of_message(kind)
         {
-            half.leg.note_far(far);
+            half.leg.media.note_far(far);
         }
         let turn = &mut Turn { half, resources, custody, now };
         self.state = match std::mem::replace(&mut self.state, State::Over) {

@@ -129,16 +129,16 @@ impl Session {
     /// Our requests go the way that this one of the peer came, where that is the better one.
     fn follow_sender(&mut self, request: &Request, flow: Flow, turn: &mut Turn<'_>) {
         if flow.transport != Transport::Udp
-            && !turn.half.leg.flow.is_weaker_than(&flow)
+            && !turn.half.leg.sip.flow.is_weaker_than(&flow)
             && is_of(&self.dialog, request)
         {
-            let flow = Flow { trunk: turn.half.leg.flow.trunk, ..flow };
+            let flow = Flow { trunk: turn.half.leg.sip.flow.trunk, ..flow };
             // The peer has a new connection: the old one may be dead.
-            turn.half.leg.flow =
-                if turn.half.leg.is_away() { flow } else { turn.resources.at_home(flow) };
+            turn.half.leg.sip.flow =
+                if turn.half.leg.media.is_away() { flow } else { turn.resources.at_home(flow) };
         }
-        if flow.transport == turn.half.leg.flow.transport {
-            self.dialog.locate_sender(request, flow, turn.half.leg.sip.nat());
+        if flow.transport == turn.half.leg.sip.flow.transport {
+            self.dialog.locate_sender(request, flow, turn.half.leg.sip.options.nat());
         }
     }
 

@@ -68,14 +68,14 @@ impl Turn<'_> {
     }
 
     pub(super) fn dialog_flow(&mut self, dialog: &Dialog) -> Flow {
-        self.half.leg.dialog_flow(dialog, self.resources, self.now)
+        self.half.leg.sip.dialog_flow(dialog, self.resources, self.now)
     }
 
     pub(super) fn reconnect(&mut self, dialog: &Dialog) -> bool {
-        self.half.leg.reconnect(dialog, self.resources, self.now)
+        self.half.leg.sip.reconnect(dialog, self.resources, self.now)
     }
 
     pub(super) fn authorize(&mut self, request: &Request, challenge: &Response) -> Option<Request> {
-        self.half.leg.authorize(request, challenge, self.resources)
+        self.half.leg.sip.authorize(request, challenge, self.resources)
     }
 }

@@ -113,6 +113,6 @@ fn summary(pop: &Pop, call: &Call) -> CallSummary {
             arriving: call.is_moving(),
             orphan: call.is_orphan(),
         },
-        mos: call.half.leg.quality.as_ref().and_then(|quality| quality.point?.mos),
+        mos: call.half.leg.measured.quality.as_ref().and_then(|quality| quality.point?.mos),
     }
 }

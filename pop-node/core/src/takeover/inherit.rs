@@ -65,7 +65,7 @@ impl Takeover<'_> {
         let is_there = |flow: &Flow| heritage.is_some_and(|heritage| heritage.has(flow));
         let leaves =
             |call: &Call| call.is_moving() && call.half.record.moved_from.as_ref() == Some(pop);
-        let is_guest = |call: &Call| is_there(&call.half.leg.flow) || leaves(call);
+        let is_guest = |call: &Call| is_there(&call.half.leg.sip.flow) || leaves(call);
         let guests = self.calls.iter().filter(|(_, call)| is_guest(call));
         guests.map(|(key, _)| *key).collect()
     }

@@ -115,8 +115,8 @@ impl super::Guard {
         // An heir goes on at our address, unless it has to tell the carrier of a new key or port.
         let other = self.halves.get(&Name::of(&call.half).other());
         let other = other.and_then(|key| calls.get(key));
-        let encrypted = call.half.leg.is_encrypted()
-            || other.is_some_and(|other| other.half.leg.is_encrypted());
+        let encrypted = call.half.leg.media.is_encrypted()
+            || other.is_some_and(|other| other.half.leg.media.is_encrypted());
         let heir = config.heir.as_ref().filter(|_| !config.media_shared && !encrypted);
         self.guardians(Name::of(&call.half), |pop| match heir == Some(pop) {
             true => Accepted::Yes,

@@ -95,12 +95,13 @@ impl Forks {
             && let Ok(dialog) = Dialog::uac(invite, response)
         {
             fork.dialog = Dialog { remote_cseq: fork.dialog.remote_cseq, ..dialog };
-            fork.dialog.locate_callee(turn.half.leg.flow.remote, turn.half.leg.sip.nat());
+            fork.dialog
+                .locate_callee(turn.half.leg.sip.flow.remote, turn.half.leg.sip.options.nat());
         }
         let mut request = fork.dialog.request(Method::Prack);
         request.headers.push(HeaderName::RAck, &RAck { rseq, cseq });
         let mut signed = request.clone();
-        turn.half.leg.reuse_credentials(
+        turn.half.leg.sip.reuse_credentials(
             &mut signed,
             &self.signed.as_ref().unwrap_or(invite).headers,
             turn.resources,
@@ -142,10 +143,10 @@ impl Forks {
             // A description here repeats an answer that the UPDATE has outdated (RFC 6337 §3.1.1).
             let Update { offer, negotiation } = update.as_ref();
             let what = negotiation.described.clone()?;
-            self.offered.get_or_insert_with(|| Box::new(turn.half.leg.save_negotiation()));
+            self.offered.get_or_insert_with(|| Box::new(turn.half.leg.media.save_negotiation()));
             turn.half.leg.restore_negotiation(negotiation.clone(), turn.resources);
             turn.half.leg.answer(&offer.description, offer.remote.clone(), what, turn.resources);
-            return turn.half.leg.agreed;
+            return turn.half.leg.media.agreed;
         }
         let body = match response.body.is_empty() {
             true => fork.as_ref()?.answer.clone()?,
@@ -189,13 +190,15 @@ impl Forks {
             return plain(request, 491);
         }
         let offered =
-            self.offered.get_or_insert_with(|| Box::new(turn.half.leg.save_negotiation()));
+            self.offered.get_or_insert_with(|| Box::new(turn.half.leg.media.save_negotiation()));
         let before = fork.update.as_ref().map_or(&**offered, |update| &update.negotiation);
         turn.half.leg.restore_negotiation(before.clone(), turn.resources);
         match early::answer_offer(request, wish, turn) {
             Ok(Exchanged { offer, answer }) => {
-                fork.update =
-                    Some(Box::new(Update { offer, negotiation: turn.half.leg.save_negotiation() }));
+                fork.update = Some(Box::new(Update {
+                    offer,
+                    negotiation: turn.half.leg.media.save_negotiation(),
+                }));
                 response.set_body(SDP, answer);
                 response
             }

@@ -4,6 +4,7 @@ use super::forks::Forks;
 use super::servers::Failure;
 use super::*;
 use crate::call::failover::Wait;
+use crate::call::leg::SipPeer;
 use crate::call::stray_answer;
 use crate::caller::{Introduction, emergency};
 use crate::dialplan::DialPlan;
@@ -139,9 +140,9 @@ impl Inviting {
     /// The response to a request in an early dialog. The other half hears of a new offer if more than the
     /// address changes.
     fn respond(&mut self, request: &Request, turn: &mut Turn<'_>) -> Response {
-        let before = turn.half.leg.agreed;
+        let before = turn.half.leg.media.agreed;
         let response = self.forks.respond(request, media::direction(&self.wanted.media), turn);
-        if let Some(agreed) = turn.half.leg.agreed.filter(|agreed| before != Some(*agreed)) {
+        if let Some(agreed) = turn.half.leg.media.agreed.filter(|agreed| before != Some(*agreed)) {
             let media = Some(self.join(agreed, turn));
             turn.tell(Kind::Progress(CallProgress {
                 status: 183,
@@ -166,13 +167,13 @@ impl Inviting {
             stray_answer(self.tx, response, turn.resources, turn.now);
             return reject(EndCause::Rejected, 502, turn);
         };
-        dialog.locate_callee(turn.half.leg.flow.remote, turn.half.leg.sip.nat());
+        dialog.locate_callee(turn.half.leg.sip.flow.remote, turn.half.leg.sip.options.nat());
         // A large INVITE may have gone by TCP. The dialog stays there if the callee asks for that.
-        if turn.half.leg.flow.transport == Transport::Udp
+        if turn.half.leg.sip.flow.transport == Transport::Udp
             && dialog.next_hop().transport() == Some(Transport::Tcp)
             && let Some(invited) = turn.resources.endpoint.invited(self.tx)
         {
-            turn.half.leg.flow.transport = invited.flow.transport;
+            turn.half.leg.sip.flow.transport = invited.flow.transport;
         }
         let flow = turn.dialog_flow(&dialog);
         turn.resources.endpoint.send_ack(self.tx, dialog.ack(dialog.local_cseq), flow, turn.now);
@@ -217,7 +218,7 @@ impl Inviting {
             return State::Inviting(self);
         }
         if let Some(mut again) = emergency::without_location(&self.request, response.status) {
-            turn.half.leg.reuse_credentials(&mut again, &self.request.headers, turn.resources);
+            turn.half.leg.sip.reuse_credentials(&mut again, &self.request.headers, turn.resources);
             if let Some(tx) = send(&again, turn) {
                 (self.tx, self.request) = (tx, again);
                 return State::Inviting(self);
@@ -236,7 +237,7 @@ impl Inviting {
         let mut again = self.request.clone();
         again.headers.set(HeaderName::CSeq, &CSeq { number: number.checked_add(1)?, method });
         timer.put(&mut again.headers);
-        turn.half.leg.reuse_credentials(&mut again, &self.request.headers, turn.resources);
+        turn.half.leg.sip.reuse_credentials(&mut again, &self.request.headers, turn.resources);
         // A server that raises it again and again would have us forever.
         (number < INVITES_MAX + u32::from(self.challenges)).then_some(again)
     }
@@ -267,14 +268,14 @@ impl Inviting {
 
 /// Sends an INVITE. Its transaction remembers the trunk, for a 2xx that comes when the call is gone.
 fn send(invite: &Request, turn: &mut Turn<'_>) -> Option<ClientTx> {
-    let tx = turn.request(invite.clone(), turn.half.leg.flow)?;
+    let tx = turn.request(invite.clone(), turn.half.leg.sip.flow)?;
     turn.resources.endpoint.label(tx, Text::from(turn.half.leg.trunk.as_str()));
     Some(tx)
 }
 
 /// The next address is of the other family than our media: the port there is opened first.
 fn changes_family(addresses: &VecDeque<SocketAddr>, turn: &mut Turn<'_>) -> bool {
-    let transport = turn.half.leg.flow.transport;
+    let transport = turn.half.leg.sip.flow.transport;
     let next =
         addresses.iter().find(|remote| turn.resources.local_sip(transport, remote.ip()).is_some());
     next.is_some_and(|remote| turn.half.leg.face(remote.ip(), turn.resources))
@@ -288,13 +289,13 @@ fn attempt(
     turn: &mut Turn<'_>,
 ) -> Option<(ClientTx, Request)> {
     while let Some(remote) = addresses.pop_front() {
-        let transport = turn.half.leg.flow.transport;
+        let transport = turn.half.leg.sip.flow.transport;
         let Some(flow) = turn.resources.flow_to(&wanted.trunk, transport, remote) else { continue };
-        turn.half.leg.flow = flow;
-        turn.half.leg.meet(remote.ip(), turn.resources, turn.now);
-        turn.half.leg.restart_security();
-        let body = turn.half.leg.offer(Description {
-            codecs: media::preferred(&wanted.codecs, &turn.half.leg.allowed),
+        turn.half.leg.sip.flow = flow;
+        turn.half.leg.sip.meet(remote.ip(), turn.resources, turn.now);
+        turn.half.leg.media.restart_security();
+        let body = turn.half.leg.media.offer(Description {
+            codecs: media::preferred(&wanted.codecs, &turn.half.leg.media.allowed),
             telephone_event: wanted.media.telephone_event,
             comfort_noise: wanted.media.comfort_noise,
             direction: media::direction(&wanted.media),
@@ -317,7 +318,7 @@ fn attempt(
 }
 
 fn invite(wanted: &Wanted, host: &str, turn: &Turn<'_>) -> Request {
-    let Leg { flow, call_id, tag, .. } = &turn.half.leg;
+    let SipPeer { flow, call_id, tag, .. } = &turn.half.leg.sip;
     let to = match host.parse::<IpAddr>() {
         Ok(_) => Uri::sip(None, flow.remote),
         Err(_) => Uri::sip_host(None, host, wanted.port),

@@ -125,7 +125,7 @@ pub(super) fn begin(
         resources.reject(back, 503, Refusal::NoPort.name());
         return None;
     };
-    leg.note_far(&wanted.media);
+    leg.media.note_far(&wanted.media);
     // The other POP has the call: its timer for a dead candidate stops, ours run now.
     resources.send(&back, Kind::Progress(CallProgress { status: 100, media: None, invited: None }));
     let peer = match &back {
@@ -199,13 +199,13 @@ fn call_out(mut wanted: Wanted, host: String, port: u16, turn: &mut Turn<'_>) ->
     if let Some(address) = literal(&host) {
         let address = SocketAddr::new(
             address,
-            wanted.port.unwrap_or(turn.half.leg.flow.transport.default_port()),
+            wanted.port.unwrap_or(turn.half.leg.sip.flow.transport.default_port()),
         );
         let addresses = servers::choose(vec![address], turn);
         return Inviting::start(wanted, host, addresses, turn);
     }
     let host = host.trim_matches(['[', ']']).to_owned();
-    turn.resources.resolve(turn.half.key, host.clone(), port, turn.half.leg.flow.transport);
+    turn.resources.resolve(turn.half.key, host.clone(), port, turn.half.leg.sip.flow.transport);
     let deadline = turn.now + turn.resources.config.timing.first_response;
     State::Resolving(Box::new(Resolving { wanted, host, deadline }))
 }

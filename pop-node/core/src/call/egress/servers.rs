@@ -54,7 +54,7 @@ pub(super) fn is_passed_over(setup: &CallSetup, resources: &mut Resources, now: 
 /// Those of the host's addresses that this call tries, in turn.
 pub(super) fn choose(mut addresses: Vec<SocketAddr>, turn: &mut Turn<'_>) -> VecDeque<SocketAddr> {
     addresses.retain(|remote| {
-        turn.resources.local_sip(turn.half.leg.flow.transport, remote.ip()).is_some()
+        turn.resources.local_sip(turn.half.leg.sip.flow.transport, remote.ip()).is_some()
     });
     turn.resources.health.order(&turn.half.leg.trunk, &mut addresses, turn.now);
     addresses.truncate(ADDRESSES_MAX);
@@ -92,7 +92,7 @@ pub(super) fn observe(invite: ClientTx, input: &Input, wait: &mut Wait, turn: &m
         }
         _ => return,
     };
-    turn.resources.health.note(trunk, turn.half.leg.flow.remote, sign, turn.now);
+    turn.resources.health.note(trunk, turn.half.leg.sip.flow.remote, sign, turn.now);
 }
 
 /// Gives the INVITE up, with the causes that the caller gave.

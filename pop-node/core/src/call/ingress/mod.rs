@@ -97,7 +97,11 @@ impl Hunt {
 
     pub(super) fn start(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         turn.resources.counters.calls_in += 1;
-        self.dialog.locate_sender(&self.request, turn.half.leg.flow, turn.half.leg.sip.nat());
+        self.dialog.locate_sender(
+            &self.request,
+            turn.half.leg.sip.flow,
+            turn.half.leg.sip.options.nat(),
+        );
         self.next(turn)
     }
 
@@ -183,9 +187,9 @@ impl Hunt {
 
     /// What the caller offers; without an offer, all the trunk may use.
     fn media(&self, half: &Half) -> Media {
-        let allowed = half.leg.treatment.presume(&half.leg.allowed);
+        let allowed = half.leg.media.treatment.presume(&half.leg.media.allowed);
         match &self.offer {
-            Some(offer) => half.leg.to_far(&offer.remote, half.receive),
+            Some(offer) => half.leg.media.to_far(&offer.remote, half.receive),
             None => Media {
                 codecs: allowed.into_iter().map(media::to_proto).collect(),
                 telephone_event: true,
@@ -330,7 +334,9 @@ impl Hunt {
         turn.connect(far);
         let offered = matches!(self.early, Early::Undescribed | Early::Offered);
         let body = match offered {
-            true => Some(turn.half.leg.offer(full_offer(turn.half, media::direction(&media)))),
+            true => {
+                Some(turn.half.leg.media.offer(full_offer(turn.half, media::direction(&media))))
+            }
             false => answered,
         };
         let timing = turn.resources.config.timing;

@@ -33,7 +33,8 @@ impl Hunt {
     pub(super) fn ring(&mut self, status: u16, callee: Option<&Media>, turn: &mut Turn<'_>) {
         let far = callee.and_then(|media| FarMedia::of(media, None));
         let is_late = self.offer.is_none();
-        let wants_prack = if is_late { far.is_some() } else { turn.half.leg.sip.reliable_ringing };
+        let wants_prack =
+            if is_late { far.is_some() } else { turn.half.leg.sip.options.reliable_ringing };
         if wants_prack && self.request.headers.has_token(&HeaderName::Supported, "100rel") {
             self.reliable.get_or_insert_with(|| Reliable::new(turn.resources.ids.random()));
         }
@@ -45,7 +46,7 @@ impl Hunt {
             turn.connect(far);
         }
         if is_late && self.reliable.is_some() && self.early == Early::Undescribed {
-            body = Some(turn.half.leg.offer(full_offer(turn.half, Direction::SendRecv)));
+            body = Some(turn.half.leg.media.offer(full_offer(turn.half, Direction::SendRecv)));
             self.early = Early::Offered;
         }
         let is_unheard = status == 183 && far.is_some() && self.early == Early::Undescribed;

@@ -53,13 +53,13 @@ impl Leg {
         resources: &mut Resources,
     ) {
         let host = named.map(|named| &named.host);
-        if let Some(outdated) = self.lookup.take_if(|known| Some(&known.named.host) != host) {
+        if let Some(outdated) = self.media.lookup.take_if(|known| Some(&known.named.host) != host) {
             resources.index.remove(&Handle::Query(outdated.query));
         }
         if let Some(named) = named
             && let Some(key) = resources.index.find(&Handle::Leg(self.id))
         {
-            let (query, addresses) = match self.lookup.take() {
+            let (query, addresses) = match self.media.lookup.take() {
                 Some(known) => (known.query, known.addresses),
                 None => (
                     resources.resolve(key, named.host.clone(), named.port, Transport::Udp),
@@ -68,7 +68,7 @@ impl Leg {
             };
             let lookup = Lookup { named: named.clone(), query, addresses, params };
             params = lookup.addressed();
-            self.lookup = Some(Box::new(lookup));
+            self.media.lookup = Some(Box::new(lookup));
         }
         resources.media(MediaCommand::SetLeg { leg: self.id, params });
     }
@@ -80,14 +80,14 @@ impl Leg {
         result: &Resolved,
         resources: &mut Resources,
     ) -> bool {
-        let Some(lookup) = self.lookup.as_mut().filter(|lookup| lookup.query == query) else {
+        let Some(lookup) = self.media.lookup.as_mut().filter(|lookup| lookup.query == query) else {
             return false;
         };
-        let is_ipv4 = self.session.address.is_ipv4();
+        let is_ipv4 = self.media.session.address.is_ipv4();
         let found = result.iter().flatten().map(SocketAddr::ip);
         lookup.addresses = found.filter(|ip| ip.is_ipv4() == is_ipv4).take(ADDRESSES_MAX).collect();
         if lookup.addresses.is_empty() {
-            lookup.addresses.push(self.flow.remote.ip());
+            lookup.addresses.push(self.sip.flow.remote.ip());
         }
         if !self.closed {
             resources.media(MediaCommand::SetLeg { leg: self.id, params: lookup.addressed() });

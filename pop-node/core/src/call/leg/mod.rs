@@ -2,12 +2,13 @@
 
 mod lookup;
 mod negotiate;
+mod peer;
+mod session;
 
 use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
 use proto::call::Media;
-use proto::control::{SipOptions, Trunk};
 use proto::id::{LegId, StreamId, TrunkId};
 use proto::time::Instant;
 
@@ -15,15 +16,13 @@ use super::media::{self, Treatment};
 use crate::codec::{Codec, EncoderConfig};
 use crate::media::{Direction, Far, Lane, MediaCommand, QualityReport, Stream, Timeline};
 use crate::resources::{CallKey, Handle, Link, Resources};
-use crate::sdp::SessionDescription;
-use crate::sdp::offer_answer::{
-    Carried, Description, LocalSession, NegotiationError, RemoteMedia, Security,
-};
-use crate::sip::digest::{self, Credentials};
-use crate::sip::{
-    CSeq, Dialog, Flow, HeaderName, Headers, Request, Response, Text, Transport, TrunkTag,
-};
+use crate::sdp::offer_answer::{Description, LocalSession, RemoteMedia, Security};
+use crate::sip::{Dialog, Flow, Text, TrunkTag};
 use crate::view::Block;
+
+pub(crate) use peer::SipPeer;
+pub(super) use peer::{authorize, credentials, sip_options};
+pub(crate) use session::MediaSession;
 
 /// What SDP bodies are called.
 pub(crate) const SDP: &str = "application/sdp";
@@ -55,45 +54,28 @@ pub(crate) struct FarMedia {
 pub(crate) struct Leg {
     pub(crate) id: LegId,
     pub(crate) trunk: TrunkId,
-    /// Codecs the trunk may use, in its order.
-    pub(crate) allowed: Vec<Codec>,
-    pub(crate) treatment: Treatment,
-    pub(crate) sip: SipOptions,
-    pub(crate) flow: Flow,
-    pub(crate) call_id: Text,
-    pub(crate) tag: Text,
-    pub(crate) agreed: Option<Agreed>,
-    pub(crate) remote: Option<RemoteMedia>,
-    /// Why an answer of the peer was of no use.
-    pub(crate) bad_answer: Option<NegotiationError>,
+    pub(crate) sip: SipPeer,
+    pub(crate) media: MediaSession,
+    pub(crate) measured: Measurements,
+    closed: bool,
+}
+
+/// How the leg sounds.
+#[derive(Debug, Default)]
+pub(crate) struct Measurements {
     /// The latest report, until the last one comes.
     pub(crate) quality: Option<Box<QualityReport>>,
     /// What it received over time, and what came for it from another POP.
     pub(crate) timeline: Timeline,
     pub(crate) hop: Timeline,
-    session: LocalSession,
-    /// Of our own media ports; the session has another while the leg is `away`.
-    port: u16,
-    /// It has the addresses of the lost POP it was at before.
-    away: bool,
-    /// The peer's last description, for our heir; empty if there is none, or it could not use it.
-    theirs: Bytes,
-    /// What our last offer or answer said.
-    described: Option<Description>,
-    /// That was at another POP or address, and nothing was said of this one yet.
-    resumed: bool,
-    credentials: Option<Credentials>,
-    /// The codecs of the other party, by its last offer or answer.
-    far_codecs: Vec<Codec>,
-    /// Of the host name in the description of the peer.
-    lookup: Option<Box<lookup::Lookup>>,
-    connected: Option<Far>,
-    peers: Vec<IpAddr>,
-    /// The trunk's sources: its media may come from there.
-    sources: Vec<Block>,
-    closed: bool,
-    /// Media ports that another program had.
-    taken: u32,
+}
+
+impl Measurements {
+    /// The regular report.
+    pub(crate) fn note_report(&mut self, report: Box<QualityReport>) {
+        report.add_to(&mut self.timeline, &mut self.hop);
+        self.quality = Some(report);
+    }
 }
 
 /// What we have said of our media so far. Each fork of an INVITE goes on from the same offer.
@@ -105,8 +87,6 @@ pub(super) struct Negotiation {
 
 /// Ports tried for one leg before its call is refused.
 const PORT_TRIES: u32 = 8;
-/// A longer description of a peer is not kept for an heir: capsules have a bound.
-const THEIRS_BYTES_MAX: usize = 1_500;
 
 /// What identifies a leg at its beginning.
 #[derive(Debug)]
@@ -124,22 +104,6 @@ pub(crate) struct Opening {
 }
 
 impl Leg {
-    /// Must media of this leg be encrypted?
-    pub(crate) const fn insists_on_srtp(&self) -> bool {
-        self.session.security().insists()
-    }
-
-    /// SRTP was agreed on.
-    pub(crate) fn is_encrypted(&self) -> bool {
-        self.session.security().keys().is_some()
-    }
-
-    /// The regular report.
-    pub(crate) fn note_report(&mut self, report: Box<QualityReport>) {
-        report.add_to(&mut self.timeline, &mut self.hop);
-        self.quality = Some(report);
-    }
-
     /// Takes a media port and opens it; `None` if there is none left or the trunk is gone. Nothing is described
     /// before it is open: an offer with a port of another program cannot be taken back.
     pub(crate) fn open(
@@ -155,7 +119,7 @@ impl Leg {
         let treatment = Treatment::of(config);
         let policy = media::security(config);
         let credentials = credentials(config);
-        let sip = sip_options(config);
+        let options = sip_options(config);
         let sources = config.sources.iter().filter_map(|text| Block::parse(text)).collect();
         let port = resources.ports.take(Lane::of(id), now)?;
         let own = resources.config.media_addresses.towards(peer);
@@ -168,54 +132,47 @@ impl Leg {
         let told = resources.advertise_media(local, &flow);
         let security = Security::new(policy, resources.ids.key_source());
         let session = LocalSession::new(resources.ids.random(), told.ip(), told.port(), security);
-        let mut leg = Self {
-            id,
-            trunk,
+        let media = MediaSession {
             allowed,
             treatment,
-            sip,
-            flow,
-            call_id,
-            tag,
             agreed: None,
             remote: None,
             bad_answer: None,
-            quality: None,
-            timeline: Timeline::default(),
-            hop: Timeline::default(),
             session,
             port,
             away: media.is_some(),
             theirs: Bytes::new(),
             described: None,
             resumed: false,
-            credentials,
             far_codecs: Vec::new(),
             lookup: None,
             connected: None,
-            peers: Vec::new(),
             sources,
-            closed: false,
             taken: 0,
         };
-        leg.meet(flow.remote.ip(), resources, now);
+        let sip = SipPeer::new(flow, call_id, tag, options, credentials);
+        let mut leg =
+            Self { id, trunk, sip, media, measured: Measurements::default(), closed: false };
+        leg.sip.meet(flow.remote.ip(), resources, now);
         Some(leg)
     }
 
     /// Another program has our port: opens another; false if there is none, or too many were tried.
     /// Nothing may have been described yet.
     pub(crate) fn open_another(&mut self, resources: &mut Resources, now: Instant) -> bool {
-        self.taken += 1;
-        if self.described.is_some() && !self.resumed || self.taken >= PORT_TRIES {
+        self.media.taken += 1;
+        if self.media.described.is_some() && !self.media.resumed || self.media.taken >= PORT_TRIES {
             return false;
         }
         // It rests as any other: the program may be gone by then.
         let lane = Lane::of(self.id);
         let Some(port) = resources.ports.take(lane, now) else { return false };
-        resources.ports.give_back(lane, self.port, now);
-        (self.port, self.session.port) = (port, port);
-        let local =
-            SocketAddr::new(resources.config.media_addresses.towards(self.session.address), port);
+        resources.ports.give_back(lane, self.media.port, now);
+        (self.media.port, self.media.session.port) = (port, port);
+        let local = SocketAddr::new(
+            resources.config.media_addresses.towards(self.media.session.address),
+            port,
+        );
         resources.media(MediaCommand::OpenLeg { leg: self.id, local });
         true
     }
@@ -224,28 +181,15 @@ impl Leg {
     /// it moves. True if so: its port is yet to be opened. The port is ours at all media addresses and open at
     /// one, because a leg open at both would have two sockets more.
     pub(crate) fn face(&mut self, peer: IpAddr, resources: &mut Resources) -> bool {
-        if peer.is_ipv4() == self.session.address.is_ipv4() {
+        if peer.is_ipv4() == self.media.session.address.is_ipv4() {
             return false;
         }
         let Some(own) = resources.config.media_addresses.of_family(peer) else { return false };
-        let local = SocketAddr::new(own, self.port);
-        self.session.receive_at(resources.advertise_media(local, &self.flow));
-        self.resumed = true;
+        let local = SocketAddr::new(own, self.media.port);
+        self.media.session.receive_at(resources.advertise_media(local, &self.sip.flow));
+        self.media.resumed = true;
         resources.media(MediaCommand::OpenLeg { leg: self.id, local });
         true
-    }
-
-    /// The peer may speak to us from there; of a closed leg, as long as its last transactions live.
-    pub(crate) fn meet(&mut self, address: IpAddr, resources: &mut Resources, now: Instant) {
-        if address.is_unspecified() || self.peers.contains(&address) {
-            return;
-        }
-        resources.peers.meet(address);
-        if self.closed {
-            resources.peers.part(address, now);
-        } else {
-            self.peers.push(address);
-        }
     }
 
     /// Gives everything back but the SIP dialog.
@@ -255,72 +199,9 @@ impl Leg {
         }
         resources.media(MediaCommand::CloseLeg { leg: self.id });
         resources.index.remove(&Handle::Leg(self.id));
-        resources.ports.give_back(Lane::of(self.id), self.port, now);
-        for address in self.peers.drain(..) {
-            resources.peers.part(address, now);
-        }
+        resources.ports.give_back(Lane::of(self.id), self.media.port, now);
+        self.sip.close(resources, now);
         resources.release_trunk(&self.trunk);
-    }
-
-    /// Where requests in a dialog go. The peer may speak from there, and from the address it names.
-    pub(crate) fn dialog_flow(
-        &mut self,
-        dialog: &Dialog,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> Flow {
-        let flow = dialog.next_flow(self.flow);
-        if flow.transport == Transport::Udp {
-            self.meet(flow.remote.ip(), resources, now);
-            if let Some(named) = dialog.mapped.and_then(|_| dialog.next_hop().host_ip()) {
-                self.meet(named, resources, now);
-            }
-        }
-        flow
-    }
-
-    /// The connection of the dialog died: from now on a new one to its next hop (RFC 3261 §18.4,
-    /// §12.2.1.1). False if there is no such way.
-    pub(crate) fn reconnect(
-        &mut self,
-        dialog: &Dialog,
-        resources: &mut Resources,
-        now: Instant,
-    ) -> bool {
-        if self.flow.transport == Transport::Udp {
-            return false;
-        }
-        let flow = self.flow.redial(dialog.next_hop());
-        self.flow = Flow { remote: dialog.mapped.unwrap_or(flow.remote), ..flow };
-        self.meet(self.flow.remote.ip(), resources, now);
-        true
-    }
-
-    /// What another POP needs to go on with the session; `None` before there is one.
-    pub(super) fn carry(&self) -> Option<(Carried, Description)> {
-        self.session.carry().zip(self.repeatable())
-    }
-
-    /// Other POPs spoke for this leg meanwhile, so many at most.
-    pub(super) fn skip_versions(&mut self, times: u32) {
-        self.session.skip_versions(times);
-    }
-
-    /// Goes on with the session of another POP.
-    pub(super) fn resume(&mut self, carried: Carried, described: Description) {
-        self.session.resume(carried);
-        self.described = Some(described);
-        self.resumed = true;
-    }
-
-    /// The addresses of another POP are in use.
-    pub(crate) const fn is_away(&self) -> bool {
-        self.away
-    }
-
-    /// The peer's last description, for our heir.
-    pub(super) const fn theirs(&self) -> &Bytes {
-        &self.theirs
     }
 
     /// Back to addresses of our own, of which the peer knows nothing yet.
@@ -330,14 +211,14 @@ impl Leg {
         resources: &mut Resources,
         now: Instant,
     ) {
-        let home = resources.flow_to(&self.trunk, self.flow.transport, self.flow.remote);
-        let Some(home) = home.filter(|_| std::mem::take(&mut self.away)) else { return };
-        self.flow = Flow { local: home.local, ..self.flow };
-        self.reconnect(dialog, resources, now);
-        let own = resources.config.media_addresses.towards(self.session.address);
-        let local = SocketAddr::new(own, self.port);
-        self.session.receive_at(resources.advertise_media(local, &self.flow));
-        self.resumed = true;
+        let home = resources.flow_to(&self.trunk, self.sip.flow.transport, self.sip.flow.remote);
+        let Some(home) = home.filter(|_| std::mem::take(&mut self.media.away)) else { return };
+        self.sip.flow = Flow { local: home.local, ..self.sip.flow };
+        self.sip.reconnect(dialog, resources, now);
+        let own = resources.config.media_addresses.towards(self.media.session.address);
+        let local = SocketAddr::new(own, self.media.port);
+        self.media.session.receive_at(resources.advertise_media(local, &self.sip.flow));
+        self.media.resumed = true;
         resources.media(MediaCommand::OpenLeg { leg: self.id, local });
     }
 
@@ -348,97 +229,31 @@ impl Leg {
         codec: Codec,
         resources: &mut Resources,
     ) -> bool {
-        let agreed = self.session.accept(&theirs).is_ok();
+        let agreed = self.media.session.accept(&theirs).is_ok();
         if agreed {
             self.settle(theirs, codec, resources);
         }
         agreed
     }
 
-    /// Keeps the peer's description for our heir, if we have one.
-    fn keep_theirs(&mut self, theirs: &SessionDescription, resources: &Resources) {
-        let encrypted = self.is_encrypted();
-        let plain = (resources.config.heir.is_some() && !encrypted).then(|| theirs.without_keys());
-        let bytes = plain.map(|plain| plain.serialize()).unwrap_or_default();
-        self.theirs = if bytes.len() > THEIRS_BYTES_MAX { Bytes::new() } else { bytes };
-    }
-
-    pub(super) fn save_negotiation(&self) -> Negotiation {
-        Negotiation { session: self.session.clone(), described: self.described.clone() }
-    }
-
     pub(super) fn restore_negotiation(&mut self, saved: Negotiation, resources: &mut Resources) {
         self.face(saved.session.address, resources);
-        (self.session, self.described) = (saved.session, saved.described);
-    }
-
-    /// The next offer goes to another server of the trunk.
-    pub(crate) fn restart_security(&mut self) {
-        self.session.restart_security();
+        (self.media.session, self.media.described) = (saved.session, saved.described);
     }
 
     /// Joins the leg with the other half.
     pub(crate) fn connect(&mut self, far: Far, resources: &mut Resources) {
-        if self.connected.as_ref() != Some(&far) {
-            self.connected = Some(far.clone());
+        if self.media.connected.as_ref() != Some(&far) {
+            self.media.connected = Some(far.clone());
             resources.media(MediaCommand::Connect { leg: self.id, to: far });
         }
     }
 
     pub(crate) fn disconnect(&mut self, resources: &mut Resources) {
-        if self.connected.take().is_some() {
+        if self.media.connected.take().is_some() {
             resources.media(MediaCommand::Disconnect { leg: self.id });
         }
     }
-
-    /// Answers in `request` the challenges that the request with the headers `before` answered.
-    pub(super) fn reuse_credentials(
-        &self,
-        request: &mut Request,
-        before: &Headers,
-        resources: &mut Resources,
-    ) {
-        if let Some(credentials) = &self.credentials {
-            digest::reuse(request, before, credentials, &resources.endpoint.new_token());
-        }
-    }
-
-    /// The same request with credentials and the next CSeq (RFC 3261 §22.2); `None` if we have no
-    /// credentials for this challenge.
-    pub(crate) fn authorize(
-        &self,
-        request: &Request,
-        challenge: &Response,
-        resources: &mut Resources,
-    ) -> Option<Request> {
-        authorize(request, challenge, self.credentials.as_ref()?, resources)
-    }
-}
-
-/// How dialogs with a trunk are held.
-pub(super) fn sip_options(trunk: &Trunk) -> SipOptions {
-    trunk.profile.as_ref().and_then(|profile| profile.sip).unwrap_or_default()
-}
-
-/// What a trunk wants to hear of us.
-pub(super) fn credentials(trunk: &Trunk) -> Option<Credentials> {
-    let auth = trunk.outbound_auth.as_ref()?;
-    Some(Credentials { username: auth.username.clone(), password: auth.password.clone() })
-}
-
-/// See [`Leg::authorize`].
-pub(super) fn authorize(
-    request: &Request,
-    challenge: &Response,
-    credentials: &Credentials,
-    resources: &mut Resources,
-) -> Option<Request> {
-    let cnonce = resources.endpoint.new_token();
-    let mut again = digest::authorize(request, challenge, credentials, &cnonce)?;
-    let CSeq { number, method } = request.headers.cseq()?;
-    let cseq = CSeq { number: number.checked_add(1)?, method };
-    again.headers.set(HeaderName::CSeq, &cseq);
-    Some(again)
 }
 
 impl FarMedia {

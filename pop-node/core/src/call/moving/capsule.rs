@@ -121,8 +121,8 @@ impl Session {
     /// as nothing was agreed on yet.
     pub(in crate::call) fn capsule(&self, half: &Half) -> Option<Capsule> {
         let leg = &half.leg;
-        let (carried, described) = leg.carry()?;
-        let (agreed, remote) = (leg.agreed?, leg.remote.as_ref()?);
+        let (carried, described) = leg.media.carry()?;
+        let (agreed, remote) = (leg.media.agreed?, leg.media.remote.as_ref()?);
         let session = SessionState {
             sent: carried.sent.serialize().to_vec(),
             section: u32::try_from(carried.section).ok()?,
@@ -133,7 +133,7 @@ impl Session {
             redundant: described.redundant,
             secure_profile: carried.secure_profile,
         };
-        let flow = &leg.flow;
+        let flow = &leg.sip.flow;
         Some(Capsule {
             half: Some(Name::of(half).write()),
             version: 0,
@@ -153,11 +153,11 @@ impl Session {
             record: Some(record(&half.record)),
             now_ms: 0,
             lane: u32::from(Lane::of(leg.id).0),
-            local: match leg.theirs().is_empty() {
+            local: match leg.media.theirs().is_empty() {
                 true => String::new(),
                 false => flow.local.to_string(),
             },
-            theirs: leg.theirs().to_vec(),
+            theirs: leg.media.theirs().to_vec(),
         })
     }
 }

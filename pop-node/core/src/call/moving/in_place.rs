@@ -77,12 +77,12 @@ impl Session {
 
     /// The POP before is back, or its addresses were not to be had: the peer is re-INVITEd from `at` on.
     pub(in crate::call) fn leave_place(&mut self, at: Instant, turn: &Turn<'_>) {
-        if !turn.half.leg.is_away() {
+        if !turn.half.leg.media.is_away() {
             return;
         }
         let from =
             turn.half.record.moved_from.as_ref().unwrap_or(&turn.resources.config.id).clone();
-        let direction = turn.half.leg.remote.as_ref().map(|remote| remote.direction);
+        let direction = turn.half.leg.media.remote.as_ref().map(|remote| remote.direction);
         let new = Move::new(from, direction.unwrap_or_default(), turn.now);
         let moving = self.moving.get_or_insert_with(|| Box::new(new));
         let place = moving.in_place.get_or_insert_default();
@@ -111,7 +111,8 @@ impl Session {
             self.liveness.await_reinvite(at, turn);
         }
         turn.half.leg.return_to_own_address(&self.dialog, turn.resources, turn.now);
-        self.dialog.contact = turn.resources.contact_in(&self.dialog, None, &turn.half.leg.flow);
+        self.dialog.contact =
+            turn.resources.contact_in(&self.dialog, None, &turn.half.leg.sip.flow);
         State::Talking(self)
     }
 }

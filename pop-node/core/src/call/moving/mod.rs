@@ -144,14 +144,14 @@ impl Call {
         let opening = Opening { id: leg, trunk, flow, call_id, tag, media, peer };
         let mut leg = Leg::open(key, opening, resources, now)?;
         let rank = rank(&restored.guardians, resources);
-        leg.note_far(&restored.far.to_proto());
-        leg.resume(restored.carried, restored.described);
-        leg.skip_versions(rank);
+        leg.media.note_far(&restored.far.to_proto());
+        leg.media.resume(restored.carried, restored.described);
+        leg.media.skip_versions(rank);
         let mut dialog = restored.dialog;
         dialog.contact = resources.contact_in(&dialog, None, &flow);
         jump(&mut dialog, rank);
         // A connection that the peer opened ended at the POP before (RFC 3261 §18.4).
-        leg.reconnect(&dialog, resources, now);
+        leg.sip.reconnect(&dialog, resources, now);
         let Name { call_id, side } = restored.name;
         let begun = Begun { key, call_id, side, link: None, peer_leg: None };
         let mut record = restored.record;
@@ -273,7 +273,7 @@ impl Call {
             half.record.other_from = half.record.peer.take();
         });
         if let Some(far) = turn.half.far
-            && turn.half.leg.agreed.is_some()
+            && turn.half.leg.media.agreed.is_some()
         {
             turn.connect(far);
         }
@@ -297,9 +297,9 @@ impl Session {
     /// The peer may believe the leg to be at a POP that did not keep it: it is called back.
     pub(in crate::call) fn reinvite_back(&mut self, turn: &mut Turn<'_>) {
         // That one jumped, perhaps twice.
-        turn.half.leg.skip_versions(JUMPS_MAX);
+        turn.half.leg.media.skip_versions(JUMPS_MAX);
         jump(&mut self.dialog, JUMPS_MAX);
-        let direction = turn.half.leg.remote.as_ref().map(|remote| remote.direction);
+        let direction = turn.half.leg.media.remote.as_ref().map(|remote| remote.direction);
         let from = turn.resources.config.id.clone();
         self.moving = Some(Box::new(Move::new(from, direction.unwrap_or_default(), turn.now)));
     }
@@ -355,8 +355,8 @@ impl Session {
         moving.at = None;
         moving.tries += 1;
         let body = match moving.wide {
-            true => Some(turn.half.leg.offer(full_offer(turn.half, self.wish))),
-            false => turn.half.leg.offer_again(),
+            true => Some(turn.half.leg.media.offer(full_offer(turn.half, self.wish))),
+            false => turn.half.leg.media.offer_again(),
         };
         let Some(body) = body else {
             return self.fail_move(EndCause::NoMedia, 488, turn);

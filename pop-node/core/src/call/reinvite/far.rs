@@ -14,12 +14,12 @@ impl Session {
             turn.resources.counters.glare += 1;
             return reject_update(491, turn);
         }
-        let codecs = media::preferred(&codecs, &turn.half.leg.allowed);
+        let codecs = media::preferred(&codecs, &turn.half.leg.media.allowed);
         if codecs.is_empty() {
             return reject_update(488, turn);
         }
         self.wish = media::direction(&media);
-        let body = turn.half.leg.propose(
+        let body = turn.half.leg.media.propose(
             &media,
             Description {
                 codecs,
@@ -42,7 +42,7 @@ impl Session {
         if !matches!(self.exchange, Exchange::Idle) {
             return;
         }
-        let Some(body) = turn.half.leg.offer_again() else { return };
+        let Some(body) = turn.half.leg.media.offer_again() else { return };
         let mut request = self.dialog.request(Method::Invite);
         self.liveness.put(&mut request.headers);
         request.set_body(SDP, body);
@@ -135,9 +135,9 @@ impl Session {
             return State::Talking(self);
         }
         if let Some(wanted) = &invite.draft.media {
-            turn.half.leg.note_far(wanted);
+            turn.half.leg.media.note_far(wanted);
         }
-        let before = turn.half.leg.remote.clone();
+        let before = turn.half.leg.media.remote.clone();
         let Some(agreed) = turn.half.leg.accept_answer(&response.body, turn.resources) else {
             // The peer took the offer, so it sends what nobody agreed on: the session cannot be as
             // it was (RFC 3261 §14.1, §13.2.2.4).

@@ -192,11 +192,11 @@ fn reject_update(status: u16, turn: &mut Turn<'_>) {
 
 /// All we could do on a leg, what is in use first.
 pub(super) fn full_offer(half: &Half, direction: Direction) -> Description {
-    let used = half.leg.agreed.map(|agreed| agreed.codec);
+    let used = half.leg.media.agreed.map(|agreed| agreed.codec);
     let used = used.filter(|used| half.far.is_none_or(|far| used.reaches(far.codec)));
     let first: Vec<_> = used.or(half.far.map(|far| far.codec)).into_iter().collect();
     Description {
-        codecs: media::preferred(&first, &half.leg.allowed),
+        codecs: media::preferred(&first, &half.leg.media.allowed),
         telephone_event: half.far.is_none_or(|far| far.telephone_event),
         comfort_noise: half.far.is_some_and(|far| far.comfort_noise),
         direction,
@@ -214,9 +214,9 @@ pub(super) fn answer_description(
     far: FarMedia,
     answer: &Media,
 ) -> Description {
-    let common = remote.codecs.iter().map(|n| n.codec).filter(|c| leg.allowed.contains(c));
-    let common = leg.treatment.order(common.filter(|c| c.reaches(far.codec)).collect());
-    let needed = common.first().filter(|_| leg.treatment.low_bandwidth);
+    let common = remote.codecs.iter().map(|n| n.codec).filter(|c| leg.media.allowed.contains(c));
+    let common = leg.media.treatment.order(common.filter(|c| c.reaches(far.codec)).collect());
+    let needed = common.first().filter(|_| leg.media.treatment.low_bandwidth);
     let same = needed.or_else(|| common.iter().find(|codec| **codec == far.codec)).copied();
     let codec = same.or(common.first().copied());
     let same = codec == Some(far.codec);

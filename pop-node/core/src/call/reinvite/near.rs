@@ -40,7 +40,11 @@ impl Session {
         }
         turn.resources.index.add(Handle::Server(tx), turn.half.key);
         let asked = Asked { tx, request: request.clone() };
-        match Offer::of(request, &turn.half.leg.allowed, turn.half.leg.insists_on_srtp()) {
+        match Offer::of(
+            request,
+            &turn.half.leg.media.allowed,
+            turn.half.leg.media.insists_on_srtp(),
+        ) {
             Err(status) => {
                 turn.resources.counters.refuse(Refusal::BadOffer);
                 refuse(&asked, status, turn.resources, turn.now);
@@ -48,7 +52,7 @@ impl Session {
             Ok(None) => {
                 // We offer what the far party wants, and all our codecs (RFC 3261 §14.2). The
                 // answer comes in the ACK.
-                let body = turn.half.leg.offer(full_offer(turn.half, self.wish));
+                let body = turn.half.leg.media.offer(full_offer(turn.half, self.wish));
                 self.accept(&asked, body, true, turn);
             }
             Ok(Some(offer)) => self.handle_offer(asked, offer, turn),
@@ -65,6 +69,7 @@ impl Session {
         let changes = turn
             .half
             .leg
+            .media
             .remote
             .as_ref()
             .is_none_or(|old| old.direction != remote.direction || !old.has_codecs_of(&remote));
@@ -79,7 +84,7 @@ impl Session {
             turn.resources.counters.glare += 1;
             return refuse(&asked, 491, turn.resources, turn.now);
         }
-        let media = turn.half.leg.to_far(&remote, turn.half.receive);
+        let media = turn.half.leg.media.to_far(&remote, turn.half.receive);
         let pending = Pending { asked, offer: description, remote };
         self.tell(media, Then::Answer(Box::new(pending)), turn);
     }
@@ -138,8 +143,8 @@ impl Session {
             Then::Settle => turn.connect(far),
             Then::Undo => {
                 turn.connect(far);
-                if let Some(remote) = &turn.half.leg.remote {
-                    let media = turn.half.leg.to_far(remote, turn.half.receive);
+                if let Some(remote) = &turn.half.leg.media.remote {
+                    let media = turn.half.leg.media.to_far(remote, turn.half.receive);
                     self.tell(media, Then::Settle, turn);
                 }
             }
@@ -213,7 +218,7 @@ impl Session {
             }
             return State::Talking(self);
         }
-        let before = turn.half.leg.remote.clone();
+        let before = turn.half.leg.media.remote.clone();
         match turn.half.leg.accept_answer(&ack.body, turn.resources) {
             None if first => return self.end(EndCause::NoMedia, 488, turn),
             // The session stays as it was before (RFC 3264 §8).
@@ -231,10 +236,10 @@ impl Session {
 
     /// After an answer in an ACK, the other half must know what it did not ask for.
     pub(super) fn tell_of_change(&mut self, before: Option<Direction>, turn: &mut Turn<'_>) {
-        let Some(remote) = &turn.half.leg.remote else { return };
+        let Some(remote) = &turn.half.leg.media.remote else { return };
         let old = before.unwrap_or(Direction::SendRecv);
         if old != remote.direction {
-            let media = turn.half.leg.to_far(remote, turn.half.receive);
+            let media = turn.half.leg.media.to_far(remote, turn.half.receive);
             self.tell(media, Then::Settle, turn);
         }
     }

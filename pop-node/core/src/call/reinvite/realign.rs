@@ -18,7 +18,7 @@ pub(crate) struct Mismatch {
 impl Session {
     /// Notes whether the parties can hear each other.
     pub(in crate::call) fn compare_codecs(&mut self, half: &Half, now: Instant) {
-        match (half.leg.agreed, half.far) {
+        match (half.leg.media.agreed, half.far) {
             (Some(near), Some(far)) if !near.codec.reaches(far.codec) => {
                 self.mismatch.get_or_insert(Mismatch { next_try: now, tries: 0 });
             }
@@ -41,7 +41,7 @@ impl Session {
         self.mismatch = Some(Mismatch { next_try: turn.now + RETRY, tries: tries + 1 });
         let mut request = self.dialog.request(Method::Invite);
         self.liveness.put(&mut request.headers);
-        request.set_body(SDP, turn.half.leg.offer(what));
+        request.set_body(SDP, turn.half.leg.media.offer(what));
         self.invite(Draft::new(request, None), turn);
         State::Talking(self)
     }

@@ -76,7 +76,7 @@ fn billed(world: &World) -> &Cdr {
 /// The Call-IDs of the legs that there are, the caller's first.
 fn call_ids(world: &World) -> Vec<String> {
     let calls = world.pops.values().flat_map(|pop| pop.calls.values());
-    calls.map(|call| call.half.leg.call_id.to_string()).collect()
+    calls.map(|call| call.half.leg.sip.call_id.to_string()).collect()
 }
 
 fn assert_record(world: &World, ids: &[String], per_minute: u64) {

@@ -90,7 +90,7 @@ impl Seen {
     }
 
     pub(super) fn note_leg(&mut self, leg: &Leg) {
-        if let Some(remote) = &leg.remote {
+        if let Some(remote) = &leg.media.remote {
             self.taken = remote.codecs.iter().map(|format| format.codec).collect();
             self.has_keys = !remote.telephone_events.is_empty();
             if std::mem::replace(&mut self.media_described, remote.rtp) != remote.rtp {

@@ -153,10 +153,10 @@ impl TestReport {
     }
 
     pub(super) fn note_leg(&mut self, leg: &Leg) {
-        self.bad_answer = leg.bad_answer;
+        self.bad_answer = leg.media.bad_answer;
         self.seen.note_leg(leg);
-        if leg.flow.remote.port() != 0 {
-            (self.flow, self.unresolved) = (Some(leg.flow), None);
+        if leg.sip.flow.remote.port() != 0 {
+            (self.flow, self.unresolved) = (Some(leg.sip.flow), None);
         }
     }
 

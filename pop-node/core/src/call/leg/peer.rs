@@ -1,0 +1,140 @@
+//! The SIP side of a leg: where its peer is, and how we prove who we are.
+
+use std::net::IpAddr;
+
+use proto::control::{SipOptions, Trunk};
+use proto::time::Instant;
+
+use crate::resources::Resources;
+use crate::sip::digest::Credentials;
+use crate::sip::{
+    CSeq, Dialog, Flow, HeaderName, Headers, Request, Response, Text, Transport, digest,
+};
+
+#[derive(Debug)]
+pub(crate) struct SipPeer {
+    pub(crate) options: SipOptions,
+    pub(crate) flow: Flow,
+    pub(crate) call_id: Text,
+    pub(crate) tag: Text,
+    /// A peer that asks for none has none.
+    credentials: Option<Credentials>,
+    /// The addresses from which it may speak.
+    peers: Vec<IpAddr>,
+    closed: bool,
+}
+
+impl SipPeer {
+    pub(super) fn new(
+        flow: Flow,
+        call_id: Text,
+        tag: Text,
+        options: SipOptions,
+        credentials: Option<Credentials>,
+    ) -> Self {
+        Self { options, flow, call_id, tag, credentials, peers: Vec::new(), closed: false }
+    }
+
+    pub(super) fn close(&mut self, resources: &mut Resources, now: Instant) {
+        self.closed = true;
+        for address in self.peers.drain(..) {
+            resources.peers.part(address, now);
+        }
+    }
+
+    /// The peer may speak to us from there; of a closed leg, as long as its last transactions live.
+    pub(crate) fn meet(&mut self, address: IpAddr, resources: &mut Resources, now: Instant) {
+        if address.is_unspecified() || self.peers.contains(&address) {
+            return;
+        }
+        resources.peers.meet(address);
+        if self.closed {
+            resources.peers.part(address, now);
+        } else {
+            self.peers.push(address);
+        }
+    }
+
+    /// Where requests in a dialog go. The peer may speak from there, and from the address it names.
+    pub(crate) fn dialog_flow(
+        &mut self,
+        dialog: &Dialog,
+        resources: &mut Resources,
+        now: Instant,
+    ) -> Flow {
+        let flow = dialog.next_flow(self.flow);
+        if flow.transport == Transport::Udp {
+            self.meet(flow.remote.ip(), resources, now);
+            if let Some(named) = dialog.mapped.and_then(|_| dialog.next_hop().host_ip()) {
+                self.meet(named, resources, now);
+            }
+        }
+        flow
+    }
+
+    /// The connection of the dialog died: from now on a new one to its next hop (RFC 3261 §18.4,
+    /// §12.2.1.1). False if there is no such way.
+    pub(crate) fn reconnect(
+        &mut self,
+        dialog: &Dialog,
+        resources: &mut Resources,
+        now: Instant,
+    ) -> bool {
+        if self.flow.transport == Transport::Udp {
+            return false;
+        }
+        let flow = self.flow.redial(dialog.next_hop());
+        self.flow = Flow { remote: dialog.mapped.unwrap_or(flow.remote), ..flow };
+        self.meet(self.flow.remote.ip(), resources, now);
+        true
+    }
+
+    /// Answers in `request` the challenges that the request with the headers `before` answered.
+    pub(in crate::call) fn reuse_credentials(
+        &self,
+        request: &mut Request,
+        before: &Headers,
+        resources: &mut Resources,
+    ) {
+        if let Some(credentials) = &self.credentials {
+            digest::reuse(request, before, credentials, &resources.endpoint.new_token());
+        }
+    }
+
+    /// The same request with credentials and the next CSeq (RFC 3261 §22.2); `None` if we have no
+    /// credentials for this challenge.
+    pub(crate) fn authorize(
+        &self,
+        request: &Request,
+        challenge: &Response,
+        resources: &mut Resources,
+    ) -> Option<Request> {
+        authorize(request, challenge, self.credentials.as_ref()?, resources)
+    }
+}
+
+/// How dialogs with a trunk are held.
+pub(in crate::call) fn sip_options(trunk: &Trunk) -> SipOptions {
+    trunk.profile.as_ref().and_then(|profile| profile.sip).unwrap_or_default()
+}
+
+/// What a trunk wants to hear of us.
+pub(in crate::call) fn credentials(trunk: &Trunk) -> Option<Credentials> {
+    let auth = trunk.outbound_auth.as_ref()?;
+    Some(Credentials { username: auth.username.clone(), password: auth.password.clone() })
+}
+
+/// See [`SipPeer::authorize`].
+pub(in crate::call) fn authorize(
+    request: &Request,
+    challenge: &Response,
+    credentials: &Credentials,
+    resources: &mut Resources,
+) -> Option<Request> {
+    let cnonce = resources.endpoint.new_token();
+    let mut again = digest::authorize(request, challenge, credentials, &cnonce)?;
+    let CSeq { number, method } = request.headers.cseq()?;
+    let cseq = CSeq { number: number.checked_add(1)?, method };
+    again.headers.set(HeaderName::CSeq, &cseq);
+    Some(again)
+}

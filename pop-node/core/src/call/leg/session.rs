@@ -1,0 +1,169 @@
+//! The media side of a leg: its port, and what offers and answers have come to.
+
+use bytes::Bytes;
+use proto::call::Media;
+use proto::id::StreamId;
+
+use super::lookup::Lookup;
+use super::{Agreed, Negotiation};
+use crate::call::media;
+use crate::call::media::Treatment;
+use crate::codec::Codec;
+use crate::media::Far;
+use crate::resources::Resources;
+use crate::sdp::SessionDescription;
+use crate::sdp::offer_answer::{Carried, Description, LocalSession, NegotiationError, RemoteMedia};
+use crate::view::Block;
+
+/// A longer description of a peer is not kept for an heir: capsules have a bound.
+const THEIRS_BYTES_MAX: usize = 1_500;
+
+#[derive(Debug)]
+pub(crate) struct MediaSession {
+    /// Codecs the trunk may use, in its order.
+    pub(crate) allowed: Vec<Codec>,
+    pub(crate) treatment: Treatment,
+    pub(crate) agreed: Option<Agreed>,
+    pub(crate) remote: Option<RemoteMedia>,
+    /// Why an answer of the peer was of no use.
+    pub(crate) bad_answer: Option<NegotiationError>,
+    pub(super) session: LocalSession,
+    /// Of our own media ports; the session has another while the leg is `away`.
+    pub(super) port: u16,
+    /// It has the addresses of the lost POP it was at before.
+    pub(super) away: bool,
+    /// The peer's last description, for our heir; empty if there is none, or it could not use it.
+    pub(super) theirs: Bytes,
+    /// What our last offer or answer said.
+    pub(super) described: Option<Description>,
+    /// That was at another POP or address, and nothing was said of this one yet.
+    pub(super) resumed: bool,
+    /// The codecs of the other party, by its last offer or answer.
+    pub(super) far_codecs: Vec<Codec>,
+    /// Of the host name in the description of the peer.
+    pub(super) lookup: Option<Box<Lookup>>,
+    pub(super) connected: Option<Far>,
+    /// The trunk's sources: its media may come from there.
+    pub(super) sources: Vec<Block>,
+    /// Media ports that another program had.
+    pub(super) taken: u32,
+}
+
+impl MediaSession {
+    /// Must media of this leg be encrypted?
+    pub(crate) const fn insists_on_srtp(&self) -> bool {
+        self.session.security().insists()
+    }
+
+    /// SRTP was agreed on.
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.session.security().keys().is_some()
+    }
+
+    /// What another POP needs to go on with the session; `None` before there is one.
+    pub(in crate::call) fn carry(&self) -> Option<(Carried, Description)> {
+        self.session.carry().zip(self.repeatable())
+    }
+
+    /// Other POPs spoke for this leg meanwhile, so many at most.
+    pub(in crate::call) fn skip_versions(&mut self, times: u32) {
+        self.session.skip_versions(times);
+    }
+
+    /// Goes on with the session of another POP.
+    pub(in crate::call) fn resume(&mut self, carried: Carried, described: Description) {
+        self.session.resume(carried);
+        self.described = Some(described);
+        self.resumed = true;
+    }
+
+    /// The addresses of another POP are in use.
+    pub(crate) const fn is_away(&self) -> bool {
+        self.away
+    }
+
+    /// The peer's last description, for our heir.
+    pub(in crate::call) const fn theirs(&self) -> &Bytes {
+        &self.theirs
+    }
+
+    /// Keeps the peer's description for our heir, if we have one.
+    pub(super) fn keep_theirs(&mut self, theirs: &SessionDescription, resources: &Resources) {
+        let encrypted = self.is_encrypted();
+        let plain = (resources.config.heir.is_some() && !encrypted).then(|| theirs.without_keys());
+        let bytes = plain.map(|plain| plain.serialize()).unwrap_or_default();
+        self.theirs = if bytes.len() > THEIRS_BYTES_MAX { Bytes::new() } else { bytes };
+    }
+
+    pub(in crate::call) fn save_negotiation(&self) -> Negotiation {
+        Negotiation { session: self.session.clone(), described: self.described.clone() }
+    }
+
+    /// The next offer goes to another server of the trunk.
+    pub(crate) fn restart_security(&mut self) {
+        self.session.restart_security();
+    }
+
+    /// Notes the codecs in an offer or answer of the other half, for what we say in its name.
+    pub(crate) fn note_far(&mut self, far: &Media) {
+        self.far_codecs = media::codecs(far);
+        for codec in &self.far_codecs {
+            self.session.pass_fmtp(*codec, media::fmtp(far, *codec));
+        }
+    }
+
+    /// What of our last description may be offered without asking the other half: whichever of these
+    /// codecs the peer then chooses, the other party can stay with its own.
+    pub(in crate::call) fn repeatable(&self) -> Option<Description> {
+        let mut what = self.described.clone()?;
+        if let Some(Agreed { codec, .. }) = self.agreed {
+            what.codecs.retain(|other| other.reaches(codec));
+            if what.codecs.is_empty() {
+                what.codecs.push(codec);
+            }
+        }
+        Some(what)
+    }
+
+    /// What our last offer or answer said, to be said again.
+    pub(crate) fn offer_again(&mut self) -> Option<Bytes> {
+        let what = self.repeatable()?;
+        Some(self.offer(what))
+    }
+
+    /// Our offer for an update of the other half. Its `a=fmtp` is not kept, since the peer may refuse it.
+    pub(crate) fn propose(&mut self, far: &Media, what: Description) -> Bytes {
+        let before = (self.session.fmtp.clone(), self.far_codecs.clone());
+        self.note_far(far);
+        let bytes = self.offer(what);
+        (self.session.fmtp, self.far_codecs) = before;
+        bytes
+    }
+
+    /// Our offer (RFC 3264 §5).
+    pub(crate) fn offer(&mut self, what: Description) -> Bytes {
+        let what = self.treatment.describe(what);
+        let bytes = self.session.offer(&what);
+        self.resumed = false;
+        self.described = Some(what);
+        bytes
+    }
+
+    /// What the peer's description means for the other half.
+    pub(crate) fn to_far(&self, remote: &RemoteMedia, receive: StreamId) -> Media {
+        media::to_far(remote, &self.allowed, self.treatment, receive)
+    }
+
+    pub(super) fn read_answer(
+        &mut self,
+        body: &[u8],
+    ) -> Result<(SessionDescription, RemoteMedia, Codec), NegotiationError> {
+        let answer = SessionDescription::parse(body).map_err(|_| NegotiationError::Malformed)?;
+        let remote = RemoteMedia::from_answer(&answer, self.session.section())?;
+        let offered = self.described.as_ref().map_or(&[][..], |described| &described.codecs);
+        let codec = self.treatment.choose(&remote, offered, &self.far_codecs);
+        let codec = codec.ok_or(NegotiationError::NoCommonCodec)?;
+        self.session.accept(&remote)?;
+        Ok((answer, remote, codec))
+    }
+}
