@@ -13,8 +13,8 @@ CARGO_TARGET_DIR ?= target
 SUDO ?= $(if $(DESTDIR)$(filter 0,$(shell id -u)),,sudo)
 
 programs = control-plane pop-node meshctl
-units = control-plane.service pop-node.service pop-announce.service
-examples = control-plane.toml pop-node.toml prometheus.yml overlay-qos.nft
+units = control-plane.service control-signer.service pop-node.service pop-announce.service
+examples = control-plane.toml control-user.conf pop-node.toml app-node.toml prometheus.yml overlay-qos.nft
 from = $(or $(FROM),$(CARGO_TARGET_DIR)/dist)
 to = $(DESTDIR)$(PREFIX)
 

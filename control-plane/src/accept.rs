@@ -1,30 +1,44 @@
 //! Accepts connections: TCP, then mutual TLS 1.3, then the caller's name.
 //!
 //! Handshakes are bounded in time and number and never hold up the next one. The caller is read
-//! from its certificate once per connection; who may do what is `api`'s matter.
+//! from its certificate once per connection; who may do what is `api`'s matter. A connection ends
+//! when its certificate is revoked.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use proto::identity::Identity;
+use enroll::cut::Cut;
+use enroll::revocation::{Holder, Revocations};
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
+use crate::shares::{Share, Shares, Taker, prefix};
 use crate::telemetry::{self, ConnectionRefused};
 use crate::tls;
 
 /// Open connections at most: each POP, peer and operator has one or two.
 const CONNECTIONS_MAX: usize = 2_048;
+/// Of one network, which may be the one that most of a mesh stands in.
+const CONNECTIONS_PER_PREFIX: usize = 1_536;
+/// Of one identity: a program may run many times.
+const CONNECTIONS_PER_IDENTITY: usize = 256;
+/// Of one network, without a certificate that counts.
+const STRANGERS_PER_PREFIX: usize = 32;
+/// A join takes no longer.
+const STRANGER_STAYS: Duration = Duration::from_secs(30);
+/// Who is revoked has this long to hear why his requests are refused.
+const REVOKED_STAYS: Duration = Duration::from_secs(2);
+/// Handshakes at once of one network.
+const HANDSHAKES_PER_PREFIX: usize = 128;
 /// Handshakes at once: those who never end one must not take the places of those who did.
 const HANDSHAKES_MAX: usize = 512;
 /// Handshakes at once of one address.
@@ -33,16 +47,16 @@ const HANDSHAKES_PER_IP: usize = 32;
 const HANDSHAKE: Duration = Duration::from_secs(5);
 
 /// Who is at the other end, or why nobody of this mesh is.
-pub type Caller = Result<Arc<Identity>, Arc<str>>;
+pub type Caller = Result<Holder, Arc<str>>;
 
 /// A connection of a caller.
 pub struct Connection {
-    stream: TlsStream<TcpStream>,
+    stream: Cut<TlsStream<TcpStream>>,
     caller: Caller,
     _open: Open,
 }
 
-struct Open(#[expect(dead_code, reason = "held until the connection closes")] OwnedSemaphorePermit);
+struct Open(#[expect(dead_code, reason = "held until the connection closes")] Share);
 
 impl Drop for Open {
     fn drop(&mut self) {
@@ -54,7 +68,7 @@ impl Drop for Open {
 #[derive(Debug, Clone)]
 pub enum Guests {
     /// Those with a certificate; who is of this mesh has a name afterwards.
-    Mesh(Arc<str>),
+    Mesh(Arc<str>, Revocations),
     /// Everybody: TLS asks for no certificate.
     Strangers,
 }
@@ -69,8 +83,7 @@ pub async fn run(
     guests: Guests,
     connections: mpsc::Sender<io::Result<Connection>>,
 ) {
-    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let handshakes = Handshakes::default();
+    let (slots, handshakes) = (Slots::default(), Shares::default());
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -81,14 +94,14 @@ pub async fn run(
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };
-        let Some(begun) = handshakes.begin(address.ip().to_canonical()) else {
+        let Some(begun) = begin_handshake(&handshakes, address.ip()) else {
             telemetry::connection_refused(ConnectionRefused::Limit);
             continue;
         };
         let tls = TlsAcceptor::from(tls.borrow().clone());
         let (guests, connections, slots) = (guests.clone(), connections.clone(), slots.clone());
         tokio::spawn(async move {
-            let connection = handshake(stream, &tls, &guests, slots).await;
+            let connection = handshake(stream, &tls, &guests, &slots).await;
             drop(begun);
             if let Some(connection) = connection {
                 // Only fails when the server is gone.
@@ -98,34 +111,29 @@ pub async fn run(
     }
 }
 
-/// Handshakes under way, by address.
-#[derive(Default, Clone)]
-struct Handshakes(Arc<Mutex<BTreeMap<IpAddr, usize>>>);
-
-/// One of them, until dropped.
-struct Begun(Handshakes, IpAddr);
-
-impl Handshakes {
-    fn begin(&self, address: IpAddr) -> Option<Begun> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let own = all.get(&address).copied().unwrap_or_default();
-        if own >= HANDSHAKES_PER_IP || all.values().sum::<usize>() >= HANDSHAKES_MAX {
-            return None;
-        }
-        all.insert(address, own + 1);
-        Some(Begun(self.clone(), address))
-    }
+fn begin_handshake(handshakes: &Shares, address: IpAddr) -> Option<Share> {
+    handshakes.take(&[
+        (Taker::All, HANDSHAKES_MAX),
+        (Taker::Prefix(prefix(address)), HANDSHAKES_PER_PREFIX),
+        (Taker::Address(address), HANDSHAKES_PER_IP),
+    ])
 }
 
-impl Drop for Begun {
-    fn drop(&mut self) {
-        let mut all = self.0.0.lock().unwrap_or_else(PoisonError::into_inner);
-        match all.get_mut(&self.1) {
-            Some(own) if *own > 1 => *own -= 1,
-            _ => {
-                all.remove(&self.1);
-            }
-        }
+/// Open connections. Strangers and the revoked are counted apart, and take no place of a member.
+#[derive(Default, Clone)]
+struct Slots {
+    members: Shares,
+    strangers: Shares,
+}
+
+impl Slots {
+    fn take(&self, address: IpAddr, principal: Option<String>) -> Option<Share> {
+        let (all, network) = ((Taker::All, CONNECTIONS_MAX), Taker::Prefix(prefix(address)));
+        let Some(principal) = principal else {
+            return self.strangers.take(&[all, (network, STRANGERS_PER_PREFIX)]);
+        };
+        let own = (Taker::Principal(principal), CONNECTIONS_PER_IDENTITY);
+        self.members.take(&[all, (network, CONNECTIONS_PER_PREFIX), own])
     }
 }
 
@@ -133,9 +141,9 @@ async fn handshake(
     stream: TcpStream,
     tls: &TlsAcceptor,
     guests: &Guests,
-    slots: Arc<Semaphore>,
+    slots: &Slots,
 ) -> Option<Connection> {
-    let address = stream.peer_addr().ok();
+    let address = stream.peer_addr().ok()?;
     let _ = stream.set_nodelay(true); // Only latency is lost.
     let stream = match tokio::time::timeout(HANDSHAKE, tls.accept(stream)).await {
         Ok(Ok(stream)) => stream,
@@ -149,14 +157,9 @@ async fn handshake(
             return None;
         }
     };
-    let Ok(slot) = slots.try_acquire_owned() else {
-        telemetry::connection_refused(ConnectionRefused::Limit);
-        return None;
-    };
-    telemetry::connections(1.0);
     let caller = match guests {
         Guests::Strangers => Err("was not asked for here".into()),
-        Guests::Mesh(mesh) => {
+        Guests::Mesh(mesh, _) => {
             let caller = caller_of(&stream, mesh);
             if let Err(why) = &caller {
                 tracing::warn!(?address, "a caller was refused: its certificate {why}");
@@ -164,6 +167,24 @@ async fn handshake(
             caller
         }
     };
+    let (stream, principal) = match (&caller, guests) {
+        (Ok(holder), Guests::Mesh(_, revocations)) => {
+            let revoked = revocations.clone().wait_for(holder.clone());
+            let end = async {
+                revoked.await;
+                telemetry::connection_refused(ConnectionRefused::Revoked);
+                tokio::time::sleep(REVOKED_STAYS).await;
+            };
+            let counts = !revocations.cover(holder);
+            (Cut::new(stream, end), counts.then(|| holder.identity.principal()))
+        }
+        _ => (Cut::new(stream, tokio::time::sleep(STRANGER_STAYS)), None),
+    };
+    let Some(slot) = slots.take(address.ip(), principal) else {
+        telemetry::connection_refused(ConnectionRefused::Limit);
+        return None;
+    };
+    telemetry::connections(1.0);
     Some(Connection { stream, caller, _open: Open(slot) })
 }
 
@@ -176,7 +197,7 @@ fn caller_of(stream: &TlsStream<TcpStream>, mesh: &str) -> Caller {
         let why = format!("belongs to mesh \"{}\", this is \"{mesh}\"", identity.mesh);
         return Err(why.into());
     }
-    Ok(Arc::new(identity))
+    leaf.and_then(|leaf| Holder::of(leaf)).ok_or_else(|| "names nobody".into())
 }
 
 impl Connected for Connection {
@@ -231,15 +252,40 @@ impl AsyncWrite for Connection {
 mod tests {
     use super::*;
 
+    fn fill(take: impl FnMut() -> Option<Share>, held: &mut Vec<Share>) -> usize {
+        let before = held.len();
+        held.extend(std::iter::from_fn(take));
+        held.len() - before
+    }
+
     #[test]
-    fn one_address_cannot_take_all_handshakes() {
-        let handshakes = Handshakes::default();
-        let ip = |n: u8| IpAddr::from([127, 0, 0, n]);
-        let mut begun: Vec<Begun> = std::iter::from_fn(|| handshakes.begin(ip(1))).collect();
-        assert_eq!(begun.len(), HANDSHAKES_PER_IP);
-        (2..=255).for_each(|n| begun.extend(std::iter::from_fn(|| handshakes.begin(ip(n)))));
-        assert_eq!(begun.len(), HANDSHAKES_MAX);
-        begun.clear();
-        assert!(handshakes.0.lock().unwrap().is_empty());
+    fn one_address_or_network_cannot_take_all_handshakes() {
+        let (handshakes, mut held) = (Shares::default(), Vec::new());
+        let mut from = |network, subnet| {
+            let address = IpAddr::from([0x2001, 0xdb8, network, subnet, 0, 0, 0, 1]);
+            fill(|| begin_handshake(&handshakes, address), &mut held)
+        };
+        assert_eq!(from(0, 0), HANDSHAKES_PER_IP);
+        assert_eq!((0..99).map(|subnet| from(1, subnet)).sum::<usize>(), HANDSHAKES_PER_PREFIX);
+        (2..99).for_each(|network| _ = from(network, 0));
+        assert_eq!(held.len(), HANDSHAKES_MAX);
+    }
+
+    #[test]
+    fn one_identity_or_network_cannot_take_all_connections() {
+        let (slots, mut held) = (Slots::default(), Vec::new());
+        let take =
+            |network, host: u8| slots.take([127, 0, network, host].into(), Some(host.to_string()));
+        assert_eq!(fill(|| take(0, 1), &mut held), CONNECTIONS_PER_IDENTITY);
+        assert!(take(1, 1).is_none(), "from wherever it comes");
+        (2..99).for_each(|host| _ = fill(|| take(0, host), &mut held));
+        assert_eq!(held.len(), CONNECTIONS_PER_PREFIX);
+        assert_eq!(
+            fill(|| slots.take([127, 0, 1, 1].into(), None), &mut held),
+            STRANGERS_PER_PREFIX
+        );
+        assert!(take(1, 99).is_some());
+        held.clear();
+        assert_eq!(fill(|| take(0, 1), &mut held), CONNECTIONS_PER_IDENTITY);
     }
 }

@@ -9,13 +9,15 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use enroll::running::Running;
+use enroll::seal::PublicKey;
 use enroll::service::without_trace;
 
-use crate::config::Config;
+use crate::config::{CaKey, Config};
 use crate::dns::signer::Signer;
 use crate::dns::{self, DnsConfig};
-use crate::pki::Authority;
+use crate::pki::{self, Authority};
 use crate::problem::Problem;
+use crate::rescue::Sealing;
 use crate::tls::Credentials;
 
 /// Everything that keeps this node from starting.
@@ -23,6 +25,7 @@ pub fn check(config: &Config, now: SystemTime) -> Vec<Problem> {
     let mut problems = Vec::new();
     problems.extend(credentials(config, now).err());
     problems.extend(authority(config).err());
+    problems.extend(sealing(config).err());
     let dir = &config.node.data_dir;
     problems.extend(without_trace(dir, || data_dir(dir)).err());
     let running = Running::find("node", dir);
@@ -52,15 +55,28 @@ pub fn credentials(config: &Config, now: SystemTime) -> Result<Credentials, Prob
     Ok(credentials)
 }
 
-/// The mesh's authority, on a node that has it.
-pub fn authority(config: &Config) -> Result<Option<Authority>, Problem> {
+/// Who signs, on a node with `[ca]`. A signer is not asked: the node must start without it.
+pub fn authority(config: &Config) -> Result<Option<pki::signer::Signer>, Problem> {
     let Some(ca) = &config.ca else { return Ok(None) };
-    let authority = Authority::load(&config.tls.ca, &ca.key)?;
+    let authority = match &ca.key {
+        CaKey::File(key) => Authority::load(&config.tls.ca, key)?,
+        CaKey::Signer(socket) => return Ok(Some(pki::signer::Signer::At(socket.clone()))),
+    };
     if authority.mesh() == config.node.mesh {
-        return Ok(Some(authority));
+        return Ok(Some(pki::signer::Signer::Here(Box::new(authority))));
     }
     let what = format!("is of mesh \"{}\", this is \"{}\"", authority.mesh(), config.node.mesh);
     Err(Problem::new("ca.key", what, "give the key of this mesh's authority"))
+}
+
+/// What seals the archive, on a node that is told to.
+pub fn sealing(config: &Config) -> Result<Option<Sealing>, Problem> {
+    let path = config.backup.as_ref().and_then(|backup| backup.seal_with.as_deref());
+    let key = path.map(PublicKey::read).transpose().map_err(|error| {
+        let fix = "give the .pub file that `meshctl control backup-key` wrote";
+        Problem::new("backup.seal_with", format!("cannot be used ({error:#})"), fix)
+    })?;
+    Ok(key.map(|key| Sealing { key, signer: config.tls.clone() }))
 }
 
 /// Makes the directory and proves that files can be written there. That a disk is full is no

@@ -39,7 +39,7 @@ enum Command {
         /// As `meshctl token create --control NODE` printed it
         token: String,
         /// Put all files here, as yours [default: the configuration in /etc/voxmesh, identity and
-        /// data below /var/lib/voxmesh, for the unit's user]
+        /// data in /var/lib/voxmesh-control, for the unit's user]
         #[arg(long, value_name = "DIR")]
         dir: Option<PathBuf>,
         /// The address that the other nodes reach [default: the one that leads to the mesh]
@@ -48,6 +48,15 @@ enum Command {
         /// Then start the unit, now and at each boot
         #[arg(long, conflicts_with = "dir")]
         start: bool,
+    },
+    /// Keep the authority's key in this process, and sign for the control node of this machine
+    Signer {
+        /// Where ca.pem and ca.key are
+        #[arg(long, value_name = "DIR")]
+        dir: PathBuf,
+        /// The Unix socket to listen on, as in [ca] signer; this user and its group may use it
+        #[arg(long, value_name = "FILE")]
+        socket: PathBuf,
     },
 }
 
@@ -74,6 +83,12 @@ fn main() -> ExitCode {
                     ExitCode::FAILURE
                 }
             }
+        }
+        (Some(Command::Signer { dir, socket }), _) => {
+            let _log = telemetry::log();
+            let Err(error) = control_plane::pki::signer::serve(&dir, &socket);
+            say(format_args!("{error:#}"));
+            ExitCode::FAILURE
         }
         (None, Some(file)) => run_file(&file),
         (None, None) => ExitCode::from(2), // clap shows the help first.

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use control_core::group::GroupId;
-use control_core::replica::{LEVELS, Limits, Replica, ReplicaConfig, RestoreError, check_start};
+use control_core::level::LEVELS;
+use control_core::replica::{Limits, Replica, ReplicaConfig, RestoreError, check_start};
+use enroll::revocation::Revocations;
 use metrics_exporter_prometheus::{BuildError, PrometheusHandle};
 use proto::control::{ClusterMember, MemberRole};
 use proto::id::NodeId;
@@ -29,7 +31,7 @@ use crate::hub::Hub;
 use crate::liveness::Liveness;
 use crate::pace::Pace;
 use crate::peer::{self, Outboxes, Peers, Sender, channel};
-use crate::pki::Authority;
+use crate::pki::signer::Signer;
 use crate::problem::Problem;
 use crate::raft_log;
 use crate::snapshot::inbox::Inbox;
@@ -45,6 +47,8 @@ const HAND_OVER: Duration = Duration::from_millis(300);
 const GROUP: GroupId = GroupId::ROOT;
 /// A start that found no room on the disk is tried again after this.
 const ROOM_AGAIN: Duration = Duration::from_secs(1);
+/// Between looks for revocations in a state that changes all the time.
+const REVOCATIONS_EVERY: Duration = Duration::from_millis(100);
 /// Connections whose handshake is done and that wait to be served.
 const ACCEPTED: usize = 64;
 
@@ -59,7 +63,6 @@ pub enum RunError {
         "the system refused a socket, thread or signal handler ({0}): raise this user's limits"
     )]
     Io(#[from] std::io::Error),
-    /// Metrics.
     #[error("metrics cannot be served ({0})")]
     Metrics(#[from] BuildError),
     /// Something named in the configuration.
@@ -74,7 +77,6 @@ pub enum RunError {
     /// The gRPC server failed.
     #[error("the API ended ({0})")]
     Transport(#[from] tonic::transport::Error),
-    /// The disk.
     #[error(transparent)]
     Wal(#[from] WalError),
 }
@@ -98,7 +100,7 @@ impl RunError {
 struct Ready {
     config: Config,
     credentials: Credentials,
-    authority: Option<Authority>,
+    authority: Option<Signer>,
     join: Option<TcpListener>,
     api: TcpListener,
     admin: TcpListener,
@@ -122,6 +124,7 @@ pub async fn run(config: Config) -> Result<(), RunError> {
     tokio::task::spawn_blocking(proto::e164::E164::warm_up);
     let credentials = check::credentials(&config, SystemTime::now())?;
     let authority = check::authority(&config)?;
+    check::sealing(&config)?;
     check::data_dir(&config.node.data_dir)?;
     let join = match &config.ca {
         Some(ca) => Some(TcpListener::from_std(check::listen("ca.listen", ca.listen)?)?),
@@ -168,9 +171,9 @@ impl Ready {
         let joins = replica_is_new && !self.config.node.join.is_empty();
         let driver = driver::start(parts, ended)?;
         ship(&self.config, &driver).and_then(|()| steer(&self.config, self.dns, &driver))?;
-        let shown = self.authority.as_ref().map(Authority::certificate);
-        let rotation = Rotation::new(&self.config, &self.credentials, shown)?;
         let issuing = issuing(&self.config, self.authority, &self.credentials);
+        let shown = issuing.as_ref().map(|issuing| issuing.authority.clone());
+        let rotation = Rotation::new(&self.config, &self.credentials, shown, revocations(&driver))?;
         let credentials = Arc::new(self.credentials);
         if joins {
             let own = joining(&self.config, &incarnation);
@@ -183,11 +186,8 @@ impl Ready {
         let parts = peer::Parts { tls, sender, outboxes, driver: driving, pace, liveness: own };
         let peers = Peers::start(parts);
         let (stop, stopped) = watch::channel(false);
-        let page = admin::Page {
-            prometheus: self.prometheus,
-            progress: driver.progress(),
-            liveness: liveness.clone(),
-        };
+        let (prometheus, progress) = (self.prometheus, driver.progress());
+        let page = admin::Page { prometheus, progress, liveness: liveness.clone() };
         tokio::spawn(admin::serve(self.admin, page));
         let api = Api::new(api::Parts {
             cluster: Cluster::new(driver.clone(), peers.clone(), health, GROUP),
@@ -200,9 +200,11 @@ impl Ready {
             stop: stopped,
         });
         tokio::spawn(api.clone().audit_reads());
+        tokio::spawn(api.clone().name_first_admin(self.config.node.first_admin.clone()));
         serve_joins(self.join, &rotation, &api);
         let (accepted, connections) = mpsc::channel(ACCEPTED);
-        let guests = Guests::Mesh(self.config.node.mesh.as_str().into());
+        let guests =
+            Guests::Mesh(self.config.node.mesh.as_str().into(), rotation.client().revocations);
         tokio::spawn(accept::run(self.api, rotation.server(), guests, accepted));
         let mut serving = tokio::spawn(api.serve(connections));
         let node = self.config.node.id;
@@ -224,15 +226,35 @@ impl Ready {
 
 /// Keeps an archive and the whole audit log, on a node that is told to.
 fn ship(config: &Config, driver: &Driver) -> std::io::Result<()> {
-    audit::export::start(config.audit.clone(), driver);
+    audit::start(config, driver);
+    let sealing = check::sealing(config).map_err(std::io::Error::other)?;
     let backup = config.backup.clone();
-    backup.map_or(Ok(()), |backup| archive::ship::start(backup, driver.clone()))
+    backup.map_or(Ok(()), |backup| archive::ship::start(backup, sealing, driver.clone()))
 }
 
 /// Answers DNS, on a node that is told to.
 fn steer(config: &Config, ready: Option<dns::Ready>, driver: &Driver) -> std::io::Result<()> {
     let told = config.dns.as_ref().zip(ready);
     told.map_or(Ok(()), |(config, ready)| dns::start(config, ready, driver))
+}
+
+/// The revocations of the applied state, now and from now on.
+fn revocations(driver: &Driver) -> Revocations {
+    let (revocations, mut progress) = (Revocations::default(), driver.progress());
+    let mut known = progress.borrow().policy.clone();
+    revocations.publish(known.revoked());
+    let following = revocations.clone();
+    tokio::spawn(async move {
+        while progress.changed().await.is_ok() {
+            let policy = progress.borrow().policy.clone();
+            if !Arc::ptr_eq(&policy, &known) {
+                following.publish(policy.revoked());
+                known = policy;
+            }
+            tokio::time::sleep(REVOCATIONS_EVERY).await;
+        }
+    });
+    revocations
 }
 
 /// Asks the members to let this node in.
@@ -255,11 +277,18 @@ fn serve_joins(listener: Option<TcpListener>, rotation: &Rotation, api: &Api) {
 
 fn issuing(
     config: &Config,
-    authority: Option<Authority>,
+    authority: Option<Signer>,
     credentials: &Credentials,
 ) -> Option<Issuing> {
-    let (authority, config) = authority.zip(config.ca.clone())?;
-    Some(Issuing { authority, config, ca_pem: credentials.ca_pem() })
+    let (signer, config) = authority.zip(config.ca.clone())?;
+    let authority = match &signer {
+        Signer::Here(authority) => {
+            tracing::warn!("this process holds the authority's key: see [ca] signer");
+            authority.certificate()
+        }
+        Signer::At(_) => credentials.issuer()?,
+    };
+    Some(Issuing { signer, authority, config, ca_pem: credentials.ca_pem() })
 }
 
 async fn shut_down(

@@ -38,6 +38,8 @@ table! {
         "Times the files of [audit] export could not be written";
     AUDIT_EXPORT_MISSED = "control_audit_export_missed_rows_total", Counter,
         "Audit rows that left the state before they were exported";
+    AUDIT_ROOM = "control_audit_room_rows", Gauge,
+        "Audit rows that may still come before one leaves the state that this node has not exported";
     BACKUP_FAILURES = "control_backup_failures_total", Counter,
         "Times the log or the tables could not be shipped";
     BACKUP_INDEX = "control_backup_index", Gauge, "Last log index in the archive";
@@ -156,6 +158,8 @@ pub enum ConnectionRefused {
     HandshakeTimeout,
     /// As many as are allowed are open.
     Limit,
+    /// Its certificate is revoked.
+    Revoked,
     /// TLS failed: no certificate, a foreign one, no TLS 1.3.
     Tls,
 }
@@ -165,6 +169,7 @@ impl ConnectionRefused {
         match self {
             Self::HandshakeTimeout => "handshake_timeout",
             Self::Limit => "limit",
+            Self::Revoked => "revoked",
             Self::Tls => "tls",
         }
     }
@@ -279,7 +284,6 @@ pub fn connections(change: f64) {
     gauge!(CONNECTIONS).increment(change);
 }
 
-/// A connection was refused.
 pub fn connection_refused(reason: ConnectionRefused) {
     counter!(CONNECTIONS_REFUSED, "reason" => reason.as_str()).increment(1);
 }
@@ -402,7 +406,12 @@ pub fn audit_exported(last: u64, head: u64, missed: u64) {
     counter!(AUDIT_EXPORT_MISSED).increment(missed);
 }
 
-/// They could not be written.
+/// So many audit rows may come before one is lost to the export.
+pub fn audit_room(rows: u64) {
+    gauge!(AUDIT_ROOM).set(rows as f64);
+}
+
+/// The files of the audit log could not be written.
 pub fn audit_export_failed() {
     counter!(AUDIT_EXPORT_FAILED).increment(1);
 }

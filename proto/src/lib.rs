@@ -3,15 +3,20 @@
 //! Pure: no clock, socket, disk or RNG. The gRPC clients and servers are behind the feature
 //! `grpc`, which only shells switch on.
 
+pub mod apps;
 pub mod dialling;
 pub mod e164;
+pub mod g711;
 pub mod hours;
 pub mod id;
 pub mod identity;
+pub mod menu;
 pub mod numbering;
 pub mod overlay;
 pub mod prices;
 pub mod profile;
+pub mod recording;
+pub mod revoked;
 pub mod schema;
 pub mod time;
 
@@ -37,21 +42,18 @@ macro_rules! generated {
 
 /// Generated packages, nested as their names are, because they refer to each other by path.
 pub mod voxmesh {
-    /// `voxmesh.control`
     pub mod control {
         generated! {
             /// The control plane's public API (`schema/voxmesh/control/v1`).
             v1, "voxmesh.control.v1"
         }
     }
-    /// `voxmesh.call`
     pub mod call {
         generated! {
             /// Call signaling between POPs (`schema/voxmesh/call/v1`).
             v1, "voxmesh.call.v1"
         }
     }
-    /// `voxmesh.raft`
     pub mod raft {
         generated! {
             /// Between control nodes, and the log (`schema/voxmesh/raft/v1`).

@@ -13,9 +13,10 @@ use rustix::process::{Resource, getrlimit};
 
 use crate::host::Host;
 
-/// What a test does itself (stop, reload, restart), filters of system calls, and protection of
+/// What a test does itself (stop, reload, restart), filters of system calls and networks, and protection of
 /// what the user may not write anyway.
-pub const NOT_APPLIED: &str = "ExecReload KillSignal TimeoutStopSec Restart RestartSec \
+pub const NOT_APPLIED: &str = "ExecReload KillMode KillSignal OOMPolicy \
+    TimeoutStopSec Restart RestartSec PrivateNetwork \
     SystemCallFilter RestrictAddressFamilies RestrictNamespaces RestrictRealtime LockPersonality \
     MemoryDenyWriteExecute PrivateDevices ProtectKernelTunables ProtectKernelModules \
     ProtectControlGroups";
@@ -51,14 +52,23 @@ impl Unit {
     pub fn shipped(name: &str) -> Result<Self> {
         let path = crate::root().join(format!("deploy/{name}.service"));
         let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-        let (mut section, mut lines) = ("", Vec::new());
+        let empty = Self { name: name.to_owned(), lines: Vec::new(), environment: String::new() };
+        Ok(empty.amended(&text))
+    }
+
+    /// With the directives of a further file. Lists add up, until an empty value resets them.
+    fn amended(mut self, text: &str) -> Self {
+        let mut section = "";
         for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-            match line.split_once('=') {
-                Some((key, value)) => lines.push((section.into(), key.into(), value.into())),
-                None => section = line.trim_matches(['[', ']']),
-            }
+            let Some((key, value)) = line.split_once('=') else {
+                section = line.trim_matches(['[', ']']);
+                continue;
+            };
+            let replaces = value.is_empty() || matches!(key, "User" | "Group");
+            self.lines.retain(|old| old.1 != key || !(replaces || old.2.is_empty()));
+            self.lines.push((section.into(), key.into(), value.into()));
         }
-        Ok(Self { name: name.to_owned(), lines, environment: String::new() })
+        self
     }
 
     /// The value of a directive.
@@ -110,7 +120,10 @@ impl Unit {
     }
 
     fn recipe(&self, host: &Host) -> Result<Recipe> {
-        Ok(host.recipe(&self.name, &["unshare", "--mount", "sh", "-ec", &self.script()?]))
+        let drop_ins =
+            format!("cat /etc/systemd/system/{}.service.d/* 2>/dev/null || :", self.name);
+        let script = self.clone().amended(&host.run(&drop_ins)?).script()?;
+        Ok(host.recipe(&self.name, &["unshare", "--mount", "sh", "-ec", &script]))
     }
 
     /// A shell script that does what systemd would, and then becomes the program.
@@ -143,6 +156,11 @@ impl Unit {
                     "state=/var/lib/{value}; mkdir -p $state; writable=\"$writable $state\"
                      [ $(stat -c %U $state) = {user} ] || chown -R {user}: $state"
                 )),
+                ("StateDirectoryMode", _) => prepare.push(format!("chmod {value} $state")),
+                ("RuntimeDirectory", _) => prepare.push(format!(
+                    "install -d -o {user} /run/{value}; writable=\"$writable /run/{value}\""
+                )),
+                ("LimitCORE", _) => prepare.push(format!("ulimit -c {value}")),
                 // The dash makes it optional, and a host has no such directory of its own.
                 ("ReadWritePaths", path) if path.starts_with("-/mnt/") => {}
                 ("ProtectSystem", "strict") => mounts.insert(0, READ_ONLY),

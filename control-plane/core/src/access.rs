@@ -11,18 +11,19 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use proto::control::{Binding, Grant, Role};
+use proto::revoked::Revoked;
 
 /// What can be done to a resource.
 pub const VERBS: &[(&str, &str)] = &[
     ("allocate", "reserve numbers and give them to a tenant"),
     ("delete", "take something out"),
-    ("grant", "change roles and bindings, make join tokens"),
+    ("grant", "change roles and bindings, make join tokens, revoke certificates"),
     ("import", "add numbers to the inventory"),
     ("operate", "change members, take snapshots and backups"),
     ("read", "get and list, passwords left out"),
     ("register", "enter a POP and send its heartbeats"),
     ("release", "take numbers back"),
-    ("reveal", "read the passwords of trunks"),
+    ("reveal", "read the passwords of trunks and the values of their header rules"),
     ("transfer", "move numbers between tenants or carriers, suspend and block them"),
     ("watch", "follow all changes, passwords of trunks included"),
     ("write", "create or change"),
@@ -35,7 +36,6 @@ pub const ADMIN: &str = "admin";
 type BuiltIn =
     (&'static str, &'static str, &'static [(&'static [&'static str], &'static [&'static str])]);
 
-/// What an operator works with.
 const INVENTORY: &[&str] = &[
     "compliance/*",
     "numbers/*",
@@ -67,6 +67,7 @@ const BUILT_IN: &[BuiltIn] = &[
             ),
             (&["read"], &["audit/*", "cluster/*"]),
             (&["watch"], &["changes"]),
+            (&["delete", "read", "reveal", "write"], &["apps/*", "calls/*", "domains/*"]),
         ],
     ),
     (
@@ -84,12 +85,17 @@ const BUILT_IN: &[BuiltIn] = &[
         &[
             (&["allocate", "read", "release"], &["tenants/{tenant}", "tenants/{tenant}/*"]),
             (&["allocate", "release"], &["numbers/*", "pools/*"]),
+            (&["read", "write"], &["calls/{tenant}"]),
         ],
     ),
     (
         "viewer",
         "looks, changes nothing, sees no passwords",
-        &[(&["read"], INVENTORY), (&["read"], &["cluster/*"])],
+        &[
+            (&["read"], INVENTORY),
+            (&["read"], &["cluster/*"]),
+            (&["read"], &["apps/*", "domains/*"]),
+        ],
     ),
 ];
 
@@ -128,15 +134,14 @@ fn key(binding: &Binding) -> Key {
     (binding.principal.clone(), binding.role_id.clone(), binding.tenant.clone())
 }
 
-/// All roles and bindings in force.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Policy {
     roles: BTreeMap<String, GrantList>,
     /// By principal pattern, so that a caller's own ones are found without looking at all.
     bindings: BTreeMap<Key, bool>,
+    pub(crate) revoked: Revoked,
 }
 
-/// A role, without its name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct GrantList {
     grants: Vec<(Vec<String>, Vec<String>)>,
@@ -146,7 +151,8 @@ struct GrantList {
 
 impl Default for Policy {
     fn default() -> Self {
-        let mut policy = Self { roles: BTreeMap::new(), bindings: BTreeMap::new() };
+        let mut policy =
+            Self { roles: BTreeMap::new(), bindings: BTreeMap::new(), revoked: Revoked::default() };
         built_in_roles().for_each(|role| policy.put_role(&role));
         for (principal, role_id) in BOOTSTRAP {
             let key = ((*principal).into(), (*role_id).into(), String::new());
@@ -156,14 +162,10 @@ impl Default for Policy {
     }
 }
 
-/// What allows something.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Allowed<'a> {
-    /// Of the binding.
     pub principal: &'a str,
-    /// Of the role.
     pub role_id: &'a str,
-    /// Its pattern.
     pub pattern: &'a str,
 }
 
@@ -173,11 +175,23 @@ impl fmt::Display for Allowed<'_> {
         write!(
             f,
             "\"{principal}\" is bound to role \"{role_id}\", which grants it on \"{pattern}\""
-        )
+        )?;
+        if (*principal, *role_id) == ("operator/*", ADMIN) {
+            f.write_str(
+                "; so every operator's certificate is an administrator: bind operators by name, \
+                 then run meshctl roles unbind 'operator/*' admin",
+            )?;
+        }
+        Ok(())
     }
 }
 
 impl Policy {
+    /// The certificates that have no rights, whatever their names are bound to.
+    pub fn revoked(&self) -> &Revoked {
+        &self.revoked
+    }
+
     pub(crate) fn put_role(&mut self, role: &Role) {
         let grants = role.grants.iter().map(|g| (g.verbs.clone(), g.resources.clone()));
         let list = GrantList {
@@ -216,7 +230,6 @@ impl Policy {
         (self.roles.len(), self.bindings.len())
     }
 
-    /// All roles by name.
     pub fn roles(&self) -> impl Iterator<Item = Role> + '_ {
         self.roles.iter().map(|(id, list)| Role {
             role_id: id.clone(),
@@ -230,7 +243,6 @@ impl Policy {
         })
     }
 
-    /// All bindings by principal.
     pub fn bindings(&self) -> impl Iterator<Item = Binding> + '_ {
         self.bindings.iter().map(|((principal, role_id, tenant), built_in)| Binding {
             principal: principal.clone(),
@@ -245,7 +257,14 @@ impl Policy {
         self.granted(principal, verb).any(|(_, _, pattern, _)| pattern == "*")
     }
 
-    /// What allows it, if anything does.
+    /// Whether the principal has this verb on behalf of some tenants, and not of all.
+    pub fn is_confined(&self, principal: &str, verb: &str) -> bool {
+        let names_one =
+            |pattern: &str, tenant: &str| !tenant.is_empty() || pattern.starts_with("tenants/");
+        self.granted(principal, verb).any(|(_, _, pattern, tenant)| names_one(pattern, tenant))
+            && self.check(principal, verb, "tenants/*").is_none()
+    }
+
     pub fn check(&self, principal: &str, verb: &str, resource: &str) -> Option<Allowed<'_>> {
         let name = principal.rsplit('/').next().unwrap_or_default();
         let found = self

@@ -9,7 +9,9 @@
 pub mod access;
 pub mod command;
 pub mod group;
+pub mod level;
 pub mod liveness;
 pub mod replica;
+pub mod secrets;
 pub mod state;
 pub mod watch;

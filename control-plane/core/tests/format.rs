@@ -11,9 +11,9 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use control_core::group::GroupId;
+use control_core::level::LEVELS;
 use control_core::replica::{
-    HardState, LEVELS, LogEntry, Persist, Position, Replica, ReplicaCommand, ReplicaConfig,
-    Restored,
+    HardState, LogEntry, Persist, Position, Replica, ReplicaCommand, ReplicaConfig, Restored,
 };
 use prost::bytes::Bytes;
 use proto::control as c;
@@ -64,7 +64,7 @@ fn trunk() -> c::Trunk {
 
 /// One of most kinds.
 fn script() -> Vec<Kind> {
-    let way = c::RouteCandidate { trunk_id: "telco".into(), priority: 0, weight: 1 };
+    let way = c::RouteCandidate::new("telco", 0, 1);
     let shelf = c::Shelf { pool: "berlin".into(), country: "DE".into(), ..<_>::default() };
     let pick = |count| c::NumberPick { shelf: Some(shelf.clone()), count, ..<_>::default() };
     let found = |expired| Found { pop_id: "fra1".into(), epoch: 1, expired };
@@ -115,13 +115,7 @@ fn script() -> Vec<Kind> {
             expect: None,
         }),
         Kind::PutRole(c::Role { role_id: "german".into(), ..<_>::default() }),
-        Kind::RecordReads(raft::RecordReads {
-            reads: vec![raft::record_reads::Read {
-                principal: "operator/anna".into(),
-                resource: "trunks/telco".into(),
-                count: 2,
-            }],
-        }),
+        read_of_secret(),
         Kind::DeleteRoute("nowhere".into()),
         Kind::RecordPops(raft::RecordPops { found: vec![found(true)], fenced: Vec::new() }),
         Kind::RecordPops(raft::RecordPops { found: vec![found(false)], fenced: Vec::new() }),
@@ -157,6 +151,41 @@ fn profiles() -> [Kind; 2] {
         Kind::UpdateTrunk(raft::UpdateTrunk { trunk: Some(changed), previous }),
         Kind::PutTrunk(sealed),
     ]
+}
+
+/// An administrator is named, and a POP is replaced, revoked and removed.
+fn identities() -> [Kind; 7] {
+    let (name, secret) = (|| "sin1".to_owned(), || vec![8; 32]);
+    let token = c::Token { kind: "pop".into(), name: name(), replace: true, ..<_>::default() };
+    let token = Some(c::Token { secret_sha256: secret(), ..token });
+    let found = vec![Found { pop_id: name(), epoch: 1, expired: true }];
+    [
+        Kind::NameFirstAdmin("anna".into()),
+        Kind::RegisterPop(c::Pop { pop_id: name(), ..<_>::default() }),
+        Kind::CreateToken(raft::CreateToken { token, ttl_ms: 60_000 }),
+        Kind::RedeemToken(raft::RedeemToken { secret_sha256: secret(), key_sha256: vec![1; 32] }),
+        Kind::Revoke(c::Revocation { principal: "pop/sin1".into(), ..<_>::default() }),
+        Kind::RecordPops(raft::RecordPops { found, fenced: Vec::new() }),
+        Kind::RemovePop(name()),
+    ]
+}
+
+fn read_of_secret() -> Kind {
+    Kind::RecordReads(raft::RecordReads {
+        reads: vec![raft::record_reads::Read {
+            principal: "operator/anna".into(),
+            resource: "trunks/telco".into(),
+            count: 2,
+            ..<_>::default()
+        }],
+    })
+}
+
+/// A request that the API did not let in.
+fn denial() -> Kind {
+    let (principal, action) = ("stranger".into(), "Enrollment/Join".into());
+    let row = raft::record_reads::Read { principal, action, denied: true, ..<_>::default() };
+    Kind::RecordReads(raft::RecordReads { reads: vec![row] })
 }
 
 /// A disk.
@@ -237,9 +266,38 @@ fn prices() -> Vec<Kind> {
         Kind::PutRoute(c::Route {
             route_id: "cheapest".into(),
             prefix: "44".into(),
-            candidates: vec![c::RouteCandidate { trunk_id: trunk_id(), priority: 0, weight: 1 }],
+            candidates: vec![c::RouteCandidate::new(&trunk_id(), 0, 1)],
             policy: Some(Box::new(c::RoutePolicy { least_cost: true, ..<_>::default() })),
         }),
+    ]
+}
+
+/// An app with all that belongs to it.
+fn programs() -> Vec<Kind> {
+    let (app_id, domain_id) = (|| "support".to_owned(), || "eu".to_owned());
+    let grants = Some(c::TenantGrants { trunk_ids: vec!["telco".into()], ..<_>::default() });
+    let tenant = Some(c::Tenant { tenant: "acme".into(), grants, ..<_>::default() });
+    let candidates = vec![c::RouteCandidate::new("app/support", 0, 1)];
+    vec![
+        Kind::RegisterPop(c::Pop { pop_id: "apps1".into(), runs_apps: true, ..<_>::default() }),
+        Kind::PutDomain(c::Domain {
+            domain_id: domain_id(),
+            place: "/srv".into(),
+            ..<_>::default()
+        }),
+        Kind::PutApp(c::App {
+            app_id: app_id(),
+            domain_id: domain_id(),
+            secrets: vec!["s".into()],
+            ..<_>::default()
+        }),
+        Kind::CreateAppToken(c::AppToken {
+            app_id: app_id(),
+            secret_sha256: vec![7; 32],
+            ..<_>::default()
+        }),
+        Kind::PutTenant(raft::PutTenant { tenant, expect: None }),
+        Kind::PutRoute(c::Route { route_id: app_id(), candidates, ..<_>::default() }),
     ]
 }
 
@@ -269,6 +327,9 @@ fn written() -> Golden {
         .chain(amendments())
         .chain(profiles())
         .chain(prices())
+        .chain(programs())
+        .chain([denial()])
+        .chain(identities())
         .for_each(|kind| propose(&mut leader, &mut shell, kind));
     let hash = leader.state().hash().to_vec();
     // Everything applied is written, sooner or later.

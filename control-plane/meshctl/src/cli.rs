@@ -94,6 +94,18 @@ pub(crate) enum Command {
     /// What trunks charge: price lists, for routes by least cost and for call records
     #[command(subcommand)]
     Prices(crate::prices::Prices),
+    /// Recordings of calls: make their keys, list, fetch, play and verify them
+    #[command(subcommand, alias = "recordings")]
+    Recording(crate::recording::Recording),
+    /// Programs that answer calls: their URLs, secrets, tokens and nodes
+    #[command(subcommand, alias = "app")]
+    Apps(crate::apps::Apps),
+    /// Menus that need no program: greetings, opening hours, keys, voicemail
+    #[command(subcommand, alias = "menu")]
+    Menus(crate::apps::menus::Menus),
+    /// Where recordings are kept, and the key that seals them
+    #[command(subcommand, alias = "domain")]
+    Domains(crate::apps::domains::Domains),
     /// The number inventory
     #[command(subcommand)]
     Numbers(crate::numbers::Numbers),
@@ -115,6 +127,8 @@ pub(crate) enum Command {
     /// Who changed what: list, export, verify the chain
     #[command(subcommand)]
     Audit(crate::audit::Audit),
+    /// Erase a person from call records, waiting events and recordings, with proof
+    Erase(crate::erase::Erase),
     /// DNS for the SIP domain: what callers are told, and the key that signs it
     #[command(subcommand)]
     Dns(crate::dns::Dns),
@@ -290,7 +304,7 @@ pub(crate) struct PutRoute {
     /// Digits of an E.164 prefix [default: the default route]
     #[arg(long, default_value = "", hide_default_value = true)]
     pub(crate) prefix: String,
-    /// Trunks, tried by priority (lower first), shared by weight
+    /// Trunks or app/NAME, tried by priority (lower first), shared by weight
     #[arg(long, value_delimiter = ',', value_name = "TRUNK[:PRIORITY[:WEIGHT]],…")]
     pub(crate) to: Vec<String>,
     #[command(flatten)]
@@ -337,6 +351,10 @@ pub(crate) enum Pki {
     },
     /// Replace your own certificate (--cert, --key) by a new one while it is still valid
     Renew,
+    /// End all certificates that somebody has now, and his open connections
+    Revoke(crate::revoke::Revoke),
+    /// List who was revoked, when and why
+    Revoked(Read),
 }
 
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]

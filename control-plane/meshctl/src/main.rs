@@ -4,6 +4,7 @@
 //! so that it takes effect once. Prints a table for people or JSON for programs. Exit codes: 0
 //! done, 1 refused, 2 wrong arguments, 3 not reached or not answered.
 
+mod apps;
 mod audit;
 mod backup;
 mod calls;
@@ -14,6 +15,7 @@ mod control;
 mod data;
 mod dns;
 mod docs;
+mod erase;
 mod init;
 mod numbers;
 mod paths;
@@ -21,8 +23,10 @@ mod pki;
 mod pops;
 mod porting;
 mod prices;
+mod recording;
 mod refusal;
 mod review;
+mod revoke;
 mod roles;
 mod route_explain;
 mod route_policy;
@@ -92,10 +96,10 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
         Command::Control(Control::Data(command)) if command.is_offline() => {
-            data::run(&command, &printer)?;
+            data::run(&command, &cli.connection, &printer)?;
             Ok(ExitCode::SUCCESS)
         }
-        Command::Pki(command) if !matches!(command, Pki::Renew) => {
+        Command::Pki(command @ (Pki::Init { .. } | Pki::Issue { .. })) => {
             pki::run(&command, &cli.connection, &printer)?;
             Ok(ExitCode::SUCCESS)
         }
@@ -105,13 +109,26 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Prices(prices::Prices::Check(file)) => {
             prices::check(&file, &printer).map(|()| ExitCode::SUCCESS)
         }
+        Command::Menus(apps::menus::Menus::Check { file }) => {
+            apps::menus::check(&file, &printer).map(|()| ExitCode::SUCCESS)
+        }
         Command::Init(command) => init::run(command, &printer).map(|()| ExitCode::SUCCESS),
         Command::Setup(command) => setup::run(&command, &printer).map(|()| ExitCode::SUCCESS),
+        Command::Recording(command) => {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            runtime.block_on(recording::run(command, &cli.connection, &printer))?;
+            Ok(ExitCode::SUCCESS)
+        }
         Command::Dns(command) => {
             dns::run(&command, &cli.connection, &printer)?;
             Ok(ExitCode::SUCCESS)
         }
-        Command::Audit(Audit::Verify { file: Some(file), expect_last }) => {
+        Command::Audit(Audit::Verify { file: Some(dir), expect_last, signed: true }) => {
+            let ca = connect::ca_file(&cli.connection)?;
+            audit::verify_signed(&dir, &ca, expect_last.as_deref(), &printer)?;
+            Ok(ExitCode::SUCCESS)
+        }
+        Command::Audit(Audit::Verify { file: Some(file), expect_last, .. }) => {
             audit::verify_file(&file, expect_last.as_deref(), &printer)?;
             Ok(ExitCode::SUCCESS)
         }
@@ -138,16 +155,26 @@ async fn ask(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow::Result
         Command::Trunks(command) => return trunks::run(command, mesh, printer).await,
         Command::Routes(command) => return routes::run(command, mesh, printer).await,
         Command::Prices(command) => prices::run(command, mesh, printer).await?,
+        Command::Apps(command) => apps::run(command, mesh, printer).await?,
+        Command::Menus(command) => apps::menus::run(command, mesh, printer).await?,
+        Command::Domains(command) => apps::domains::run(command, mesh, printer).await?,
         Command::Token(command) => tokens::run(command, mesh, printer).await?,
         Command::Audit(command) => audit::run(command, mesh, printer).await?,
+        Command::Erase(wanted) => return erase::run(wanted, mesh, printer).await,
         Command::Roles(command) => return roles::run(command, mesh, printer).await,
         Command::Numbers(command) => numbers::run(command, mesh, printer).await?,
         Command::Tenants(command) => tenants::run(command, mesh, printer).await?,
         Command::Porting(command) => porting::run(command, mesh, printer).await?,
         Command::Compliance(command) => compliance::run(command, mesh, printer).await?,
+        Command::Pki(Pki::Revoke(command)) => revoke::run(command, mesh, printer).await?,
+        Command::Pki(Pki::Revoked(read)) => revoke::list(read, mesh, printer).await?,
         Command::Pki(_) => pki::renew(mesh, printer).await?,
         // Done before a connection is needed.
-        Command::Completions { .. } | Command::Dns(_) | Command::Init(_) | Command::Setup(_) => {}
+        Command::Completions { .. }
+        | Command::Dns(_)
+        | Command::Init(_)
+        | Command::Recording(_)
+        | Command::Setup(_) => {}
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -94,6 +94,6 @@ pub(crate) fn run(command: &Pki, connection: &Connection, printer: &Printer) -> 
             let sentence = format!("{uri}: {cert}, {}, valid {days} days", issued.key.display());
             printer.done(&document, &sentence)
         }
-        Pki::Renew => Ok(()), // Needs the mesh: `renew`.
+        Pki::Renew | Pki::Revoke(_) | Pki::Revoked(_) => Ok(()), // These need the mesh.
     }
 }

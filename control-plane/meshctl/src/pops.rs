@@ -6,9 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
-use proto::control::list_pops_response::Entry;
 use proto::control::pops_client::PopsClient;
-use proto::control::{ListPopsRequest, SteerPopRequest, SteerPopResponse};
+use proto::control::{ListPopsRequest, ListPopsResponse, SteerPopRequest, SteerPopResponse};
 use serde_json::json;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
@@ -43,6 +42,13 @@ pub(crate) enum Pop {
     },
     /// It takes no new calls, and those in progress move to other POPs; waits until none is left
     Drain(Drain),
+    /// Forget a POP that is gone, and revoke its certificates
+    Remove {
+        /// Which POP
+        name: String,
+        #[command(flatten)]
+        write: Write,
+    },
     /// It takes calls again
     Uncordon {
         /// Which POP
@@ -81,6 +87,9 @@ pub(crate) async fn run(command: Pop, mesh: &Mesh, printer: &Printer) -> Result<
             let sentence = format!("{name} takes calls again, as of revision {revision}");
             printer.done(&json!({ "uncordoned": name, "revision": revision }), &sentence)
         }
+        Pop::Remove { name, write } => {
+            crate::revoke::remove_pop(&name, &write, mesh, printer).await
+        }
         Pop::Drain(drain) => self::drain(&drain, mesh, printer).await,
     }
 }
@@ -95,21 +104,28 @@ async fn steer(
     Ok(mesh.call(request, ask).await?.header.unwrap_or_default().revision)
 }
 
-async fn entries(mesh: &Mesh, read: Read) -> Result<Vec<Entry>> {
+async fn entries(mesh: &Mesh, read: Read) -> Result<ListPopsResponse> {
     let request = ListPopsRequest { read: read.options(), consistency: 0 };
     let ask = async |channel, request| {
         let client = PopsClient::new(channel);
         client.max_decoding_message_size(LIST_BYTES_MAX).list(request).await
     };
-    Ok(mesh.call(request, ask).await?.pops)
+    mesh.call(request, ask).await
 }
 
 pub(crate) async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let entries = entries(mesh, read).await?;
+    let entries = entries(mesh, read).await?.pops;
     let pops: Vec<PopDoc> = entries.into_iter().map(Into::into).collect();
     let rows: Vec<Vec<String>> = pops.iter().map(row).collect();
     let head = ["POP", "REGION", "STATE", "CALLS", "EPOCH", "VIEW", "OVERLAY", "SIP", "VERSION"];
     printer.list(&pops, &head, &rows)
+}
+
+pub(crate) async fn list_app_nodes(read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let nodes: Vec<PopDoc> =
+        entries(mesh, read).await?.app_nodes.into_iter().map(Into::into).collect();
+    let rows: Vec<Vec<String>> = nodes.iter().map(row).collect();
+    printer.list(&nodes, &["NODE", "REGION", "STATE", "CALLS", "EPOCH", "VIEW", "OVERLAY"], &rows)
 }
 
 fn row(pop: &PopDoc) -> Vec<String> {
@@ -162,7 +178,8 @@ async fn wait(drain: &Drain, revision: u64, mesh: &Mesh, began: Instant) -> Resu
     let mut looks = Looks::default();
     let (mut left, mut since, mut told) = (0, began, String::new());
     loop {
-        let found = entries(mesh, Read::default()).await?.into_iter();
+        let all = entries(mesh, Read::default()).await?;
+        let found = all.pops.into_iter().chain(all.app_nodes);
         let mut found = found.filter(|e| e.pop.as_ref().is_some_and(|pop| pop.pop_id == *name));
         let Some(entry) = found.next() else { bail!("POP \"{name}\" is no longer of this mesh") };
         let pop = entry.pop.clone().unwrap_or_default();

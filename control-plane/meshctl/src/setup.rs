@@ -9,8 +9,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use enroll::place::{Layout, check_address};
-use enroll::service::Service;
+use enroll::place::{Layout, check_address, give_to_signer};
+use enroll::service::{SIGNER_UNIT, Service, start_unit};
 use proto::identity::Identity;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -56,6 +56,14 @@ pub(crate) fn run(setup: &Setup, printer: &Printer) -> Result<()> {
         place(node, &host.ca)?;
     }
     let mut lines = Vec::new();
+    if host.nodes.iter().any(|node| node.ca_key.is_some()) {
+        if setup.no_start {
+            lines.push(format!("the signer: next: systemctl enable --now {SIGNER_UNIT}"));
+        } else {
+            start_unit(SIGNER_UNIT)?;
+            lines.push("the signer: started".to_owned());
+        }
+    }
     for Node { service, identity, .. } in &host.nodes {
         let state = if setup.no_start {
             format!("next: {}", service.start_command())
@@ -89,7 +97,7 @@ fn place(node: &Node, ca: &str) -> Result<()> {
     let place = layout.prepare()?;
     place.put(&pem, &node.pem, 0o600)?;
     if let Some(key) = &node.ca_key {
-        place.put(&layout.ca_key(), key, 0o600)?;
+        give_to_signer(ca, key)?;
     }
     place.configure(&node.config)?;
     Ok(place.put(&layout.ca(), ca, 0o644)?)

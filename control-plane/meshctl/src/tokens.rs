@@ -29,6 +29,9 @@ pub(crate) enum Tokens {
         /// How long it is good, such as 30m, 12h or 2d
         #[arg(long, default_value = "1h", value_parser = duration_ms)]
         ttl: u64,
+        /// Take the name of a POP that may be alive: using the token revokes that machine
+        #[arg(long, conflicts_with = "control")]
+        replace: bool,
         #[command(flatten)]
         write: Write,
     },
@@ -60,7 +63,7 @@ fn duration_ms(text: &str) -> Result<u64, String> {
 
 pub(crate) async fn run(command: Tokens, mesh: &Mesh, printer: &Printer) -> Result<()> {
     match command {
-        Tokens::Create { pop, control, region, ttl, write } => {
+        Tokens::Create { pop, control, region, ttl, replace, write } => {
             let (kind, name) = match (pop, control) {
                 (Some(pop), _) => ("pop", pop),
                 (None, Some(node)) => ("control", node.to_string()),
@@ -72,6 +75,7 @@ pub(crate) async fn run(command: Tokens, mesh: &Mesh, printer: &Printer) -> Resu
                 name,
                 region,
                 ttl_ms: ttl,
+                replace,
                 ..CreateTokenRequest::default()
             };
             create(request, mesh, printer).await
@@ -98,6 +102,9 @@ async fn create(request: CreateTokenRequest, mesh: &Mesh, printer: &Printer) -> 
     let CreateTokenResponse { token, mesh: name, ca_sha256, endpoints, .. } =
         mesh.call(request.clone(), ask).await?;
     let made = token.unwrap_or_default();
+    if request.replace && !made.replace {
+        bail!("this control node is too old for --replace: upgrade all of them first");
+    }
     if request.options.is_some_and(|options| options.validate_only) {
         let document = json!({ "kind": made.kind, "name": made.name, "region": made.region });
         let sentence = format!("a token for {}/{} ({})", made.kind, made.name, made.region);
@@ -120,7 +127,7 @@ async fn create(request: CreateTokenRequest, mesh: &Mesh, printer: &Printer) -> 
     printer.done(&document, &sentence)
 }
 
-fn random() -> Result<[u8; 32]> {
+pub(crate) fn random() -> Result<[u8; 32]> {
     let mut bytes = [0; 32];
     let source = rustls::crypto::aws_lc_rs::default_provider().secure_random;
     source.fill(&mut bytes).ok().context("the system gives no random bytes")?;
@@ -155,6 +162,7 @@ async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
             "name": token.name,
             "region": token.region,
             "state": state,
+            "replace": token.replace,
             "expires_ms": token.expires_ms,
             "used_ms": token.used_ms,
             "created_by": token.created_by,

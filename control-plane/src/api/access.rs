@@ -1,19 +1,24 @@
-//! `Access`: roles and bindings.
+//! `Access`: roles, bindings and revocations.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use control_core::access::{Policy, VERBS};
 use control_core::replica::Replica;
 use proto::control::access_server::Access;
 use proto::control::{
     BindRequest, DeleteRoleRequest, ExplainRequest, ExplainResponse, ListAccessRequest,
-    ListAccessResponse, PutRoleRequest, WriteResponse,
+    ListAccessResponse, PutRoleRequest, RemovePopRequest, Revocation, RevokeRequest, WriteOptions,
+    WriteResponse,
 };
 use proto::raft::command;
-use tonic::Request;
+use tonic::{Code, Request};
 
 use super::read::{Freshness, Reads};
 use super::{Answer, Api, Failure, answer, authorise};
+
+/// Between looks whether the first administrator can be named.
+const LOOK: Duration = Duration::from_millis(100);
 
 #[tonic::async_trait]
 impl Access for Api {
@@ -53,14 +58,43 @@ impl Access for Api {
         .await
     }
 
+    async fn revoke(&self, request: Request<RevokeRequest>) -> Answer<WriteResponse> {
+        answer("Access.Revoke", async {
+            let (caller, RevokeRequest { options, principal, reason }) = authorise(request)?;
+            let voters = self.0.cluster.driver().query(|replica| replica.state().voters()).await?;
+            if voters.len() < 3 && voters.iter().any(|id| principal == format!("control/{id}")) {
+                let message = format!("there is no majority without {principal}: add voters first");
+                return Err(Failure::new(Code::FailedPrecondition, "IN_USE", message));
+            }
+            let revocation = Revocation { principal, reason, ..Revocation::default() };
+            self.write(&caller, options, command::Kind::Revoke(revocation)).await
+        })
+        .await
+    }
+
+    async fn remove_pop(&self, request: Request<RemovePopRequest>) -> Answer<WriteResponse> {
+        answer("Access.RemovePop", async {
+            let (caller, request) = authorise(request)?;
+            self.write(&caller, request.options, command::Kind::RemovePop(request.pop_id)).await
+        })
+        .await
+    }
+
     async fn list(&self, request: Request<ListAccessRequest>) -> Answer<ListAccessResponse> {
         answer("Access.List", async {
             let (_, request) = authorise(request)?;
-            let look = |replica: &Replica| replica.state().policy().clone();
-            let (policy, header) = self.0.cluster.read(request.freshness()?, look).await?;
+            let look = |replica: &Replica| {
+                (
+                    replica.state().policy().clone(),
+                    replica.state().revocations().collect::<Vec<_>>(),
+                )
+            };
+            let ((policy, revocations), header) =
+                self.0.cluster.read(request.freshness()?, look).await?;
             let policy: Arc<Policy> = policy;
             Ok(ListAccessResponse {
                 header: Some(header),
+                revocations,
                 roles: policy.roles().collect(),
                 bindings: policy.bindings().collect(),
                 verbs: VERBS.iter().map(|(verb, what)| format!("{verb}: {what}")).collect(),
@@ -90,5 +124,30 @@ impl Access for Api {
             Ok(ExplainResponse { header: Some(header), allowed, why })
         })
         .await
+    }
+}
+
+impl Api {
+    /// Makes this operator the administrator in the place of all operators, unless somebody has
+    /// decided about that binding before.
+    pub async fn name_first_admin(self, name: Option<String>) {
+        let Some(name) = name else { return };
+        let driver = self.0.cluster.driver();
+        while let Ok(true) = driver.query(|replica| replica.state().lacks_first_admin()).await {
+            let progress = driver.progress().borrow().clone();
+            if progress.leads {
+                let options = WriteOptions { request_id: "first-admin".into(), ..<_>::default() };
+                let principal = format!("control/{}", progress.node);
+                let kind = command::Kind::NameFirstAdmin(name.clone());
+                if let Err(failure) = self.0.cluster.write_as(principal, Some(options), kind).await
+                {
+                    tracing::debug!(
+                        why = failure.message,
+                        "the first administrator is not named yet"
+                    );
+                }
+            }
+            tokio::time::sleep(LOOK).await;
+        }
     }
 }

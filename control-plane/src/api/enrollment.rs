@@ -1,6 +1,6 @@
 //! `Enrollment`: a join token becomes a certificate, a certificate the next one.
 //!
-//! A wrong token costs a read, never a write: strangers must not fill the log.
+//! A wrong token costs a read, and only its count is audited: strangers must not fill the log.
 
 use control_core::replica::Replica;
 use control_core::state::tokens::token_id;
@@ -14,7 +14,8 @@ use sha2::{Digest, Sha256};
 use tonic::{Code, Request};
 
 use super::read::Freshness;
-use super::{Answer, Api, Failure, answer, authorise};
+use super::{Answer, Api, Failure, answer, authorise, holder};
+use crate::pki::signer::Order;
 use crate::pki::{Requested, SignError};
 
 #[tonic::async_trait]
@@ -34,16 +35,18 @@ impl Enrollment for Api {
                 token = token.token_id,
                 "a machine joined"
             );
-            self.certificate(&identity, &requested)
+            self.certificate(&identity, csr, token.used_ms).await
         })
         .await
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Answer<CertificateResponse> {
         answer("Enrollment.Renew", async {
+            // So a revocation that this node has yet to hear of ends the new certificate too.
+            let first_issued_ms = holder(request.extensions())?.first_issued_ms;
             let (caller, request) = authorise(request)?;
-            let requested = Requested::read(&request.csr)?;
-            let answer = self.certificate(&caller, &requested)?;
+            Requested::read(&request.csr)?;
+            let answer = self.certificate(&caller, request.csr, first_issued_ms).await?;
             tracing::info!(identity = caller.to_uri(), "a certificate was renewed");
             Ok(answer)
         })
@@ -68,7 +71,7 @@ impl Api {
         if token.used_ms > 0 && token.key_sha256 != key {
             return Err(refused("TOKEN_USED", "this token was used already: have a new one made"));
         }
-        Ok(())
+        self.check_name_is_free(&token).await
     }
 
     async fn redeem(&self, secret_sha256: Vec<u8>, key_sha256: Vec<u8>) -> Result<Token, Failure> {
@@ -83,12 +86,19 @@ impl Api {
         }
     }
 
-    fn certificate(
+    async fn certificate(
         &self,
         identity: &Identity,
-        requested: &Requested,
+        csr: Vec<u8>,
+        first_issued_ms: u64,
     ) -> Result<CertificateResponse, Failure> {
         let issuing = self.issuing()?;
+        let order =
+            Order { identity: identity.to_uri(), csr, days: issuing.config.days, first_issued_ms };
+        let certificate_pem = issuing.signer.sign(&order).await.map_err(|error| {
+            tracing::error!("no certificate was issued: {error:#}");
+            Failure::unavailable("NO_SIGNER", format!("{error:#}"))
+        })?;
         let members = self.0.cluster.driver().members().borrow().clone();
         let members = members.iter().filter(|m| m.role() != MemberRole::Removed).map(|m| Member {
             node_id: m.node_id,
@@ -97,7 +107,7 @@ impl Api {
             ..Member::default()
         });
         Ok(CertificateResponse {
-            certificate_pem: issuing.authority.sign(identity, requested, issuing.config.days)?,
+            certificate_pem,
             ca_pem: issuing.ca_pem.clone(),
             identity: identity.to_uri(),
             members: members.collect(),

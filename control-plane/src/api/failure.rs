@@ -52,9 +52,11 @@ const FIXES: &[(&str, &str)] = &[
     ("OVERLOADED", "wait as long as RetryInfo says, then retry with the same request_id"),
     ("PERMISSION_DENIED", "ask an administrator for a role (meshctl roles explain)"),
     ("POOL_EXHAUSTED", "import more numbers, or choose another pool"),
+    ("POP_ALIVE", "choose another name, or make the token with --replace"),
     ("QUOTA_EXCEEDED", "release what is not needed, or have the quota raised"),
     ("REQUIREMENTS_UNMET", "submit what the message names, then activate it"),
     ("REVISION_COMPACTED", "begin anew without from_revision: a snapshot comes first"),
+    ("REVOKED", "have a new one issued (meshctl pki issue), or join with a new token"),
     ("STOPPING", "ask another control node"),
     ("STORAGE_LOW", "free disk space on the control nodes; reads and releases go on"),
     ("TOKEN_EXPIRED", "have a new token made: meshctl token create"),
@@ -70,7 +72,6 @@ pub(super) struct Failure {
     pub(super) code: Code,
     /// Stable, for programs: `NUMBER_ALLOCATED`.
     pub(super) reason: String,
-    /// For people.
     pub(super) message: String,
     /// Waiting this long helps.
     pub(super) retry_after: Option<Duration>,
@@ -194,6 +195,7 @@ impl From<Rejected> for Failure {
             | Reason::IllegalTransition
             | Reason::InUse
             | Reason::RequirementsUnmet => Code::FailedPrecondition,
+            Reason::Denied => Code::PermissionDenied,
             Reason::IdempotencyKeyReused | Reason::Invalid => Code::InvalidArgument,
             Reason::Limit | Reason::PoolExhausted | Reason::Quota => Code::ResourceExhausted,
             Reason::NotFound => Code::NotFound,

@@ -5,10 +5,14 @@
 
 mod access;
 mod admin;
+mod apps;
 mod audit;
+mod audited;
 mod cluster;
 mod compliance;
+mod confine;
 mod enrollment;
+mod erase;
 mod failure;
 mod growth;
 mod members;
@@ -20,6 +24,7 @@ mod read;
 mod reads;
 mod router;
 mod routing;
+mod secrets;
 mod shelves;
 mod tenants;
 mod tokens;
@@ -32,6 +37,7 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use enroll::revocation::Holder;
 use proto::id::NodeId;
 use proto::identity::Identity;
 use tokio::sync::{Semaphore, mpsc, watch as signal};
@@ -43,7 +49,7 @@ use crate::access::Gate;
 use crate::config::CaConfig;
 use crate::hub::Hub;
 use crate::liveness::Liveness;
-use crate::pki::Authority;
+use crate::pki::signer::Signer;
 use crate::snapshot::inbox::Inbox;
 use crate::telemetry;
 
@@ -82,7 +88,7 @@ struct Shared {
     incarnations: Mutex<BTreeMap<NodeId, String>>,
     /// Snapshots that come in.
     inbox: Arc<Inbox>,
-    /// Backups at once.
+    /// This limits how many backups run at once.
     backups: Arc<Semaphore>,
     stop: signal::Receiver<bool>,
 }
@@ -90,8 +96,9 @@ struct Shared {
 /// What it takes to issue certificates.
 pub struct Issuing {
     /// Signs.
-    pub authority: Authority,
-    /// As configured.
+    pub signer: Signer,
+    /// The authority that join tokens name.
+    pub authority: rustls_pki_types::CertificateDer<'static>,
     pub config: CaConfig,
     /// All authorities of the mesh, for new machines.
     pub ca_pem: String,
@@ -101,9 +108,7 @@ pub struct Issuing {
 pub struct Parts {
     /// Writes and consistent reads.
     pub cluster: Cluster,
-    /// Changes for watches.
     pub hub: Arc<Hub>,
-    /// Heartbeats.
     pub liveness: Arc<Liveness>,
     /// Name of the mesh.
     pub mesh: String,
@@ -118,7 +123,6 @@ pub struct Parts {
 }
 
 impl Api {
-    /// From its parts.
     pub fn new(parts: Parts) -> Self {
         let Parts { cluster, hub, liveness, mesh, issuing, incarnations, inbox, stop } = parts;
         let inbox = Arc::new(inbox);
@@ -146,7 +150,7 @@ impl Api {
         connections: mpsc::Receiver<io::Result<Connection>>,
     ) -> Result<(), tonic::transport::Error> {
         let mut stop = self.0.stop.clone();
-        let router = router::JoinRouter::new(&self);
+        let router = audited::Audited(self.clone(), router::JoinRouter::new(&self));
         tonic::transport::Server::builder()
             .timeout(JOIN_TIMEOUT)
             .concurrency_limit_per_connection(1)
@@ -166,7 +170,7 @@ impl Api {
         connections: mpsc::Receiver<io::Result<Connection>>,
     ) -> Result<(), tonic::transport::Error> {
         let mut stop = self.0.stop.clone();
-        let router = router::Router::new(&self);
+        let router = audited::Audited(self.clone(), router::Router::new(&self));
         let connections = ReceiverStream::new(connections);
         tonic::transport::Server::builder()
             .http2_keepalive_interval(Some(KEEP_ALIVE))
@@ -195,10 +199,14 @@ async fn answer<T>(
     result.map(Response::new).map_err(Status::from)
 }
 
-/// Who called.
 fn caller(extensions: &Extensions) -> Result<Arc<Identity>, Failure> {
+    Ok(holder(extensions)?.identity.clone())
+}
+
+/// The certificate of who called.
+fn holder(extensions: &Extensions) -> Result<&Holder, Failure> {
     match extensions.get::<Caller>() {
-        Some(Ok(identity)) => Ok(identity.clone()),
+        Some(Ok(holder)) => Ok(holder),
         Some(Err(why)) => Err(Failure::unauthenticated(format!("your certificate {why}"))),
         None => Err(Failure::unauthenticated("a client certificate is needed".into())),
     }

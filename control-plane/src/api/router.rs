@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 use control_core::replica::PEER_MESSAGE_BYTES_MAX;
 use proto::control::access_server::{AccessServer, SERVICE_NAME as ACCESS};
 use proto::control::admin_server::{AdminServer, SERVICE_NAME as ADMIN};
+use proto::control::apps_server::{AppsServer, SERVICE_NAME as APPS};
 use proto::control::audit_server::{AuditServer, SERVICE_NAME as AUDIT};
 use proto::control::cluster_server::{ClusterServer, SERVICE_NAME as CLUSTER};
 use proto::control::compliance_server::{ComplianceServer, SERVICE_NAME as COMPLIANCE};
@@ -23,7 +24,7 @@ use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
 use tonic::{Code, Status};
 
-use super::{Api, Failure, caller};
+use super::{Api, Failure, caller, holder};
 use crate::access::{self, Gate, Needs};
 use crate::driver::Progress;
 
@@ -34,6 +35,7 @@ const REQUEST_BYTES_MAX: usize = 2 * 1024 * 1024;
 #[derive(Clone)]
 pub(super) struct Router {
     admin: AdminServer<Api>,
+    apps: AppsServer<Api>,
     cluster: ClusterServer<Api>,
     compliance: ComplianceServer<Api>,
     numbers: NumbersServer<Api>,
@@ -56,6 +58,7 @@ impl Router {
         let bytes = REQUEST_BYTES_MAX;
         Self {
             admin: AdminServer::new(api.clone()).max_decoding_message_size(bytes),
+            apps: AppsServer::new(api.clone()).max_decoding_message_size(bytes),
             cluster: ClusterServer::new(api.clone()).max_decoding_message_size(bytes),
             compliance: ComplianceServer::new(api.clone()).max_decoding_message_size(bytes),
             numbers: NumbersServer::new(api.clone()).max_decoding_message_size(bytes),
@@ -84,6 +87,10 @@ impl Router {
             return Ok(());
         }
         let caller = caller(request.extensions())?;
+        if holder(request.extensions())?.is_among(self.progress.borrow().policy.revoked()) {
+            let message = format!("this certificate of {} was revoked", caller.principal());
+            return Err(Failure::new(Code::Unauthenticated, "REVOKED", message));
+        }
         let gate = Gate::new(row, self.progress.borrow().policy.clone());
         gate.admit(&caller)?;
         request.extensions_mut().insert(gate);
@@ -107,6 +114,7 @@ impl Service<http::Request<Body>> for Router {
         let service = request.uri().path().trim_start_matches('/').split('/').next();
         match service.unwrap_or_default() {
             ADMIN => self.admin.call(request),
+            APPS => self.apps.call(request),
             CLUSTER => self.cluster.call(request),
             COMPLIANCE => self.compliance.call(request),
             NUMBERS => self.numbers.call(request),

@@ -1,5 +1,6 @@
 //! `Tokens`: join tokens are made, listed and revoked; `enrollment` takes them.
 
+use control_core::level::REVOKING;
 use control_core::replica::Replica;
 use proto::control::tokens_server::Tokens;
 use proto::control::{
@@ -7,9 +8,10 @@ use proto::control::{
     RevokeTokenRequest, Token, WriteResponse,
 };
 use proto::raft::{CreateToken, command, outcome};
-use tonic::Request;
+use sha2::{Digest as _, Sha256};
+use tonic::{Code, Request};
 
-use super::read::Reads as _;
+use super::read::{Freshness, Reads as _};
 use super::{Answer, Api, Failure, Issuing, answer, authorise};
 
 #[tonic::async_trait]
@@ -19,8 +21,10 @@ impl Tokens for Api {
             let (caller, request) = authorise(request)?;
             let issuing = self.issuing()?;
             let region = self.region_of(&request).await?;
-            let CreateTokenRequest { options, kind, name, ttl_ms, secret_sha256, .. } = request;
-            let token = Token { kind, name, region, secret_sha256, ..Token::default() };
+            let CreateTokenRequest { options, kind, name, ttl_ms, secret_sha256, replace, .. } =
+                request;
+            let token = Token { kind, name, region, secret_sha256, replace, ..Token::default() };
+            self.check_name_is_free(&token).await?;
             let create = CreateToken { token: Some(token), ttl_ms };
             let kind = command::Kind::CreateToken(create);
             let (outcome, header) = self.0.cluster.write(&caller, options, kind).await?;
@@ -31,7 +35,7 @@ impl Tokens for Api {
                 header: Some(header),
                 token: Some(token),
                 mesh: self.0.mesh.clone(),
-                ca_sha256: issuing.authority.sha256(),
+                ca_sha256: Sha256::digest(&issuing.authority).to_vec(),
                 endpoints: issuing.config.advertise.clone(),
             })
         })
@@ -69,6 +73,28 @@ impl Api {
                 "this node issues no certificates: ask one with [ca] in its configuration";
             Failure::unavailable("NO_AUTHORITY", message)
         })
+    }
+
+    /// A new machine with the name of a living POP would fence that one, so it has to be meant.
+    pub(super) async fn check_name_is_free(&self, token: &Token) -> Result<(), Failure> {
+        if token.replace && token.kind != "pop" {
+            return Err(Failure::invalid("replace is for POPs: give a control node a new id"));
+        }
+        if token.replace || token.kind != "pop" || token.used_ms > 0 {
+            return Ok(());
+        }
+        let name = token.name.clone();
+        // Below that level nobody could say that it is meant.
+        let is_taken = move |replica: &Replica| {
+            let is_alive = replica.state().pop(&name).is_some_and(|pop| !pop.expired);
+            is_alive && replica.feature_level() >= REVOKING
+        };
+        if self.0.cluster.read(Freshness::Linearizable, is_taken).await?.0 {
+            let message =
+                format!("POP {} is alive, and this token is not made to replace it", token.name);
+            return Err(Failure::new(Code::FailedPrecondition, "POP_ALIVE", message));
+        }
+        Ok(())
     }
 
     /// A POP that is known stays where it is.

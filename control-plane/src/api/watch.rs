@@ -22,6 +22,7 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status};
 
+use super::secrets::Audience;
 use super::{Answer, Api, Failure, answer, authorise};
 use crate::hub::Snapshot;
 use crate::telemetry;
@@ -48,7 +49,7 @@ impl Watch for Api {
 
     async fn watch(&self, request: Request<WatchRequest>) -> Answer<Changes> {
         answer("Watch.Watch", async {
-            let (_, request) = authorise(request)?;
+            let (caller, request) = authorise(request)?;
             self.0.cluster.check_group(request.group)?;
             let cluster_id = self.0.cluster.driver().progress().borrow().cluster_id.clone();
             if cluster_id.is_empty() {
@@ -56,7 +57,12 @@ impl Watch for Api {
                 return Err(Failure::unavailable("NO_CLUSTER", message));
             }
             let (changes, receiver) = mpsc::channel(WAITING);
-            let watcher = Watcher { api: self.clone(), cluster_id, changes };
+            let watcher = Watcher {
+                api: self.clone(),
+                audience: Audience::of(&caller)?,
+                cluster_id,
+                changes,
+            };
             tokio::spawn(watcher.run(request));
             let stream: Changes = Box::pin(ReceiverStream::new(receiver));
             Ok(stream)
@@ -67,6 +73,7 @@ impl Watch for Api {
 
 struct Watcher {
     api: Api,
+    audience: Option<Audience>,
     cluster_id: Arc<str>,
     changes: mpsc::Sender<Result<WatchResponse, Status>>,
 }
@@ -204,7 +211,10 @@ impl Watcher {
         Ok(self.api.0.cluster.driver().query(look).await?)
     }
 
-    async fn send(&self, item: Item) -> Result<(), End> {
+    async fn send(&self, mut item: Item) -> Result<(), End> {
+        if let Some(audience) = &self.audience {
+            audience.filter(&mut item);
+        }
         let response = WatchResponse { kind: Some(item), cluster_id: self.cluster_id.to_string() };
         self.changes.send(Ok(response)).await.map_err(|_| End::Gone)
     }

@@ -17,6 +17,8 @@ use crate::problem::Problem;
 
 /// Resolvers forget what they heard after this, unless told otherwise.
 const TTL: Duration = Duration::from_secs(5);
+/// Far more than resolvers with a cache ask.
+const ANSWERS_PER_SECOND: u32 = 500;
 /// Longer is no steering.
 const TTL_MAX: Duration = Duration::from_secs(300);
 /// All of them are looked at for a query.
@@ -29,6 +31,7 @@ pub(super) struct RawDns {
     zone: String,
     servers: Vec<String>,
     ttl: Option<String>,
+    answers_per_second: Option<u32>,
     dnssec_key: Option<PathBuf>,
     #[serde(default)]
     regions: BTreeMap<String, Vec<String>>,
@@ -59,7 +62,12 @@ impl RawDns {
         }
         let ttl = u32::try_from(ttl?.as_secs()).ok()?;
         let settings = Settings { zone, servers, ttl, regions, weights: self.weights };
-        Some(DnsConfig { listen, settings, dnssec_key: self.dnssec_key })
+        Some(DnsConfig {
+            listen,
+            settings,
+            dnssec_key: self.dnssec_key,
+            answers_per_second: self.answers_per_second.unwrap_or(ANSWERS_PER_SECOND),
+        })
     }
 }
 

@@ -25,10 +25,8 @@ const MEMBERS_MAX: usize = 7;
 /// The longest silence a POP may be allowed.
 const POP_TTL_MAX: Duration = Duration::from_secs(60);
 
-/// A valid configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// This node.
     pub node: Node,
     /// Where the gRPC API listens, for operators, POPs and the other members.
     pub api: SocketAddr,
@@ -36,13 +34,10 @@ pub struct Config {
     pub admin: SocketAddr,
     /// All voters, this node among them, by id.
     pub members: Vec<Member>,
-    /// Certificates.
     pub tls: TlsFiles,
     /// On nodes that let new machines in.
     pub ca: Option<CaConfig>,
-    /// Raft's clockwork.
     pub timers: Timers,
-    /// The disk.
     pub storage: Storage,
     /// Where the log is shipped.
     pub backup: Option<BackupConfig>,
@@ -63,6 +58,8 @@ pub struct BackupConfig {
     pub tables_every: Duration,
     /// So many of these stay.
     pub keep: usize,
+    /// The public key that seals it.
+    pub seal_with: Option<PathBuf>,
 }
 
 /// What is kept free on the disk.
@@ -80,7 +77,6 @@ pub struct Storage {
 pub struct Node {
     /// Raft id; never 0, never used again for another node.
     pub id: NodeId,
-    /// Where it stands.
     pub region: String,
     /// Name of the mesh; part of every identity.
     pub mesh: String,
@@ -94,37 +90,33 @@ pub struct Node {
     pub address: Option<String>,
     /// Newest feature level this node may know, to hold an upgrade back.
     pub feature_level_max: Option<u32>,
+    /// The operator who becomes the administrator of a mesh that has never named one.
+    pub first_admin: Option<String>,
 }
 
-/// One voter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// Raft id.
     pub id: NodeId,
     /// `host:port` of its API.
     pub address: String,
-    /// Where it stands.
     pub region: String,
     /// A higher one wins elections among equals. Default 0.
     pub priority: i64,
 }
 
-/// PEM files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// The mesh's authority.
     pub ca: PathBuf,
     /// This node's certificate, leaf first.
     pub cert: PathBuf,
-    /// Its private key.
     pub key: PathBuf,
 }
 
 /// The mesh's authority on this node: who gets at its key can be anybody in the mesh.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CaConfig {
-    /// PEM file of its private key; the certificate is found in `tls.ca`.
-    pub key: PathBuf,
+    /// Where its private key is.
+    pub key: CaKey,
     /// Where join tokens are taken, without a client certificate. A port of its own, so that the
     /// API never has to look at anybody without one.
     pub listen: SocketAddr,
@@ -132,6 +124,15 @@ pub struct CaConfig {
     pub advertise: Vec<String>,
     /// Days of validity of what it signs. Default 90.
     pub days: u32,
+}
+
+/// Where the authority's key is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CaKey {
+    /// In this PEM file; the certificate is found in `tls.ca`.
+    File(PathBuf),
+    /// With the signer that listens on this socket.
+    Signer(PathBuf),
 }
 
 /// Days of validity, unless configured.
@@ -142,7 +143,7 @@ pub const CA_DAYS: u32 = 90;
 pub struct Timers {
     /// Grain of the others. Default 25 ms, and a fifth of the longest round trip more.
     pub tick: Duration,
-    /// Default 2 ticks.
+    /// The default is 2 ticks.
     pub heartbeat: Duration,
     /// Silence before an election, randomised up to 1.5 times. At least 8 heartbeats. Default 16
     /// ticks.
@@ -166,7 +167,6 @@ impl Timers {
         Self { tick, heartbeat, election, pop_ttl: None, fixed: false }
     }
 
-    /// Ticks between heartbeats.
     pub fn heartbeat_ticks(&self) -> u32 {
         ticks(self.heartbeat, self.tick)
     }

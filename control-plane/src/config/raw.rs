@@ -8,7 +8,9 @@ use proto::id::{NodeId, PopId};
 use serde::Deserialize;
 
 use super::dns::RawDns;
-use super::{BackupConfig, CA_DAYS, CaConfig, Config, Member, Node, Storage, Timers, TlsFiles};
+use super::{
+    BackupConfig, CA_DAYS, CaConfig, CaKey, Config, Member, Node, Storage, Timers, TlsFiles,
+};
 use crate::archive::Target;
 use crate::audit::export::{Export, ROTATE_BYTES};
 use crate::problem::Problem;
@@ -45,6 +47,7 @@ struct RawNode {
     join: Vec<String>,
     address: Option<String>,
     feature_level_max: Option<u32>,
+    first_admin: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -74,7 +77,8 @@ struct RawTls {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RawCa {
-    key: PathBuf,
+    key: Option<PathBuf>,
+    signer: Option<PathBuf>,
     listen: String,
     #[serde(default)]
     advertise: Vec<String>,
@@ -95,6 +99,7 @@ struct RawBackup {
     every: Option<String>,
     tables_every: Option<String>,
     keep: Option<usize>,
+    seal_with: Option<PathBuf>,
 }
 
 #[derive(Deserialize)]
@@ -118,6 +123,8 @@ impl File {
     pub(super) fn validate(self, problems: &mut Vec<Problem>) -> Option<Config> {
         let region = label("node.region", self.node.region, problems);
         let mesh = label("node.mesh", self.node.mesh, problems);
+        let first_admin =
+            self.node.first_admin.and_then(|name| label("node.first_admin", name, problems));
         let id = node_id("node.id", self.node.id, problems);
         let api = address("api.listen", &self.api.listen, problems);
         let admin = address("admin.listen", &self.admin.listen, problems);
@@ -149,6 +156,7 @@ impl File {
                 join,
                 address,
                 feature_level_max,
+                first_admin,
             },
             api: api.unwrap_or(any_port),
             admin: admin.unwrap_or(any_port),
@@ -227,7 +235,13 @@ impl RawBackup {
         if keep == 0 {
             problems.push(Problem::new("backup.keep", "is 0", "keep one at least (7 is usual)"));
         }
-        Some(BackupConfig { target: target?, every: every?, tables_every: tables_every?, keep })
+        Some(BackupConfig {
+            target: target?,
+            every: every?,
+            tables_every: tables_every?,
+            keep,
+            seal_with: self.seal_with.clone(),
+        })
     }
 }
 
@@ -248,7 +262,17 @@ impl RawCa {
             let fix = "choose 1 to 825: machines renew by themselves";
             problems.push(Problem::new("ca.days", format!("is {days}"), fix));
         }
-        Some(CaConfig { key: self.key, listen, advertise, days })
+        let key = match (self.key, self.signer) {
+            (Some(file), None) => CaKey::File(file),
+            (None, Some(socket)) => CaKey::Signer(socket),
+            _ => {
+                let (what, fix) =
+                    ("and ca.key are both given, or both missing", "give one of them");
+                problems.push(Problem::new("ca.signer", what, fix));
+                return None;
+            }
+        };
+        Some(CaConfig { key, listen, advertise, days })
     }
 }
 
@@ -268,7 +292,7 @@ impl RawAudit {
                 None
             })?,
         };
-        Some(Export { dir: self.export, rotate_bytes })
+        Some(Export { dir: self.export, rotate_bytes, mode: 0o777 })
     }
 }
 
@@ -344,7 +368,7 @@ pub(super) fn address(field: &str, text: &str, problems: &mut Vec<Problem>) -> O
     }
 }
 
-/// `"25ms"`, `"1s"`, `"2m"`.
+/// Reads `"25ms"`, `"1s"` or `"2m"`.
 pub(super) fn duration(text: &str) -> Option<Duration> {
     let split = text.find(|c: char| !c.is_ascii_digit())?;
     let (number, unit) = text.split_at_checked(split)?;
@@ -359,7 +383,7 @@ pub(super) fn duration(text: &str) -> Option<Duration> {
     Some(Duration::from_millis(number.checked_mul(millis)?))
 }
 
-/// `"64KiB"`, `"512MiB"`, `"2GiB"`.
+/// Reads `"64KiB"`, `"512MiB"` or `"2GiB"`.
 fn bytes(text: &str) -> Option<u64> {
     let (number, unit) = text.split_at_checked(text.find(|c: char| !c.is_ascii_digit())?)?;
     let unit = match unit.trim() {

@@ -17,7 +17,7 @@ const DATAGRAM_MIN: u16 = 512;
 /// An EDNS option of ours (RFC 6891 §9: for local use): answer as to clients in the region named by
 /// it. So an operator sees what callers elsewhere are told.
 pub const REGION: u16 = 65_001;
-/// A DNS header.
+/// A DNS header has this many bytes.
 const HEADER: usize = 12;
 
 /// What became of a query.
@@ -35,6 +35,8 @@ pub enum Outcome {
     Truncated,
     /// No answer at all: it was no query.
     Dropped,
+    /// Its network has had its share.
+    Limited,
 }
 
 impl Outcome {
@@ -47,6 +49,7 @@ impl Outcome {
             Self::Malformed => "malformed",
             Self::Truncated => "truncated",
             Self::Dropped => "dropped",
+            Self::Limited => "limited",
         }
     }
 }
@@ -56,22 +59,18 @@ impl Outcome {
 pub enum Way {
     /// In a datagram: the answer must fit into one.
     Udp,
-    /// In a stream.
     Tcp,
 }
 
 /// Whence and when a query came.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Arrival {
-    /// Who sent it.
     pub source: IpAddr,
-    /// And how.
     pub way: Way,
     /// Unix time, in seconds.
     pub now: u64,
 }
 
-/// Answers a query.
 pub fn answer(zone: &Zone, query: &[u8], arrival: Arrival) -> (Outcome, Option<Vec<u8>>) {
     let (outcome, reply, limit) = match Message::from_vec(query) {
         Ok(query) if query.metadata.message_type != MessageType::Query => {
@@ -93,6 +92,15 @@ pub fn answer(zone: &Zone, query: &[u8], arrival: Arrival) -> (Outcome, Option<V
         Some((bytes, false)) => (outcome, Some(bytes)),
         None => (Outcome::Dropped, None),
     }
+}
+
+/// An empty answer that has the client ask again over TCP.
+pub fn send_to_tcp(query: &[u8]) -> Option<Vec<u8>> {
+    let query = Message::from_vec(query).ok();
+    let query = query.filter(|query| query.metadata.message_type == MessageType::Query)?;
+    let mut reply = Message::response(query.metadata.id, query.metadata.op_code);
+    reply.add_queries(query.queries.iter().take(1).cloned());
+    reply.truncate().to_vec().ok()
 }
 
 /// FORMERR to what has a header of a query, at least.

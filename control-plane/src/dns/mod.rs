@@ -7,6 +7,7 @@
 //! (`zone`). Messages are hickory-proto's; hickory-server is not used, for its zones are files.
 
 pub mod answer;
+mod rate;
 pub mod regions;
 pub mod signer;
 #[cfg(test)]
@@ -17,34 +18,36 @@ pub mod zone;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use crate::driver::Driver;
+use crate::shares::{Shares, Taker, prefix};
 use crate::telemetry;
 use answer::{Arrival, Way};
+use rate::{Rate, Verdict};
 use signer::Signer;
 use zone::{Settings, Zone};
 
-/// What is configured.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DnsConfig {
     /// Where queries come in, over UDP and TCP.
     pub listen: Vec<SocketAddr>,
-    /// The zone.
     pub settings: Settings,
     /// PEM file of the private key that signs it; `None`: it is not signed.
     pub dnssec_key: Option<PathBuf>,
+    /// Answers over UDP to one network, at each address; 0: no limit.
+    pub answers_per_second: u32,
 }
 
 /// A query is a few hundred bytes; of a larger one the rest is cut off, and it is malformed.
 const QUERY_MAX: usize = 4_096;
-/// Connections at once.
 const CONNECTIONS_MAX: usize = 128;
-/// Queries of one connection.
+/// Connections at once of one network.
+const CONNECTIONS_PER_PREFIX: usize = 16;
 const QUERIES_PER_CONNECTION: usize = 128;
 /// A connection that is silent is closed.
 const IDLE: Duration = Duration::from_secs(5);
@@ -58,7 +61,6 @@ const PAUSE: Duration = Duration::from_millis(50);
 pub struct Ready {
     /// UDP and TCP of each address, bound.
     pub sockets: Vec<(std::net::UdpSocket, std::net::TcpListener)>,
-    /// The zone's key.
     pub signer: Option<Signer>,
 }
 
@@ -71,13 +73,14 @@ pub fn start(config: &DnsConfig, ready: Ready, driver: &Driver) -> std::io::Resu
     let empty = empty.with_signer(ready.signer.map(Arc::new));
     let (zones, zone) = watch::channel(Arc::new(empty));
     tokio::spawn(follow(driver.clone(), zones));
-    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let slots = Shares::default();
     for (udp, tcp) in ready.sockets {
         let (udp, tcp) = (udp::Socket::new(udp)?, TcpListener::from_std(tcp)?);
+        let rate = Rate::new(config.answers_per_second);
         let (mut zone, slots) = (zone.clone(), slots.clone());
         tokio::spawn(async move {
             if zone.changed().await.is_ok() {
-                tokio::join!(datagrams(udp, zone.clone()), connections(tcp, zone, slots));
+                tokio::join!(datagrams(udp, zone.clone(), rate), connections(tcp, zone, slots));
             }
         });
     }
@@ -117,7 +120,8 @@ fn answered(zone: &Current, query: &[u8], source: IpAddr, way: Way) -> Option<Ve
     reply
 }
 
-async fn datagrams(mut socket: udp::Socket, zone: Current) {
+async fn datagrams(mut socket: udp::Socket, zone: Current, mut rate: Rate) {
+    let began = Instant::now();
     let mut buffer = vec![0; QUERY_MAX];
     loop {
         let Ok((length, client)) = socket.receive(&mut buffer).await else {
@@ -126,21 +130,32 @@ async fn datagrams(mut socket: udp::Socket, zone: Current) {
             continue;
         };
         let query = buffer.get(..length).unwrap_or_default();
-        if let Some(reply) = answered(&zone, query, client.address.ip(), Way::Udp) {
+        let reply = match rate.judge(client.address.ip(), began.elapsed().as_secs()) {
+            Verdict::Answer => answered(&zone, query, client.address.ip(), Way::Udp),
+            verdict => {
+                telemetry::dns_query(answer::Outcome::Limited);
+                if verdict == Verdict::SendToTcp { answer::send_to_tcp(query) } else { None }
+            }
+        };
+        if let Some(reply) = reply {
             // A full buffer: the client asks again.
             let _ = socket.answer(&client, &reply);
         }
     }
 }
 
-async fn connections(listener: TcpListener, zone: Current, slots: Arc<Semaphore>) {
+async fn connections(listener: TcpListener, zone: Current, slots: Shares) {
     loop {
         let Ok((stream, source)) = listener.accept().await else {
             // Out of file descriptors, most likely: wait for some to close.
             tokio::time::sleep(PAUSE).await;
             continue;
         };
-        let Ok(slot) = slots.clone().try_acquire_owned() else { continue };
+        let network = (Taker::Prefix(prefix(source.ip())), CONNECTIONS_PER_PREFIX);
+        let Some(slot) = slots.take(&[(Taker::All, CONNECTIONS_MAX), network]) else {
+            telemetry::dns_query(answer::Outcome::Limited);
+            continue;
+        };
         let zone = zone.clone();
         tokio::spawn(async move {
             // However it ends, it has ended.

@@ -37,7 +37,6 @@ pub struct Authority {
 pub struct Requested(CertificateSigningRequestParams);
 
 impl Requested {
-    /// Checks a request.
     pub fn read(csr: &[u8]) -> Result<Self, SignError> {
         let der = CertificateSigningRequestDer::from(csr);
         CertificateSigningRequestParams::from_der(&der).map(Self).map_err(SignError::Request)
@@ -92,19 +91,17 @@ impl Authority {
         self.certificate.clone()
     }
 
-    /// What join tokens name it by.
-    pub fn sha256(&self) -> Vec<u8> {
-        Sha256::digest(&self.certificate).to_vec()
-    }
-
     /// A certificate for the key of `request`, as PEM.
     pub fn sign(
         &self,
         identity: &Identity,
         request: &Requested,
         days: u32,
+        first_issued_ms: u64,
     ) -> Result<String, SignError> {
-        let params = leaf_params(identity, &[], days).map_err(SignError::Authority)?;
+        let serial =
+            enroll::revocation::serial_number(first_issued_ms, request.0.public_key.der_bytes());
+        let params = leaf_params(identity, &[], days, serial).map_err(SignError::Authority)?;
         let signed = params.signed_by(&request.0.public_key, &self.issuer);
         Ok(signed.map_err(SignError::Authority)?.pem())
     }
@@ -134,7 +131,7 @@ mod tests {
         let authority = Authority::load(&bundle, &new.join("ca.key")).unwrap();
         assert_eq!(authority.mesh(), "demo");
         let expected = Authority::load(&new.join("ca.pem"), &new.join("ca.key")).unwrap();
-        assert_eq!(authority.sha256(), expected.sha256());
+        assert_eq!(authority.certificate(), expected.certificate());
         let said = Authority::load(&old.join("ca.pem"), &new.join("ca.key")).err().unwrap();
         assert!(said.to_string().contains("belongs to no certificate of tls.ca"), "{said}");
     }
@@ -148,9 +145,10 @@ mod tests {
         let key = KeyPair::generate().unwrap();
         let mut request = csr(&key);
         let identity = Identity::new("demo", "eu", Kind::Pop, "fra1").unwrap();
-        let pem = authority.sign(&identity, &Requested::read(&request).unwrap(), 90).unwrap();
+        let pem = authority.sign(&identity, &Requested::read(&request).unwrap(), 90, 7).unwrap();
         let leaf = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
         assert_eq!(crate::tls::identity_of(&leaf).unwrap(), identity);
+        assert_eq!(enroll::revocation::Holder::of(&leaf).unwrap().first_issued_ms, 7);
         let last = request.len() - 1;
         request[last] ^= 1;
         assert!(matches!(Requested::read(&request), Err(SignError::Request(_))));

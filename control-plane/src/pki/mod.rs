@@ -2,15 +2,17 @@
 //!
 //! The mesh's name is the CA's organisation, so that issuing needs no further argument. Keys are
 //! ECDSA P-256, files of keys are readable by their owner only. Existing files are never replaced
-//! unless asked. Does not revoke: issue short-lived certificates, or bring an own CA.
+//! unless asked.
 
 mod authority;
+pub mod signer;
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use enroll::files;
+use enroll::revocation::serial_number;
 use proto::identity::{Identity, Kind};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -34,17 +36,13 @@ pub const LEAF_DAYS: u32 = 397;
 /// Whom to issue a certificate to.
 #[derive(Debug, Clone)]
 pub struct Request {
-    /// What it is.
     pub kind: Kind,
     /// POP id, node id, or operator's name.
     pub name: String,
-    /// Where it stands.
     pub region: String,
     /// Addresses for clients that verify those instead of our names.
     pub ips: Vec<IpAddr>,
-    /// Days of validity.
     pub days: u32,
-    /// Replace existing files.
     pub force: bool,
 }
 
@@ -58,11 +56,8 @@ impl Default for Request {
 /// Where an issued certificate went.
 #[derive(Debug, Clone)]
 pub struct Issued {
-    /// Whom it names.
     pub identity: Identity,
-    /// Certificate.
     pub cert: PathBuf,
-    /// Private key.
     pub key: PathBuf,
 }
 
@@ -118,7 +113,13 @@ pub fn issue(ca: &Path, request: &Request, out: &Path) -> Result<Issued, Problem
         )?;
     }
     let key = KeyPair::generate().map_err(failed)?;
-    let params = leaf_params(&identity, &request.ips, request.days).map_err(failed)?;
+    let params = leaf_params(
+        &identity,
+        &request.ips,
+        request.days,
+        serial_number(now_ms(), key.public_key_raw()),
+    )
+    .map_err(failed)?;
     let cert = params.signed_by(&key, &issuer).map_err(failed)?;
     write(&key_path, key.serialize_pem().as_bytes(), 0o600)?;
     write(&cert_path, cert.pem().as_bytes(), 0o644)?;
@@ -133,7 +134,8 @@ pub fn issue(ca: &Path, request: &Request, out: &Path) -> Result<Issued, Problem
 pub fn issue_text(ca: &Path, identity: &Identity, days: u32) -> Result<String, Problem> {
     let (_, issuer) = authority(ca)?;
     let key = KeyPair::generate().map_err(failed)?;
-    let params = leaf_params(identity, &[], days).map_err(failed)?;
+    let params = leaf_params(identity, &[], days, serial_number(now_ms(), key.public_key_raw()))
+        .map_err(failed)?;
     let cert = params.signed_by(&key, &issuer).map_err(failed)?;
     Ok(format!("{}{}", key.serialize_pem(), cert.pem()))
 }
@@ -157,6 +159,7 @@ fn leaf_params(
     identity: &Identity,
     ips: &[IpAddr],
     days: u32,
+    serial: Vec<u8>,
 ) -> Result<CertificateParams, rcgen::Error> {
     let mut params = CertificateParams::new(identity.dns_names())?;
     params.distinguished_name.push(DnType::CommonName, identity.principal());
@@ -165,9 +168,15 @@ fn leaf_params(
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
+    params.serial_number = Some(serial.into());
     params.use_authority_key_identifier_extension = true;
     validity(&mut params, Duration::from_secs(u64::from(days) * 86_400));
     Ok(params)
+}
+
+fn now_ms() -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(now.as_millis()).unwrap_or_default()
 }
 
 fn validity(params: &mut CertificateParams, length: Duration) {

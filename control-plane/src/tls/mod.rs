@@ -230,6 +230,17 @@ impl Credentials {
         Ok(Validity { not_before, not_after })
     }
 
+    /// The authority that issued this party's certificate.
+    pub fn issuer(&self) -> Option<CertificateDer<'static>> {
+        let (leaf, intermediates) = self.chain.split_first()?;
+        CertificateDer::pem_slice_iter(&self.pem.ca).flatten().find(|authority| {
+            let mut roots = RootCertStore::empty();
+            roots.add_parsable_certificates([authority.clone()]);
+            client_verifier(&Arc::new(roots))
+                .is_ok_and(|v| v.verify_client_cert(leaf, intermediates, UnixTime::now()).is_ok())
+        })
+    }
+
     /// All authorities this party trusts, as PEM.
     pub fn ca_pem(&self) -> String {
         String::from_utf8_lossy(&self.pem.ca).into_owned()

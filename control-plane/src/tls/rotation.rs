@@ -10,6 +10,7 @@ use std::time::SystemTime;
 
 use enroll::files::{self, Seen};
 use enroll::renew::{Validity, keep_fresh};
+use enroll::revocation::Revocations;
 use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::CertificateDer;
 use tokio::sync::watch;
@@ -30,6 +31,7 @@ pub struct Rotation {
     join: Option<watch::Sender<Arc<ServerConfig>>>,
     client: watch::Sender<Arc<ClientConfig>>,
     validity: watch::Sender<Validity>,
+    revocations: Revocations,
 }
 
 impl Rotation {
@@ -38,6 +40,7 @@ impl Rotation {
         config: &Config,
         credentials: &Credentials,
         authority: Option<CertificateDer<'static>>,
+        revocations: Revocations,
     ) -> Result<Self, rustls::Error> {
         let validity = credentials.validity();
         let validity = validity.map_err(|error| rustls::Error::General(error.to_string()))?;
@@ -49,6 +52,7 @@ impl Rotation {
             join: join.transpose()?.map(|join| watch::Sender::new(Arc::new(join))),
             client: watch::Sender::new(Arc::new(credentials.dial_config()?)),
             validity: watch::Sender::new(validity),
+            revocations,
         })
     }
 
@@ -62,9 +66,8 @@ impl Rotation {
         self.join.as_ref().map(watch::Sender::subscribe)
     }
 
-    /// For dialing.
     pub fn client(&self) -> enroll::dial::Tls {
-        self.client.subscribe()
+        enroll::dial::Tls { config: self.client.subscribe(), revocations: self.revocations.clone() }
     }
 
     /// Follows the files and the clock, for ever. This node and its peers are asked for renewals.

@@ -11,10 +11,12 @@
 mod cluster;
 
 mod api_refusals;
+mod apps;
 mod backups;
 mod catch_up;
 mod damage;
 mod fencing;
+mod identities;
 mod imports;
 mod liveness;
 mod members;
@@ -22,5 +24,6 @@ mod profiles;
 mod prometheus;
 mod renewal;
 mod routing;
+mod sealed;
 mod security;
 mod three_nodes;

@@ -92,7 +92,6 @@ struct Nodes {
 /// A question of an operator, through a control node.
 #[derive(Debug)]
 pub struct Asked {
-    /// What.
     pub question: PopQuestion,
     /// Its number is filled in.
     pub answer: oneshot::Sender<PopAnswer>,
@@ -115,6 +114,7 @@ pub struct Shared {
     /// POPs that a path led to and none does now: this POP bears witness against them.
     unseen: channel::Receiver<BTreeSet<PopId>>,
     registered: Notify,
+    revocations: enroll::revocation::Revocations,
     asked: mpsc::Sender<Asked>,
     /// The latest epoch of ours that a node calls outdated.
     fenced: AtomicU64,
@@ -199,7 +199,6 @@ pub struct Settings {
     pub unseen: channel::Receiver<BTreeSet<PopId>>,
 }
 
-/// A running client.
 pub struct Client {
     /// For the signaling loop and the admin page.
     pub shared: Arc<Shared>,
@@ -213,7 +212,8 @@ impl Client {
         settings: Settings,
         credentials: &Credentials,
         view: View,
-        (events, asked): (mpsc::Sender<Event>, mpsc::Sender<Asked>),
+        events: mpsc::Sender<Event>,
+        asked: mpsc::Sender<Asked>,
         peers: tokio::sync::watch::Sender<Vec<Peer>>,
     ) -> Result<Self, tonic::transport::Error> {
         for endpoint in &settings.endpoints {
@@ -228,6 +228,7 @@ impl Client {
             live: AtomicBool::new(false),
             unseen: settings.unseen.clone(),
             registered: Notify::new(),
+            revocations: credentials.revocations().clone(),
             asked,
             fenced: AtomicU64::new(0),
             lost: AtomicU64::new(0),
@@ -245,7 +246,7 @@ impl Client {
         let stop = Arc::new(Notify::new());
         let copy = Copy::new(&settings.data_dir);
         let own = settings.pop.pop_id;
-        let watch = watch::Watch::new(shared.clone(), own, view, (events, peers), copy);
+        let watch = watch::Watch::new(shared.clone(), own, view, events, peers, copy);
         let watch = tokio::spawn(watch.run(seed(), stop.clone()));
         Ok(Self { shared, watch, stop })
     }

@@ -72,7 +72,8 @@ impl Watch {
         shared: Arc<Shared>,
         own: String,
         view: View,
-        (events, peers): (mpsc::Sender<Event>, watch::Sender<Vec<Peer>>),
+        events: mpsc::Sender<Event>,
+        peers: watch::Sender<Vec<Peer>>,
         copy: Copy,
     ) -> Self {
         let this = Self {
@@ -98,11 +99,11 @@ impl Watch {
             () = stop.notified() => {}
         }
         let saved = written(&mut self.saving).await;
-        self.saved(saved);
+        self.finish_save(saved);
         if self.save_at.is_some() {
             self.save();
             let saved = written(&mut self.saving).await;
-            self.saved(saved);
+            self.finish_save(saved);
         }
     }
 
@@ -178,7 +179,7 @@ impl Watch {
                     }
                 }
                 () = tokio::time::sleep_until(save_at) => self.save(),
-                saved = written(&mut self.saving), if self.saving.is_some() => self.saved(saved),
+                saved = written(&mut self.saving), if self.saving.is_some() => self.finish_save(saved),
             }
         }
     }
@@ -216,16 +217,16 @@ impl Watch {
         // Built here, twice: the calls must not wait for that.
         let theirs = Box::new(view.clone());
         self.view = Arc::new(view);
-        self.applied(Event::Snapshot(theirs)).await
+        self.pass_on(Event::Snapshot(theirs)).await
     }
 
     async fn apply(&mut self, update: ViewUpdate) -> Result<(), Left> {
         // Copied only while the one before is being written.
         Arc::make_mut(&mut self.view).apply(update.clone())?;
-        self.applied(Event::View(update)).await
+        self.pass_on(Event::View(update)).await
     }
 
-    async fn applied(&mut self, event: Event) -> Result<(), Left> {
+    async fn pass_on(&mut self, event: Event) -> Result<(), Left> {
         self.shared.live.store(true, Ordering::Relaxed);
         self.save_at.get_or_insert_with(|| tokio::time::Instant::now() + SAVE_AFTER);
         self.publish_peers();
@@ -233,7 +234,8 @@ impl Watch {
     }
 
     fn publish_peers(&self) {
-        let others = self.view.pops().filter(|(id, _)| id.as_str() != self.own);
+        self.shared.revocations.publish(self.view.revoked());
+        let others = self.view.members().filter(|(id, _)| id.as_str() != self.own);
         let peers: Vec<Peer> = others
             .map(|(id, pop)| Peer { id: id.clone(), address: pop.overlay_address.clone() })
             .collect();
@@ -264,7 +266,7 @@ impl Watch {
         self.saving = Some(tokio::task::spawn_blocking(move || copy.save(&view)));
     }
 
-    fn saved(&mut self, saved: io::Result<()>) {
+    fn finish_save(&mut self, saved: io::Result<()>) {
         if let Err(error) = saved {
             tracing::error!(%error, "the view's copy was not written; it is tried again");
             self.save_at = Some(tokio::time::Instant::now() + SAVE_AFTER * 10);

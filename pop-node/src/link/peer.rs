@@ -6,10 +6,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use pop_core::overlay::Hop;
+use enroll::revocation::Holder;
+use pop_core::overlay::{Hop, KeyShare, RelayKeys};
 use pop_core::pop::{CallStream, Initiator};
 use proto::id::PopId;
-use proto::identity::{Kind, pop_dns_name};
+use proto::identity::{CHILD_SUFFIX, Kind, certified_name, pop_dns_name};
 use proto::overlay::{Datagram, PathId};
 use quinn::{Connection, Incoming, VarInt};
 use rustls_pki_types::CertificateDer;
@@ -24,6 +25,9 @@ use crate::tls::{IdentityError, identity_of};
 
 /// First byte of both greetings: the version of what follows.
 const VERSION: u8 = 2;
+/// In its place from the child of a POP, which shows that POP's certificate. An older POP refuses
+/// it, and so never takes the child for a new process of its parent.
+const OF_CHILD: u8 = VERSION | 0x80;
 /// What the dialer says: version, its upstream, which of ours it dialed (several addresses may lead
 /// to one socket), its process.
 const HELLO_BYTES: usize = 3 + size_of::<Instance>();
@@ -88,6 +92,8 @@ enum LinkError {
     Identity(#[from] IdentityError),
     #[error("is {0}, not a POP of this mesh that may be here")]
     Stranger(String),
+    #[error("shows a certificate of {0} that was revoked")]
+    Revoked(String),
     #[error("dialed us, but the lower id dials")]
     Direction,
     #[error("has upstream {0}: a POP has 16 at most")]
@@ -106,25 +112,31 @@ struct Linked {
     peer: PopId,
     path: PathId,
     instance: Instance,
+    keys: Option<RelayKeys>,
     connection: Connection,
 }
 
 /// Dials one address of a peer from one upstream, for as long as the view names it.
 pub(super) async fn dial(
     context: Arc<Context>,
-    (peer, upstreams): (PopId, Upstreams),
+    peer: PopId,
+    upstreams: Upstreams,
     mut address: watch::Receiver<String>,
 ) {
     let seed = u64::from_ne_bytes(context.credentials.random());
     let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5), seed);
     loop {
         let target = address.borrow_and_update().clone();
-        match connect(&context, (&peer, upstreams), &target).await {
+        match connect(&context, &peer, upstreams, &target).await {
             Ok(linked) => {
-                backoff.reset();
+                let since = std::time::Instant::now();
                 let (path, connection) = (linked.path, linked.connection.clone());
                 tokio::select! {
                     () = serve(&context, linked) => {
+                        // An older POP welcomes a child before it refuses it.
+                        if !context.is_child() || since.elapsed() > HANDSHAKE {
+                            backoff.reset();
+                        }
                         if is_replaced(&connection) {
                             tracing::error!(%peer, "another process speaks for this POP");
                             tokio::time::sleep(REPLACED_PAUSE).await;
@@ -132,7 +144,7 @@ pub(super) async fn dial(
                     }
                     () = gone(&mut address) => {
                         connection.close(Close::Removed.code(), b"removed");
-                        down(&context, (&peer, path), &connection).await;
+                        down(&context, &peer, path, &connection).await;
                         return;
                     }
                 }
@@ -171,7 +183,8 @@ async fn gone(address: &mut watch::Receiver<String>) {
 /// Tries the addresses of `target` that our upstream's family can reach, one after the other.
 async fn connect(
     context: &Context,
-    (peer, upstreams): (&PopId, Upstreams),
+    peer: &PopId,
+    upstreams: Upstreams,
     target: &str,
 ) -> Result<Linked, LinkError> {
     let endpoint =
@@ -181,7 +194,7 @@ async fn connect(
     addresses.retain(|address| address.is_ipv4() == is_ipv4);
     let mut failure = LinkError::NoAddress;
     for address in addresses.into_iter().take(ADDRESSES_MAX) {
-        match connect_to(context, (peer, upstreams), endpoint, address).await {
+        match connect_to(context, peer, upstreams, endpoint, address).await {
             Ok(linked) => return Ok(linked),
             Err(error) => failure = error,
         }
@@ -191,33 +204,38 @@ async fn connect(
 
 async fn connect_to(
     context: &Context,
-    (peer, upstreams): (&PopId, Upstreams),
+    peer: &PopId,
+    upstreams: Upstreams,
     endpoint: &quinn::Endpoint,
     address: SocketAddr,
 ) -> Result<Linked, LinkError> {
-    let name = pop_dns_name(peer.as_str());
+    let name = pop_dns_name(certified_name(peer.as_str()));
     let client = context.client.borrow().clone();
     let connecting = endpoint.connect_with(client, address, &name)?;
     let connection = tokio::time::timeout(HANDSHAKE, connecting).await??;
     let welcome = async {
         let shown = identify(context, &connection)?;
-        if shown != *peer {
+        if shown.as_str() != certified_name(peer.as_str()) {
             return Err(LinkError::Stranger(format!("pop/{shown}")));
         }
         let Upstreams { ours, theirs } = upstreams;
         let path = PathId::direct(ours, theirs).ok_or(LinkError::Upstream(ours.max(theirs)))?;
+        let share = RelayKeys::share(&context.relay_secret, peer);
         let mut hello = connection.open_uni().await?;
-        hello.write_all(&[&[VERSION, ours, theirs], context.instance.as_slice()].concat()).await?;
+        let version = if context.is_child() { OF_CHILD } else { VERSION };
+        hello
+            .write_all(&[&[version, ours, theirs], context.instance.as_slice(), &share].concat())
+            .await?;
         // It was just opened: it cannot be finished already.
         let _ = hello.finish();
         let mut welcome = [0; WELCOME_BYTES];
-        connection.accept_uni().await?.read_exact(&mut welcome).await?;
+        let keys = read_greeting(&connection, &mut welcome, share).await?;
         let [version, instance @ ..] = welcome;
         if version != VERSION {
             return Err(LinkError::Version(version));
         }
         let (peer, connection) = (peer.clone(), connection.clone());
-        Ok(Linked { peer, path, instance, connection })
+        Ok(Linked { peer, path, instance, keys, connection })
     };
     match tokio::time::timeout(HANDSHAKE, welcome).await {
         Ok(Ok(linked)) => Ok(linked),
@@ -275,18 +293,40 @@ async fn accept(context: &Context, incoming: Incoming) -> Result<Linked, LinkErr
         connection.close(Close::Direction.code(), b"the lower id dials");
         return Err(LinkError::Direction);
     }
+    let share = RelayKeys::share(&context.relay_secret, &peer);
     let mut welcome = connection.open_uni().await?;
-    welcome.write_all(&[&[VERSION], context.instance.as_slice()].concat()).await?;
+    welcome.write_all(&[&[VERSION], context.instance.as_slice(), &share].concat()).await?;
     // It was just opened: it cannot be finished already.
     let _ = welcome.finish();
     let mut hello = [0; HELLO_BYTES];
-    connection.accept_uni().await?.read_exact(&mut hello).await?;
+    let keys = read_greeting(&connection, &mut hello, share).await?;
     let [version, theirs, ours, instance @ ..] = hello;
-    if version != VERSION {
-        return Err(LinkError::Version(version));
-    }
+    let peer = match version {
+        VERSION => peer,
+        OF_CHILD => {
+            let child = PopId::new(&format!("{peer}{CHILD_SUFFIX}")).ok();
+            child.filter(|child| *child < context.own).ok_or(LinkError::Direction)?
+        }
+        _ => return Err(LinkError::Version(version)),
+    };
     let path = PathId::direct(theirs, ours).ok_or(LinkError::Upstream(theirs.max(ours)))?;
-    Ok(Linked { peer, path, instance, connection })
+    Ok(Linked { peer, path, instance, keys, connection })
+}
+
+/// Reads the peer's greeting, and the key share behind it. A POP of 0.1.0 sends none and ignores ours.
+async fn read_greeting(
+    connection: &Connection,
+    greeting: &mut [u8],
+    ours: KeyShare,
+) -> Result<Option<RelayKeys>, LinkError> {
+    let mut stream = connection.accept_uni().await?;
+    stream.read_exact(greeting).await?;
+    let mut theirs = KeyShare::default();
+    match stream.read_exact(&mut theirs).await {
+        Ok(()) => Ok(Some(RelayKeys::new(ours, theirs))),
+        Err(quinn::ReadExactError::FinishedEarly(0)) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// The POP of our mesh that the certificate names. TLS has verified the chain.
@@ -295,24 +335,46 @@ fn identify(context: &Context, connection: &Connection) -> Result<PopId, LinkErr
     let chain =
         shown.downcast::<Vec<CertificateDer<'static>>>().map_err(|_| IdentityError::Certificate)?;
     let identity = identity_of(chain.first().ok_or(IdentityError::Missing)?)?;
+    if holder(connection).is_none_or(|holder| context.credentials.revocations().cover(&holder)) {
+        return Err(LinkError::Revoked(identity.principal()));
+    }
     if identity.mesh != context.credentials.identity().mesh || identity.kind != Kind::Pop {
         return Err(LinkError::Stranger(identity.to_uri()));
     }
     PopId::new(&identity.name).map_err(|_| LinkError::Stranger(identity.to_uri()))
 }
 
+fn holder(connection: &Connection) -> Option<Holder> {
+    let chain = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
+    Holder::of(chain.first()?)
+}
+
+/// A task of its own, so that no datagram pays for it.
+async fn close_when_revoked(context: Arc<Context>, connection: Connection) {
+    let Some(holder) = holder(&connection) else { return };
+    let peer = holder.identity.principal();
+    tokio::select! {
+        () = context.credentials.revocations().clone().wait_for(holder) => {
+            tracing::warn!(peer, "its certificate was revoked: the link is closed");
+            connection.close(Close::Identity.code(), b"revoked");
+        }
+        _ = connection.closed() => {}
+    }
+}
+
 /// Up, then datagrams and call streams until the connection breaks, then down.
 async fn serve(context: &Arc<Context>, linked: Linked) {
-    let Linked { peer, path, instance, connection } = linked;
+    let Linked { peer, path, instance, keys, connection } = linked;
     let remote = connection.remote_address();
     tracing::info!(%peer, path = %Hop::direct(path), address = %remote, "path up");
     // Closed before anybody hears of the new one: what is open is of the newest process.
-    context.registry.up(&peer, (path, &connection), instance).iter().for_each(super::replace);
+    context.registry.up(&peer, path, &connection, instance, keys).iter().for_each(super::replace);
     let up = Event::Up { peer: peer.clone(), path, connection: connection.clone(), instance };
     let known = Input::Changed(peer.clone());
     if context.events.send(up).await.is_err() || context.keeper.send(known).await.is_err() {
         return;
     }
+    tokio::spawn(close_when_revoked(context.clone(), connection.clone()));
     let streams = tokio::spawn(accept_streams(context.clone(), peer.clone(), connection.clone()));
     let broken = loop {
         match connection.read_datagram().await {
@@ -322,10 +384,14 @@ async fn serve(context: &Arc<Context>, linked: Linked) {
     };
     streams.abort();
     tracing::info!(%peer, path = %Hop::direct(path), %broken, "path down");
-    down(context, (&peer, path), &connection).await;
+    down(context, &peer, path, &connection).await;
 }
 
 impl Context {
+    fn is_child(&self) -> bool {
+        self.own.as_str().ends_with(CHILD_SUFFIX)
+    }
+
     /// Probes for us go to the keeper of the paths, all else to the media thread.
     fn sort(&self, peer: &PopId, datagram: Bytes) {
         match Datagram::decode(&datagram).map(|datagram| datagram.header) {
@@ -342,7 +408,7 @@ impl Context {
     }
 }
 
-async fn down(context: &Context, (peer, path): (&PopId, PathId), connection: &Connection) {
+async fn down(context: &Context, peer: &PopId, path: PathId, connection: &Connection) {
     context.registry.down(peer, path, connection);
     // Nobody listens any more: the process is ending.
     let _ = context.keeper.send(Input::Changed(peer.clone())).await;

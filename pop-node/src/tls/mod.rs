@@ -2,7 +2,7 @@
 //!
 //! Everything inside the mesh is mutual TLS 1.3; who a peer is, its certificate says in a
 //! SPIFFE-style URI. Each refusal is one sentence that names the file and the fix.
-//! `rotation` follows files that change. Deliberately not here: revocation lists.
+//! `rotation` follows files that change.
 
 pub mod rotation;
 
@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use enroll::renew::Validity;
+use enroll::revocation::Revocations;
 use proto::identity::{Identity, Kind};
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
@@ -37,9 +38,7 @@ pub enum TlsError {
     Unreadable {
         /// Key in the TOML.
         field: &'static str,
-        /// The file.
         path: PathBuf,
-        /// From the system.
         source: std::io::Error,
     },
     /// Not PEM, or not of the kind wanted.
@@ -47,19 +46,13 @@ pub enum TlsError {
     Malformed {
         /// Key in the TOML.
         field: &'static str,
-        /// The file.
         path: PathBuf,
         /// What should be in it.
         wanted: &'static str,
     },
     /// Key and certificate are not a pair.
     #[error("[tls] key {key} does not belong to cert {cert}; give the pair meshctl pki wrote")]
-    KeyMismatch {
-        /// The key file.
-        key: PathBuf,
-        /// The certificate file.
-        cert: PathBuf,
-    },
+    KeyMismatch { key: PathBuf, cert: PathBuf },
     /// The clock is before the certificate's validity.
     #[error(
         "[tls] {field} {path} is valid only from {from}, but this machine's clock says {clock}; \
@@ -68,7 +61,6 @@ pub enum TlsError {
     NotYetValid {
         /// Key in the TOML.
         field: &'static str,
-        /// The file.
         path: PathBuf,
         /// RFC 3339.
         from: String,
@@ -83,7 +75,6 @@ pub enum TlsError {
     Expired {
         /// Key in the TOML.
         field: &'static str,
-        /// The file.
         path: PathBuf,
         /// RFC 3339.
         until: String,
@@ -92,30 +83,16 @@ pub enum TlsError {
     },
     /// Another authority issued it.
     #[error("[tls] cert {cert} was not issued by ca {ca} ({source}); give files of one mesh")]
-    WrongAuthority {
-        /// The certificate file.
-        cert: PathBuf,
-        /// The authority's file.
-        ca: PathBuf,
-        /// From rustls.
-        source: rustls::Error,
-    },
+    WrongAuthority { cert: PathBuf, ca: PathBuf, source: rustls::Error },
     /// No usable identity in it.
     #[error("[tls] cert {cert} {source}; issue one with meshctl pki issue --kind pop")]
-    NoIdentity {
-        /// The certificate file.
-        cert: PathBuf,
-        /// Why.
-        source: IdentityError,
-    },
+    NoIdentity { cert: PathBuf, source: IdentityError },
     /// The identity is not the configured one.
     #[error("[pop] {field} is \"{ours}\" but [tls] cert {cert} is for {theirs}; make them agree")]
     WrongIdentity {
         /// Key in the TOML.
         field: &'static str,
-        /// The configured value.
         ours: String,
-        /// The certificate file.
         cert: PathBuf,
         /// What the certificate says.
         theirs: String,
@@ -128,7 +105,6 @@ pub enum TlsError {
 /// Why a certificate names nobody.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
-    /// Not a certificate.
     #[error("is no X.509 certificate")]
     Certificate,
     /// No URI among the subject's names, or more than one.
@@ -149,6 +125,7 @@ pub struct Credentials {
     validity: Validity,
     /// What control nodes are dialed with; shared by all clones, so that all follow a rotation.
     dial: Arc<watch::Sender<Arc<rustls::ClientConfig>>>,
+    revocations: Revocations,
 }
 
 impl fmt::Debug for Credentials {
@@ -180,12 +157,19 @@ impl Credentials {
         let roots = Arc::new(root_store(authorities)?);
         let client = client(&provider, &roots, &certified)?;
         let dial = Arc::new(watch::Sender::new(Arc::new(client)));
-        let credentials = Self { identity, provider, roots, certified, validity, dial };
+        let credentials = Self {
+            identity,
+            provider,
+            roots,
+            certified,
+            validity,
+            dial,
+            revocations: Revocations::default(),
+        };
         credentials.check_authority(config, wall)?;
         Ok(credentials)
     }
 
-    /// Who we are.
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
@@ -214,7 +198,12 @@ impl Credentials {
 
     /// For the control plane's API: the settings of the moment.
     pub fn dial(&self) -> enroll::dial::Tls {
-        self.dial.subscribe()
+        enroll::dial::Tls { config: self.dial.subscribe(), revocations: self.revocations.clone() }
+    }
+
+    /// Whom we trust no more; shared by all clones.
+    pub fn revocations(&self) -> &Revocations {
+        &self.revocations
     }
 
     /// When our certificate is valid.
@@ -370,7 +359,9 @@ fn check_identity(config: &Config, identity: &Identity) -> Result<(), TlsError> 
     if identity.mesh != config.mesh {
         return wrong("mesh", &config.mesh, format!("mesh \"{}\"", identity.mesh));
     }
-    if identity.kind != Kind::Pop || identity.name != config.id.as_str() {
+    if identity.kind != Kind::Pop
+        || identity.name != proto::identity::certified_name(config.id.as_str())
+    {
         return wrong("id", config.id.as_str(), identity.principal());
     }
     if identity.region != config.region {

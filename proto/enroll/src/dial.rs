@@ -1,6 +1,7 @@
 //! gRPC connections over TLS whose certificates may change while the process runs.
 //!
-//! Each new connection takes the configuration of that moment; open ones stay as they are.
+//! Each new connection takes the configuration of that moment; open ones stay as they are, until the
+//! certificate of their server is revoked.
 
 use std::future::Future;
 use std::io;
@@ -20,8 +21,17 @@ use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint};
 
-/// The configuration of the moment.
-pub type Tls = watch::Receiver<Arc<ClientConfig>>;
+use crate::cut::Cut;
+use crate::revocation::{Holder, Revocations};
+
+/// What connections are made with.
+#[derive(Debug, Clone)]
+pub struct Tls {
+    /// The configuration of the moment.
+    pub config: watch::Receiver<Arc<ClientConfig>>,
+    /// Servers that are not spoken to.
+    pub revocations: Revocations,
+}
 
 /// A handshake takes two round trips; longer than this and another node is tried.
 const HANDSHAKE: Duration = Duration::from_secs(5);
@@ -30,7 +40,7 @@ const HANDSHAKE: Duration = Duration::from_secs(5);
 pub fn fixed(config: ClientConfig) -> Tls {
     let (sender, receiver) = watch::channel(Arc::new(config));
     drop(sender);
-    receiver
+    Tls { config: receiver, revocations: Revocations::default() }
 }
 
 /// An endpoint for [`channel`]: without TLS of its own.
@@ -48,7 +58,7 @@ struct Dialer {
     tls: Tls,
 }
 
-type Dialed = TokioIo<TlsStream<TcpStream>>;
+type Dialed = TokioIo<Cut<TlsStream<TcpStream>>>;
 
 impl Service<Uri> for Dialer {
     type Response = Dialed;
@@ -60,15 +70,23 @@ impl Service<Uri> for Dialer {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let (name, mut config) = (self.name.clone(), (**self.tls.borrow()).clone());
+        let (name, mut config) = (self.name.clone(), (**self.tls.config.borrow()).clone());
         config.alpn_protocols = vec![b"h2".to_vec()];
+        let revocations = self.tls.revocations.clone();
         Box::pin(async move {
             let authority = uri.authority().map(ToString::to_string).unwrap_or_default();
             let stream = TcpStream::connect(authority).await?;
             let _ = stream.set_nodelay(true); // Only latency is lost.
             let connecting = TlsConnector::from(Arc::new(config)).connect(name, stream);
             let stream = tokio::time::timeout(HANDSHAKE, connecting).await??;
-            Ok(TokioIo::new(stream))
+            let leaf = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
+            let Some(holder) = leaf.and_then(|leaf| Holder::of(leaf)) else {
+                return Err(io::Error::other("its certificate names no node of a mesh"));
+            };
+            if revocations.cover(&holder) {
+                return Err(io::Error::other("its certificate was revoked"));
+            }
+            Ok(TokioIo::new(Cut::new(stream, revocations.wait_for(holder))))
         })
     }
 }

@@ -6,6 +6,7 @@ use proto::control::Member;
 use proto::identity::Identity;
 
 use crate::place::Layout;
+use crate::service::SIGNER_SOCKET;
 
 /// Where control nodes serve their API.
 pub const API_PORT: u16 = 7000;
@@ -51,20 +52,26 @@ pub fn joiner(layout: &Layout, identity: &Identity, ip: IpAddr, members: &[Membe
 }
 
 /// Of a control node at `ip` that is one of the first `members`.
-pub fn founder(layout: &Layout, identity: &Identity, ip: IpAddr, members: &[Member]) -> String {
+pub fn founder(
+    layout: &Layout,
+    identity: &Identity,
+    ip: IpAddr,
+    members: &[Member],
+    admin: &str,
+) -> String {
     let tables = members.iter().map(|Member { node_id, address, region, .. }| {
         format!("\n[[members]]\nid = {node_id}\naddress = {address:?}\nregion = {region:?}\n")
     });
-    control(layout, identity, SocketAddr::new(ip, API_PORT), &tables.collect::<String>())
+    let cluster = format!("first_admin = {admin:?}\n{}", tables.collect::<String>());
+    control(layout, identity, SocketAddr::new(ip, API_PORT), &cluster)
 }
 
-/// What is added for a control node at `ip` that has the authority's key, as those at `all` do.
-pub fn authority(layout: &Layout, ip: IpAddr, all: &[IpAddr]) -> String {
+/// What is added for a control node at `ip` that has a signer beside it, as those at `all` do.
+pub fn authority(ip: IpAddr, all: &[IpAddr]) -> String {
     let at = |ip: &IpAddr| SocketAddr::new(*ip, JOIN_PORT).to_string();
     format!(
         "\n# This node takes join tokens and renews certificates.\n\
-         [ca]\nkey = {:?}\nlisten = {:?}\nadvertise = {:?}\n",
-        layout.ca_key(),
+         [ca]\nsigner = {SIGNER_SOCKET:?}\nlisten = {:?}\nadvertise = {:?}\n",
         at(&ip),
         all.iter().map(at).collect::<Vec<_>>()
     )

@@ -4,13 +4,17 @@
 //! certificate into the next one, `files` writes them and notices changes, `dial` connects with
 //! whatever certificate is valid when a connection is made. Both shells use it, and `log` and `panics` with it.
 //!
+//! `revocation` knows which certificates have ended, and `cut` ends the connections that showed them.
+//!
 //! `place` puts a node's files and its `first` configuration where its `service` expects them.
 //! `mistakes` and `running` are what the `check` commands of both shells share; `http` and `bucket` are how
-//! both reach servers outside the mesh.
+//! both reach servers outside the mesh. `seal` closes backups and recordings with a public key, and
+//! `recordings` finds and opens the latter.
 //!
 //! Deliberately not here: issuing (the control plane's), and what a configuration means.
 
 pub mod bucket;
+pub mod cut;
 pub mod dial;
 pub mod durable;
 pub mod files;
@@ -21,7 +25,10 @@ pub mod log;
 pub mod mistakes;
 pub mod panics;
 pub mod place;
+pub mod recordings;
 pub mod renew;
+pub mod revocation;
 pub mod running;
+pub mod seal;
 pub mod service;
 pub mod token;

@@ -13,32 +13,28 @@ use std::path::{Path, PathBuf};
 use proto::identity::Identity;
 
 use crate::join::{JoinError, join, new_key};
-use crate::service::{Account, CONFIG_DIR, STATE_DIR, Service, USER};
+use crate::service::{Account, CONFIG_DIR, DROP_IN, SIGNER_DIR, SIGNER_USER, Service};
 use crate::token::Token;
 use crate::{durable, files, first};
 
 /// Why a machine did not get its files.
 #[derive(Debug, thiserror::Error)]
 pub enum PlaceError {
-    /// The directory.
     #[error("{0} cannot be used ({1}): run this as root, or join with a --dir you may write")]
     Io(PathBuf, io::Error),
-    /// The mesh.
     #[error(transparent)]
     Join(#[from] JoinError),
-    /// Somebody else's files.
     #[error("{0} exists: remove it if this machine begins anew, or join with another --dir")]
     Exists(PathBuf),
     /// The other program's token.
     #[error("this token is for {0}: use the program of that name")]
     OtherProgram(String),
     /// Nothing is installed.
-    #[error("this machine has no user {USER}: run `make install` first, or join with --dir")]
-    NoUser,
+    #[error("this machine has no user {0}: run `make install` first, or join with --dir")]
+    NoUser(&'static str),
     /// A slip, or the wrong machine.
     #[error("{0} is no address of this machine: `ip address` shows those that it has")]
     Elsewhere(IpAddr),
-    /// The unit.
     #[error(transparent)]
     Start(io::Error),
 }
@@ -64,7 +60,6 @@ impl Layout {
         self.dir.clone().unwrap_or_else(|| self.service.home())
     }
 
-    /// The configuration.
     pub fn config(&self) -> PathBuf {
         let dir = self.dir.as_deref().unwrap_or(Path::new(CONFIG_DIR));
         dir.join(format!("{}.toml", self.service.program()))
@@ -75,11 +70,6 @@ impl Layout {
         self.home().join("ca.pem")
     }
 
-    /// The authority's key, on nodes that have it.
-    pub fn ca_key(&self) -> PathBuf {
-        self.home().join("ca.key")
-    }
-
     /// The node's key and certificate.
     pub fn identity(&self, identity: &Identity) -> PathBuf {
         self.home().join(match self.service {
@@ -88,7 +78,6 @@ impl Layout {
         })
     }
 
-    /// The node's data.
     pub fn data(&self) -> PathBuf {
         self.home().join("data")
     }
@@ -100,16 +89,38 @@ impl Layout {
         }
         let owner = match self.dir {
             Some(_) => None,
-            None => Some(Account::find().ok_or(PlaceError::NoUser)?),
+            None => Some(account(self.service.user())?),
         };
         let home = self.home();
         durable::create_dir(&home, 0o777).map_err(at(&home))?;
         if let Some(owner) = owner {
             owner.take(&home).map_err(at(&home))?;
             durable::create_dir(Path::new(CONFIG_DIR), 0o777).map_err(at(Path::new(CONFIG_DIR)))?;
+            if self.service == Service::Control {
+                let path = Path::new(DROP_IN);
+                let text = include_bytes!("../../../deploy/control-user.conf");
+                let made = path.parent().map_or(Ok(()), |dir| durable::create_dir(dir, 0o755));
+                made.and_then(|()| files::write(path, text, 0o644)).map_err(at(path))?;
+            }
         }
         Ok(Place { config: self.config(), owner })
     }
+}
+
+fn account(user: &'static str) -> Result<Account, PlaceError> {
+    Account::find(user).ok_or(PlaceError::NoUser(user))
+}
+
+/// Puts the authority's certificate and key where only the signer reads them.
+pub fn give_to_signer(certificate: &str, key: &str) -> Result<(), PlaceError> {
+    let (owner, dir) = (account(SIGNER_USER)?, Path::new(SIGNER_DIR));
+    durable::create_dir(dir, 0o700).and_then(|()| owner.take(dir)).map_err(at(dir))?;
+    for (name, text) in [("ca.pem", certificate), ("ca.key", key)] {
+        let path = dir.join(name);
+        let written = files::write(&path, text.as_bytes(), 0o600);
+        written.and_then(|()| owner.take(&path)).map_err(at(&path))?;
+    }
+    Ok(())
 }
 
 /// A layout whose directories are there.
@@ -151,8 +162,9 @@ pub async fn enter(
 ) -> Result<String, PlaceError> {
     address.map_or(Ok(()), check_address)?;
     let (service, place) = (layout.service, layout.prepare()?);
-    // Both programs look here, so a token that was given to the wrong one is not lost.
-    let pending = layout.dir.as_deref().unwrap_or(Path::new(STATE_DIR)).join("join.key");
+    // Both programs look here, so a token that was given to the wrong one is not lost. Only
+    // root writes here, so no node can slip in a key that it knows.
+    let pending = layout.dir.as_deref().unwrap_or(Path::new(CONFIG_DIR)).join("join.key");
     let joined = join(token, &pending_key(&pending)?).await?;
     let (identity, members) = (&joined.identity, &joined.members);
     if identity.kind != service.kind() {

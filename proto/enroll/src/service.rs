@@ -1,7 +1,10 @@
 //! A machine as `make install` leaves it and the shipped units expect it.
 //!
 //! The configuration is root's, below `/etc`, which a unit cannot write. What a node changes by
-//! itself, its data and its certificate, belongs to the units' user and lies below `/var/lib`.
+//! itself, its data and its certificate, belongs to its user and lies below `/var/lib`.
+//!
+//! A control node gets its own user from a drop-in that is written when it joins. The unit itself
+//! names the POP's user, so an upgrade locks no node out of files that it had.
 
 use std::fs;
 use std::io;
@@ -18,13 +21,26 @@ pub const CONFIG_DIR: &str = "/etc/voxmesh";
 /// `StateDirectory=` of the units.
 pub const STATE_DIR: &str = "/var/lib/voxmesh";
 
+/// `User=` of a control node with [`DROP_IN`].
+pub const CONTROL_USER: &str = "voxmesh-control";
+/// `StateDirectory=` of such a node.
+const CONTROL_DIR: &str = "/var/lib/voxmesh-control";
+/// What gives a control node a user of its own.
+pub const DROP_IN: &str = "/etc/systemd/system/control-plane.service.d/control-user.conf";
+/// The unit of the signer.
+pub const SIGNER_UNIT: &str = "control-signer";
+/// Its `User=`.
+pub const SIGNER_USER: &str = "voxmesh-signer";
+/// Its `StateDirectory=`.
+pub const SIGNER_DIR: &str = "/var/lib/voxmesh-signer";
+/// Where it listens.
+pub const SIGNER_SOCKET: &str = "/run/voxmesh-signer/socket";
+
 /// What a machine can run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Service {
-    /// A control node.
     Control,
-    /// A POP.
     Pop,
 }
 
@@ -47,10 +63,26 @@ impl Service {
 
     /// Where its identity and data are.
     pub fn home(self) -> PathBuf {
-        Path::new(STATE_DIR).join(match self {
-            Self::Control => "control",
-            Self::Pop => "pop",
-        })
+        match self {
+            Self::Control => CONTROL_DIR.into(),
+            Self::Pop => Path::new(STATE_DIR).join("pop"),
+        }
+    }
+
+    /// The user of a node that joins now.
+    pub const fn user(self) -> &'static str {
+        match self {
+            Self::Control => CONTROL_USER,
+            Self::Pop => USER,
+        }
+    }
+
+    /// The user that its unit has on this machine, and a home that this user can write.
+    fn installed(self) -> (&'static str, PathBuf) {
+        if self == Self::Control && !Path::new(DROP_IN).exists() {
+            return (USER, Path::new(STATE_DIR).join("control"));
+        }
+        (self.user(), self.home())
     }
 
     /// The command that starts it now and at each boot.
@@ -58,22 +90,25 @@ impl Service {
         format!("systemctl enable --now {}", self.program())
     }
 
-    /// Runs that command.
     pub fn start(self) -> io::Result<()> {
-        let unit = self.program();
-        let why = match Command::new("systemctl").args(["enable", "--now", unit]).status() {
-            Ok(status) if status.success() => return Ok(()),
-            Ok(status) => status.to_string(),
-            Err(error) => error.to_string(),
-        };
-        Err(io::Error::other(format!(
-            "the files are in place, but `{}` failed ({why}): journalctl -u {unit} says more",
-            self.start_command()
-        )))
+        start_unit(self.program())
     }
 }
 
-/// The units' user.
+/// Starts a unit now and at each boot.
+pub fn start_unit(unit: &str) -> io::Result<()> {
+    let why = match Command::new("systemctl").args(["enable", "--now", unit]).status() {
+        Ok(status) if status.success() => return Ok(()),
+        Ok(status) => status.to_string(),
+        Err(error) => error.to_string(),
+    };
+    Err(io::Error::other(format!(
+        "the files are in place, but `systemctl enable --now {unit}` failed ({why}): \
+         journalctl -u {unit} says more"
+    )))
+}
+
+/// The user of a unit.
 #[derive(Debug, Clone, Copy)]
 pub struct Account {
     uid: u32,
@@ -82,9 +117,9 @@ pub struct Account {
 
 impl Account {
     /// `None` on a machine without it.
-    pub fn find() -> Option<Self> {
+    pub fn find(user: &str) -> Option<Self> {
         let id = |flag| {
-            let output = Command::new("id").args([flag, USER]).output().ok()?;
+            let output = Command::new("id").args([flag, user]).output().ok()?;
             String::from_utf8_lossy(&output.stdout).trim().parse::<u32>().ok()
         };
         Some(Self { uid: id("-u")?, gid: id("-g")? })
@@ -111,13 +146,10 @@ impl Account {
 /// The paths of a configuration that matter to a unit.
 #[derive(Debug, Clone, Copy)]
 pub struct Paths<'a> {
-    /// The configuration itself.
     pub config: &'a Path,
-    /// Its certificate.
     pub cert: &'a Path,
     /// Its key; the same file for a certificate that renews itself.
     pub key: &'a Path,
-    /// Its data.
     pub data_dir: &'a Path,
 }
 
@@ -134,7 +166,7 @@ impl Paths<'_> {
     }
 
     fn below_etc(&self, service: Service) -> Option<String> {
-        let (unit, home) = (service.program(), service.home());
+        let (unit, (user, home)) = (service.program(), service.installed());
         let mut moves = Vec::new();
         if self.renewed_in().is_some_and(|dir| dir.starts_with("/etc")) {
             let harm = "its certificate cannot be renewed and will expire";
@@ -149,7 +181,7 @@ impl Paths<'_> {
             steps.extend(path.exists().then(|| format!("mv -T {from} {to}")));
             steps.push(format!("sed -i 's|\"{from}\"|\"{to}\"|' {}", self.config.display()));
         }
-        steps.push(format!("chown -R {USER}: {}", home.display()));
+        steps.push(format!("chown -R {user}: {}", home.display()));
         let harms: Vec<&str> = moves.iter().map(|(_, _, harm)| *harm).collect();
         (!harms.is_empty()).then(|| {
             format!(
@@ -162,19 +194,21 @@ impl Paths<'_> {
     }
 
     fn not_owned(&self, service: Service) -> Option<String> {
-        if !self.data_dir.starts_with(STATE_DIR) {
+        let is_state = |dir: &Path| dir.starts_with(STATE_DIR) || dir.starts_with(CONTROL_DIR);
+        if !is_state(self.data_dir) {
             return None;
         }
-        let account = Account::find()?;
-        let home = self.renewed_in().filter(|dir| dir.starts_with(STATE_DIR));
+        let (user, _) = service.installed();
+        let account = Account::find(user)?;
+        let home = self.renewed_in().filter(|dir| is_state(dir));
         let needed =
             [(self.key, 4), (self.data_dir, 2)].into_iter().chain(home.map(|dir| (dir, 2)));
         let denied = needed.filter(|(path, access)| account.is_denied(path, *access));
         let denied: Vec<String> = denied.map(|(path, _)| path.display().to_string()).collect();
         (!denied.is_empty()).then(|| {
             format!(
-                "{}.service runs as {USER}, who may not use all of this node's files; run as root: \
-                 chown -R {USER}: {}",
+                "{}.service runs as {user}, who may not use all of this node's files; run as root: \
+                 chown -R {user}: {}",
                 service.program(),
                 denied.join(" ")
             )

@@ -64,6 +64,14 @@ pub fn check(options: &HeaderOptions) -> Result<(), Invalid> {
     })
 }
 
+/// Splits a rule that sets a header into what stands before the colon, and the value. A value may be
+/// a key of the carrier's API; that of Privacy is a fixed word, and is left out.
+pub fn split_secret(text: &str) -> Option<(&str, &str)> {
+    let rule = Rule::parse(text).ok().filter(|rule| !is_among(rule.name, &PROTECTED))?;
+    let Action::Set(value) = rule.action else { return None };
+    Some((text.split(':').next()?.trim(), value))
+}
+
 /// Applies the `in` rules to the headers of an INVITE, and returns those that are passed in.
 pub fn apply_in(options: &HeaderOptions, headers: &mut Vec<SipHeader>) -> Vec<SipHeader> {
     for rule in rules(options, Direction::In) {

@@ -105,11 +105,8 @@ fn snapshots(feeds: &[Feed], events: &BTreeMap<u64, &Event>, found: &mut Vec<Com
     }
 }
 
-fn advance(
-    (from, mut view): (u64, View),
-    to: u64,
-    events: &BTreeMap<u64, &Event>,
-) -> Option<(u64, View)> {
+fn advance(fold: (u64, View), to: u64, events: &BTreeMap<u64, &Event>) -> Option<(u64, View)> {
+    let (from, mut view) = fold;
     for revision in from + 1..=to {
         for change in &events.get(&revision)?.changes {
             apply(&mut view, change);
@@ -135,9 +132,16 @@ fn view(resources: &[Resource]) -> View {
 fn key_of(resource: &Resource) -> ResourceKey {
     use resource_key::Kind as Key;
     let kind = match &resource.kind {
-        Some(resource::Kind::Pop(pop)) => Some(Key::PopId(pop.pop_id.clone())),
+        Some(resource::Kind::Pop(pop) | resource::Kind::AppNode(pop)) => {
+            Some(Key::PopId(pop.pop_id.clone()))
+        }
         Some(resource::Kind::Trunk(trunk)) => Some(Key::TrunkId(trunk.trunk_id.clone())),
         Some(resource::Kind::Route(route)) => Some(Key::RouteId(route.route_id.clone())),
+        Some(resource::Kind::Revocation(_)) => None,
+        Some(resource::Kind::App(app)) => Some(Key::AppId(app.app_id.clone())),
+        Some(resource::Kind::AppToken(token)) => Some(Key::AppTokenId(token.token_id.clone())),
+        Some(resource::Kind::Domain(domain)) => Some(Key::DomainId(domain.domain_id.clone())),
+        Some(resource::Kind::Grants(grants)) => Some(Key::GrantsOf(grants.tenant.clone())),
         Some(resource::Kind::PriceList(list)) => Some(Key::PriceList(list.key())),
         Some(resource::Kind::Number(number)) => Some(Key::E164(number.e164.clone())),
         None => None,

@@ -99,8 +99,23 @@ fn the_page_leads_to_a_first_call() -> Result<()> {
     assert!(said.contains("carrier-us works"), "{said}");
     reader.follow("Routes and numbers")?;
     reader.follow("Check a configuration")?;
-    reader.hosts["fra2"].run("test -e /var/lib/voxmesh/control/ca.key")?;
-    reader.hosts["fra3"].refused("test -e /var/lib/voxmesh/control/ca.key")?;
+    reader.hosts["fra2"].run("test -e /var/lib/voxmesh-signer/ca.key")?;
+    reader.hosts["fra3"].refused("test -e /var/lib/voxmesh-signer/ca.key")?;
+    let first = &reader.hosts["fra1"];
+    for (user, keys) in [
+        ("voxmesh", "voxmesh/pop/fra1.pem"),
+        ("voxmesh-control", "voxmesh-control/control-1.pem"),
+        ("voxmesh-signer", "voxmesh-signer/ca.key"),
+    ] {
+        let as_user = format!("setpriv --reuid={user} --regid={user} --init-groups");
+        let found = first.run(&format!("cd /var/lib; {as_user} grep -rls 'PRIVATE KEY' * || :"))?;
+        assert_eq!(found.trim(), keys, "the keys that {user} reads");
+        let may_order = first.attempt(&format!("{as_user} test -w /run/voxmesh-signer/socket"))?.0;
+        assert_eq!(may_order, user != "voxmesh");
+    }
+    first.run("meshctl pki issue --ca acme --kind operator --name bob --region eu --out .")?;
+    let said = first.refused("meshctl --cert bob.pem --key bob.key pops")?;
+    assert!(said.contains("operator/bob may not read"), "{said}");
     reader.services.iter_mut().try_for_each(Process::check)
 }
 

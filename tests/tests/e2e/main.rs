@@ -5,11 +5,13 @@
 
 mod accounts;
 mod announce;
+mod app_nodes;
 mod bfd;
 mod bgp;
 mod calls;
 mod check;
 mod drills;
+mod erase;
 mod faults;
 mod garbage;
 mod inherited;
@@ -18,18 +20,22 @@ mod interop;
 mod lab;
 mod machine;
 mod members;
+mod menus;
 mod monitoring;
 mod moved;
 mod network;
 mod paths;
 mod peers_alone;
 mod prices;
+mod recording;
+mod revoked;
 mod shutdown;
 mod signaling;
 mod srtp;
 mod tls;
 mod trunk_test;
 mod units;
+mod verbs;
 mod voice;
 
 use std::future::Future;

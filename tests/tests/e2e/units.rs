@@ -31,6 +31,7 @@ pub(crate) fn until(host: &Host, script: &str, services: &mut [Process]) -> Resu
 /// A mesh of one control node, and an installed host beside it.
 struct Pair {
     services: Vec<Process>,
+    signer: Option<Process>,
     first: Host,
     second: Host,
     day: u32,
@@ -47,7 +48,7 @@ impl Pair {
              meshctl init --mesh acme --host one,eu,192.0.2.1,control
              meshctl setup acme/one.host --no-start",
         )?;
-        let mut pair = Self { services: Vec::new(), first, second, day: 0 };
+        let mut pair = Self { services: Vec::new(), signer: None, first, second, day: 0 };
         pair.wake_on(0)?;
         Ok(pair)
     }
@@ -57,6 +58,10 @@ impl Pair {
         self.day = day;
         self.services.clear();
         self.services.push(Unit::shipped("control-plane")?.on_day(day).start(&self.first)?);
+        self.signer = None;
+        let mut signer = [Unit::shipped("control-signer")?.on_day(day).start(&self.first)?];
+        until(&self.first, "grep voxmesh-signer/socket /proc/net/unix", &mut signer)?;
+        self.signer = signer.into_iter().next();
         self.meshctl("pops")
     }
 
@@ -90,7 +95,7 @@ impl Pair {
 }
 
 fn outlasts_day_100(file: &str) -> String {
-    format!("openssl x509 -checkend {} -in /var/lib/voxmesh/{file}", 100 * 86_400)
+    format!("openssl x509 -checkend {} -in /var/lib/{file}", 100 * 86_400)
 }
 
 #[test]
@@ -103,28 +108,28 @@ fn joined_nodes_start_and_outlive_their_first_certificates() -> Result<()> {
         pair.start_second(unit)?;
     }
     pair.pop_follows()?;
-    until(&pair.second, "grep -r made-on-day-0 /var/lib/voxmesh/control", &mut pair.services)?;
+    until(&pair.second, "grep -r made-on-day-0 /var/lib/voxmesh-control", &mut pair.services)?;
     let status = std::fs::read_to_string(format!("/proc/{}/status", pair.services[1].pid()))?;
     for line in ["pop-node", "Umask:\t0027", "NoNewPrivs:\t1", "CapEff:\t0000000000000400"] {
         assert!(status.contains(line) && !status.contains("Uid:\t0"), "{status}");
     }
     // ExecReload ends none of them.
     pair.services.iter_mut().try_for_each(|service| service.signal(Signal::HUP))?;
-    pair.second.refused(&outlasts_day_100("pop/fra1.pem"))?;
+    pair.second.refused(&outlasts_day_100("voxmesh/pop/fra1.pem"))?;
     pair.meshctl("pops")?;
 
     pair.wake_on(61)?;
     pair.start_second("pop-node")?;
     pair.start_second("control-plane")?;
-    pair.renewed("pop/fra1.pem")?;
-    pair.renewed("control/control-2.pem")?;
-    until(&pair.first, &outlasts_day_100("control/control-1.pem"), &mut pair.services)?;
+    pair.renewed("voxmesh/pop/fra1.pem")?;
+    pair.renewed("voxmesh-control/control-2.pem")?;
+    until(&pair.first, &outlasts_day_100("voxmesh-control/control-1.pem"), &mut pair.services)?;
 
     pair.wake_on(95)?;
     pair.start_second("pop-node")?;
     pair.start_second("control-plane")?;
     pair.pop_follows()?;
-    until(&pair.second, "grep -r made-on-day-95 /var/lib/voxmesh/control", &mut pair.services)
+    until(&pair.second, "grep -r made-on-day-95 /var/lib/voxmesh-control", &mut pair.services)
 }
 
 #[test]
@@ -153,7 +158,7 @@ fn check_mends_a_machine_that_joined_below_etc() -> Result<()> {
     let said = pair.second.run(&format!("{fix}\n{CHECK_POP}"))?;
     assert!(!said.contains(".service"), "{said}");
     pair.start_second("pop-node")?;
-    pair.renewed("pop/fra1.pem")?;
+    pair.renewed("voxmesh/pop/fra1.pem")?;
     let said =
         pair.second.run(&format!("chown root /var/lib/voxmesh/pop/*.pem; {CHECK_POP} || :"))?;
     assert!(said.contains("chown -R voxmesh: /var/lib/voxmesh/pop/fra1.pem"), "{said}");
@@ -193,6 +198,39 @@ fn check_tests_a_change_beside_the_running_node_and_says_all() -> Result<()> {
 }
 
 #[test]
+fn a_node_that_shares_user_and_key_goes_on_and_is_separated_as_the_page_says() -> Result<()> {
+    let host = Host::alone()?;
+    // As 0.1.0 was installed: one user, and the keys beside the configuration.
+    host.run(
+        "make install
+         meshctl init --mesh acme --host one,eu,127.0.0.1,control
+         meshctl pki issue --ca acme --kind control --name 1 --region eu --out /etc/voxmesh
+         cp acme/ca.key /etc/voxmesh
+         chown voxmesh /etc/voxmesh/*.key",
+    )?;
+    let config = "[node]\nid = 1\nregion = 'eu'\nmesh = 'acme'\n\
+        data_dir = '/var/lib/voxmesh/control-1'\n[api]\nlisten = '127.0.0.1:7000'\n\
+        [[members]]\nid = 1\naddress = '127.0.0.1:7000'\nregion = 'eu'\n\
+        [tls]\nca = '/etc/voxmesh/ca.pem'\ncert = '/etc/voxmesh/control-1.pem'\n\
+        key = '/etc/voxmesh/control-1.key'\n[admin]\nlisten = '127.0.0.1:9090'\n\
+        [ca]\nkey = '/etc/voxmesh/ca.key'\nlisten = '127.0.0.1:7001'\n";
+    host.write("/etc/voxmesh/control-plane.toml", config)?;
+    host.run("chmod a+r /etc/voxmesh/*.toml /etc/voxmesh/*.pem")?;
+    let start = |unit| Unit::shipped(unit)?.start(&host);
+    let write = "meshctl roles bind service/kept viewer; meshctl pki renew";
+    until(&host, write, &mut [start("control-plane")?])?;
+
+    let page = include_str!("../../../docs/security.md");
+    let steps = page.split("```").find(|block| block.contains("systemctl stop control-plane"));
+    let steps = steps.and_then(|block| block.strip_prefix("sh")).context("no such commands")?;
+    host.run(&format!("systemctl() {{ :; }}{steps}"))?;
+    let read = "meshctl roles explain service/kept read trunks; meshctl pki renew";
+    until(&host, read, &mut [start("control-signer")?, start("control-plane")?])?;
+    assert_eq!(host.run("find /etc/voxmesh /var/lib/voxmesh-* -user voxmesh")?, "");
+    Ok(())
+}
+
+#[test]
 fn pki_renew_says_when_it_shortens() -> Result<()> {
     let pair = Pair::start()?;
     let said = pair.first.run("meshctl pki renew")?;
@@ -206,11 +244,13 @@ fn pki_renew_says_when_it_shortens() -> Result<()> {
 fn systemd_takes_the_units_and_never_gives_up_on_them() -> Result<()> {
     let host = Host::alone()?;
     host.run("make install")?;
-    for name in ["control-plane", "pop-node", "pop-announce"] {
+    for name in ["control-plane", "control-signer", "pop-node", "pop-announce"] {
         let unit = Unit::shipped(name)?;
         assert_eq!(unit.value("Unit", "StartLimitIntervalSec")?, "0");
         assert_eq!(unit.value("Service", "Restart")?, "always");
         assert!(unit.value("Service", "RestartSec")?.parse::<u32>()? > 1);
+        assert_eq!(unit.value("Service", "LimitCORE")?, "0");
+        assert_eq!(unit.value("Service", "ProtectSystem")?, "strict");
         // A key that it does not know, or that is in the wrong section, is only a warning.
         let said = host.run(&format!("systemd-analyze verify {name}.service"))?;
         assert!(!said.contains(name), "{said}");

@@ -1,13 +1,13 @@
 //! Form of roles and bindings.
 
-use proto::control::{Binding, Role};
+use proto::control::{Binding, Revocation, Role};
 use proto::id::PopId;
 use proto::raft::{CreateToken, RecordReads, RedeemToken};
 
 use super::{Check, bounded, label, text};
 use crate::access::VERBS;
 
-/// Patterns that a role fills in.
+/// A role fills these in where its patterns name them.
 const VARIABLES: [&str; 2] = ["{name}", "{tenant}"];
 
 pub(super) fn check_role_id(id: &str) -> Check {
@@ -71,9 +71,25 @@ pub(super) fn check_binding(binding: &Binding) -> Check {
     ))
 }
 
-/// Join tokens live between these.
+pub(super) fn check_revocation(revocation: &Revocation) -> Check {
+    let Revocation { principal, reason, .. } = revocation;
+    let (kind, name) = principal.split_once('/').unwrap_or_default();
+    if kind.parse::<proto::identity::Kind>().is_err() || PopId::new(name).is_err() {
+        return Err(format!(
+            "principal {principal:?} is not like operator/anna, service/portal, pop/fra1 or control/2"
+        ));
+    }
+    let certified = proto::identity::certified_name(name);
+    if kind == "pop" && certified != name {
+        return Err(format!(
+            "principal {principal:?} shows its POP's certificate: name pop/{certified}"
+        ));
+    }
+    text("reason", reason, 256)
+}
+
 const TTL_MS: std::ops::RangeInclusive<u64> = 60_000..=7 * 24 * 3_600_000;
-/// Readers of one gathering.
+/// One command records the reads of at most this many readers.
 const READS_MAX: usize = 256;
 
 pub(super) fn check_token(create: &CreateToken) -> Check {
@@ -109,6 +125,7 @@ pub(super) fn check_reads(reads: &RecordReads, principal: &str) -> Check {
     for read in &reads.reads {
         text("principal", &read.principal, 128)?;
         text("resource", &read.resource, 128)?;
+        text("action", &read.action, 64)?;
     }
     Ok(())
 }

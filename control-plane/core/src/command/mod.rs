@@ -5,7 +5,9 @@
 //! certificates), and whether it can be done (the state knows).
 
 mod access;
+mod apps;
 mod members;
+mod menu;
 mod numbers;
 mod route_policy;
 mod routing;
@@ -21,12 +23,12 @@ use proto::id::PopId;
 use proto::raft::command::Kind;
 use proto::raft::{Command, Reason, Rejected};
 
+pub use menu::check_menu;
 pub use numbers::{check_block, check_blocks};
 
-/// Largest encoded command.
+/// The limit applies to the encoded command.
 pub const COMMAND_BYTES_MAX: usize = 1024 * 1024;
 
-/// Most numbers in one import.
 pub const IMPORT_MAX: usize = 10_000;
 
 /// Most candidates of a route or number, POPs, sources and codecs of a trunk.
@@ -61,6 +63,12 @@ fn check(command: &Command) -> Check {
         Some(Kind::DeleteTrunk(id)) => routing::check_trunk_id(id),
         Some(Kind::PutRoute(route)) => routing::check_route(route),
         Some(Kind::DeleteRoute(id)) => routing::check_route_id(id),
+        Some(Kind::PutApp(app)) => apps::check_app(app),
+        Some(Kind::DeleteApp(id)) => label("app_id", id),
+        Some(Kind::CreateAppToken(token)) => apps::check_token(token),
+        Some(Kind::RevokeAppToken(id)) => label("token_id", id),
+        Some(Kind::PutDomain(domain)) => apps::check_domain(domain),
+        Some(Kind::DeleteDomain(id)) => label("domain_id", id),
         Some(Kind::PutPrices(list)) => list.check(),
         Some(Kind::DeletePrices(key)) => routing::check_trunk_id(&key.trunk_id),
         Some(Kind::PutRole(role)) => access::check_role(role),
@@ -71,6 +79,9 @@ fn check(command: &Command) -> Check {
         Some(Kind::FoundMembers(_)) => Err("this command is internal".into()),
         Some(Kind::CreateToken(create)) => access::check_token(create),
         Some(Kind::RedeemToken(redeem)) => access::check_redeem(redeem, &command.principal),
+        Some(Kind::Revoke(revocation)) => access::check_revocation(revocation),
+        Some(Kind::RemovePop(pop_id)) => check_pop_id(pop_id),
+        Some(Kind::NameFirstAdmin(name)) => label("first_admin", name),
         Some(Kind::RevokeToken(id)) => text("token_id", id, 64),
         Some(Kind::RecordReads(reads)) => access::check_reads(reads, &command.principal),
         Some(
@@ -87,11 +98,17 @@ fn check_pop_id(id: &str) -> Check {
 
 fn check_pop(pop: &Pop, principal: &str) -> Check {
     check_pop_id(&pop.pop_id)?;
-    if principal.strip_prefix("pop/").is_some_and(|own| own != pop.pop_id) {
+    if principal
+        .strip_prefix("pop/")
+        .is_some_and(|own| own != pop.pop_id && own != pop.registrant())
+    {
         return Err(format!("{principal} may not register as pop/{}", pop.pop_id));
     }
     label("region", &pop.region)?;
     overlay_addresses(&pop.overlay_address)?;
+    if pop.runs_apps && !pop.sip_addresses.is_empty() {
+        return Err("sip_addresses must be empty with runs_apps".into());
+    }
     bounded("sip_addresses", pop.sip_addresses.len())?;
     for text in &pop.sip_addresses {
         let rest =
@@ -162,6 +179,20 @@ fn overlay_addresses(value: &str) -> Check {
     value.split(',').try_for_each(|one| address("overlay_address", one))
 }
 
+/// A URL of HTTP, without a password: whoever may list it would read that.
+fn web_address(name: &str, value: &str) -> Check {
+    let rest = value.strip_prefix("https://").or_else(|| value.strip_prefix("http://"));
+    let authority = rest.and_then(|rest| rest.split(['/', '?']).next()).unwrap_or_default();
+    let has_host =
+        address(name, authority).or_else(|_| address(name, &format!("{authority}:80"))).is_ok();
+    if !has_host || value.contains(' ') {
+        return Err(format!(
+            "{name} must be like https://example.com/voice, without blanks or a password"
+        ));
+    }
+    text(name, value, 1024)
+}
+
 /// An IP address or a DNS name (RFC 1123 §2.1).
 fn host(name: &str, value: &str) -> Check {
     if value.parse::<IpAddr>().is_ok() {
@@ -218,7 +249,7 @@ mod tests {
     }
 
     fn candidate(trunk_id: &str) -> RouteCandidate {
-        RouteCandidate { trunk_id: trunk_id.into(), priority: 1, weight: 1 }
+        RouteCandidate { trunk_id: trunk_id.into(), priority: 1, weight: 1, ..<_>::default() }
     }
 
     #[test]

@@ -15,10 +15,8 @@ use crate::access::{ADMIN, Policy, is_bootstrap, is_built_in};
 
 /// Most roles of a mesh, those that come with the software included.
 pub(crate) const ROLES_MAX: usize = 1_000;
-/// Most bindings of a mesh.
 pub(crate) const BINDINGS_MAX: usize = 10_000;
 
-/// A binding as it is stored.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct BindingRecord {
     #[prost(message, optional, tag = "1")]
@@ -45,9 +43,22 @@ impl Record for Role {
 }
 
 impl<S: Store> State<S> {
-    /// All roles and bindings in force.
     pub fn policy(&self) -> &Arc<Policy> {
         &self.index.policy
+    }
+
+    /// Whether all operators are administrators only because nobody has ever said otherwise.
+    pub fn lacks_first_admin(&self) -> bool {
+        let record = BindingRecord { binding: Some(admin("*")), removed: false };
+        !self.tables.contains::<BindingRecord>(&record.name())
+    }
+
+    pub(super) fn name_first_admin(&mut self, name: &str, step: &mut Step) -> Answer {
+        if !self.lacks_first_admin() {
+            return refuse(Reason::AlreadyExists, "the administrators are named already");
+        }
+        self.bind(&admin(name), step)?;
+        self.unbind(&admin("*"), step)
     }
 
     pub(super) fn put_role(&mut self, role: &Role, step: &mut Step) -> Answer {
@@ -128,6 +139,14 @@ impl<S: Store> State<S> {
     }
 }
 
+fn admin(operator: &str) -> Binding {
+    Binding {
+        principal: format!("operator/{operator}"),
+        role_id: ADMIN.into(),
+        ..Binding::default()
+    }
+}
+
 impl super::Index {
     pub(super) fn load_role(&mut self, role: &Role) {
         Arc::make_mut(&mut self.policy).put_role(role);
@@ -191,6 +210,19 @@ mod tests {
         assert!(copy.policy().check("pop/fra1", "register", "pops/fra1").is_none());
         assert_eq!(reason(apply(&mut s, "7", Kind::Unbind(binding("service/a", "german")))), None);
         assert_eq!(reason(apply(&mut s, "8", Kind::DeleteRole("german".into()))), None);
+    }
+
+    #[test]
+    fn the_first_administrator_is_named_once() {
+        let mut s = State::bootstrap(&[1]);
+        let why = s.policy().check("operator/bob", "read", "trunks").unwrap().to_string();
+        assert!(why.contains("meshctl roles unbind"), "{why}");
+        assert_eq!(reason(apply(&mut s, "1", Kind::NameFirstAdmin("anna".into()))), None);
+        assert!(s.policy().check("operator/bob", "read", "trunks").is_none());
+        assert!(s.policy().is_unlimited("operator/anna", "grant"));
+        apply(&mut s, "2", Kind::Bind(admin("*")));
+        let again = apply(&mut s, "3", Kind::NameFirstAdmin("bob".into()));
+        assert_eq!(reason(again), Some(Reason::AlreadyExists));
     }
 
     #[test]

@@ -13,8 +13,11 @@
 
 mod access;
 mod anew;
+mod apps;
 pub mod audit;
 mod compliance;
+mod grants;
+mod group_id;
 mod hash;
 mod headline;
 pub mod limits;
@@ -28,6 +31,7 @@ mod read;
 mod rehearse;
 mod requests;
 mod reservations;
+mod revocations;
 mod rivals;
 mod routes;
 pub mod store;
@@ -41,14 +45,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
+use proto::control::{App, AppToken, Domain, TenantGrants, change, resource_key};
 use proto::control::{
     AuditRow, Change, ClusterMember, ComplianceRecord, Event, NumberPolicy, Pop, PriceList,
-    PriceListSummary, Requirement, Resource, ResourceKey, Role, Route, Token, Trunk,
+    PriceListSummary, Requirement, Resource, ResourceKey, Revocation, Role, Route, Token, Trunk,
 };
-use proto::control::{change, resource_key};
 use proto::raft::command::Kind;
 use proto::raft::{Command, Done, Outcome, Reason, Rejected, outcome};
 
+pub use group_id::GroupId;
 pub use headline::Headline;
 pub(crate) use members::changes_conf;
 pub use members::{Conf, MEMBERS_MAX, VOTERS_MAX};
@@ -60,7 +65,6 @@ pub use tables::{TableChange, TableError};
 pub use trunks::{hide_passwords, keep_passwords};
 
 use crate::access::Policy;
-use crate::group::GroupId;
 
 use access::BindingRecord;
 use numbers::index::NumberIndex;
@@ -76,12 +80,9 @@ use tenants::TenantRecord;
 /// Most expiries one command carries out. More wait for the next command.
 const EXPIRIES_PER_COMMAND: usize = 1_000;
 
-/// What applying one command did.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Applied {
-    /// For the proposer.
     pub outcome: Outcome,
-    /// For storage.
     pub changes: Vec<TableChange>,
     /// For watchers, when a resource changed. May be empty of changes: numbers that are not
     /// ACTIVE count as changed, but are not shown.
@@ -101,13 +102,13 @@ pub struct State<S = Memory> {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Index {
     numbers: NumberIndex,
-    /// By log time.
+    /// Entries sort by log time.
     expiries: BTreeSet<(u64, Expiry)>,
-    /// Principal → request ids remembered.
+    /// Counts the request ids that are remembered of each principal.
     requests: BTreeMap<String, u64>,
-    /// Trunk → routes and numbers that leave through it.
+    /// Trunk or `app/NAME` → routes and numbers that lead to it.
     trunk_uses: BTreeMap<String, u64>,
-    /// Tenant → compliance records.
+    /// Counts the compliance records of each tenant.
     compliance_owners: BTreeMap<String, u64>,
     compliance_records: u64,
     port_orders: u64,
@@ -115,7 +116,6 @@ pub(crate) struct Index {
     trunks: usize,
     routes: usize,
     rivals: rivals::Rivals,
-    /// By their names in the table.
     prices: BTreeMap<String, PriceListSummary>,
     /// Shared with the API, which asks it for each request.
     policy: Arc<Policy>,
@@ -123,34 +123,28 @@ pub(crate) struct Index {
     chain: audit::Chain,
 }
 
-/// What ends at its time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Expiry {
-    /// Rest or deadline of this number.
+    /// The rest or the deadline of this number ends.
     Number(u64),
     /// The wait for the agreed date of this port order.
     Port(u64),
-    /// What is held by this reservation.
     Reservation(u64),
-    /// Record of this name.
     Request(RequestName),
-    /// Token of this id.
     Token(u64),
 }
 
-/// What a command comes to.
 pub(crate) type Answer = Result<outcome::Kind, Rejected>;
 
-/// Whether a command is carried out.
+/// A command is carried out at most once.
 enum Once {
     First,
-    /// Not at all.
     Refused(Rejected),
-    /// It was, and came to this.
+    /// The command was carried out before, with this outcome.
     Repeated(Box<Outcome>),
 }
 
-/// Resource changes of one command.
+/// A step gathers the resources that one command changes.
 #[derive(Debug, Default)]
 pub(crate) struct Step {
     changes: Vec<Change>,
@@ -183,7 +177,6 @@ impl State {
         Self::bootstrap_in(Memory::default(), GroupId::ROOT, voters)
     }
 
-    /// From stored tables or a snapshot.
     pub fn from_tables(
         entries: impl IntoIterator<Item = (Vec<u8>, Bytes)>,
     ) -> Result<Self, TableError> {
@@ -203,7 +196,7 @@ impl<S: Store> State<S> {
         state
     }
 
-    /// [`State::from_tables`] in an empty store.
+    /// Works as [`State::from_tables`] does; the store must be empty.
     pub fn from_tables_in(
         store: S,
         entries: impl IntoIterator<Item = (Vec<u8>, Bytes)>,
@@ -213,13 +206,13 @@ impl<S: Store> State<S> {
         Ok(Self { tables, index })
     }
 
-    /// Applies one command of the log.
     pub fn apply(&mut self, log_time_ms: u64, command: &Command) -> Applied {
         let now_ms = log_time_ms.max(self.log_time_ms());
         self.tables.put_meta_u64(Meta::LogTime, now_ms);
         let mut step = Step::default();
         self.expire(now_ms, &mut step);
         let expired = Some(self.tables.take_digests()).filter(|_| step.changed);
+        let policy = Arc::clone(&self.index.policy);
         let answer = match self.once(command, now_ms) {
             Once::First => self.execute(command, now_ms, &mut step),
             Once::Refused(rejected) => Err(rejected),
@@ -230,6 +223,9 @@ impl<S: Store> State<S> {
                 return Applied { outcome: worded(*outcome), changes, event, repeated: true };
             }
         };
+        if step.changed && !Arc::ptr_eq(&policy, &self.index.policy) {
+            self.show_changed_rights(&policy, &mut step);
+        }
         let event = self.commit(step);
         let kind = answer.unwrap_or_else(outcome::Kind::Rejected);
         let outcome = Outcome { revision: self.revision().0, kind: Some(kind) };
@@ -307,6 +303,12 @@ impl<S: Store> State<S> {
             Some(Kind::DeleteRoute(route_id)) => self.delete_route(route_id, step),
             Some(Kind::PutPrices(list)) => self.put_prices(list, now_ms, step),
             Some(Kind::DeletePrices(key)) => self.delete_prices(key, step),
+            Some(Kind::PutApp(app)) => self.put_app(app, step),
+            Some(Kind::DeleteApp(app_id)) => self.delete_app(app_id, step),
+            Some(Kind::CreateAppToken(token)) => self.create_app_token(token, step),
+            Some(Kind::RevokeAppToken(token_id)) => self.revoke_app_token(token_id, step),
+            Some(Kind::PutDomain(domain)) => self.put_domain(domain, step),
+            Some(Kind::DeleteDomain(domain_id)) => self.delete_domain(domain_id, step),
             Some(Kind::PutRole(role)) => self.put_role(role, step),
             Some(Kind::DeleteRole(role_id)) => self.delete_role(role_id, step),
             Some(Kind::Bind(binding)) => self.bind(binding, step),
@@ -318,6 +320,9 @@ impl<S: Store> State<S> {
                 self.create_token(create, &command.principal, now_ms, step)
             }
             Some(Kind::RedeemToken(redeem)) => self.redeem_token(redeem, now_ms, step),
+            Some(Kind::Revoke(asked)) => self.revoke(asked, &command.principal, step),
+            Some(Kind::RemovePop(pop_id)) => self.remove_pop(pop_id, &command.principal, step),
+            Some(Kind::NameFirstAdmin(name)) => self.name_first_admin(name, step),
             Some(Kind::RevokeToken(token_id)) => self.revoke_token(token_id, step),
             // Only audited.
             Some(Kind::RecordReads(_)) => Ok(outcome::Kind::Done(Done {})),
@@ -329,7 +334,6 @@ impl<S: Store> State<S> {
         }
     }
 
-    /// Numbers, tenants, porting, compliance.
     fn execute_number(&mut self, kind: &Kind, now_ms: u64, step: &mut Step) -> Answer {
         match kind {
             Kind::ImportNumbers(import) => self.import_numbers(import, now_ms, step),
@@ -414,7 +418,6 @@ impl<S: Store> State<S> {
 }
 
 impl Index {
-    /// From the tables alone.
     fn load<S: Store>(tables: &Tables<S>) -> Result<Self, TableError> {
         let mut index = Self::default();
         let mut due = Vec::new();
@@ -438,6 +441,10 @@ impl Index {
             // See `load_numbers`.
             BlockRecord::BYTE | NumberRecord::BYTE | ShelfRecord::BYTE | TenantRecord::BYTE => {}
             ComplianceRecord::TABLE => self.add_compliance_record(&record(name, value)?),
+            App::TABLE => drop(record::<App>(name, value)?),
+            AppToken::TABLE => drop(record::<AppToken>(name, value)?),
+            Domain::TABLE => drop(record::<Domain>(name, value)?),
+            TenantGrants::TABLE => drop(record::<TenantGrants>(name, value)?),
             NumberPolicy::TABLE => drop(record::<NumberPolicy>(name, value)?),
             Requirement::TABLE => drop(record::<Requirement>(name, value)?),
             PortRecord::BYTE => {
@@ -459,6 +466,7 @@ impl Index {
             }
             PriceList::TABLE => self.add_prices(&record(name, value)?),
             Token::TABLE => due.push(self.count_token(&record(name, value)?)?),
+            Revocation::TABLE => self.add_revocation(&record(name, value)?),
             Role::TABLE => self.load_role(&record(name, value)?),
             BindingRecord::TABLE => self.load_binding(&record(name, value)?),
             RequestRecord::BYTE => {
@@ -494,7 +502,7 @@ fn refuse(reason: Reason, message: impl Into<String>) -> Answer {
     Err(rejected(reason, message))
 }
 
-/// As it is stored.
+/// Outcomes are stored without their words.
 fn wordless(outcome: &Outcome) -> Outcome {
     let mut outcome = outcome.clone();
     if let Some(outcome::Kind::Rejected(rejected)) = &mut outcome.kind {
@@ -503,7 +511,7 @@ fn wordless(outcome: &Outcome) -> Outcome {
     outcome
 }
 
-/// A stored outcome for people.
+/// Gives a stored outcome words for people.
 fn worded(mut outcome: Outcome) -> Outcome {
     if let Some(outcome::Kind::Rejected(rejected)) = &mut outcome.kind {
         let reason = rejected.reason().as_str_name();

@@ -5,21 +5,30 @@ use proto::raft::{Done, Reason, RecordPops, SteerPop, outcome};
 
 use super::{Answer, State, Step, Store, refuse};
 
-/// Most POPs of a mesh.
 pub(crate) const POPS_MAX: usize = 10_000;
+
+/// As watchers see it. Older POPs do not know the kind of application nodes, and pass them over.
+pub(super) fn shown(pop: Pop) -> resource::Kind {
+    if pop.runs_apps { resource::Kind::AppNode(pop) } else { resource::Kind::Pop(pop) }
+}
 
 impl<S: Store> State<S> {
     /// Enters or renews a POP. Its epoch grows, so that peers refuse a process of before.
     pub(super) fn register_pop(&mut self, pop: &Pop, step: &mut Step) -> Answer {
         let known = self.tables.get::<Pop>(&pop.pop_id);
         let epoch = match &known {
+            Some(known) if known.runs_apps != pop.runs_apps => {
+                let message =
+                    format!("a POP and an application node cannot both be named {}", pop.pop_id);
+                return refuse(Reason::AlreadyExists, message);
+            }
             Some(known) => known.epoch.saturating_add(1),
             None if self.index.pops >= POPS_MAX => {
                 return refuse(Reason::Limit, format!("there are {POPS_MAX} POPs already"));
             }
             None => {
                 self.index.pops += 1;
-                1
+                self.last_epoch(&pop.pop_id).saturating_add(1)
             }
         };
         // What operators said of it stays; a new epoch is a new life.
@@ -27,7 +36,7 @@ impl<S: Store> State<S> {
         let (expired, fenced) = (false, false);
         let pop = Pop { epoch, expired, fenced, cordoned, draining, ..pop.clone() };
         self.tables.put(&pop);
-        step.put(Resource { kind: Some(resource::Kind::Pop(pop.clone())) });
+        step.put(Resource { kind: Some(shown(pop.clone())) });
         Ok(outcome::Kind::Pop(pop))
     }
 
@@ -40,7 +49,7 @@ impl<S: Store> State<S> {
         let pop = Pop { cordoned: steer.cordoned || draining, draining, ..known.clone() };
         if pop != known {
             self.tables.put(&pop);
-            step.put(Resource { kind: Some(resource::Kind::Pop(pop.clone())) });
+            step.put(Resource { kind: Some(shown(pop.clone())) });
         }
         Ok(outcome::Kind::Pop(pop))
     }
@@ -63,7 +72,7 @@ impl<S: Store> State<S> {
             changed.push(pop);
         }
         for pop in changed {
-            step.put(Resource { kind: Some(resource::Kind::Pop(pop)) });
+            step.put(Resource { kind: Some(shown(pop)) });
         }
         Ok(outcome::Kind::Done(Done {}))
     }

@@ -5,11 +5,11 @@ use proto::id::Revision;
 
 use sha2::{Digest, Sha256};
 
+use super::GroupId;
 use super::numbers::key::HIGHEST;
 use super::numbers::record::takes_calls;
 use super::tables::Meta;
 use super::{State, Store};
-use crate::group::GroupId;
 
 impl<S: Store> State<S> {
     /// Position in the history of resource changes.
@@ -32,47 +32,48 @@ impl<S: Store> State<S> {
         self.tables.meta(Meta::Cluster, |id| String::from_utf8_lossy(id).into_owned())
     }
 
-    /// Who votes.
     pub fn voters(&self) -> Vec<u64> {
         self.conf().voters
     }
 
-    /// A POP.
+    /// A POP or an application node.
     pub fn pop(&self, pop_id: &str) -> Option<Pop> {
         self.tables.get(pop_id)
     }
 
-    /// All POPs, by id.
     pub fn pops(&self) -> impl Iterator<Item = Pop> + '_ {
+        self.pops_and_app_nodes().filter(|pop| !pop.runs_apps)
+    }
+
+    /// All that register and send heartbeats, by id.
+    pub fn pops_and_app_nodes(&self) -> impl Iterator<Item = Pop> + '_ {
         self.tables.scan(None)
     }
 
-    /// A trunk.
     pub fn trunk(&self, trunk_id: &str) -> Option<Trunk> {
         self.tables.get(trunk_id)
     }
 
-    /// All trunks, by id.
     pub fn trunks(&self) -> impl Iterator<Item = Trunk> + '_ {
         self.tables.scan(None)
     }
 
-    /// A route.
     pub fn route(&self, route_id: &str) -> Option<Route> {
         self.tables.get(route_id)
     }
 
-    /// All routes, by id.
     pub fn routes(&self) -> impl Iterator<Item = Route> + '_ {
         self.tables.scan(None)
     }
 
-    /// Every resource that watchers see: POPs, trunks, routes, prices, numbers that take calls.
+    /// Every resource that watchers see: POPs, trunks, routes, prices, programs, numbers that take calls.
     pub fn resources(&self) -> impl Iterator<Item = Resource> + '_ {
-        let pops = self.pops().map(resource::Kind::Pop);
+        let pops = self.pops_and_app_nodes().map(super::pops::shown);
+        let pops = pops.chain(self.revocations().map(resource::Kind::Revocation));
         let trunks = self.trunks().map(resource::Kind::Trunk);
         let routes = self.routes().map(resource::Kind::Route);
         let routes = routes.chain(self.tables.scan(None).map(resource::Kind::PriceList));
+        let routes = routes.chain(self.program_resources());
         let numbers = self.touched_in(1, HIGHEST);
         let numbers = numbers.filter(|(_, record)| takes_calls(record.state()));
         let numbers = numbers.filter_map(|(number, record)| {
@@ -98,12 +99,10 @@ impl<S: Store> State<S> {
         self.tables.entries()
     }
 
-    /// What keeps the records.
     pub fn store(&self) -> &S {
         self.tables.store()
     }
 
-    /// How many entries the tables have.
     pub fn entry_count(&self) -> usize {
         self.tables.len()
     }

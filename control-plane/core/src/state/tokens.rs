@@ -3,13 +3,12 @@
 //! Only the hash of the secret is here. A token that was used answers the same key again, because
 //! the first answer may have got lost on its way; any other key is refused.
 
-use proto::control::Token;
+use proto::control::{Revocation, Token};
 use proto::raft::{CreateToken, Done, Reason, RedeemToken, outcome};
 
 use super::tables::Record;
 use super::{Answer, Expiry, State, Step, Store, refuse};
 
-/// Most tokens remembered.
 pub(crate) const TOKENS_MAX: usize = 10_000;
 /// How long a token is remembered after it expired, so that its late user hears why.
 const REMEMBERED_MS: u64 = 7 * 24 * 3_600_000;
@@ -32,12 +31,11 @@ pub(super) fn name(id: u64) -> String {
 }
 
 impl<S: Store> State<S> {
-    /// A token, its secret's hash included.
+    /// The token includes the hash of its secret.
     pub fn token(&self, token_id: &str) -> Option<Token> {
         self.tables.get(token_id)
     }
 
-    /// All tokens by id.
     pub fn tokens(&self) -> impl Iterator<Item = Token> + '_ {
         self.tables.scan(None)
     }
@@ -90,6 +88,13 @@ impl<S: Store> State<S> {
         }
         if token.used_ms > 0 && token.key_sha256 != redeem.key_sha256 {
             return refuse(Reason::Fenced, "this token was used already: have a new one made");
+        }
+        if token.replace && token.used_ms == 0 {
+            let (principal, reason) = (format!("{}/{}", token.kind, token.name), "replaced".into());
+            let revocation = Revocation { principal, reason, ..Revocation::default() };
+            self.revoke(&revocation, &token.created_by, step)?;
+            // That forgot all tokens for the name, and this one stays.
+            self.index.add_token(&token);
         }
         let used = Token { used_ms: now_ms, key_sha256: redeem.key_sha256.clone(), ..token };
         self.tables.put(&used);

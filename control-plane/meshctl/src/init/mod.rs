@@ -22,7 +22,7 @@ use crate::setup::{HostFile, Node};
 use crate::table::Printer;
 use hosts::{Host, label};
 
-/// Control nodes that get the authority's key: with two, renewals go on when one is lost.
+/// Hosts whose signer gets the authority's key: with two, renewals go on when one is lost.
 const ISSUERS: usize = 2;
 
 #[derive(Args)]
@@ -34,7 +34,7 @@ pub(crate) struct Init {
     /// unless ROLE is control or pop [default: ask]
     #[arg(long = "host", value_name = "NAME,REGION,ADDRESS[,ROLE]")]
     hosts: Vec<Host>,
-    /// Your name, for your certificate and the audit log
+    /// Your name: you become the first administrator
     #[arg(long, default_value = "admin", value_name = "NAME", value_parser = label)]
     operator: String,
     /// A new directory for the authority and the hosts' files [default: the name of the mesh]
@@ -47,6 +47,7 @@ struct Plan {
     mesh: String,
     out: PathBuf,
     ca: String,
+    admin: String,
     members: Vec<Member>,
     issuers: Vec<IpAddr>,
 }
@@ -63,7 +64,7 @@ pub(crate) fn run(init: Init, printer: &Printer) -> Result<()> {
     let hosts = if init.hosts.is_empty() { hosts::ask_all()? } else { init.hosts };
     hosts::check(&hosts)?;
 
-    let plan = Plan::begin(mesh, out, &hosts)?;
+    let plan = Plan::begin(mesh, out, init.operator.clone(), &hosts)?;
     let usual = default_config().filter(|path| !path.exists());
     let config = usual.clone().unwrap_or_else(|| plan.out.join("meshctl.toml"));
     plan.write_operator(&init.operator, &config)?;
@@ -90,7 +91,7 @@ pub(crate) fn run(init: Init, printer: &Printer) -> Result<()> {
 
 impl Plan {
     /// Makes the authority, and numbers the control nodes in the order of `hosts`.
-    fn begin(mesh: String, out: PathBuf, hosts: &[Host]) -> Result<Self> {
+    fn begin(mesh: String, out: PathBuf, admin: String, hosts: &[Host]) -> Result<Self> {
         // People run this inside a checkout, and keys must not be committed by accident.
         write(&out.join(".gitignore"), "*\n")?;
         let ca = fs::read_to_string(pki::init(&mesh, &out)?)?;
@@ -102,7 +103,7 @@ impl Plan {
             region: host.region.clone(),
             ..Member::default()
         });
-        Ok(Self { mesh, out, ca, members: members.collect(), issuers })
+        Ok(Self { mesh, out, ca, admin, members: members.collect(), issuers })
     }
 
     fn write_host(&self, host: &Host) -> Result<PathBuf> {
@@ -124,12 +125,14 @@ impl Plan {
         let identity = Identity::new(&self.mesh, &host.region, service.kind(), name)?;
         let layout = Layout::new(service, None);
         let mut config = match service {
-            Service::Control => first::founder(&layout, &identity, host.address, &self.members),
+            Service::Control => {
+                first::founder(&layout, &identity, host.address, &self.members, &self.admin)
+            }
             Service::Pop => first::pop(&layout, &identity, host.address, &self.near(host)),
         };
         let mut ca_key = None;
         if service == Service::Control && self.issuers.contains(&host.address) {
-            config += &first::authority(&layout, host.address, &self.issuers);
+            config += &first::authority(host.address, &self.issuers);
             ca_key = Some(fs::read_to_string(self.out.join("ca.key"))?);
         }
         let pem = pki::issue_text(&self.out, &identity, CA_DAYS)?;

@@ -1,19 +1,21 @@
 //! The table: each RPC and what it takes. A new RPC gets a line here, or nobody can call it.
 
+mod resources;
+
 use std::any::Any;
-use std::collections::BTreeSet;
 
 use proto::control as c;
 use proto::control::allocate_number_request::Which;
-use proto::e164::E164;
 
+use self::resources::{
+    app, app_token, binding, blocks, countries, in_country, number, of_tenant, pick, pool, record,
+    reservation, reviewed, rules, shelf, tenant, with_tenant,
+};
 use super::Needs::{self, ControlNode, Fixed, Named, Nothing, Own};
 
-/// One RPC.
 pub struct Row {
     /// As gRPC's `:path` has it, without the leading "/voxmesh.".
     pub rpc: &'static str,
-    /// What it takes.
     pub needs: Needs,
 }
 
@@ -52,8 +54,58 @@ static TABLE: &[Row] = &[
             }),
         ),
     ),
+    line(
+        "control.v1.Access/RemovePop",
+        Named(
+            "grant",
+            of!(c::RemovePopRequest, |m| vec![format!("certificates/pop/{}", m.pop_id)]),
+        ),
+    ),
+    line(
+        "control.v1.Access/Revoke",
+        Named("grant", of!(c::RevokeRequest, |m| vec![format!("certificates/{}", m.principal)])),
+    ),
     line("control.v1.Access/Unbind", Named("grant", of!(c::BindRequest, |m| binding(m)))),
     line("control.v1.Admin/Status", Fixed("read", "cluster/status")),
+    line(
+        "control.v1.Apps/CreateToken",
+        Named(
+            "grant",
+            of!(c::CreateAppTokenRequest, |m| m.token.iter().flat_map(app_token).collect()),
+        ),
+    ),
+    line(
+        "control.v1.Apps/Delete",
+        Named("delete", of!(c::DeleteAppRequest, |m| vec![format!("apps/{}", m.app_id)])),
+    ),
+    line(
+        "control.v1.Apps/DeleteDomain",
+        Named("delete", of!(c::DeleteDomainRequest, |m| vec![format!("domains/{}", m.domain_id)])),
+    ),
+    line(
+        "control.v1.Apps/Get",
+        Named("read", of!(c::GetAppRequest, |m| vec![format!("apps/{}", m.app_id)])),
+    ),
+    line("control.v1.Apps/List", Fixed("read", "apps")),
+    line("control.v1.Apps/ListDomains", Fixed("read", "domains")),
+    line(
+        "control.v1.Apps/Put",
+        Named("write", of!(c::PutAppRequest, |m| m.app.iter().flat_map(app).collect())),
+    ),
+    line(
+        "control.v1.Apps/PutDomain",
+        Named(
+            "write",
+            of!(c::PutDomainRequest, |m| {
+                vec![format!("domains/{}", m.domain.as_ref().map_or("", |d| &d.domain_id))]
+            }),
+        ),
+    ),
+    line(
+        "control.v1.Apps/RevokeToken",
+        Named("grant", of!(c::RevokeAppTokenRequest, |m| vec![format!("tokens/{}", m.token_id)])),
+    ),
+    line("control.v1.Audit/Erase", Fixed("delete", "people/records")),
     line("control.v1.Audit/List", Fixed("read", "audit/rows")),
     line("control.v1.Cluster/Backup", Fixed("operate", "cluster/tables")),
     line("control.v1.Cluster/ChangeMembers", Fixed("operate", "cluster/members")),
@@ -327,7 +379,7 @@ static TABLE: &[Row] = &[
         Named(
             "register",
             of!(c::RegisterPopRequest, |m| {
-                vec![format!("pops/{}", m.pop.as_ref().map_or("", |pop| &pop.pop_id))]
+                vec![format!("pops/{}", m.pop.as_ref().map_or("", c::Pop::registrant))]
             }),
         ),
     ),
@@ -461,107 +513,6 @@ static TABLE: &[Row] = &[
     line("raft.v1.Peer/Stream", ControlNode),
     line("raft.v1.Peer/Vouch", ControlNode),
 ];
-
-fn binding(request: &c::BindRequest) -> Vec<String> {
-    let binding = request.binding.as_ref();
-    vec![
-        format!("bindings/{}", binding.map_or("", |b| &b.principal)),
-        format!("roles/{}", binding.map_or("", |b| &b.role_id)),
-    ]
-}
-
-/// Warnings name others of its kind.
-fn reviewed(request: &c::ReviewRequest) -> Vec<String> {
-    let is_route = matches!(request.subject, Some(c::review_request::Subject::Route(_)));
-    vec![if is_route { "routes" } else { "trunks" }.into()]
-}
-
-fn tenant(id: &str) -> String {
-    format!("tenants/{id}")
-}
-
-fn with_tenant(id: &str, mut resources: Vec<String>) -> Vec<String> {
-    resources.insert(0, tenant(id));
-    resources
-}
-
-/// Something of one tenant; without one, of all of them.
-fn of_tenant(id: &str, what: &str) -> String {
-    if id.is_empty() { what.into() } else { format!("tenants/{id}/{what}") }
-}
-
-fn pool(name: &str) -> String {
-    format!("pools/{name}")
-}
-
-fn reservation(id: &str) -> String {
-    format!("numbers/reservations/{id}")
-}
-
-fn record(id: &str) -> String {
-    format!("compliance/records/{id}")
-}
-
-/// What a country asks for.
-fn rules(country: &str) -> Vec<String> {
-    let country = country.to_ascii_lowercase();
-    vec![if country.is_empty() {
-        "compliance/rules".into()
-    } else {
-        format!("compliance/rules/{country}")
-    }]
-}
-
-/// The numbers that are named; else where they would come from.
-fn pick(pick: Option<&c::NumberPick>) -> Vec<String> {
-    match pick {
-        Some(pick) if !pick.e164.is_empty() => pick.e164.iter().map(|e| number(e)).collect(),
-        Some(pick) => vec![shelf(pick.shelf.as_ref())],
-        None => vec![shelf(None)],
-    }
-}
-
-/// The narrowest of pool and country; without either, all numbers.
-fn shelf(shelf: Option<&c::Shelf>) -> String {
-    match shelf {
-        Some(shelf) if !shelf.pool.is_empty() => pool(&shelf.pool),
-        Some(shelf) => in_country(&shelf.country),
-        None => in_country(""),
-    }
-}
-
-/// Of the schema, where services of no country are "001".
-fn in_country(country: &str) -> String {
-    match country {
-        "" => "numbers".into(),
-        "001" => "numbers/world".into(),
-        country => format!("numbers/{}", country.to_ascii_lowercase()),
-    }
-}
-
-/// Their countries and pools.
-fn blocks(blocks: &[c::Block]) -> Vec<String> {
-    let mut resources = countries(blocks.iter().map(|block| &block.first));
-    let shelves = blocks.iter().filter_map(|block| block.shelf.as_ref());
-    resources.extend(shelves.map(|shelf| pool(&shelf.pool)));
-    resources.sort_unstable();
-    resources.dedup();
-    resources
-}
-
-fn countries<'a>(numbers: impl Iterator<Item = &'a String>) -> Vec<String> {
-    let found: BTreeSet<String> = numbers.map(|e164| country(e164)).collect();
-    found.into_iter().map(|country| format!("numbers/{country}")).collect()
-}
-
-fn number(e164: &str) -> String {
-    format!("numbers/{}/{}", country(e164), e164.trim_start_matches('+'))
-}
-
-/// What is no number is refused by the handler; nobody has rights on "unknown" but on all.
-fn country(e164: &str) -> String {
-    E164::parse(e164).map_or_else(|_| "unknown".into(), |e164| e164.country())
-}
 
 #[cfg(test)]
 mod tests;

@@ -7,6 +7,7 @@ mod test_call;
 mod tls;
 
 use control_core::replica::Replica;
+use control_core::secrets;
 use control_core::state::{hide_passwords, keep_passwords};
 use prost::Message as _;
 use proto::control::review_request::Subject;
@@ -34,8 +35,9 @@ const PROFILES_LEVEL: u32 = 7;
 impl Routing for Api {
     async fn put_trunk(&self, request: Request<PutTrunkRequest>) -> Answer<WriteResponse> {
         answer("Routing.PutTrunk", async {
+            let reveals = may_reveal(request.extensions());
             let (caller, request) = authorise(request)?;
-            let kind = self.trunk_command(request.trunk, None).await?;
+            let kind = self.trunk_command(request.trunk, None, reveals).await?;
             self.write(&caller, request.options, kind).await
         })
         .await
@@ -43,8 +45,9 @@ impl Routing for Api {
 
     async fn update_trunk(&self, request: Request<UpdateTrunkRequest>) -> Answer<WriteResponse> {
         answer("Routing.UpdateTrunk", async {
+            let reveals = may_reveal(request.extensions());
             let (caller, request) = authorise(request)?;
-            let kind = self.trunk_command(request.trunk, request.previous).await?;
+            let kind = self.trunk_command(request.trunk, request.previous, reveals).await?;
             self.write(&caller, request.options, kind).await
         })
         .await
@@ -61,7 +64,7 @@ impl Routing for Api {
 
     async fn list_trunks(&self, request: Request<ListRequest>) -> Answer<ListTrunksResponse> {
         answer("Routing.ListTrunks", async {
-            let gate = request.extensions().get::<Gate>().cloned();
+            let revealed = may_reveal(request.extensions());
             let (caller, request) = authorise(request)?;
             let (freshness, asked) = (request.freshness()?, Page::of(request)?);
             let look = move |replica: &Replica| {
@@ -69,9 +72,9 @@ impl Routing for Api {
             };
             let ((mut trunks, next_page_token), header) =
                 self.0.cluster.read(freshness, look).await?;
-            let revealed = gate.is_some_and(|gate| gate.check(&caller, "reveal", "trunks").is_ok());
             if !revealed {
                 trunks.iter_mut().for_each(hide_passwords);
+                trunks.iter_mut().for_each(secrets::hide_values);
             } else if trunks.iter().any(has_passwords) {
                 self.0.reads.note(&caller, "trunks/passwords");
             }
@@ -184,12 +187,29 @@ impl Api {
     async fn trunk_command(
         &self,
         trunk: Option<Trunk>,
-        previous: Option<Trunk>,
+        mut previous: Option<Trunk>,
+        may_reveal: bool,
     ) -> Result<command::Kind, Failure> {
         let mut trunk = trunk.ok_or_else(|| Failure::invalid("trunk is missing"))?;
         // A name with a dot inside is absolute anyway, and nodes of every version take it so.
         if trunk.host.strip_suffix('.').is_some_and(|name| name.contains('.')) {
             trunk.host.pop();
+        }
+        if !may_reveal || secrets::has_hidden_values(&trunk) {
+            let id = trunk.trunk_id.clone();
+            let look = move |replica: &Replica| replica.state().trunk(&id).unwrap_or_default();
+            let (stored, _) = self.0.cluster.read(Freshness::Linearizable, look).await?;
+            previous.iter_mut().for_each(|previous| secrets::keep_values(previous, &stored));
+            if !may_reveal {
+                // An update takes effect only if `previous` is what is stored then.
+                check_not_redirected(&trunk, previous.as_ref().unwrap_or(&stored))?;
+            }
+            secrets::keep_values(&mut trunk, &stored);
+            if secrets::has_hidden_values(&trunk) {
+                let why =
+                    "headers.rules has a hidden value, and none is stored for it: give the value";
+                return Err(Failure::invalid(why));
+            }
         }
         review::check_trunk(&trunk)?;
         if trunk.transport() == proto::control::Transport::Tls {
@@ -227,8 +247,22 @@ impl Api {
     }
 }
 
+fn may_reveal(extensions: &tonic::Extensions) -> bool {
+    let known = extensions.get::<Gate>().zip(super::caller(extensions).ok());
+    known.is_some_and(|(gate, caller)| gate.check(&caller, "reveal", "trunks").is_ok())
+}
+
+/// Who may not read a secret may not have it sent to himself either.
+fn check_not_redirected(new: &Trunk, old: &Trunk) -> Result<(), Failure> {
+    let Some(field) = secrets::redirecting_field(new, old) else { return Ok(()) };
+    Err(Failure::forbidden(format!(
+        "{field} decides who gets the stored passwords and header values, which you may not \
+         reveal: give them anew with this change"
+    )))
+}
+
 fn has_passwords(trunk: &Trunk) -> bool {
-    trunk.outbound_auth.is_some() || trunk.inbound_auth.is_some()
+    trunk.outbound_auth.is_some() || trunk.inbound_auth.is_some() || secrets::has_values(trunk)
 }
 
 /// Which entries, by id.

@@ -31,8 +31,9 @@ pub(super) fn review<S: Store>(trunk: &Trunk, state: &State<S>) -> Vec<Warning> 
     found
 }
 
-/// Names the values too, so that they can be set again.
+/// Names the values too, so that they can be set again; but not those that may be secret.
 fn of_losses(mut new: Trunk, mut old: Trunk) -> Option<Warning> {
+    control_core::secrets::hide_values(&mut old);
     let mut lost = Vec::new();
     if old.transport() == Transport::Tls && new.transport() != Transport::Tls {
         lost.push("transport=tls".to_owned());

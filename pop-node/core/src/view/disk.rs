@@ -21,7 +21,7 @@ pub enum DiskError {
     /// Not a copy of a view, or of another version.
     #[error("this is not a view of a version we read")]
     Mark,
-    /// Torn or damaged.
+    /// The copy is torn or damaged.
     #[error("the view is damaged: its hash differs")]
     Hash,
     /// The hash is right, the content is not.
@@ -43,7 +43,6 @@ impl View {
         self.from_other_release
     }
 
-    /// The disk copy.
     pub fn encode(&self) -> Vec<u8> {
         let resources = self.resources().map(|kind| Resource { kind: Some(kind) }).collect();
         let part = SnapshotPart { revision: self.revision.0, resources, last: true };
@@ -62,7 +61,6 @@ impl View {
         bytes
     }
 
-    /// Reads a disk copy.
     pub fn decode(bytes: &[u8]) -> Result<Self, DiskError> {
         let rest = bytes.strip_prefix(MARK).ok_or(DiskError::Mark)?;
         let (hash, content) = rest.split_at_checked(HASH_BYTES).ok_or(DiskError::Hash)?;
@@ -84,11 +82,16 @@ impl View {
 
     fn resources(&self) -> impl Iterator<Item = ResourceKind> {
         let pops = self.pops.values().cloned().map(ResourceKind::Pop);
+        let pops = pops.chain(self.revoked.iter().map(ResourceKind::Revocation));
         let trunks = self.trunks.values().cloned().map(ResourceKind::Trunk);
         let routes = self.routes.values().cloned().map(ResourceKind::Route);
         let numbers = self.numbers.values().cloned().map(ResourceKind::Number);
         let prices = self.prices.lists().cloned().map(ResourceKind::PriceList);
-        pops.chain(trunks).chain(routes).chain(prices).chain(numbers)
+        pops.chain(trunks)
+            .chain(routes)
+            .chain(prices)
+            .chain(numbers)
+            .chain(self.programs.resources())
     }
 }
 

@@ -11,6 +11,7 @@ mod acl;
 mod disk;
 mod policy;
 mod prices;
+mod programs;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,6 +20,7 @@ use proto::control::resource::Kind as ResourceKind;
 use proto::control::resource_key::Kind as KeyKind;
 use proto::control::{Event, Number, Pop, Resource, Route, Trunk};
 use proto::id::{PopId, Revision, RouteId, TrunkId};
+use proto::revoked::Revoked;
 
 use crate::sip::TrunkTag;
 
@@ -27,19 +29,14 @@ pub use disk::DiskError;
 pub(crate) use policy::Policy;
 pub use prices::{Prices, Quote};
 
-/// What the control plane sent.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ViewUpdate {
-    /// Everything, at one revision.
     Snapshot {
-        /// Which history the revision belongs to.
+        /// The revision belongs to the history of this cluster.
         cluster_id: String,
-        /// The revision.
         revision: Revision,
-        /// All resources.
         resources: Vec<Resource>,
     },
-    /// What one revision changed.
     Event(Event),
 }
 
@@ -47,13 +44,10 @@ pub enum ViewUpdate {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the view is at revision {held}, the event follows {follows}: a new snapshot is needed")]
 pub struct Gap {
-    /// What we hold.
     pub held: Revision,
-    /// What the event follows.
     pub follows: Revision,
 }
 
-/// The tables.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct View {
     cluster_id: String,
@@ -67,7 +61,9 @@ pub struct View {
     policies: BTreeMap<String, Policy>,
     prices: Prices,
     numbers: BTreeMap<String, Number>,
+    programs: programs::Programs,
     acl: Acl,
+    revoked: Revoked,
     tags: BTreeMap<TrunkTag, TrunkId>,
     skipped: u64,
     from_other_release: bool,
@@ -132,7 +128,22 @@ impl View {
                 }
                 Err(_) => self.skipped += 1,
             },
+            Some(ResourceKind::Revocation(revocation)) => self.revoked.insert(&revocation),
             Some(ResourceKind::PriceList(list)) => self.prices.put(list),
+            Some(ResourceKind::AppNode(node)) => match PopId::new(&node.pop_id) {
+                Ok(id) => _ = self.programs.nodes.insert(id, node),
+                Err(_) => self.skipped += 1,
+            },
+            Some(ResourceKind::App(app)) => _ = self.programs.apps.insert(app.app_id.clone(), app),
+            Some(ResourceKind::AppToken(token)) => {
+                self.programs.tokens.insert(token.token_id.clone(), token);
+            }
+            Some(ResourceKind::Domain(domain)) => {
+                self.programs.domains.insert(domain.domain_id.clone(), domain);
+            }
+            Some(ResourceKind::Grants(grants)) => {
+                self.programs.grants.insert(grants.tenant.clone(), grants);
+            }
             Some(ResourceKind::Number(number)) => {
                 self.numbers.insert(number.e164.clone(), number);
             }
@@ -142,7 +153,11 @@ impl View {
 
     fn delete(&mut self, key: Option<KeyKind>) {
         let known = match key {
-            Some(KeyKind::PopId(id)) => PopId::new(&id).map(|id| self.pops.remove(&id)).is_ok(),
+            Some(KeyKind::PopId(id)) => PopId::new(&id).map(|id| self.delete_member(&id)).is_ok(),
+            Some(KeyKind::AppId(id)) => self.programs.apps.remove(&id).is_some(),
+            Some(KeyKind::AppTokenId(id)) => self.programs.tokens.remove(&id).is_some(),
+            Some(KeyKind::DomainId(id)) => self.programs.domains.remove(&id).is_some(),
+            Some(KeyKind::GrantsOf(tenant)) => self.programs.grants.remove(&tenant).is_some(),
             Some(KeyKind::TrunkId(id)) => {
                 TrunkId::new(&id).map(|id| self.delete_trunk(&id)).is_ok()
             }
@@ -160,6 +175,11 @@ impl View {
             None => false,
         };
         self.skipped += u64::from(!known);
+    }
+
+    fn delete_member(&mut self, id: &PopId) {
+        self.pops.remove(id);
+        self.programs.nodes.remove(id);
     }
 
     fn delete_trunk(&mut self, id: &TrunkId) {
@@ -195,42 +215,36 @@ impl View {
         self.skipped
     }
 
-    /// A POP.
     pub fn pop(&self, id: &PopId) -> Option<&Pop> {
         self.pops.get(id)
     }
 
     /// An operator wants this POP to take no new calls.
     pub fn is_cordoned(&self, id: &PopId) -> bool {
-        self.pops.get(id).is_some_and(|pop| pop.cordoned || pop.draining)
+        self.member(id).is_some_and(|pop| pop.cordoned || pop.draining)
     }
 
-    /// All POPs, by id.
     pub fn pops(&self) -> impl Iterator<Item = (&PopId, &Pop)> {
         self.pops.iter()
     }
 
-    /// A trunk.
     pub fn trunk(&self, id: &TrunkId) -> Option<&Trunk> {
         self.trunks.get(id)
     }
 
-    /// The trunk of a flow.
     pub fn tagged(&self, tag: TrunkTag) -> Option<&Trunk> {
         self.trunk(self.tags.get(&tag)?)
     }
 
-    /// All trunks, by id.
     pub fn trunks(&self) -> impl Iterator<Item = (&TrunkId, &Trunk)> {
         self.trunks.iter()
     }
 
-    /// All routes, by id.
     pub fn routes(&self) -> impl Iterator<Item = (&RouteId, &Route)> {
         self.routes.iter()
     }
 
-    /// The route with exactly this prefix.
+    /// The prefix must match exactly.
     pub fn route_by_prefix(&self, prefix: &str) -> Option<&Route> {
         self.routes.get(self.prefixes.get(prefix)?.first()?)
     }
@@ -243,7 +257,6 @@ impl View {
         !self.policies.is_empty()
     }
 
-    /// What trunks charge.
     pub fn prices(&self) -> &Prices {
         &self.prices
     }
@@ -253,12 +266,15 @@ impl View {
         self.numbers.get(e164)
     }
 
-    /// How many numbers.
     pub fn numbers(&self) -> usize {
         self.numbers.len()
     }
 
-    /// Who may call from where.
+    /// The certificates that no longer count.
+    pub fn revoked(&self) -> &Revoked {
+        &self.revoked
+    }
+
     pub fn acl(&self) -> &Acl {
         &self.acl
     }
@@ -337,6 +353,10 @@ mod tests {
     fn the_disk_copy_round_trips_and_damage_is_seen() {
         let mut view = View::default();
         view.apply(snapshot(7)).unwrap();
+        let (principal, revoked_ms) = ("pop/sin1".into(), 9);
+        let revocation = proto::control::Revocation { principal, revoked_ms, ..<_>::default() };
+        view.apply(event(7, 8, vec![put(ResourceKind::Revocation(revocation))])).unwrap();
+        assert!(view.revoked().covers("pop/sin1", 8));
         let bytes = view.encode();
         assert_eq!(View::decode(&bytes).unwrap(), view);
         assert_eq!(View::decode(b"something else"), Err(DiskError::Mark));

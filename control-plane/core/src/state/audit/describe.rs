@@ -22,6 +22,15 @@ pub(super) fn described(kind: &Kind, outcome: &Outcome) -> (&'static str, String
         | Kind::DeleteRoute(_) => topology(kind),
         Kind::PutPrices(list) => ("put_prices", format!("trunks/{}", list.trunk_id)),
         Kind::DeletePrices(key) => ("delete_prices", format!("trunks/{}", key.trunk_id)),
+        Kind::PutApp(app) => ("put_app", format!("apps/{}", app.app_id)),
+        Kind::DeleteApp(id) => ("delete_app", format!("apps/{id}")),
+        Kind::CreateAppToken(token) => {
+            let id = proto::apps::token_id(&token.secret_sha256);
+            ("create_app_token", format!("apps/{} tokens/{id} {}", token.app_id, token.principal))
+        }
+        Kind::RevokeAppToken(id) => ("revoke_app_token", format!("tokens/{id}")),
+        Kind::PutDomain(domain) => ("put_domain", format!("domains/{}", domain.domain_id)),
+        Kind::DeleteDomain(id) => ("delete_domain", format!("domains/{id}")),
         Kind::PutRole(role) => ("put_role", format!("roles/{}", role.role_id)),
         Kind::DeleteRole(id) => ("delete_role", format!("roles/{id}")),
         Kind::Bind(b) => ("bind", bound(&b.principal, &b.role_id, &b.tenant)),
@@ -31,11 +40,16 @@ pub(super) fn described(kind: &Kind, outcome: &Outcome) -> (&'static str, String
                 .token
                 .as_ref()
                 .map_or(("", ""), |token| (token.kind.as_str(), token.name.as_str()));
-            ("create_token", format!("tokens/{kind}/{name}"))
+            let replaces = create.token.as_ref().is_some_and(|token| token.replace);
+            let action = if replaces { "create_replacing_token" } else { "create_token" };
+            (action, format!("tokens/{kind}/{name}"))
         }
         Kind::RedeemToken(redeem) => {
             ("redeem_token", format!("tokens/{}", token_id(&redeem.secret_sha256)))
         }
+        Kind::Revoke(revocation) => ("revoke", format!("certificates/{}", revocation.principal)),
+        Kind::RemovePop(id) => ("remove_pop", format!("pops/{id}")),
+        Kind::NameFirstAdmin(name) => ("name_first_admin", format!("bindings/operator/{name}")),
         Kind::RevokeToken(id) => ("revoke_token", format!("tokens/{id}")),
         Kind::RecordReads(reads) => ("record_reads", format!("{} reads", reads.reads.len())),
         Kind::ChangeMembers(change) => {
@@ -193,7 +207,6 @@ fn one_number(kind: &Kind) -> (&'static str, String) {
 /// A command of a kind that no line above names: `every_command_has_a_name` fails.
 pub(super) const UNNAMED: (&str, String) = ("unnamed", String::new());
 
-/// What the outcome gave.
 fn given(outcome: &Outcome) -> Option<String> {
     match &outcome.kind {
         Some(outcome::Kind::Number(found)) => Some(number(&found.e164)),

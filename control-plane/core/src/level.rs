@@ -1,0 +1,72 @@
+//! Feature levels keep a command out of the log until every member can apply it.
+
+use proto::raft::command::Kind;
+
+/// Feature levels this version knows: from, to.
+///
+/// 1: POPs, trunks, routes, single numbers. 2: members, feature levels, and every command with a
+/// tag of 20 or more. 3: POPs expire and return. 4: media encryption of trunks. 5: low
+/// bandwidth and noise suppression of trunks. 6: POPs are fenced, cordoned and drained. 7: the POPs
+/// that the carrier of a trunk accepts; imports are undone, numbers change their pool;
+/// codecs that are only relayed; price lists and the policies of routes.
+/// Also 7: trunks have profiles and TLS, and are updated in place; POPs have addresses for TLS.
+/// 8: certificates are revoked, POPs are removed and replaced, operators have roles by name.
+/// Also 8: denials, renewals and erasures have audit rows.
+/// Also 8: apps, their tokens and nodes, domains of recordings, and the grants of tenants.
+pub const LEVELS: (u32, u32) = (1, 8);
+
+/// What a trunk may name below level 7.
+const FIRST_CODECS: [&str; 4] = ["opus", "G722", "PCMU", "PCMA"];
+
+/// From here on there are programs, and tenants are given trunks.
+pub const PROGRAMS: u32 = 8;
+
+/// From here on POPs are fenced.
+pub(crate) const FENCING: u32 = 6;
+
+/// From here on certificates are revoked.
+pub const REVOKING: u32 = 8;
+
+/// The level at which the log may hold it.
+pub fn level_of(kind: &Kind) -> u32 {
+    let is_first_codec = |codec: &String| FIRST_CODECS.contains(&codec.as_str());
+    match kind {
+        Kind::Revoke(_) | Kind::RemovePop(_) | Kind::NameFirstAdmin(_) => REVOKING,
+        Kind::CreateToken(create) if create.token.as_ref().is_some_and(|t| t.replace) => REVOKING,
+        Kind::RecordReads(all) if all.reads.iter().any(|r| r.denied || !r.action.is_empty()) => 8,
+        Kind::PutApp(_) | Kind::DeleteApp(_) | Kind::PutDomain(_) | Kind::DeleteDomain(_) => PROGRAMS,
+        Kind::CreateAppToken(_) | Kind::RevokeAppToken(_) => PROGRAMS,
+        Kind::RegisterPop(pop) if pop.runs_apps => PROGRAMS,
+        Kind::PutTenant(put) if put.tenant.as_ref().is_some_and(|t| t.grants.is_some()) => PROGRAMS,
+        _ if kind.candidates().iter().any(|candidate| !candidate.app_id.is_empty()) => PROGRAMS,
+        Kind::UpdateTrunk(_) => 7,
+        Kind::PutTrunk(trunk) if trunk.profile.is_some() => 7,
+        Kind::PutTrunk(trunk) if trunk.transport == proto::control::Transport::Tls as i32 => 7,
+        Kind::PutTrunk(trunk) if !trunk.accepted_pop_ids.is_empty() => 7,
+        Kind::PutTrunk(trunk) if !trunk.codecs.iter().all(is_first_codec) => 7,
+        Kind::PutTrunk(trunk) if trunk.low_bandwidth || trunk.noise_suppression => 5,
+        Kind::PutTrunk(trunk) if trunk.media_encryption != 0 => 4,
+        Kind::PutRoute(route) if route.policy.is_some() => 7,
+        Kind::PutPrices(_) | Kind::DeletePrices(_) => 7,
+        Kind::RegisterPop(pop) if proto::profile::tls::is_spoken_by(pop) => 7,
+        Kind::RegisterPop(_)
+        | Kind::PutTrunk(_)
+        | Kind::DeleteTrunk(_)
+        | Kind::PutRoute(_)
+        | Kind::DeleteRoute(_)
+        | Kind::ImportNumbers(_)
+        | Kind::AllocateNumber(_)
+        | Kind::ReleaseNumber(_)
+        | Kind::AdvanceClock(_)
+        | Kind::InitCluster(_)
+        | Kind::HashCheck(_)
+        // The first entry of a cluster, and of a level.
+        | Kind::FoundMembers(_)
+        | Kind::SetFeatureLevel(_) => 1,
+        Kind::UnimportBlocks(_) | Kind::MoveBlocks(_) => 7,
+        Kind::SteerPop(_) => 6,
+        Kind::RecordPops(record) if !record.fenced.is_empty() => FENCING,
+        Kind::RecordPops(_) => 3,
+        _ => 2,
+    }
+}

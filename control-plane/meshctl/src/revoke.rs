@@ -1,0 +1,78 @@
+//! `meshctl pki revoke`, `pki revoked` and `pop remove`
+
+use std::time::SystemTime;
+
+use anyhow::{Result, ensure};
+use clap::Args;
+use control_plane::tls::Credentials;
+use proto::control::access_client::AccessClient;
+use proto::control::{ListAccessRequest, RemovePopRequest, Revocation, RevokeRequest};
+use serde_json::json;
+
+use crate::cli::{Read, Write};
+use crate::connect::{LIST_BYTES_MAX, Mesh, options};
+use crate::table::{Printer, or_dash};
+
+#[derive(Args)]
+pub(crate) struct Revoke {
+    /// Whose: operator/anna, service/portal, pop/fra1 or control/2
+    principal: String,
+    /// Why, for `pki revoked`
+    #[arg(long, default_value = "", hide_default_value = true)]
+    reason: String,
+    /// Do it although the name is your own; `pki issue` lets you in again
+    #[arg(long)]
+    myself: bool,
+    #[command(flatten)]
+    write: Write,
+}
+
+pub(crate) async fn run(revoke: Revoke, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let Revoke { principal, reason, myself, write } = revoke;
+    let own = Credentials::load(mesh.files())?.check(SystemTime::now())?.principal();
+    ensure!(
+        myself || own != principal,
+        "{own} is you, and only the authority's key would let you in again: add --myself"
+    );
+    let request = RevokeRequest { options: options(&write), principal: principal.clone(), reason };
+    let ask = async |channel, request| AccessClient::new(channel).revoke(request).await;
+    let revision = mesh.call(request, ask).await?.header.unwrap_or_default().revision;
+    let sentence = format!(
+        "all certificates that {principal} has are revoked as of revision {revision}; one that is \
+         issued from now on has the same roles"
+    );
+    printer.done(&json!({ "revoked": principal, "revision": revision }), &sentence)
+}
+
+pub(crate) async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let request = ListAccessRequest { read: read.options(), consistency: 0 };
+    let ask = async |channel, request| {
+        AccessClient::new(channel).max_decoding_message_size(LIST_BYTES_MAX).list(request).await
+    };
+    let (mut documents, mut rows) = (Vec::new(), Vec::new());
+    for revocation in mesh.call(request, ask).await?.revocations {
+        let Revocation { principal, revoked_ms, revoked_by, reason, .. } = revocation;
+        documents.push(json!({
+            "principal": principal,
+            "revoked_ms": revoked_ms,
+            "revoked_by": revoked_by,
+            "reason": reason,
+        }));
+        let at = jiff::Timestamp::from_millisecond(revoked_ms.try_into()?)?;
+        rows.push(vec![principal, format!("{at:.0}"), revoked_by, or_dash(reason)]);
+    }
+    printer.list(&documents, &["PRINCIPAL", "REVOKED", "BY", "REASON"], &rows)
+}
+
+pub(crate) async fn remove_pop(
+    name: &str,
+    write: &Write,
+    mesh: &Mesh,
+    printer: &Printer,
+) -> Result<()> {
+    let request = RemovePopRequest { options: options(write), pop_id: name.to_owned() };
+    let ask = async |channel, request| AccessClient::new(channel).remove_pop(request).await;
+    let revision = mesh.call(request, ask).await?.header.unwrap_or_default().revision;
+    let sentence = format!("{name} is removed and revoked, as of revision {revision}");
+    printer.done(&json!({ "removed": name, "revision": revision }), &sentence)
+}

@@ -1,0 +1,113 @@
+//! The authority's key in a process of its own, which has no network.
+//!
+//! A control node sends an [`Order`] as JSON over a Unix socket, one for each connection. Whoever
+//! breaks into the node can order certificates while he is there, each with a line in the signer's
+//! log, but cannot take the key away.
+
+use std::io::{self, Read as _};
+use std::os::unix::fs::FileTypeExt as _;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use proto::identity::Identity;
+use rustix::fs::Mode;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use super::{Authority, BACKDATE, Requested, now_ms};
+
+/// An order and its answer are far smaller.
+const MESSAGE_BYTES_MAX: u64 = 128 * 1024;
+/// For one exchange.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// The most that `[ca] days` can be.
+const DAYS_MAX: u32 = 825;
+
+/// A certificate that is wanted.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Order {
+    /// Whom it names, as a URI.
+    pub identity: String,
+    /// PKCS #10, DER.
+    pub csr: Vec<u8>,
+    /// Days of validity.
+    pub days: u32,
+    /// What revocations are held against; a renewal keeps it.
+    pub first_issued_ms: u64,
+}
+
+/// Who signs for a control node.
+pub enum Signer {
+    /// The node itself.
+    Here(Box<Authority>),
+    /// The process at this socket.
+    At(PathBuf),
+}
+
+impl Signer {
+    /// The certificate, as PEM.
+    pub async fn sign(&self, order: &Order) -> anyhow::Result<String> {
+        match self {
+            Self::Here(authority) => fulfil(authority, order),
+            Self::At(socket) => {
+                let answer = tokio::time::timeout(PATIENCE, ask(socket, order)).await;
+                let answer = answer.map_err(io::Error::from).flatten();
+                let silent = || format!("the signer at {} does not answer", socket.display());
+                answer.with_context(silent)?.map_err(anyhow::Error::msg)
+            }
+        }
+    }
+}
+
+async fn ask(socket: &Path, order: &Order) -> io::Result<Result<String, String>> {
+    let mut stream = tokio::net::UnixStream::connect(socket).await?;
+    stream.write_all(&serde_json::to_vec(order)?).await?;
+    stream.shutdown().await?;
+    let mut answer = Vec::new();
+    stream.take(MESSAGE_BYTES_MAX).read_to_end(&mut answer).await?;
+    Ok(serde_json::from_slice(&answer)?)
+}
+
+fn fulfil(authority: &Authority, order: &Order) -> anyhow::Result<String> {
+    let Order { identity, csr, days, first_issued_ms } = order;
+    let identity = Identity::parse_uri(identity)?;
+    ensure!(identity.mesh == authority.mesh(), "its key is of mesh {}", authority.mesh());
+    ensure!(*days <= DAYS_MAX, "it signs for {DAYS_MAX} days at most");
+    // No revocation would reach a certificate that is dated far ahead.
+    let first_issued_ms = (now_ms() + BACKDATE.as_secs() * 1_000).min(*first_issued_ms);
+    Ok(authority.sign(&identity, &Requested::read(csr)?, *days, first_issued_ms)?)
+}
+
+/// Signs with `ca.pem` and `ca.key` of `dir` for this process's user and group, until it is ended.
+pub fn serve(dir: &Path, socket: &Path) -> anyhow::Result<std::convert::Infallible> {
+    // This keeps the key out of core dumps and away from debuggers.
+    nix::sys::prctl::set_dumpable(false)?;
+    let authority = Authority::load(&dir.join("ca.pem"), &dir.join("ca.key"))?;
+    let is_socket = socket.symlink_metadata().is_ok_and(|found| found.file_type().is_socket());
+    if is_socket && UnixStream::connect(socket).is_err() {
+        std::fs::remove_file(socket)?;
+    }
+    rustix::process::umask(Mode::RWXO);
+    let listener = UnixListener::bind(socket).with_context(|| {
+        format!("--socket {}: give a free name in a directory of this user", socket.display())
+    })?;
+    tracing::info!(mesh = authority.mesh(), socket = %socket.display(), "signer");
+    loop {
+        if let Err(error) = answer(&authority, &listener.accept()?.0) {
+            tracing::warn!(%error, "an order was not answered");
+        }
+    }
+}
+
+fn answer(authority: &Authority, stream: &UnixStream) -> io::Result<()> {
+    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_write_timeout(Some(PATIENCE))?;
+    let mut bytes = Vec::new();
+    stream.take(MESSAGE_BYTES_MAX).read_to_end(&mut bytes)?;
+    let order: Order = serde_json::from_slice(&bytes)?;
+    let signed = fulfil(authority, &order).map_err(|why| format!("the signer refuses: {why}"));
+    tracing::info!(identity = order.identity, days = order.days, signed = signed.is_ok(), "order");
+    Ok(serde_json::to_writer(stream, &signed)?)
+}

@@ -1,0 +1,62 @@
+//! Shares of something scarce, so that one identity or one network cannot take all of it.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The network of an address: /24 or /48, the smallest that are routed on the internet.
+pub fn prefix(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V4(v4) => IpAddr::V4((v4.to_bits() & (u32::MAX << 8)).into()),
+        IpAddr::V6(v6) => IpAddr::V6((v6.to_bits() & (u128::MAX << 80)).into()),
+    }
+}
+
+/// Whom a share is counted for.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Taker {
+    /// Everybody together.
+    All,
+    /// One address.
+    Address(IpAddr),
+    /// One [`prefix`].
+    Prefix(IpAddr),
+    /// One principal.
+    Principal(String),
+}
+
+/// How many each has taken.
+#[derive(Debug, Default, Clone)]
+pub struct Shares(Arc<Mutex<BTreeMap<Taker, usize>>>);
+
+/// One of them, until it is dropped.
+#[derive(Debug)]
+pub struct Share {
+    of: Shares,
+    takers: Vec<Taker>,
+}
+
+impl Shares {
+    /// Takes one in the name of all these, unless one of them has reached its limit.
+    pub fn take(&self, limits: &[(Taker, usize)]) -> Option<Share> {
+        let mut taken = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if limits.iter().any(|(taker, limit)| taken.get(taker).unwrap_or(&0) >= limit) {
+            return None;
+        }
+        let takers: Vec<Taker> = limits.iter().map(|(taker, _)| taker.clone()).collect();
+        takers.iter().for_each(|taker| *taken.entry(taker.clone()).or_default() += 1);
+        Some(Share { of: self.clone(), takers })
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        let mut taken = self.of.0.lock().unwrap_or_else(PoisonError::into_inner);
+        for taker in &self.takers {
+            match taken.get_mut(taker) {
+                Some(count) if *count > 1 => *count -= 1,
+                _ => _ = taken.remove(taker),
+            }
+        }
+    }
+}
