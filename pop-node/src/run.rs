@@ -4,13 +4,15 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use pop_core::media::MediaConfig;
+use futures_util::future::OptionFuture;
+use pop_core::media::{MediaConfig, MediaEvent};
 use pop_core::pop::{Limits, Pop, PopConfig, Secret, Timing};
 use pop_core::sip::{TimerValues, Transport};
 use pop_core::view::View;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::app::child::Supervisor;
 use crate::check::{self, Problem};
 use crate::clock::Clock;
 use crate::config::{Config, Liveness};
@@ -23,12 +25,12 @@ use crate::tls::{Credentials, rotation};
 use crate::{admin, bgp, cdr, control, link, media, reload, resolve, telemetry};
 
 /// Between the tasks and the signaling loop; a full one makes its sender wait.
-const EVENTS_MAX: usize = 1_024;
+pub(crate) const EVENTS_MAX: usize = 1_024;
 /// A frame waits no longer for company. Twice as long would halve what headers add (QUIC and IP: 9 % of the bytes of
 /// G.711), and every call would hear the delay.
 const FLUSH: Duration = Duration::from_millis(2);
 /// QUIC promises 1,200 bytes a packet (RFC 9000 §14); this is what is left for a datagram, until it
-/// finds that the path takes more.
+/// finds that the path takes more. The tag of a datagram that is passed on fits behind it.
 const DATAGRAM_BYTES: usize = 1_150;
 
 /// Why the POP does not run.
@@ -37,7 +39,6 @@ pub enum RunError {
     /// Something `pop-node check` would have told.
     #[error(transparent)]
     Problem(#[from] Problem),
-    /// The overlay.
     #[error(transparent)]
     Link(#[from] link::StartError),
     /// A control endpoint that is no address.
@@ -91,10 +92,9 @@ fn prepare(config: &Config) -> Result<(Credentials, Bound), Problem> {
 
 /// Runs a POP until SIGTERM or SIGINT, and drains it.
 pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
-    let clock = Clock::start();
+    let (clock, drops) = (Clock::start(), Drops::default());
     let (credentials, bound) = prepare(&config)?;
-    let (prometheus, drops) = (telemetry::install()?, Drops::default());
-    let outbox = start_outbox(&config)?;
+    let (prometheus, outbox) = (telemetry::install()?, start_outbox(&config)?);
     let tls = SipTls::new(Certificates::start(&config.sip_certificates).map_err(Problem::from)?);
 
     // What must be known before the first packet: the view, as it was last seen.
@@ -102,23 +102,23 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
     let pop = pop(&config, &credentials, view.clone(), clock);
 
     let (media_events, media_in) = mpsc::channel(EVENTS_MAX);
-    let media_config = media_config(&config, &credentials);
-    let (media, media_threads) =
-        media::start_facing(faces(&config), media_config, clock, drops.clone(), media_events)?;
+    let (media, media_threads) = start_media(&config, &credentials, clock, &drops, media_events)?;
 
     let (peers, peers_in) = watch::channel(Vec::new());
     let (link_events, link_in) = mpsc::channel(EVENTS_MAX);
-    let settings = link_settings(&config, (&link_events, &media, &drops), clock);
+    let settings = link_settings(&config, &link_events, &media, &drops, clock);
     let links = link::Links::start(credentials.clone(), bound.overlay, settings, peers_in)?;
-    let bgp = station(&config, bound.bmp, (links.clone(), peers.subscribe()), clock)?;
+    let bgp = station(&config, bound.bmp, links.clone(), peers.subscribe(), clock)?;
 
     let (status, status_in) = mpsc::channel(EVENTS_MAX);
     let (control_events, control_in) = mpsc::channel(EVENTS_MAX);
     let settings = control_settings(&config, &links);
-    let heard = (control_events, admin::ask::start(links.clone(), status.clone(), clock));
-    let control = control::Client::start(settings, &credentials, view, heard, peers)?;
+    let eraser = crate::erase::Eraser::new(&config.data_dir, &outbox);
+    let ask = admin::ask::start(links.clone(), status.clone(), eraser, clock);
+    let control = control::Client::start(settings, &credentials, view, control_events, ask, peers)?;
 
     tokio::spawn(rotation::run(config.clone(), credentials, links.clone(), control.shared.clone()));
+    let child = config.apps.as_ref().map(|_| Supervisor::start(&file)).transpose()?;
     reload::start(file, control.shared.clone())?;
 
     let (sip_events, sip_in) = mpsc::channel(EVENTS_MAX);
@@ -154,6 +154,7 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
         stop: stop_signal(config.drain_seconds)?,
         control: control_in,
         link: link_in,
+        unseen: links.unseen(),
         media: media_in,
         resolved: resolved_in,
         status: status_in,
@@ -165,12 +166,12 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
     links.shutdown().await;
     control.shutdown().await;
     stop_media(&media, media_threads).await;
-    outbox.flush().await;
+    tokio::join!(outbox.flush(), OptionFuture::from(child.map(Supervisor::shutdown)));
     tracing::info!("stopped");
     Ok(())
 }
 
-fn start_outbox(config: &Config) -> Result<Outbox, Problem> {
+pub(crate) fn start_outbox(config: &Config) -> Result<Outbox, Problem> {
     if let Some(problem) = outbox::problems(&config.outbox).pop() {
         return Err(Problem::Outbox(problem));
     }
@@ -187,11 +188,12 @@ fn serve(listener: std::net::TcpListener, page: admin::Page) -> std::io::Result<
 fn station(
     config: &Config,
     listener: Option<std::net::TcpListener>,
-    around: (link::Links, watch::Receiver<Vec<link::Peer>>),
+    links: link::Links,
+    peers: watch::Receiver<Vec<link::Peer>>,
     clock: Clock,
 ) -> std::io::Result<Option<bgp::Handle>> {
     let (Some(listener), Some(settings)) = (listener, &config.bgp) else { return Ok(None) };
-    bgp::start(listener, settings, around, clock).map(Some)
+    bgp::start(listener, settings, links, peers, clock).map(Some)
 }
 
 fn pop(config: &Config, credentials: &Credentials, view: View, clock: Clock) -> Pop {
@@ -211,6 +213,7 @@ fn pop(config: &Config, credentials: &Credentials, view: View, clock: Clock) -> 
         media_shared: config.media_shared,
         media_threads: config.media_threads,
         heir: config.heir.clone(),
+        residency: config.residency,
         inherit: config.inherit.clone(),
         limits,
         timing: timing(config.liveness),
@@ -248,6 +251,22 @@ fn announce(config: &Config, view: &View) {
     );
 }
 
+fn start_media(
+    config: &Config,
+    credentials: &Credentials,
+    clock: Clock,
+    drops: &Drops,
+    events: mpsc::Sender<MediaEvent>,
+) -> std::io::Result<(media::Handle, media::Threads)> {
+    media::start_facing(
+        faces(config),
+        media_config(config, credentials),
+        clock,
+        drops.clone(),
+        events,
+    )
+}
+
 fn faces(config: &Config) -> media::Faces {
     let shared = (config.media_addresses, *config.media_ports.start());
     media::Faces {
@@ -263,7 +282,7 @@ fn socket_drops(config: &Config) -> Arc<Mutex<media::SocketDrops>> {
     Arc::new(Mutex::new(media::SocketDrops::new(media, &config.overlay_listen)))
 }
 
-fn media_config(config: &Config, credentials: &Credentials) -> MediaConfig {
+pub(crate) fn media_config(config: &Config, credentials: &Credentials) -> MediaConfig {
     MediaConfig {
         own: proto::overlay::PopTag::of(&config.id),
         seed: u64::from_ne_bytes(credentials.random()),
@@ -274,9 +293,11 @@ fn media_config(config: &Config, credentials: &Credentials) -> MediaConfig {
     }
 }
 
-fn link_settings(
+pub(crate) fn link_settings(
     config: &Config,
-    (events, media, drops): (&mpsc::Sender<link::Event>, &media::Handle, &Drops),
+    events: &mpsc::Sender<link::Event>,
+    media: &media::Handle,
+    drops: &Drops,
     clock: Clock,
 ) -> link::Settings {
     link::Settings {
@@ -290,7 +311,7 @@ fn link_settings(
     }
 }
 
-fn control_settings(config: &Config, links: &link::Links) -> control::Settings {
+pub(crate) fn control_settings(config: &Config, links: &link::Links) -> control::Settings {
     let pop = proto::control::Pop {
         pop_id: config.id.to_string(),
         region: config.region.clone(),
@@ -309,7 +330,7 @@ fn control_settings(config: &Config, links: &link::Links) -> control::Settings {
 }
 
 /// Told at the first SIGTERM or SIGINT; the second one ends the process at once.
-fn stop_signal(drain_seconds: u32) -> std::io::Result<oneshot::Receiver<Duration>> {
+pub(crate) fn stop_signal(drain_seconds: u32) -> std::io::Result<oneshot::Receiver<Duration>> {
     let limit = Duration::from_secs(drain_seconds.into());
     let (stop, stopped) = oneshot::channel();
     let mut terminate = signal(SignalKind::terminate())?;

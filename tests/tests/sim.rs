@@ -2,6 +2,8 @@
 //! `SCHEDULES=1000 cargo sim pops_` loses and drains POPs under calls so many times.
 #![allow(clippy::indexing_slicing, clippy::print_stdout, reason = "a test may panic and speak")]
 
+use pop_core::media::DropReason;
+use pop_core::pop::Refusal;
 use tests::sim::{Mutation, Plan, World, check};
 
 /// Seeds that run every time: each found something once, or is there to find it again.
@@ -28,12 +30,13 @@ fn run(plan: Plan) -> (World, Vec<String>) {
     (world, complaints)
 }
 
-fn assert_good(kind: &str, plan: Plan) {
+fn assert_good(kind: &str, plan: Plan) -> World {
     let seed = plan.seed;
     let (world, complaints) = run(plan);
     let (lines, digest) = (world.trace.lines(), world.trace.digest());
     println!("{kind} seed {seed}: {} of virtual time, {lines} events, trace {digest}", world.now);
     assert!(complaints.is_empty(), "{kind}, SEED={seed}:\n  {}", complaints.join("\n  "));
+    world
 }
 
 #[test]
@@ -61,6 +64,19 @@ fn pops_die() {
 fn pops_are_drained() {
     for seed in seeds() {
         assert_good("steered", Plan::steered(seed));
+    }
+}
+
+#[test]
+fn a_pop_lies_and_the_calls_of_the_others_do_not_notice() {
+    for seed in seeds() {
+        let world = assert_good("deceitful", Plan::deceitful(seed));
+        // This POP neither lies nor dies.
+        let sin1 = &world.pops[2];
+        for reason in [Refusal::NotAllowed, Refusal::FalseClaim, Refusal::Overload] {
+            assert!(sin1.pop.counters().refused(reason) > 0, "SEED={seed}: no {reason:?}");
+        }
+        assert!(sin1.media.counters().dropped(DropReason::ForgedSender) > 0, "SEED={seed}");
     }
 }
 

@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 
+use super::apps::AppsFile;
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct File {
@@ -21,6 +23,62 @@ pub(super) struct File {
     pub(super) limits: Limits,
     #[serde(default)]
     pub(super) outbox: Vec<crate::outbox::OutboxFile>,
+    pub(super) apps: Option<AppsFile>,
+}
+
+/// The file of a host that only runs programs.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NodeFile {
+    pop: Pop,
+    overlay: Overlay,
+    control: Control,
+    tls: Tls,
+    admin: Admin,
+    #[serde(default)]
+    limits: Limits,
+    #[serde(default)]
+    outbox: Vec<crate::outbox::OutboxFile>,
+    apps: Option<AppsFile>,
+}
+
+impl From<NodeFile> for File {
+    /// Harmless values stand in for the tables that face carriers. Nothing is opened by them.
+    fn from(
+        NodeFile { pop, overlay, control, tls, admin, limits, outbox, apps }: NodeFile,
+    ) -> Self {
+        let sip = Sip {
+            listen: Vec::new(),
+            advertise: None,
+            certificate: Vec::new(),
+            session_expires: session_expires(),
+            min_session_expires: min_session_expires(),
+            probe_interval: probe_interval(),
+        };
+        let media = Media {
+            address: OneOrMore::One("127.0.0.1".into()),
+            advertise: None,
+            opus_complexity: None,
+            ports: None,
+            shared_port: Some(1_024),
+            threads: None,
+            dscp: dscp(),
+        };
+        Self {
+            pop,
+            sip,
+            media,
+            overlay,
+            control,
+            tls,
+            admin,
+            bgp: None,
+            inherit: Vec::new(),
+            limits,
+            outbox,
+            apps,
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -31,6 +89,8 @@ pub(super) struct Pop {
     pub(super) mesh: String,
     pub(super) data_dir: PathBuf,
     pub(super) heir: Option<String>,
+    #[serde(default)]
+    pub(super) residency: bool,
 }
 
 #[derive(Deserialize)]

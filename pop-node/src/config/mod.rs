@@ -4,6 +4,7 @@
 //! field and the fix. Everything else is replicated state. No flags are merged over it.
 
 mod advertise;
+mod apps;
 mod file;
 mod media;
 mod mesh;
@@ -22,7 +23,8 @@ use pop_core::sip::Transport;
 use proto::id::PopId;
 
 pub(crate) use advertise::advertised_address;
-use file::File;
+pub use apps::Apps;
+use file::{File, NodeFile};
 use media::{media_addresses, media_dscp, media_ports, media_threads, opus_complexity};
 use mesh::{advertise, endpoints, heir, heritage, label, pop_id, upstreams};
 use sip::{liveness, sip_listen};
@@ -135,6 +137,8 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// `[pop] heir`: the POP that has our addresses when we are lost.
     pub heir: Option<PopId>,
+    /// `[pop] residency`: capsules stay in the region.
+    pub residency: bool,
     /// `[[inherit]]`: POPs whose addresses we have then.
     pub inherit: Vec<Heritage>,
     pub sip: Vec<SipListen>,
@@ -176,6 +180,10 @@ pub struct Config {
     /// `[limits] drain_seconds`: how long calls get to move after SIGTERM.
     pub drain_seconds: u32,
     pub max_tcp_connections: usize,
+    /// False for a node that only runs programs: it has neither SIP nor media ports.
+    pub is_pop: bool,
+    /// `[apps]`
+    pub apps: Option<Apps>,
 }
 impl Config {
     /// Reads and checks a file.
@@ -202,7 +210,8 @@ impl Config {
     }
 
     fn examine_text(text: &str, path: &Path) -> (Option<Self>, Vec<ConfigError>) {
-        let (file, mistakes) = enroll::mistakes::read::<File>(text);
+        let is_pop = !apps::is_node_file(text);
+        let (file, mistakes) = read_file(text, is_pop);
         let mut found = Found(mistakes.iter().map(|e| toml_error(text, path, e)).collect());
         let Some(file) = file else { return (None, found.0) };
         let loopback = IpAddr::from([127, 0, 0, 1]);
@@ -215,14 +224,18 @@ impl Config {
         let bgp = found.ok(bgp(&file)).flatten();
         let listen = found.ok(upstreams(&file.overlay));
         let advertised = listen.as_ref().and_then(|_| found.ok(advertise(&file.overlay)));
-        let config = Self {
+        let read_sip = || sip_listen("sip", "listen", &file.sip.listen);
+        let mut config = Self {
             id,
+            is_pop,
+            apps: None,
+            residency: file.pop.residency,
             heir: found.ok(heir(&file.pop)).flatten(),
             inherit: file.inherit.iter().filter_map(|one| found.ok(heritage(one))).collect(),
             region: region.unwrap_or_default(),
             mesh: mesh.unwrap_or_default(),
             data_dir: file.pop.data_dir,
-            sip: found.ok(sip_listen("sip", "listen", &file.sip.listen)).unwrap_or_default(),
+            sip: is_pop.then(read_sip).and_then(|sip| found.ok(sip)).unwrap_or_default(),
             sip_certificates: file.sip.certificate.clone(),
             advertise: advertise::read(&file.sip, &file.media, &mut found),
             liveness: liveness(&file.sip, &mut found),
@@ -251,6 +264,7 @@ impl Config {
             drain_seconds: file.limits.drain_seconds,
             max_tcp_connections: file.limits.max_tcp_connections,
         };
+        config.apps = file.apps.map(|apps| apps.read(&config, &mut found));
         config.check_limits(&mut found);
         config.check_sip_tls(&mut found);
         config.check_inherited(&mut found);
@@ -295,6 +309,14 @@ impl Config {
             found.add(ConfigError::Value { table: "media", key: "ports", problem, fix });
         }
     }
+}
+
+fn read_file(text: &str, is_pop: bool) -> (Option<File>, Vec<toml::de::Error>) {
+    if is_pop {
+        return enroll::mistakes::read(text);
+    }
+    let (file, mistakes) = enroll::mistakes::read::<NodeFile>(text);
+    (file.map(File::from), mistakes)
 }
 
 fn toml_error(text: &str, path: &Path, error: &toml::de::Error) -> ConfigError {

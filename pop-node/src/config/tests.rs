@@ -177,3 +177,9 @@ fn tls_needs_a_certificate_and_a_port_of_its_own() {
         "{said}"
     );
 }
+
+#[test]
+fn residency_is_off_until_it_is_asked_for() {
+    assert!(!parse(GOOD).unwrap().residency);
+    assert!(parse(&GOOD.replacen("# residency = ", "residency = ", 1)).unwrap().residency);
+}

@@ -11,9 +11,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use pop_core::bgp::Hint;
 use pop_core::media::PathCounts;
-use pop_core::overlay::{Moment, PathCommand, Paths, PathsConfig, PeerReport, Route};
+use pop_core::overlay::{Moment, PathCommand, Paths, PathsConfig, PeerReport, RelayKeys, Route};
 use proto::id::PopId;
-use proto::overlay::{Datagram, PathId, PopTag};
+use proto::overlay::{Datagram, PathId, PopTag, Relayed};
 use proto::time::Instant;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -79,6 +79,9 @@ pub(super) struct Keeper {
     looked: Instant,
     /// Routes the media threads had no room for.
     held: BTreeMap<PopId, Route>,
+    keys: BTreeMap<PopTag, Option<RelayKeys>>,
+    /// The media threads have yet to get the keys of these peers.
+    rekeyed: BTreeSet<PopId>,
     /// Round trips the media threads know.
     told: BTreeMap<PopId, Duration>,
     /// An answer of the media threads under way.
@@ -114,6 +117,8 @@ impl Keeper {
             known: Vec::new(),
             connected: BTreeMap::new(),
             held: BTreeMap::new(),
+            keys: BTreeMap::new(),
+            rekeyed: BTreeSet::new(),
             told: BTreeMap::new(),
             counts: None,
         };
@@ -192,6 +197,8 @@ impl Keeper {
         let (instance, ids) = self.registry.state(peer);
         if !ids.is_empty() {
             self.peers.insert(PopTag::of(peer), peer.clone());
+            self.keys.insert(PopTag::of(peer), self.registry.relay_keys(peer));
+            self.rekeyed.insert(peer.clone());
         }
         let (process, known) =
             self.connected.entry(peer.clone()).or_insert_with(|| (instance, BTreeMap::new()));
@@ -218,6 +225,7 @@ impl Keeper {
         for peer in before.iter().filter(|peer| !self.known.contains(peer)) {
             tracing::info!(%peer, "no longer of this mesh: its paths are forgotten");
             self.peers.remove(&PopTag::of(peer));
+            self.keys.remove(&PopTag::of(peer));
             self.connected.remove(peer);
             self.held.remove(peer);
             self.paths.forget(peer, now);
@@ -268,8 +276,18 @@ impl Keeper {
         }
     }
 
+    /// The keys with the far end of a probe, if it goes through a third POP.
+    fn find_keys(&self, probe: &[u8], far_end: fn(Relayed) -> PopTag) -> Option<&RelayKeys> {
+        let ends = Datagram::decode(probe).ok()?.header.relayed?;
+        self.keys.get(&far_end(ends))?.as_ref()
+    }
+
     fn probe(&mut self, peer: &PopId, bytes: &Bytes) -> bool {
-        let Ok(datagram) = Datagram::decode(bytes) else { return false };
+        let proven = match self.find_keys(bytes, |ends| ends.from) {
+            Some(keys) => keys.verify(bytes),
+            None => Some(bytes.as_ref()),
+        };
+        let Some(Ok(datagram)) = proven.map(Datagram::decode) else { return false };
         let (from, via) = match datagram.header.relayed {
             None => (Some(peer), None),
             Some(ends) if ends.to == self.own => (self.peers.get(&ends.from), Some(peer)),
@@ -301,12 +319,20 @@ impl Keeper {
     }
 
     fn execute(&mut self) {
+        self.rekeyed.retain(|peer| {
+            let keys = self.registry.relay_keys(peer);
+            self.media.order(media::Order::RelayKeys(peer.clone(), keys)).is_err()
+        });
         for (peer, route) in std::mem::take(&mut self.held) {
             self.route(peer, route);
         }
         while let Some(command) = self.paths.poll_command() {
             match command {
                 PathCommand::Probe { to, path, bytes } => {
+                    let bytes = match self.find_keys(&bytes, |ends| ends.to) {
+                        Some(keys) => keys.sign(&bytes),
+                        None => bytes,
+                    };
                     let connection = self.registry.get(&to, path);
                     // A connection that just broke is told of by its task.
                     let sent = connection.map(|connection| connection.send_datagram(bytes));

@@ -80,6 +80,8 @@ pub(crate) struct Context {
     own_tag: PopTag,
     /// This process, to peers.
     instance: Instance,
+    /// The key shares for all peers are made from this.
+    relay_secret: [u8; 32],
     credentials: Credentials,
     /// Of the moment: certificates change.
     client: watch::Sender<quinn::ClientConfig>,
@@ -134,6 +136,7 @@ impl Links {
             own_tag: PopTag::of(&own),
             own,
             instance: credentials.random(),
+            relay_secret: credentials.random(),
             credentials,
             client: watch::Sender::new(client),
             max_calls,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use pop_core::overlay::RelayKeys;
 use proto::id::PopId;
 use proto::overlay::PathId;
 use quinn::Connection;
@@ -15,6 +16,7 @@ pub type Instance = [u8; 16];
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Connections {
     instance: Instance,
+    keys: Option<RelayKeys>,
     paths: BTreeMap<PathId, Connection>,
     best: Option<PathId>,
 }
@@ -50,6 +52,7 @@ impl Registry {
         path: PathId,
         connection: &Connection,
         instance: Instance,
+        keys: Option<RelayKeys>,
     ) -> Vec<Connection> {
         let mut peers = self.peers();
         let mut old = Vec::new();
@@ -58,6 +61,7 @@ impl Registry {
                 old.extend(std::mem::take(&mut held.paths).into_values());
                 held.instance = instance;
             }
+            held.keys = keys;
             old.extend(held.paths.insert(path, connection.clone()));
         });
         old
@@ -91,6 +95,11 @@ impl Registry {
         if let Some(held) = self.peers().get(peer) {
             held.send_if_modified(|held| std::mem::replace(&mut held.best, path) != path);
         }
+    }
+
+    /// The keys with the newest process of a peer. They outlast its connections.
+    pub(super) fn relay_keys(&self, peer: &PopId) -> Option<RelayKeys> {
+        self.peers().get(peer)?.borrow().keys.clone()
     }
 
     pub(super) fn get(&self, peer: &PopId, path: PathId) -> Option<Connection> {

@@ -15,6 +15,7 @@ mod links;
 mod load;
 mod newest;
 mod poll;
+mod portless;
 mod shared;
 mod socket_drops;
 mod sockets;
@@ -38,6 +39,7 @@ use proto::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
 use newest::Newest;
+pub use portless::Portless;
 pub use socket_drops::SocketDrops;
 pub use status::{Status, ThreadFigures};
 pub use watch::{Finding, Watch};
@@ -61,6 +63,8 @@ pub enum Order {
     LinkDown(PopId, PathId),
     /// The POP is another process than before.
     Restarted(PopId),
+    /// What a third POP passes on between us and this one is signed with these keys.
+    RelayKeys(PopId, Option<pop_core::overlay::RelayKeys>),
     /// Media for a POP goes this way.
     Route(PopId, Route),
     /// So long media for a POP and back is under way.
@@ -140,6 +144,9 @@ impl Handle {
                 self.all(|| Order::RoundTrip(peer.clone(), round_trip))
             }
             Order::Route(peer, route) => self.all(|| Order::Route(peer.clone(), route.clone())),
+            Order::RelayKeys(peer, keys) => {
+                self.all(|| Order::RelayKeys(peer.clone(), keys.clone()))
+            }
             Order::Stop => self.all(|| Order::Stop),
             // Asked of one by one.
             Order::Status(_) | Order::Paths(_) => Ok(()),

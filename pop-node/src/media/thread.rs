@@ -191,6 +191,7 @@ impl Thread {
             Order::LinkUp(peer, path, connection) => self.links.up(peer, path, connection),
             Order::LinkDown(peer, path) => self.links.down(peer, path),
             Order::Restarted(peer) => self.media.handle_restart(&peer),
+            Order::RelayKeys(peer, keys) => self.media.handle_relay_keys(&peer, keys),
             Order::RoundTrip(peer, round_trip) => {
                 self.media.handle_round_trip(&peer, round_trip);
             }

@@ -16,6 +16,9 @@ pub(super) fn log(notice: Notice) {
             tracing::warn!(%route, %trunk, "a trunk's quality is too low: {shortfall}");
         }
         Notice::Draining { calls } => tracing::info!(calls, "draining: calls move to other POPs"),
+        Notice::GuardedAbroad => {
+            tracing::warn!("capsules leave the region: no other POP in it could save their calls")
+        }
         Notice::Drained => tracing::info!("drained: no call is left"),
         Notice::DrainEnded => tracing::info!("the drain is over: calls stay here again"),
         Notice::NotDrained { left, ended, quorum } => tracing::warn!(

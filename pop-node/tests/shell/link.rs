@@ -478,3 +478,48 @@ async fn all_good(pop: &Pop) -> bool {
     let mut paths = report.iter().flat_map(|peer| &peer.paths);
     paths.all(|path| path.sending.health == pop_core::overlay::Health::Good)
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_third_pop_passes_on_must_be_signed_by_its_sender() {
+    use proto::overlay::{Builder, Header, PathId, PopTag, Probe, Relayed};
+    let mesh = Authority::new("demo");
+    let [fra, mut iad, sin] = ["fra1", "iad1", "sin1"].map(|name| Pop::start(&mesh, name));
+    iad.knows("sin1", &sin);
+    let connection = iad.up(&sin.id).await;
+    iad.media
+        .order(media::Order::LinkUp(sin.id.clone(), PathId::default(), connection.clone()))
+        .unwrap();
+    let peer = |pop: &Pop| Peer { id: pop.id.clone(), address: pop.address.to_string() };
+    for (pop, others) in [(&fra, [&iad, &sin]), (&iad, [&fra, &sin]), (&sin, [&fra, &iad])] {
+        pop.peers.send_replace(others.map(peer).into());
+    }
+    let (path, deadline) = (PathId::via(&iad.id), tokio::time::Instant::now() + PATIENCE);
+    let is_heard = |one: &pop_core::overlay::PathReport| {
+        one.sending.hop.path == path && one.receiving.received > 0
+    };
+    while !sin.links.paths().await.unwrap().iter().flat_map(|peer| &peer.paths).any(is_heard) {
+        pause(&sin, deadline).await;
+    }
+
+    let relayed = Some(Relayed { from: PopTag::of(&fra.id), to: PopTag::of(&sin.id) });
+    let header = Header {
+        probe: false,
+        lane: 0,
+        path,
+        path_sequence: 1,
+        lane_sequence: 1,
+        send_time_us: 0,
+        relayed,
+    };
+    let probe = Probe { interval_ms: 25, echo: None, heard: Vec::new() }
+        .encode(&Header { probe: true, ..header });
+    let (forged, before) =
+        (pop_core::media::DropReason::ForgedSender, sin.drops.get(Reason::ProbeUnknown));
+    while sin.media.status().await.unwrap().counters.dropped(forged) == 0
+        || sin.drops.get(Reason::ProbeUnknown) == before
+    {
+        connection.send_datagram(Builder::new(1_150).finish(&header)).unwrap();
+        connection.send_datagram(probe.clone()).unwrap();
+        pause(&sin, deadline).await;
+    }
+}

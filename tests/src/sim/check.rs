@@ -227,7 +227,8 @@ fn survivors(world: &World, found: &mut Vec<String>) {
         let settled = answered + SETTLES;
         let meets =
             meets_loss(world, plan, settled, quiet) || meets_drain(world, plan, settled, quiet);
-        let lost = meets && !meets_loss(world, plan, answered, settled);
+        let is_lied_about = world.plan.liar.is_some() && !caller.cancelled;
+        let lost = (meets || is_lied_about) && !meets_loss(world, plan, answered, settled);
         let hung_up = caller.hung_up.into_iter().chain(callee.hung_up).min();
         if lost && hung_up.is_none_or(|at| at > quiet) {
             found.push(format!("call {} was lost at {quiet}, {answered} answered", plan.number));

@@ -89,6 +89,8 @@ pub struct Plan {
     /// Numbers the operator allocates, spread over the run.
     pub allocations: usize,
     pub mutation: Option<Mutation>,
+    /// The POP of this region lies to the others.
+    pub liar: Option<usize>,
 }
 
 /// Provisioning is over, calls begin.
@@ -103,7 +105,15 @@ impl Plan {
         let mut rng = Rng::split(seed, "plan");
         let calls = (0..CALLS).map(|number| call(number, &mut rng)).collect();
         let conditions = Conditions { far_loss: 0.0, near_loss: 0.0 };
-        Self { seed, conditions, calls, faults: Vec::new(), allocations: 20, mutation: None }
+        Self {
+            seed,
+            conditions,
+            calls,
+            faults: Vec::new(),
+            allocations: 20,
+            mutation: None,
+            liar: None,
+        }
     }
 
     /// Loss everywhere, ways cut, control nodes crashing.
@@ -182,6 +192,25 @@ impl Plan {
             }
             at += Duration::from_millis(12_000 + rng.below(3_000));
         }
+        plan
+    }
+
+    /// One POP lies about the calls of the other two, and later one of those dies.
+    pub fn deceitful(seed: u64) -> Self {
+        const LIAR: usize = 1;
+        let mut plan = Self { liar: Some(LIAR), ..Self::calm(seed) };
+        plan.calls.truncate(CALLS / 2);
+        plan.prolong(&mut Rng::split(seed, "lies"));
+        for call in &mut plan.calls {
+            if call.from == LIAR {
+                call.from = 0;
+            }
+            if call.to == LIAR {
+                call.to = 2;
+            }
+        }
+        let death = Fault::KillPop(0, Duration::from_secs(1), Duration::from_secs(6));
+        plan.faults.push((FIRST_CALL + Duration::from_millis(SPREAD_MS), death));
         plan
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use pop_core::media::{Media, MediaCommand, MediaConfig};
+use pop_core::overlay::{KeyShare, RelayKeys};
 use pop_core::pop::{CallStream, Initiator, Pop, PopConfig, StreamEvent};
 use pop_core::sip::Transport;
 use proto::id::{Epoch, LegId, PopId};
@@ -62,6 +63,7 @@ impl PopNode {
             media_shared: false,
             media_threads: 2,
             heir: None,
+            residency: false,
             inherit: Vec::new(),
             limits: pop_core::pop::Limits::default(),
             timing: pop_core::pop::Timing::default(),
@@ -77,11 +79,16 @@ impl PopNode {
             cname: format!("{id}.pop.voxmesh"),
             opus_complexity: None,
         };
+        let mut media = Media::new(media, Instant::ZERO);
+        for other in (0..POPS.len()).filter(|other| *other != region) {
+            let keys = RelayKeys::new(key_share(region, other), key_share(other, region));
+            media.handle_relay_keys(&pop_id(other), Some(keys));
+        }
         Self {
             region,
             id,
             pop: Pop::new(config, Instant::ZERO),
-            media: Media::new(media, Instant::ZERO),
+            media,
             sockets: BTreeMap::new(),
             accepted: BTreeMap::new(),
             next_accepted: 0,
@@ -170,4 +177,9 @@ pub fn pop_id(region: usize) -> PopId {
 /// And back.
 pub fn region_of(id: &PopId) -> Option<usize> {
     POPS.iter().position(|name| *name == id.as_str())
+}
+
+/// What one POP tells another when they connect.
+pub fn key_share(from: usize, to: usize) -> KeyShare {
+    RelayKeys::share(&[from.to_le_bytes()[0]; 32], &pop_id(to))
 }

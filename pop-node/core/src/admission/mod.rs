@@ -4,6 +4,7 @@
 //! there a way (route). Every refusal leaves a record, except 401 and 422: they ask the caller to
 //! send the same call again.
 
+pub(crate) mod forgery;
 mod matching;
 mod routing;
 
@@ -33,6 +34,7 @@ use crate::sip::answers::{busy, other_request, plain};
 use crate::sip::digest::{Algorithm, Verdict, Verifier};
 use crate::sip::{Dialog, Flow, HeaderName, Method, Request, Response, ServerTx};
 
+pub(crate) use forgery::speaks_for;
 pub(crate) use matching::is_behind_nat;
 pub(crate) use routing::explain_route;
 pub use routing::{Prospect, RouteAnswer, RouteQuestion};
@@ -147,11 +149,18 @@ fn check(
     if arrival.needs_unknown_part && !emergency::is_emergency(&arrival.caller, &to) {
         return Err((plain(request, 415), Refusal::BadOffer));
     }
+    if forgery::is_suspect(resources, &trunk_id, trunk, &arrival.flow)
+        && !emergency::is_emergency(&arrival.caller, &to)
+    {
+        return Err((busy(request), Refusal::Unacknowledged));
+    }
     let (random, unix_ms) = (resources.ids.random(), resources.router.unix_ms(now));
     let query = Query { to: &to, local: &resources.config.id, random, unix_ms, now };
     let plan = resources.router.plan(&resources.view, query);
     let candidates = match hindrance(resources, Some(&trunk_id), &plan) {
         None => plan.candidates,
+        // With Retry-After, the carrier would avoid this POP for all numbers.
+        Some(Refusal::NoAppNode) => return Err((plain(request, 503), Refusal::NoAppNode)),
         Some(Refusal::NoRoute) => return Err((plain(request, 404), Refusal::NoRoute)),
         Some(refusal) => return Err((busy(request), refusal)),
     };
@@ -195,7 +204,7 @@ fn call(
     let half = Half::new(begun, leg, record, resources);
     let hunt = Hunt {
         tx,
-        reliable: Reliable::wanted(&request, || resources.ids.random()),
+        reliable: Reliable::wanted(&request, || u64::from_be_bytes(resources.ids.unguessable())),
         setup: setup(resources, &half, &request, caller),
         request,
         dialog,
@@ -255,16 +264,15 @@ fn refuse(
 
 /// Digest (RFC 3261 §22.2): of trunks that have credentials for it.
 fn authenticate(
-    resources: &Resources,
+    resources: &mut Resources,
     arrival: &Arrival,
     now: Instant,
 ) -> Result<(), (Response, Refusal)> {
     let Some(auth) = &arrival.trunk.inbound_auth else { return Ok(()) };
     let realm = if auth.realm.is_empty() { &resources.config.mesh } else { &auth.realm };
     let algorithms = auth.algorithms.iter().filter_map(|name| Algorithm::from_name(name));
-    let verifier =
-        Verifier::new(realm, resources.config.seed, resources.config.timing.nonce_lifetime)
-            .with_algorithms(algorithms.collect());
+    let mut verifier =
+        Verifier::new(realm, &mut resources.nonces).with_algorithms(algorithms.collect());
     let password = |user: &str| (user == auth.username).then(|| auth.password.clone());
     let request = &arrival.request;
     match verifier.verify(request, password, now) {
@@ -311,6 +319,8 @@ fn setup(
     let shown = |text: &str| if is_hidden { String::new() } else { text.to_owned() };
     CallSetup {
         has_alternative: false,
+        for_app: String::new(),
+        program: None,
         call_id: half.call_id.0.to_vec(),
         epoch: resources.config.epoch.0,
         trunk_id: String::new(),

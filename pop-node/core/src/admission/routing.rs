@@ -8,7 +8,7 @@ use crate::dialplan::{DialPlan, Dialled};
 use crate::health::{TrunkHealth, TrunkState};
 use crate::random::splitmix;
 use crate::resources::{Called, Refusal, Resources};
-use crate::route::{Candidate, Plan, Query, Rule};
+use crate::route::{Candidate, LeftOut, Plan, Query, Rule};
 use crate::sip::Uri;
 
 /// A call that is not placed.
@@ -16,9 +16,8 @@ use crate::sip::Uri;
 pub struct RouteQuestion {
     /// Where it comes from; `None`: a trunk with default settings.
     pub trunk: Option<TrunkId>,
-    /// As the trunk writes it.
+    /// Both numbers are as the trunk writes them.
     pub dialled: String,
-    /// As the trunk writes it.
     pub caller: String,
     /// The time for hours and prices; `None`: now.
     pub unix_ms: Option<u64>,
@@ -27,11 +26,8 @@ pub struct RouteQuestion {
 /// What would become of it.
 #[derive(Debug)]
 pub struct RouteAnswer {
-    /// Who says so.
     pub pop: PopId,
-    /// By which view.
     pub revision: Revision,
-    /// For which time.
     pub unix_ms: u64,
     /// What the dialled text was read as.
     pub to: Called,
@@ -48,11 +44,10 @@ pub struct RouteAnswer {
 /// A candidate, and what this POP knows of it.
 #[derive(Debug)]
 pub struct Prospect {
-    /// Which.
     pub candidate: Candidate,
     /// The called number as its trunk gets it.
     pub sent: String,
-    /// Of a trunk at this POP.
+    /// Only a trunk at this POP has one.
     pub health: Option<TrunkHealth>,
     /// Its trunk at this POP has as many calls as it takes.
     pub is_full: bool,
@@ -81,7 +76,10 @@ pub(crate) fn hindrance(
     if trunk.is_some_and(|trunk| resources.is_full(trunk)) {
         return Some(Refusal::TrunkFull);
     }
-    plan.candidates.is_empty().then_some(Refusal::NoRoute)
+    plan.candidates.is_empty().then(|| {
+        let lacks_node = plan.ways.iter().any(|way| way.left_out == Some(LeftOut::NoNode));
+        if lacks_node { Refusal::NoAppNode } else { Refusal::NoRoute }
+    })
 }
 
 /// Goes the way of admission, but for what only an INVITE can show: credentials and codecs.
@@ -117,13 +115,15 @@ pub(crate) fn explain_route(
     let query = Query { to, local, random, unix_ms: answer.unix_ms, now };
     answer.plan = resources.router.plan(&resources.view, query);
     answer.refusal = answer.refusal.or(hindrance(resources, id, &answer.plan));
-    for candidate @ Candidate { pop, trunk } in &answer.plan.candidates {
-        let sent = resources.view.trunk(trunk).map(|trunk| DialPlan::of(trunk).write_called(to));
+    for candidate @ Candidate { pop, target } in &answer.plan.candidates {
+        let here = target.trunk().filter(|_| pop == local);
+        let sent =
+            target.find_trunk(&resources.view).map(|trunk| DialPlan::of(trunk).write_called(to));
         answer.prospects.push(Prospect {
             candidate: candidate.clone(),
-            sent: sent.unwrap_or_default(),
-            health: (pop == local).then(|| resources.health.report(trunk, now)),
-            is_full: pop == local && resources.is_full(trunk),
+            sent: sent.unwrap_or_else(|| to.as_str().to_owned()),
+            health: here.map(|trunk| resources.health.report(trunk, now)),
+            is_full: here.is_some_and(|trunk| resources.is_full(trunk)),
             is_cordoned: resources.view.is_cordoned(pop),
             is_out_of_reach: resources.is_out_of_reach(pop),
         });

@@ -25,7 +25,7 @@ enum Wait {
         request: Box<Request>,
         /// How often it was sent again with credentials.
         retries: u8,
-        /// Sent over a new connection already.
+        /// It was sent over a new connection already.
         moved: bool,
     },
 }
@@ -89,7 +89,7 @@ impl Ending {
         }
     }
 
-    /// The connection died: once more over a new one.
+    /// Sends the BYE once more over a new connection, because the old one died.
     fn resend_bye(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         let Wait::Bye { request, retries, moved: false, .. } = self.wait else {
             return State::Over;

@@ -63,6 +63,11 @@ pub(crate) fn leads_on(
     }
 }
 
+/// Whether a call that a program places tries another way after this refusal of `trunk`.
+pub fn is_failure_of_way(refusal: &CallReject, trunk: Option<&Trunk>, has_rung: bool) -> bool {
+    leads_on(refusal, Circumstances { has_rung, is_urgent: false }, options(trunk))
+}
+
 /// What the caller is told of a failure: nothing that asks it to act towards a trunk it does not
 /// know.
 pub(crate) fn status_for_caller(cause: EndCause, status: u16, caller: &FailoverOptions) -> u16 {
@@ -81,7 +86,7 @@ pub(crate) struct Ringing {
     time: Duration,
     renewed: Instant,
     limit: Instant,
-    /// From when on the callee counts as rung; `None` before the first 18x.
+    /// The callee counts as rung from then on; `None` before the first 18x.
     rung: Option<Instant>,
 }
 
@@ -119,7 +124,7 @@ impl Ringing {
 pub(crate) struct Attempt {
     pub(crate) candidate: Candidate,
     pub(crate) ringing: Ringing,
-    /// For the first 18x. The last trunk has none: waiting is better than nothing.
+    /// The first 18x is due by then. The last trunk has no limit: waiting is better than nothing.
     pub(crate) progress_limit: Option<Instant>,
     pub(crate) refusal: Option<CallReject>,
 }
@@ -139,7 +144,7 @@ pub(crate) struct Ways {
     pub(crate) attempt: Option<Attempt>,
     /// Put off because their trunks are down; tried when no other is left.
     pub(crate) down: VecDeque<Candidate>,
-    /// Of the way that failed last, if it failed by one.
+    /// The way that failed last was refused like this.
     pub(crate) refusal: Option<CallReject>,
 }
 

@@ -20,7 +20,7 @@ use crate::sip::digest::RETRIES_MAX;
 use crate::sip::{ClientTx, HeaderName, Method, Request, Response};
 
 const DTMF_RELAY: &str = "application/dtmf-relay";
-/// Of a key whose INFO does not say.
+/// A key lasts so long if its INFO does not say.
 const DURATION_MS: u32 = 160;
 /// What an INFO may carry.
 const TYPES: [&str; 2] = [DTMF_RELAY, "application/dtmf"];
@@ -104,7 +104,7 @@ pub(super) fn take(request: &Request) -> (Response, Option<CallInfo>) {
 }
 
 /// The key in a body: `Signal=5` and `Duration=160` on two lines, or the key alone.
-fn read(body: &[u8]) -> Option<Key> {
+pub fn read(body: &[u8]) -> Option<Key> {
     let text = std::str::from_utf8(body).ok()?;
     let field = |wanted: &str| {
         let mut fields = text.lines().filter_map(|line| line.split_once('='));

@@ -4,11 +4,12 @@ use proto::call::Cause;
 use proto::call::call_message::Kind;
 use proto::time::Instant;
 
-use crate::resources::Resolved;
+use crate::resources::{Link, Resolved};
 use crate::rtp::telephone_event::Key;
 use crate::sip::{ClientTx, FailReason, Flow, Request, Response, ServerTx};
 
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "a box would cost each SIP message an allocation")]
 pub(crate) enum Input {
     Sip(SipInput),
     /// The other half sent a message.
@@ -40,6 +41,8 @@ pub(crate) enum LinkInput {
     Lost,
     /// A link that the half waited for is up.
     Up,
+    /// A message on one of the further links of a half with a program. `None` says that the link is lost.
+    Aside { link: Link, said: Option<Box<Kind>> },
 }
 
 /// What the media plane says of the leg.

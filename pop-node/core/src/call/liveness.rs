@@ -4,7 +4,7 @@
 //! peer takes it, else by re-INVITE; when nobody did in time, the call ends. Any other peer is
 //! asked with an OPTIONS in the dialog every few minutes, and every peer soon after its media fell
 //! silent though it may send. Whatever it answers, it lives, but for 408 and 481; if it answers nothing,
-//! another POP may reach it (`rescue.rs`). While its RTP arrives, it need not answer OPTIONS at all.
+//! another POP may reach it (`moving/rescue.rs`). While its RTP arrives, it need not answer OPTIONS at all.
 //! Bound: one question at a time, with [`PROBE_GAP`] between; moments are spread by the seed.
 
 use proto::time::{Duration, Instant, earlier};
@@ -18,7 +18,7 @@ use crate::sip::{
     ClientTx, FailReason, HeaderName, Headers, Method, Refresher, Request, Response, SessionExpires,
 };
 
-/// Between two questions of one leg, however often its media falls silent.
+/// Two questions of one leg are at least so far apart, however often its media falls silent.
 const PROBE_GAP: Duration = Duration::from_secs(30);
 /// When a refresh could not be sent or was refused for a while, it is tried again after this.
 const RETRY: Duration = Duration::from_secs(5);
@@ -41,7 +41,7 @@ pub(super) struct Question {
     request: Request,
     /// How often it was sent again, with credentials or a longer interval.
     retries: u8,
-    /// Sent over a new connection already.
+    /// It was sent over a new connection already.
     moved: bool,
 }
 
@@ -55,7 +55,7 @@ pub(crate) struct Liveness {
     probe_at: Option<Instant>,
     expires_at: Option<Instant>,
     probed: Option<Instant>,
-    /// Boxed: most calls ask nothing, and it holds a whole request.
+    /// It is boxed because most calls ask nothing, and it holds a whole request.
     pub(super) question: Option<Box<Question>>,
     pub(super) rescue: RescueAttempt,
 }
@@ -89,14 +89,13 @@ pub(super) enum Due {
 }
 
 impl Liveness {
-    /// Of a leg that was just answered; `peer` is its INVITE or 2xx.
+    /// Begins to watch a leg that was just answered; `peer` is its INVITE or 2xx.
     pub(crate) fn new(terms: Option<Terms>, wish: Wish, peer: &Headers, turn: &Turn<'_>) -> Self {
         let mut liveness = Self::with(wish, peer.has_token(&HeaderName::Allow, "UPDATE"));
         liveness.agree(terms, turn);
         liveness
     }
 
-    /// Before anything was agreed on.
     const fn with(wish: Wish, updates: bool) -> Self {
         Self {
             terms: None,
@@ -144,7 +143,8 @@ impl Liveness {
         self.expires_at = None;
         if let Some(Terms { interval, ours }) = terms {
             self.expires_at = Some(turn.now + (interval - EXPIRY_MARGIN.min(interval / 3)));
-            // At half of it, or a little before: calls that began together part.
+            // We refresh at half the interval or a little before, so that calls that began together drift
+            // apart.
             let early = turn.spread(interval / 20);
             self.refresh_at = ours.then(|| turn.now + (interval / 2 - early));
         }

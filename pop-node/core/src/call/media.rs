@@ -112,7 +112,7 @@ impl Treatment {
             codecs.sort_by_key(|codec| codec.is_relayed());
         }
         if self.low_bandwidth {
-            // Stable: the others stay in their order.
+            // The sort is stable, so the others stay in their order.
             codecs.sort_by_key(|codec| *codec != Codec::Opus);
         }
         codecs

@@ -12,7 +12,7 @@
 //! ```
 //!
 //! Invariants: a half that ends has told the other half (unless that told it), closed its leg and
-//! handed in its record, in `Half::finish`, once; only `Ending` lives on, for the last SIP
+//! handed in its record, in `Turn::finish`, once; only `Ending` lives on, for the last SIP
 //! transaction of the dialog. Transcoding, where needed, is at the ingress.
 //!
 //! Deliberately absent: REFER, following redirections, preconditions (RFC 3312).
@@ -34,6 +34,7 @@ mod leg;
 mod liveness;
 mod media;
 mod moving;
+mod program;
 mod reinvite;
 mod reliable;
 mod session;
@@ -43,13 +44,16 @@ mod turn;
 
 use proto::call::call_message::Kind;
 use proto::call::{Capsule, MediaLoss};
-use proto::time::Instant;
+use proto::time::{Instant, earlier};
 
 use crate::media::MediaCommand;
 use crate::resources::{Begin, Refusal, Resources, Timing};
 use crate::sip::answers::plain;
 use crate::sip::{HeaderName, Request, Response, Text};
 
+pub use self::failover::is_failure_of_way;
+pub use self::info::read as read_key;
+pub use self::program::ProgramSummary;
 pub use crate::resources::{Called, Cdr, CdrRole, Details, EndCause};
 pub(crate) use farewell::{farewell, handle_farewell_response, stray_answer};
 pub(crate) use half::{Begun, Half};
@@ -64,7 +68,6 @@ pub(crate) use reliable::Reliable;
 pub(crate) use table::Calls;
 pub(crate) use turn::{Custody, Turn};
 
-/// Which half.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Side {
     Egress,
@@ -74,9 +77,7 @@ pub(crate) enum Side {
 /// How far a call is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// No answer yet.
     SettingUp,
-    /// Answered.
     Answered,
     /// Over for the user; last SIP messages are under way.
     Ending,
@@ -143,7 +144,7 @@ impl Call {
             let percent = u8::try_from(percent.min(100)).unwrap_or(100);
             return resources.media(MediaCommand::ExpectLoss { leg: half.leg.id, percent });
         }
-        // And this for the record.
+        // Reports of the far leg go to the record in all states.
         match &input {
             Input::Far(Kind::Leg(leg)) => return half.hear_of_leg(leg, now),
             Input::Far(Kind::Bye(bye)) => half.hear_of_leg(&bye.leg, now),
@@ -155,6 +156,7 @@ impl Call {
             half.leg.media.note_far(far);
         }
         let turn = &mut Turn { half, resources, custody, now };
+        let input = program::intercept(input, &mut self.state, turn);
         self.state = match std::mem::replace(&mut self.state, State::Over) {
             State::Hunting(hunt) => hunt.handle(input, turn),
             State::Opening(opening) => opening.handle(input, turn),
@@ -164,6 +166,7 @@ impl Call {
             State::Ending(ending) => ending.handle(input, turn),
             State::Over => State::Over,
         };
+        program::follow_orders(&mut self.state, turn);
         if let State::Talking(session) = &mut self.state {
             session.compare_codecs(half, now);
         }
@@ -179,11 +182,11 @@ impl Call {
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
         match &self.state {
-            State::Hunting(hunt) => hunt.deadline(),
+            State::Hunting(hunt) => earlier(hunt.deadline(), self.half.program_deadline()),
             State::Opening(opening) => Some(opening.deadline()),
             State::Resolving(resolving) => Some(resolving.deadline()),
             State::Inviting(inviting) => Some(inviting.deadline()),
-            State::Talking(session) => session.deadline(),
+            State::Talking(session) => earlier(session.deadline(), self.half.program_deadline()),
             State::Ending(_) | State::Over => None,
         }
     }

@@ -8,7 +8,6 @@ use proto::time::Instant;
 use crate::resources::Resources;
 use crate::sip::{HeaderName, Request, Response, ServerTx};
 
-/// Towards a caller that takes them.
 #[derive(Debug)]
 pub(crate) struct Reliable {
     next: u32,

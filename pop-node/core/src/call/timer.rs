@@ -41,13 +41,13 @@ pub(crate) fn min_se(timing: &Timing) -> u32 {
 }
 
 impl Wish {
-    /// For a first INVITE.
+    /// Makes the wish of a first INVITE.
     pub(crate) fn new(timing: &Timing) -> Self {
         let min_se = min_se(timing);
         Self { seconds: seconds(timing.session_expires).max(min_se), min_se, refresher: None }
     }
 
-    /// After a 422 (RFC 4028 §7.3); `None` if it asks for nothing longer.
+    /// Raises the wish after a 422 (RFC 4028 §7.3); `None` if that asks for nothing longer.
     pub(crate) fn raised(self, refusal: &Headers) -> Option<Self> {
         let min_se = refusal.min_se().filter(|wanted| *wanted > self.min_se)?;
         Some(Self { seconds: self.seconds.max(min_se), min_se, ..self })
@@ -94,13 +94,13 @@ pub(crate) fn put_answer(answer: Option<SessionExpires>, headers: &mut Headers) 
 }
 
 impl Terms {
-    /// After our answer.
+    /// Reads the terms from our own answer.
     pub(crate) fn as_server(answer: SessionExpires) -> Self {
         let ours = answer.refresher != Some(Refresher::Uac);
         Self { interval: interval(answer.seconds), ours }
     }
 
-    /// From a 2xx to our request; `None`: the peer wants no session timer.
+    /// Reads the terms from a 2xx to our request; `None` if the peer wants no session timer.
     pub(crate) fn as_client(response: &Headers) -> Option<Self> {
         let answer = response.session_expires()?;
         let ours = answer.refresher != Some(Refresher::Uas);

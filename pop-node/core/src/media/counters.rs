@@ -81,6 +81,8 @@ reasons! {
     UnknownStream = "unknown_stream",
     /// The stream belongs to another POP than the one which sent the datagram.
     WrongPeer = "wrong_peer",
+    /// A datagram that a POP passed on was not made by the POP that it names.
+    ForgedSender = "forged_sender",
     /// No path to the POP it is for.
     NoPath = "no_path",
     /// Not from the address the leg is latched to.

@@ -17,7 +17,7 @@ use proto::time::{Duration, Instant, earlier};
 
 use super::DropReason;
 use super::packing::Packing;
-use crate::overlay::{Hop, LaneWindow, LinkStats, PathStats, Route};
+use crate::overlay::{Hop, LaneWindow, LinkStats, PathStats, RelayKeys, Route};
 
 /// Datagrams of a burst; when more wait, they leave before the time. Two full sends of the kernel
 /// with segmentation offload. As in [`BUSY`], counted as if they were of the least size.
@@ -56,6 +56,8 @@ pub(super) struct Link {
     packing: Packing,
     flush_delay: Duration,
     pub(super) route: Route,
+    /// A peer of version 0.1.0 has none.
+    pub(super) keys: Option<RelayKeys>,
     /// Bytes of a datagram that every direct path takes, if that is known.
     pub(super) room: Option<usize>,
     lane_sequence: u16,
@@ -87,6 +89,7 @@ impl Link {
             packing: Packing::new(datagram_bytes),
             flush_delay,
             route: Route { direct: Some(PathId::default()), ..Route::default() },
+            keys: None,
             room: None,
             lane_sequence: sequence,
             sequences: Vec::new(),

@@ -9,7 +9,7 @@ use proto::time::{Duration, Instant};
 
 use super::link::{By, Link, News, ends};
 use super::{ARENA_BYTES, DropReason, Lane, LinkKey, Media, MediaTransmit, TRANSMITS_MAX};
-use crate::overlay::{Hop, LinkStats, Route};
+use crate::overlay::{Hop, LinkStats, RelayKeys, Route};
 
 /// The longest datagram made, whatever paths take: Ethernet's 1,500 bytes without what IPv6, UDP and QUIC
 /// put around it, and some. Each one that is lost takes a frame of all its calls with it.
@@ -63,6 +63,21 @@ impl Media {
         }
     }
 
+    /// What goes to a POP or comes from it through a third one is signed with these keys from now on.
+    pub fn handle_relay_keys(&mut self, peer: &PopId, keys: Option<RelayKeys>) {
+        self.link(peer);
+        if let Some(link) = self.links.get_mut(peer) {
+            link.keys = keys;
+        }
+    }
+
+    fn sign(&self, peer: &PopId, datagram: Bytes) -> Bytes {
+        match self.links.get(peer).and_then(|link| link.keys.as_ref()) {
+            Some(keys) => keys.sign(&datagram),
+            None => datagram,
+        }
+    }
+
     fn link(&mut self, peer: &PopId) {
         if !self.links.contains_key(peer) {
             let link = self.new_link(peer, Lane::default());
@@ -103,7 +118,10 @@ impl Media {
                 By::Copy => &copy,
             };
             match to {
-                Some((to, path)) => self.send_datagram(to.clone(), *path, bytes),
+                Some((to, path)) => {
+                    let bytes = if *to == key.0 { bytes } else { self.sign(&key.0, bytes) };
+                    self.send_datagram(to.clone(), *path, bytes);
+                }
                 None => self.counters.drop(DropReason::NoPath),
             }
         }
@@ -142,14 +160,21 @@ impl Media {
         bytes: &[u8],
         now: Instant,
     ) -> Result<(), DropReason> {
-        let datagram = Datagram::decode(bytes).map_err(|_| DropReason::MalformedDatagram)?;
+        let mut datagram = Datagram::decode(bytes).map_err(|_| DropReason::MalformedDatagram)?;
         let from = match datagram.header.relayed {
             None => peer.clone(),
             Some(Relayed { to, .. }) if to != self.config.own => {
                 return self.pass_on(peer, &datagram, bytes);
             }
-            // A POP of the mesh passed it on; who sent it, it says.
-            Some(Relayed { from, .. }) => self.tagged(from).ok_or(DropReason::WrongPeer)?,
+            Some(Relayed { from, .. }) => {
+                let from = self.tagged(from).ok_or(DropReason::WrongPeer)?;
+                if let Some(keys) = self.links.get(&from).and_then(|link| link.keys.as_ref()) {
+                    let proven = keys.verify(bytes).ok_or(DropReason::ForgedSender)?;
+                    datagram =
+                        Datagram::decode(proven).map_err(|_| DropReason::MalformedDatagram)?;
+                }
+                from
+            }
         };
         self.link(&from);
         let link = self.links.get_mut(&from).ok_or(DropReason::WrongPeer)?;

@@ -12,6 +12,7 @@ mod history;
 mod lane;
 mod paths;
 mod peer;
+mod relay_keys;
 mod route;
 mod stats;
 #[cfg(test)]
@@ -23,5 +24,6 @@ pub use health::Health;
 pub use history::{Moment, Seen};
 pub use lane::LaneWindow;
 pub use paths::{PathCommand, Paths, PathsConfig};
+pub use relay_keys::{KeyShare, RelayKeys};
 pub use route::{Hop, Route};
 pub use stats::{LinkStats, PathStats};

@@ -15,6 +15,7 @@ mod summary;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use proto::control::{Change, Resource, ResourceKey, change, resource, resource_key};
@@ -27,13 +28,13 @@ use crate::call::{
 };
 use crate::media::{MediaEvent, SilenceCause};
 use crate::probe::{Pings, Prober, Tests};
-use crate::resources::{CallKey, Handle, Mail, Resources};
+use crate::resources::{CallKey, Handle, Link, Mail, Resources};
 use crate::sip::{self, Event, Flow, Method, Request, ServerTx};
 use crate::takeover::Guard;
 use crate::view::{Gap, View, ViewUpdate};
 
 pub use crate::admission::{Prospect, RouteAnswer, RouteQuestion};
-pub use crate::call::Phase;
+pub use crate::call::{Phase, ProgramSummary};
 pub use crate::probe::{Check, Grade, TestOrder, TestRefusal, TestReport, TestState, TestVerdict};
 pub use crate::resources::{
     Advertise, CallStream, CallTimeline, Heritage, Initiator, LegTimeline, Limits, LinkState,
@@ -74,6 +75,7 @@ impl Pop {
                 flow,
                 bytes,
                 &|| admission::is_behind_nat(view, flow.remote.ip()),
+                &|asked| admission::speaks_for(view, flow.remote.ip(), asked),
                 now,
             );
             self.settle(now);
@@ -147,14 +149,22 @@ impl Pop {
         // First of all, or a call that hunts would choose the lost POP again.
         self.resources.set_link(peer.clone(), state);
         if state == LinkState::Down {
-            for key in self.resources.index.with_peer(&peer) {
-                self.deliver(key, Input::Link(LinkInput::Lost), now);
-            }
+            self.resources.lose_taps(&peer, now);
+            self.calls.lose_peer(&peer, &mut self.resources, &mut self.guard, now);
         } else {
             for key in self.resources.index.awaiting(&peer) {
                 self.deliver(key, Input::Link(LinkInput::Up), now);
             }
             self.takeover().handle_link_up(&peer);
+        }
+        self.settle(now);
+    }
+
+    /// Says who answers no probe on any path. Application nodes among them are replaced at once: unlike
+    /// the takeover of a POP, that does no harm if they live.
+    pub fn handle_unseen(&mut self, unseen: &BTreeSet<PopId>, now: Instant) {
+        for node in self.resources.set_unseen(unseen) {
+            self.calls.lose_peer(&node, &mut self.resources, &mut self.guard, now);
         }
         self.settle(now);
     }
@@ -238,15 +248,14 @@ impl Pop {
         state
     }
 
-    /// Our name.
     pub fn id(&self) -> &PopId {
         &self.resources.config.id
     }
 
-    /// Time has come.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.resources.endpoint.handle_timeout(now);
         self.resources.records.handle_timeout(now);
+        self.resources.retry_taps(now);
         self.tests.handle_timeout(&mut self.resources, now);
         self.prober().ping_due(now);
         while let Some(key) = self.calls.poll_due(now) {
@@ -266,6 +275,7 @@ impl Pop {
             earlier(self.resources.endpoint.poll_timeout(), self.resources.records.poll_timeout());
         let parts =
             earlier(parts, earlier(self.resources.health.next_round(), self.pings.deadline()));
+        let parts = earlier(parts, self.resources.taps.poll_timeout());
         earlier(earlier(calls, self.guard.deadline()), parts)
     }
 
@@ -284,7 +294,6 @@ impl Pop {
         self.resources.endpoint.counters()
     }
 
-    /// SIP transactions alive.
     pub fn transactions(&self) -> usize {
         self.resources.endpoint.transactions()
     }
@@ -314,9 +323,7 @@ impl Pop {
             && resources.is_idle()
     }
 
-    // ------------------------------------------------------------ passing events
-
-    /// Until nothing is left to pass on.
+    /// Passes events on until none is left.
     fn settle(&mut self, now: Instant) {
         self.takeover().take_over(now);
         loop {
@@ -424,8 +431,22 @@ impl Pop {
                 }
             }
             Mail::Message(key, kind) if self.calls.get(&key).is_none() => {
-                self.tests.mail(key, kind, &mut self.resources, now);
+                match self.resources.index.find(&Handle::Branch(key)) {
+                    Some(owner) => self.deliver(
+                        owner,
+                        self.calls.to_input(owner, Link::Local(key), Some(kind)),
+                        now,
+                    ),
+                    None => self.tests.mail(key, kind, &mut self.resources, now),
+                }
             }
+            Mail::Pair { callee, owner, leg } => match self.calls.take(callee) {
+                Some(mut call) => {
+                    call.pair(owner, leg, &mut self.resources, &mut self.guard, now);
+                    self.keep(call);
+                }
+                None => self.deliver(owner, Input::Link(LinkInput::Lost), now),
+            },
             Mail::Message(key, kind) => self.deliver(key, Input::Far(kind), now),
         }
     }

@@ -7,7 +7,7 @@ use proto::id::CallId;
 use proto::time::Instant;
 
 use super::Pop;
-use crate::call::{Call, Input, LinkInput};
+use crate::call::Call;
 use crate::media::Lane;
 use crate::resources::{Begin, CallStream, Handle, Initiator, Link, Refusal, StreamEvent};
 
@@ -17,15 +17,22 @@ impl Pop {
         if self.takeover().handle_stream(&stream, &event, now) {
             return self.settle(now);
         }
+        if self.resources.taps.has_stream(&stream) {
+            return self.resources.handle_tap_stream(&stream, event, now);
+        }
         let key = self.resources.index.find(&Handle::Stream(stream.clone()));
         match (event, key) {
             (StreamEvent::Message(message), Some(key)) => match message.kind {
-                Some(kind) => self.deliver(key, Input::Far(kind), now),
+                Some(kind) => self.deliver(
+                    key,
+                    self.calls.to_input(key, Link::Remote(stream), Some(kind)),
+                    now,
+                ),
                 None => self.resources.counters.refuse(Refusal::BadPeerMessage),
             },
             (StreamEvent::Message(message), None) => self.first(stream, message.kind, now),
             (StreamEvent::Closed | StreamEvent::Failed, Some(key)) => {
-                self.deliver(key, Input::Link(LinkInput::Lost), now);
+                self.deliver(key, self.calls.to_input(key, Link::Remote(stream), None), now);
             }
             (StreamEvent::Opened, _) | (StreamEvent::Closed | StreamEvent::Failed, None) => {}
         }
@@ -59,11 +66,12 @@ impl Pop {
                 | Kind::Loss(_)
                 | Kind::Leg(_)
                 | Kind::Moved(_)
+                | Kind::Program(_)
                 | Kind::Update(_)
                 | Kind::UpdateAnswer(_)
                 | Kind::UpdateReject(_),
             ) => return,
-            // The shell's own.
+            // These never begin a stream in the core.
             Some(Kind::Hello(_) | Kind::Ack(_) | Kind::Guard(_)) | None => {
                 return resources.counters.refuse(Refusal::BadPeerMessage);
             }
@@ -78,6 +86,11 @@ impl Pop {
             resources.close_stream(stream);
             return;
         };
+        if self.takeover().is_call_of_others(call_id, &stream.peer) {
+            self.resources.counters.refuse(Refusal::FalseClaim);
+            return self.resources.reject(Link::Remote(stream), 503, Refusal::FalseClaim.name());
+        }
+        let resources = &mut self.resources;
         let (key, leg) = (resources.ids.new_key(), resources.ids.new_leg(Lane(lane)));
         resources.index.add(Handle::Stream(stream.clone()), key);
         let back = Link::Remote(stream);

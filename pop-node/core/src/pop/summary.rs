@@ -4,7 +4,7 @@ use proto::id::{CallId, PopId, TrunkId};
 use proto::time::Instant;
 
 use super::Pop;
-use crate::call::{Call, Phase};
+use crate::call::{Call, Phase, ProgramSummary};
 use crate::health::TrunkHealth;
 use crate::resources::{CallTimeline, CdrRole};
 use crate::takeover::{Guardian, Obstacle};
@@ -12,7 +12,6 @@ use crate::takeover::{Guardian, Obstacle};
 /// A call as operators see it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CallSummary {
-    /// The call.
     pub call_id: CallId,
     /// Which half this POP has.
     pub role: CdrRole,
@@ -20,24 +19,22 @@ pub struct CallSummary {
     pub phase: Phase,
     /// Where it came in.
     pub trunk_in: Option<TrunkId>,
-    /// Where it leaves.
     pub trunk_out: Option<TrunkId>,
     /// The POP with the other half.
     pub peer: Option<PopId>,
-    /// Since when.
     pub started: Instant,
-    /// Since when there is an answer.
     pub answered: Option<Instant>,
     /// MOS of what the half's leg received in its last 5 s.
     pub mos: Option<f64>,
     /// Whether it would outlive this POP.
     pub guard: CallGuard,
+    pub program: Option<ProgramSummary>,
 }
 
 /// What becomes of a call when this POP is lost.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CallGuard {
-    /// Who would take it over, the first that is not lost itself.
+    /// The first of these that is not lost itself would take it over.
     pub guardians: Vec<Guardian>,
     /// The POP that had it before.
     pub moved_from: Option<PopId>,
@@ -49,7 +46,6 @@ pub struct CallGuard {
     pub obstacle: Option<Obstacle>,
 }
 
-/// Guarding in figures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct GuardFigures {
     /// Halves of other POPs that this one would take over.
@@ -71,13 +67,12 @@ impl Pop {
         if let Some(past) = self.resources.records.past.get(call) {
             return Some(past.clone());
         }
-        let halves = self.calls.values().filter(|half| half.half.call_id == call);
+        let halves = self.calls.values().filter(|half| half.half.is_of_call(call));
         let mut legs: Vec<_> = halves.map(|call| call.half.timeline()).collect();
         legs.sort_by_key(|leg| leg.which);
         (!legs.is_empty()).then_some(CallTimeline { ended: None, legs })
     }
 
-    /// Guarding in figures.
     pub fn guarding(&self) -> GuardFigures {
         let (held, held_bytes) = self.guard.count_held();
         GuardFigures { held, held_bytes, unguarded: self.guard.unguarded() }
@@ -100,6 +95,7 @@ fn summary(pop: &Pop, call: &Call) -> CallSummary {
     CallSummary {
         call_id: call.half.call_id,
         role: call.half.role(),
+        program: call.half.describe_program(),
         phase: call.phase(),
         trunk_in: record.trunk_in.clone(),
         trunk_out: record.trunk_out.clone(),

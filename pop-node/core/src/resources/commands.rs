@@ -15,9 +15,7 @@ use crate::sip::{Flow, Transport};
 /// Which end opened a call stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Initiator {
-    /// We did.
     Local,
-    /// The peer did.
     Remote,
 }
 
@@ -27,11 +25,8 @@ pub enum Initiator {
 /// the streams it opens, the shell those the peer opens.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallStream {
-    /// The other POP.
     pub peer: PopId,
-    /// Which stream.
     pub number: u64,
-    /// Who opened it.
     pub initiator: Initiator,
 }
 
@@ -73,47 +68,29 @@ pub enum ResolveError {
 pub enum PopCommand {
     /// Send one SIP message. On `connection: 0` over TCP, reuse a connection to `remote` or open
     /// one; report failure with `handle_transport_error`.
-    SendSip {
-        /// Where to.
-        flow: Flow,
-        /// The message.
-        bytes: Bytes,
-    },
+    SendSip { flow: Flow, bytes: Bytes },
     /// Open a call stream; messages for it follow at once.
-    OpenStream {
-        /// The stream.
-        stream: CallStream,
-    },
+    OpenStream { stream: CallStream },
     /// Send a message on a call stream.
-    SendCall {
-        /// The stream.
-        stream: CallStream,
-        /// The message.
-        message: CallMessage,
-    },
+    SendCall { stream: CallStream, message: CallMessage },
     /// Finish a call stream after what was sent; its later events are ignored.
-    CloseStream {
-        /// The stream.
-        stream: CallStream,
-    },
+    CloseStream { stream: CallStream },
     /// An order to the media plane.
     Media(MediaCommand),
     /// Find the addresses of a name, best first (SRV when `port` is 0; RFC 3263).
     Resolve {
-        /// Names the answer.
+        /// The answer carries this number.
         query: u64,
-        /// The name.
         host: String,
         /// 0: SRV, or 5060.
         port: u16,
-        /// For the SRV name.
         transport: Transport,
     },
     /// A call ended: write its record.
     Cdr(Box<Cdr>),
     /// Listen for SIP at the addresses of a lost POP, too; report failure with `handle_not_inherited`.
     Inherit(Heritage),
-    /// And do so no longer.
+    /// Stop listening at the addresses of another POP.
     Disinherit(Heritage),
     /// Write a line into the log.
     Notice(Notice),
@@ -135,6 +112,8 @@ pub enum Notice {
     Drained,
     /// The operator ended the drain.
     DrainEnded,
+    /// Capsules leave the region in which they should stay, because no POP there could save the call.
+    GuardedAbroad,
     /// The process stops although calls are still here.
     NotDrained {
         /// Calls that guardians are to take over.
@@ -145,15 +124,9 @@ pub enum Notice {
         quorum: bool,
     },
     /// Halves of a lost POP are ours to take.
-    TakingOver {
-        /// The lost POP.
-        from: PopId,
-        /// How many.
-        halves: usize,
-    },
+    TakingOver { from: PopId, halves: usize },
     /// None of them is under way any more.
     TookOver {
-        /// The lost POP.
         from: PopId,
         /// Halves that go on here.
         saved: usize,
@@ -165,7 +138,7 @@ pub enum Notice {
 /// What a call is told about a name.
 pub(crate) type Resolved = Result<Vec<SocketAddr>, ResolveError>;
 
-/// Without numbers: these are logged.
+/// Names a message for the log, where no telephone number may stand.
 const fn kind(message: &CallMessage) -> &'static str {
     match &message.kind {
         Some(Kind::Setup(_)) => "setup",
@@ -185,6 +158,7 @@ const fn kind(message: &CallMessage) -> &'static str {
         Some(Kind::Guard(_)) => "guard",
         Some(Kind::Rejoin(_)) => "rejoin",
         Some(Kind::Moved(_)) => "moved",
+        Some(Kind::Program(_)) => "program",
         None => "nothing",
     }
 }

@@ -12,13 +12,13 @@ use crate::sip::{Flow, TimerValues, Transport};
 /// Identity, addresses and bounds of a POP.
 #[derive(Debug, Clone)]
 pub struct PopConfig {
-    /// Our name.
     pub id: PopId,
-    /// Our region.
     pub region: String,
-    /// The mesh: the digest realm where a trunk names none.
+    /// Capsules stay in the region whenever a POP there could save the call.
+    pub residency: bool,
+    /// This is also the digest realm of trunks that name none.
     pub mesh: String,
-    /// Of our registration; see `Pop::set_epoch`.
+    /// Each registration gives a new one; see `Pop::set_epoch`.
     pub epoch: Epoch,
     /// Where we listen for SIP; never an unspecified address.
     pub sip: Vec<(Transport, SocketAddr)>,
@@ -33,13 +33,11 @@ pub struct PopConfig {
     /// Media threads, at least 1: a call lives on one. With `media_shared` thread n has the n-th
     /// pair of `media_ports`.
     pub media_threads: u8,
-    /// Who takes our addresses when we are lost, and so all our calls, if anybody does.
+    /// This POP takes our addresses when we are lost, and so all our calls.
     pub heir: Option<PopId>,
     /// POPs whose addresses we take when they are lost.
     pub inherit: Vec<Heritage>,
-    /// Bounds.
     pub limits: Limits,
-    /// Waiting times.
     pub timing: Timing,
     /// SIP timers (RFC 3261 §17); change them only in tests.
     pub sip_timers: TimerValues,
@@ -52,16 +50,15 @@ pub struct PopConfig {
 /// What peers are told, unless their trunks say otherwise. Empty: the addresses that we listen on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Advertise {
-    /// In Via, Contact and From.
+    /// These stand in Via, Contact and From.
     pub sip: Vec<Host>,
-    /// In session descriptions; no names.
+    /// These stand in session descriptions, and cannot be names.
     pub media: Vec<Host>,
 }
 
 /// The addresses of another POP that the network brings here when it is lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heritage {
-    /// Which POP.
     pub pop: PopId,
     /// Where it listens for SIP.
     pub sip: Vec<(Transport, SocketAddr)>,
@@ -128,9 +125,9 @@ impl std::fmt::Debug for Secret {
 /// How much at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Calls; above it new ones get 503 with Retry-After. A call costs about 20 KiB.
+    /// Calls above this get 503 with Retry-After. A call costs about 20 KiB.
     pub max_calls: usize,
-    /// SIP transactions; each costs about 3 KiB.
+    /// A SIP transaction costs about 3 KiB.
     pub max_transactions: usize,
     /// Peers of calls of a lost POP that are re-INVITEd, for each trunk and second: carriers take
     /// only so many re-INVITEs.
@@ -138,8 +135,8 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// For so many calls at once. A call leaves three transactions behind for 32 s, so their number
-    /// bounds the rate of calls and has to grow with the POP.
+    /// Scales the limits to so many calls at once. A call leaves three transactions behind for 32 s, so
+    /// their number bounds the rate of calls and has to grow with the POP.
     pub fn for_calls(max_calls: usize) -> Self {
         let usual = Self::default();
         let scaled = max_calls.saturating_mul(usual.max_transactions / usual.max_calls);
@@ -161,15 +158,16 @@ impl Default for Limits {
 /// How long to wait for what.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
-    /// For a first sign of life of a candidate; then the next one is tried. Default 3 s.
+    /// A candidate gets so long for a first sign of life; then the next one is tried. Default 3 s.
     pub first_response: Duration,
-    /// For the link to a POP that is being dialed, when there is no other candidate. Default 1 s.
+    /// A link that is being dialed gets so long when there is no other candidate. Default 1 s.
     pub link_wait: Duration,
-    /// From INVITE or the last 18x to the answer (as Timer C, RFC 3261 §16.6). Default 180 s.
+    /// The answer is due so long after the INVITE or the last 18x (as Timer C, RFC 3261 §16.6). Default 180
+    /// s.
     pub ring_limit: Duration,
-    /// For the other half's answer to a re-INVITE. Default 35 s: more than its Timer B.
+    /// The other half gets so long to answer a re-INVITE. Default 35 s: more than its Timer B.
     pub update_limit: Duration,
-    /// For the last quality reports of a call that ended. Default 1 s.
+    /// A record waits so long for the last quality reports. Default 1 s.
     pub report_limit: Duration,
     /// A media port rests so long before it is used again, unless no other is free. Default 30 s.
     pub port_quarantine: Duration,

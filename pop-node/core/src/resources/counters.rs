@@ -36,6 +36,8 @@ refusals! {
     Cordoned = "cordoned",
     /// 503: a newer process registered as this POP.
     Fenced = "fenced",
+    /// Another POP laid claim to a half that is not its own.
+    FalseClaim = "false_claim",
     /// A capsule of another POP that cannot be read: its half is not guarded here.
     BadCapsule = "bad_capsule",
     /// A message between POPs that is malformed or not expected.
@@ -46,6 +48,8 @@ refusals! {
     Insecure = "insecure",
     /// 405 or 501.
     MethodNotAllowed = "method_not_allowed",
+    /// 503: the number leads to an app, and the mesh has no application node.
+    NoAppNode = "no_app_node",
     /// 481.
     NoDialog = "no_dialog",
     /// 503: no media port left.
@@ -58,6 +62,8 @@ refusals! {
     NoTrunkMatches = "no_trunk_matches",
     /// 403: from an address we call, but which may not call us.
     NotACaller = "not_a_caller",
+    /// 503: by this POP's view, the call of another POP or of a program may not use that trunk.
+    NotAllowed = "not_allowed",
     /// 503: as many calls as we take.
     Overload = "overload",
     /// 422: a session timer shorter than we take (RFC 4028 §6).
@@ -70,11 +76,12 @@ refusals! {
     StaleEpoch = "stale_epoch",
     /// 503: the trunk has all the calls it may have.
     TrunkFull = "trunk_full",
-    /// Silence: from an address of no trunk.
+    /// 503: too many answered calls of the trunk got no ACK, so its address may be forged.
+    Unacknowledged = "unacknowledged",
+    /// It comes from an address of no trunk, and gets no answer.
     UnknownSource = "unknown_source",
 }
 
-/// Totals since start.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PopCounters {
     /// Calls that came in at this POP, refused ones not included.
@@ -93,7 +100,7 @@ pub struct PopCounters {
     pub trunks_passed_over: u64,
     /// OPTIONS sent to trunks outside of calls.
     pub pings_sent: u64,
-    /// Those that were due and found no room.
+    /// These pings were due and found no room.
     pub pings_skipped: u64,
     /// Keys out of band (INFO) that could not be passed on.
     pub infos_dropped: u64,
@@ -101,7 +108,6 @@ pub struct PopCounters {
     pub ports_taken: u64,
     /// Refreshes of session timers, and questions whether a peer is still there.
     pub probes: u64,
-    /// Records written.
     pub cdrs: u64,
     /// Re-INVITEs refused for glare (491).
     pub glare: u64,
@@ -109,6 +115,8 @@ pub struct PopCounters {
     pub stray_answers: u64,
     /// Capsules sent to guardians.
     pub capsules_sent: u64,
+    /// Halves that had to be guarded outside the region in which their capsules should stay.
+    pub halves_guarded_abroad: u64,
     /// Halves of lost or drained POPs taken over.
     pub halves_taken: u64,
     /// Their peers that followed.

@@ -1,5 +1,7 @@
 //! How halves reach each other: by mail within this POP, and by streams between POPs.
 
+use std::collections::BTreeSet;
+
 use proto::call::call_message::Kind;
 use proto::call::{CallMessage, CallReject, CallSetup};
 use proto::id::{CallId, Epoch, LegId, PopId};
@@ -14,25 +16,41 @@ pub(crate) enum Link {
     Remote(CallStream),
 }
 
+impl Link {
+    /// The POP or node at its other end, unless that is this POP.
+    pub(crate) fn peer(&self) -> Option<&PopId> {
+        match self {
+            Self::Local(_) => None,
+            Self::Remote(stream) => Some(&stream.peer),
+        }
+    }
+}
+
 /// The other half asks for a leg here.
 #[derive(Debug)]
 pub(crate) struct Begin {
     pub(crate) key: CallKey,
-    /// To the half that asks.
+    /// This leads to the half that asks.
     pub(crate) back: Link,
-    /// Ours.
     pub(crate) leg: LegId,
-    /// Of the half that asks, at the same POP.
+    /// The half that asks has this leg, if it is at the same POP.
     pub(crate) peer_leg: Option<LegId>,
     pub(crate) call_id: CallId,
     pub(crate) setup: CallSetup,
 }
 
-/// Between the two halves of a local call; delivered before the POP returns to its shell.
+/// The two halves of a local call send each other mail, which is delivered before the POP returns to its
+/// shell.
 #[derive(Debug)]
 pub(crate) enum Mail {
     Begin(Box<Begin>),
     Message(CallKey, Kind),
+    /// The callee that answered first is joined with the half that rang it, and with that one's leg.
+    Pair {
+        callee: CallKey,
+        owner: CallKey,
+        leg: LegId,
+    },
 }
 
 impl Resources {
@@ -80,10 +98,10 @@ impl Resources {
     /// What this POP sees itself counts; what the control plane says of a POP only where no link was
     /// ever up or down.
     pub(crate) fn is_out_of_reach(&self, pop: &PopId) -> bool {
-        let known = self.view.pop(pop).filter(|_| *pop != self.config.id);
+        let known = self.view.member(pop).filter(|_| *pop != self.config.id);
         match self.links.get(pop) {
             // Its link may not be found dead yet.
-            _ if known.is_some_and(|known| known.fenced) => true,
+            _ if known.is_some_and(|known| known.fenced) || self.unseen.contains(pop) => true,
             Some(state) => *state == LinkState::Down,
             None => known.is_some_and(|known| known.expired),
         }
@@ -107,6 +125,21 @@ impl Resources {
         self.mail.push_back(Mail::Begin(Box::new(begin)));
     }
 
+    pub(crate) fn pair_here(&mut self, callee: CallKey, owner: CallKey, leg: LegId) {
+        self.mail.push_back(Mail::Pair { callee, owner, leg });
+    }
+
+    /// Notes who is out of sight, and gives the application nodes that are to be replaced. While no other
+    /// is in reach, that is none: waiting for one is all that could be done.
+    pub(crate) fn set_unseen(&mut self, unseen: &BTreeSet<PopId>) -> BTreeSet<PopId> {
+        self.unseen =
+            unseen.iter().filter(|id| self.view.app_node(id).is_some()).cloned().collect();
+        if self.view.app_nodes().all(|(id, _)| self.is_out_of_reach(id)) {
+            self.unseen.clear();
+        }
+        self.unseen.clone()
+    }
+
     pub(crate) fn poll_mail(&mut self) -> Option<Mail> {
         self.mail.pop_front()
     }
@@ -114,6 +147,6 @@ impl Resources {
 
 /// Is the process of this registration lost, as far as the view knows?
 pub(crate) fn is_lost(view: &View, pop: &PopId, epoch: Epoch) -> bool {
-    view.pop(pop)
+    view.member(pop)
         .is_none_or(|known| known.epoch > epoch.0 || (known.epoch == epoch.0 && known.fenced))
 }

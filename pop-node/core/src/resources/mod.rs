@@ -14,9 +14,10 @@ mod links;
 mod peers;
 mod ports;
 pub(crate) mod records;
+mod taps;
 mod tls;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use proto::e164::E164;
@@ -28,12 +29,13 @@ use self::index::Index;
 use self::peers::Peers;
 use self::ports::Ports;
 use self::records::Records;
+use self::taps::Taps;
 use self::tls::Handshakes;
 use crate::health::Health;
 use crate::media::MediaCommand;
 use crate::random::splitmix;
 use crate::route::{Router, Sample};
-use crate::sip::digest::Credentials;
+use crate::sip::digest::{Credentials, Nonces};
 use crate::sip::{self, ClientTx, Endpoint, Flow, Request, Response, ServerTx, Text, Transport};
 use crate::view::View;
 
@@ -70,19 +72,23 @@ pub(crate) struct Resources {
     advertised_media: sip::Advertised,
     pub(crate) tls: Handshakes,
     pub(crate) ids: Ids,
+    pub(crate) nonces: Nonces,
     pub(crate) ports: Ports,
     pub(crate) peers: Peers,
     pub(crate) health: Health,
     links: BTreeMap<PopId, LinkState>,
+    /// These application nodes answer no probe on any path.
+    unseen: BTreeSet<PopId>,
     pub(crate) index: Index,
     pub(crate) records: Records,
+    pub(crate) taps: Taps,
 
     pub(crate) farewells: Farewells,
     pub(crate) counters: PopCounters,
     commands: VecDeque<PopCommand>,
     mail: VecDeque<Mail>,
     trunk_calls: BTreeMap<TrunkId, u32>,
-    /// Not finished yet; a local call once.
+    /// Counts the calls that are not finished, a local one once.
     live_calls: usize,
     closing: bool,
     /// A newer process has our name.
@@ -99,9 +105,10 @@ fn ports(config: &PopConfig) -> Ports {
 
 impl Resources {
     pub(crate) fn new(config: PopConfig, now: Instant) -> Self {
+        let mut ids = Ids::new(&config);
         let endpoint = sip::Config {
             timers: config.sip_timers,
-            seed: splitmix(config.seed ^ 0x51b),
+            secret: u128::from_be_bytes(ids.unguessable()),
             max_transactions: config.limits.max_transactions,
             user_agent: Text::from_static("Voxmesh"),
             supported: vec![Text::from_static("timer"), Text::from_static("100rel")],
@@ -116,7 +123,9 @@ impl Resources {
             peers: Peers::default(),
             health: Health::new(splitmix(config.seed ^ 0x4ea1)),
             links: BTreeMap::new(),
+            unseen: BTreeSet::new(),
             index: Index::default(),
+            taps: Taps::default(),
             records: Records::new(config.timing.report_limit),
 
             farewells: Farewells::new(),
@@ -127,7 +136,8 @@ impl Resources {
             live_calls: 0,
             closing: false,
             fenced: false,
-            ids: Ids::new(&config),
+            nonces: Nonces::new(ids.unguessable(), config.timing.nonce_lifetime),
+            ids,
             config,
         }
     }
@@ -229,6 +239,7 @@ impl Resources {
             && self.peers.is_idle()
             && self.farewells.is_empty()
             && self.records.is_empty()
+            && self.taps.is_empty()
             && self.mail.is_empty()
             && self.commands.is_empty()
     }

@@ -8,7 +8,7 @@ use proto::time::{Duration, Instant};
 /// Longer than any transaction of a call that ended (64·T1, RFC 3261 §17.1.1.2).
 const LINGER: Duration = Duration::from_secs(40);
 
-/// Counted by calls; an address lingers after its last one.
+/// Addresses are counted by calls, and linger after their last one.
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
     seen: BTreeMap<IpAddr, (u32, Instant)>,

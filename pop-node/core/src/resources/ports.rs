@@ -22,7 +22,7 @@ pub(crate) struct Ports {
     free: VecDeque<u16>,
     resting: VecDeque<(Instant, u16)>,
     quarantine: Duration,
-    /// By the media thread that has them.
+    /// Each media thread has a count of its own.
     used: Vec<usize>,
     shared: Option<u16>,
 }

@@ -18,7 +18,7 @@ pub struct TlsPeer {
     pub certified: Vec<TrunkId>,
 }
 
-/// At most one entry for each open connection, and one for each trunk.
+/// Each open connection and each trunk has at most one entry.
 #[derive(Debug, Default)]
 pub(crate) struct Handshakes {
     peers: BTreeMap<u64, TlsPeer>,

@@ -13,8 +13,10 @@
 //!
 //! Deliberately absent: path quality, and whether a trunk is down, which only its own POP knows.
 
+mod apps;
 mod floor;
 mod order;
+mod permission;
 mod short;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -25,7 +27,10 @@ use proto::e164::E164;
 use proto::id::{PopId, TrunkId};
 use proto::time::{Duration, Instant};
 
+pub use apps::Target;
+pub(crate) use apps::rank_nodes;
 pub use floor::{Demotion, Shortfall};
+pub(crate) use permission::may_leave;
 pub use short::short_code;
 
 use self::floor::{Figure, Gauges, Subject};
@@ -36,8 +41,9 @@ pub const CANDIDATES_MAX: usize = 8;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
+    /// For an app, this is the node that runs it.
     pub pop: PopId,
-    pub trunk: TrunkId,
+    pub target: Target,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -72,6 +78,8 @@ fn longest_prefix<'a>(view: &'a View, to: &E164) -> Option<&'a Route> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeftOut {
     NoHost,
+    /// It is an app, and the mesh has no application node.
+    NoNode,
     /// The route uses it at other times.
     OutsideHours,
     /// Its price list says that it takes no calls there.
@@ -81,7 +89,7 @@ pub enum LeftOut {
 /// A trunk that a rule names, and what gave it its place.
 #[derive(Debug, Clone)]
 pub struct Way {
-    pub trunk: TrunkId,
+    pub target: Target,
     pub priority: u32,
     pub weight: u32,
     pub rate: Option<CallRate>,
@@ -153,7 +161,11 @@ impl Router {
             }
             let first = order::draw_share(&policy.given, query.random);
             ways.sort_by_key(|way| {
-                (way.left_out.is_some(), way.shortfall.is_some(), first != Some(way.trunk.as_str()))
+                (
+                    way.left_out.is_some(),
+                    way.shortfall.is_some(),
+                    first != Some(way.target.trunk_name()),
+                )
             });
         }
         Plan { candidates: candidates(view, &ways, query), ways, compared }
@@ -166,10 +178,15 @@ impl Router {
         way: &RouteCandidate,
         query: Query<'_>,
     ) -> Option<Way> {
-        let (trunk, policy) = (TrunkId::new(&way.trunk_id).ok()?, view.policy(route));
+        let (target, policy) = (Target::of(way)?, view.policy(route));
+        let (priority, weight) = (way.priority, way.weight);
+        let Some(trunk) = target.trunk() else {
+            let left_out = view.app_nodes().next().is_none().then_some(LeftOut::NoNode);
+            return Some(Way { target, priority, weight, rate: None, left_out, shortfall: None });
+        };
         let quote = view.prices().quote(&way.trunk_id, query.to, query.unix_ms);
         let hours = policy.and_then(|policy| policy.hours.get(&way.trunk_id));
-        let left_out = if view.trunk(&trunk).is_none_or(|trunk| trunk.host.is_empty()) {
+        let left_out = if view.trunk(trunk).is_none_or(|trunk| trunk.host.is_empty()) {
             Some(LeftOut::NoHost)
         } else if hours.is_some_and(|hours| !hours.contain(query.unix_ms)) {
             Some(LeftOut::OutsideHours)
@@ -177,9 +194,8 @@ impl Router {
             let goes_by_price = policy.is_some_and(|policy| policy.given.least_cost);
             (goes_by_price && quote == Quote::Blocked).then_some(LeftOut::Blocked)
         };
-        let shortfall = policy.and_then(|p| self.gauges.judge(route, &trunk, &p.given, query.now));
-        let (priority, weight) = (way.priority, way.weight);
-        Some(Way { trunk, priority, weight, rate: quote.into_rate(), left_out, shortfall })
+        let shortfall = policy.and_then(|p| self.gauges.judge(route, trunk, &p.given, query.now));
+        Some(Way { target, priority, weight, rate: quote.into_rate(), left_out, shortfall })
     }
 
     /// Counts a call to this number towards the floors of its route, if that has any.
@@ -207,20 +223,40 @@ impl Router {
     }
 }
 
+/// The trunks for a call that a program places, each at its POPs, best first. Floors of quality do not
+/// count, because only POPs measure them.
+pub fn ways_to_trunks(
+    view: &View,
+    to: &E164,
+    local: &PopId,
+    random: u64,
+    unix_ms: u64,
+) -> Vec<(PopId, TrunkId)> {
+    let plan =
+        Router::default().plan(view, Query { to, local, random, unix_ms, now: Instant::ZERO });
+    plan.candidates
+        .into_iter()
+        .filter_map(|way| Some((way.pop, way.target.trunk()?.clone())))
+        .collect()
+}
+
 fn candidates(view: &View, ways: &[Way], query: Query<'_>) -> Vec<Candidate> {
     let is_tried = |way: &&Way| match way.left_out {
         None => true,
-        Some(LeftOut::NoHost) => false,
+        Some(LeftOut::NoHost | LeftOut::NoNode) => false,
         Some(LeftOut::OutsideHours | LeftOut::Blocked) => query.to.short_code().is_some(),
     };
     let mut found = Vec::new();
     for way in ways.iter().filter(is_tried) {
-        let Some(trunk) = view.trunk(&way.trunk) else { continue };
-        let mut pops: Vec<PopId> =
-            trunk.pop_ids.iter().filter_map(|pop| PopId::new(pop).ok()).collect();
-        pops.sort_by_key(|pop| pop != query.local);
+        let pops = match &way.target {
+            Target::Trunk(trunk) => pops_of(view, trunk, query.local),
+            Target::App(_) => rank_nodes(view, query.local, query.random)
+                .into_iter()
+                .take(apps::NODES_MAX)
+                .collect(),
+        };
         for pop in pops {
-            let candidate = Candidate { pop, trunk: way.trunk.clone() };
+            let candidate = Candidate { pop, target: way.target.clone() };
             if !found.contains(&candidate) {
                 found.push(candidate);
             }
@@ -230,4 +266,12 @@ fn candidates(view: &View, ways: &[Way], query: Query<'_>) -> Vec<Candidate> {
     found.sort_by_key(|candidate| view.is_cordoned(&candidate.pop));
     found.truncate(CANDIDATES_MAX);
     found
+}
+
+/// The POPs that reach a trunk, `local` first.
+pub(crate) fn pops_of(view: &View, trunk: &TrunkId, local: &PopId) -> Vec<PopId> {
+    let named = view.trunk(trunk).into_iter().flat_map(|trunk| &trunk.pop_ids);
+    let mut pops: Vec<PopId> = named.filter_map(|pop| PopId::new(pop).ok()).collect();
+    pops.sort_by_key(|pop| pop != local);
+    pops
 }

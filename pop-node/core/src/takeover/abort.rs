@@ -14,7 +14,6 @@ use crate::resources::CallKey;
 /// Halves from lost POPs whose peers have yet to follow, of one trunk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Backlog {
-    /// How many.
     pub halves: usize,
     /// When the last of them has its turn, or is tried again; `None`: all were asked.
     pub until: Option<Instant>,
@@ -38,7 +37,7 @@ impl Takeover<'_> {
         meant.iter().filter(|(_, waits)| *waits).count()
     }
 
-    /// Who comes next queues behind those that are left only.
+    /// Shortens the queues, so that the next half waits only behind those that are left.
     pub(crate) fn repace(&mut self) {
         let gap = self.resources.config.limits.reinvite_gap();
         let mut left: BTreeMap<&TrunkId, Instant> = BTreeMap::new();

@@ -13,7 +13,7 @@ use crate::call::{
     Taking, farewell,
 };
 use crate::media::Lane;
-use crate::resources::{CallKey, EndCause, Record, is_lost};
+use crate::resources::{CallKey, EndCause, Record, Refusal, is_lost};
 
 /// A lost POP's half that another guardian should have taken is forgotten after this, and after what it
 /// may wait there for its turn.
@@ -48,7 +48,7 @@ pub(super) struct How {
     pub(super) at: Instant,
     /// Its POP asked for it.
     pub(super) asked: bool,
-    /// That one does not reach the peer, and ends the call then.
+    /// Its POP does not reach the peer, and ends the call then.
     pub(super) until: Option<Instant>,
     /// The POP where its other half stays.
     pub(super) far: Option<PopId>,
@@ -81,7 +81,10 @@ impl Takeover<'_> {
         self.take_back(now);
         let mut calls: BTreeMap<CallId, Vec<Due>> = BTreeMap::new();
         for owner in self.find_lost(now) {
-            if let Some(due) = self.is_due(owner) {
+            if self.is_usurped(&owner) {
+                self.resources.counters.refuse(Refusal::FalseClaim);
+                self.guard.release(owner.name, &owner.pop);
+            } else if let Some(due) = self.is_due(owner) {
                 add(calls.entry(due.owner.name.call_id).or_default(), due);
             }
         }
@@ -107,9 +110,7 @@ impl Takeover<'_> {
         let lost =
             self.resources.view.pops().filter(|(_, pop)| pop.fenced).map(|(id, _)| id.clone());
         for pop in lost.collect::<Vec<_>>() {
-            for key in self.resources.index.with_peer(&pop) {
-                self.deliver(key, Input::Link(LinkInput::Lost), now);
-            }
+            self.calls.lose_peer(&pop, self.resources, self.guard, now);
             self.leave_unjoined(&pop, now);
         }
     }
@@ -152,7 +153,7 @@ impl Takeover<'_> {
         lost
     }
 
-    /// Ours to take: all that come before us are lost.
+    /// A half is ours to take if all guardians before us are lost.
     fn is_due(&self, owner: Owner) -> Option<Due> {
         let held = self.guard.find_held(&owner)?;
         let restored = RestoredHalf::read(Capsule::decode(held.bytes.clone()).ok()?, held.at)?;
@@ -167,7 +168,7 @@ impl Takeover<'_> {
         ours.then_some(Due { owner, restored, over, said })
     }
 
-    /// One call's halves: both, or the one whose other half is here.
+    /// Takes both halves of one call, or the one that was at the lost POP.
     fn take_call(&mut self, halves: Vec<Due>, now: Instant) {
         let mut here: Vec<LocalHalf> = Vec::new();
         let (mut over, mut due) = (None, Vec::new());
@@ -196,7 +197,8 @@ impl Takeover<'_> {
         let far = far.map(|(far, _)| far);
         let whole = far.is_some() || due.len() + here.len() == 2 && over.is_none();
         for Due { owner, restored, over, .. } in due {
-            if !whole {
+            // A program goes on without the other half.
+            if !whole && restored.program.is_none() {
                 let own = self.resources.config.id.clone();
                 self.guard.announce_taken(owner.name, &owner.pop, &restored.guardians, &own);
                 self.part(owner, restored, over.unwrap_or(EndCause::LinkLost), now);
@@ -219,7 +221,9 @@ impl Takeover<'_> {
                 self.join(*one, *other, now);
             }
             // The other one could not be taken, or is over.
-            [one] => self.deliver(one.key, Input::Link(LinkInput::Lost), now),
+            [one] if !self.is_alone(one.key) => {
+                self.deliver(one.key, Input::Link(LinkInput::Lost), now)
+            }
             _ => {}
         }
     }
@@ -331,6 +335,10 @@ impl Takeover<'_> {
                 self.guard.announce_taken(arrived.name, &arrived.from, &arrived.guardians, &own);
             }
         }
+    }
+
+    pub(super) fn is_alone(&self, key: CallKey) -> bool {
+        self.calls.get(&key).is_some_and(|call| call.half.is_alone())
     }
 
     pub(super) fn is_paired(&self, key: CallKey) -> bool {

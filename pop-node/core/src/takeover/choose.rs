@@ -19,29 +19,59 @@ struct Other<'a> {
     id: &'a PopId,
     /// May be gone soon; better than none.
     leaves: bool,
-    /// In a region of the call.
+    /// It is in a region of the call.
     near: bool,
-    /// In the region of this POP.
+    /// It is in the region of this POP.
     home: bool,
     /// A carrier of the halves here is known not to accept it.
     ruled_out: bool,
-    /// To so many carriers of the halves here: see [`strange_to`].
+    /// So many carriers of the halves here may not know it: see [`strange_to`].
     strange: usize,
     /// Rendezvous hashing: when a POP comes or goes, only its own share of the calls changes hands.
     score: Reverse<u64>,
+}
+
+/// The POP that has the half.
+#[derive(Clone, Copy)]
+pub(super) struct Chooser<'a> {
+    pub(super) id: &'a PopId,
+    pub(super) heir: Option<&'a PopId>,
+    /// No POP outside its region guards, unless it has the other half.
+    pub(super) at_home: bool,
+}
+
+pub(super) fn share_region(view: &View, one: &PopId, other: &PopId) -> bool {
+    view.pop(one).map(|pop| &pop.region) == view.pop(other).map(|pop| &pop.region)
+}
+
+/// Whether a POP of our region, or the one that has the other half anyway, could save the call.
+pub(super) fn is_safe_at_home(
+    view: &View,
+    own: &PopId,
+    peer: Option<&PopId>,
+    trunks: &[TrunkId],
+) -> bool {
+    let living = view.pops().filter(|(id, pop)| {
+        Some(*id) == peer
+            || *id != own && !pop.fenced && !pop.expired && share_region(view, own, id)
+    });
+    living
+        .map(|(id, _)| Accepted::by_all(view, trunks, id))
+        .any(|accepted| accepted != Accepted::No)
 }
 
 /// The guardians of a half at `own`, in the order in which they take over. `trunks` is that of the half, and
 /// that of the other one if it is here, too.
 pub(super) fn guardians(
     view: &View,
-    own: &PopId,
-    heir: Option<&PopId>,
+    Chooser { id: own, heir, at_home }: Chooser<'_>,
     peer: Option<&PopId>,
     trunks: &[TrunkId],
     call: CallId,
 ) -> Vec<(PopId, Epoch)> {
-    let others = others(view, own, peer, trunks, call);
+    let mut others = others(view, own, peer, trunks, call);
+    others.retain(|other| other.home || !at_home);
+    let heir = heir.filter(|heir| !at_home || share_region(view, own, heir));
     let heir = heir.filter(|heir| *heir != own && stays(view, heir));
     let heir = heir.filter(|heir| !trunks.iter().any(|trunk| lacks_tls(view, trunk, heir)));
     let chosen = match peer {
@@ -52,7 +82,7 @@ pub(super) fn guardians(
     chosen.into_iter().map(|id| (id.clone(), epoch(id))).collect()
 }
 
-/// Of a half whose other one is at `peer`, whose address its carrier may refuse.
+/// Chooses for a half whose other one is at `peer`, whose address its carrier may refuse.
 fn between<'a>(
     others: &[Other<'a>],
     heir: Option<&'a PopId>,
@@ -78,7 +108,7 @@ fn between<'a>(
     [first, Some(peer), last].into_iter().flatten().collect()
 }
 
-/// Of both halves of a call that has both here: they have to stay together.
+/// Chooses for a call that has both halves here: they have to stay together.
 fn local<'a>(others: &[Other<'a>], heir: Option<&'a PopId>) -> Vec<&'a PopId> {
     // A neighbour keeps the way short; the second is for the loss of the region.
     let first = others.iter().min_by_key(|other| {
@@ -172,7 +202,13 @@ mod tests {
     fn chosen(view: &View, peer: Option<&str>, call: u8) -> Vec<String> {
         let peer = peer.map(pop);
         let call = CallId([call; 16]);
-        let chosen = guardians(view, &pop("fra1"), None, peer.as_ref(), &[], call);
+        let chosen = guardians(
+            view,
+            Chooser { id: &pop("fra1"), heir: None, at_home: false },
+            peer.as_ref(),
+            &[],
+            call,
+        );
         assert!(chosen.iter().all(|(_, epoch)| *epoch == Epoch(3)));
         chosen.into_iter().map(|(id, _)| id.as_str().to_owned()).collect()
     }
@@ -186,8 +222,7 @@ mod tests {
             assert!(guardians[1].starts_with("iad"), "{guardians:?}");
             let other = super::guardians(
                 &view,
-                &pop("sin1"),
-                None,
+                Chooser { id: &pop("sin1"), heir: None, at_home: false },
                 Some(&pop("fra1")),
                 &[],
                 CallId([call; 16]),
@@ -216,8 +251,13 @@ mod tests {
         let chosen = |view: &View, heir: &str, peer: Option<&str>| -> Vec<String> {
             let (heir, peer) = (pop(heir), peer.map(pop));
 
-            let chosen =
-                guardians(view, &pop("fra1"), Some(&heir), peer.as_ref(), &[], CallId([7; 16]));
+            let chosen = guardians(
+                view,
+                Chooser { id: &pop("fra1"), heir: Some(&heir), at_home: false },
+                peer.as_ref(),
+                &[],
+                CallId([7; 16]),
+            );
             chosen.into_iter().map(|(id, _)| id.as_str().to_owned()).collect()
         };
         let all = view(MESH, "");
@@ -258,7 +298,13 @@ mod tests {
             let (own, peer) = (pop("fra1"), peer.map(pop));
             let trunks: Vec<_> = trunks.iter().map(|id| TrunkId::new(id).unwrap()).collect();
             let call = CallId([call; 16]);
-            let chosen = guardians(&view, &own, None, peer.as_ref(), &trunks, call);
+            let chosen = guardians(
+                &view,
+                Chooser { id: &own, heir: None, at_home: false },
+                peer.as_ref(),
+                &trunks,
+                call,
+            );
             chosen.into_iter().map(|(id, _)| id.as_str().to_owned()).collect()
         };
         for call in 0..20 {

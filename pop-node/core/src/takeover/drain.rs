@@ -1,5 +1,5 @@
 //! A POP that is drained hands its halves to their guardians, a few at a time. Until a guardian says
-//! that the peer followed, the half is ours and goes on; if the peer did not, we call it back.
+//! that the peer followed, the half is ours and goes on; if the peer did not, we re-INVITE it back.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::resources::{CallKey, Resources};
 
 /// Halves under way at once.
 const AT_ONCE: usize = 32;
-/// Between two looks for halves to hand over.
+/// A drain looks for halves to hand over at this interval.
 const ROUND: Duration = Duration::from_millis(20);
 /// A guardian that says nothing has not taken the half.
 const PATIENCE: Duration = Duration::from_secs(100);
@@ -26,11 +26,11 @@ const AGAIN_SOON: Duration = Duration::from_millis(500);
 /// What a POP does about a half that is to leave.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Handing {
-    /// Offered then, to this one; no answer yet.
+    /// It was offered then to this POP, which has not answered yet.
     Offered(Instant, PopId),
-    /// Offered to this one because its peer answers nothing here; it has to follow by then.
+    /// It was offered to this POP because its peer answers nothing here; the peer has to follow by then.
     Last(Instant, PopId),
-    /// Ours until then.
+    /// It stays here until then.
     Refused(Instant),
 }
 
@@ -80,7 +80,9 @@ impl Takeover<'_> {
     pub(super) fn may_leave(&self, name: Name, older: bool) -> bool {
         let guard = &self.guard;
         let settled = |key: CallKey| {
-            self.calls.get(&key).is_some_and(|call| !call.is_moving() && !call.is_orphan())
+            self.calls.get(&key).is_some_and(|call| {
+                !call.is_moving() && !call.is_orphan() && !call.half.is_dialling()
+            })
         };
         let is_free = |name: Name| {
             guard.own.get(&name).is_some_and(|own| settled(own.key()))
@@ -112,7 +114,7 @@ impl Takeover<'_> {
             self.resources.counters.halves_handed_over += u64::from(offered && status == 200);
             return;
         };
-        // Late or not: the peer is there.
+        // The peer has followed, however late we hear of it.
         if status == 200 {
             self.guard.came.remove(&name);
             self.resources.counters.halves_handed_over += 1;
@@ -126,7 +128,7 @@ impl Takeover<'_> {
             self.guard.handing.insert(name, last);
             self.deliver(key, Input::Takeover(TakeoverInput::PeerUnreachable), now);
             if self.is_moving(key) {
-                // Heard again meanwhile: it is called back.
+                // The peer was heard again meanwhile, and is re-INVITEd back.
                 self.guard.handing.insert(name, Handing::Refused(now + AGAIN));
             }
             return;

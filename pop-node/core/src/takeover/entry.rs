@@ -31,6 +31,8 @@ impl<'a> Takeover<'a> {
             self.handle_arrivals(now);
         } else if let Some(key) = self.guard.unanswered.pop() {
             self.rescue(key, now);
+        } else if self.guard.claims.deadline().is_some_and(|at| at <= now) {
+            self.review_claims(now);
         } else {
             return false;
         }
@@ -78,7 +80,7 @@ impl<'a> Takeover<'a> {
         self.rejoin(peer);
     }
 
-    /// Handles the event if its stream carries capsules, and says whether it does.
+    /// Handles the event if its stream carries capsules or a waiting claim, and says whether it does.
     pub(crate) fn handle_stream(
         &mut self,
         stream: &CallStream,
@@ -87,7 +89,7 @@ impl<'a> Takeover<'a> {
     ) -> bool {
         let fed = self.guard.guardian_on(stream);
         if fed.is_none() && !self.guard.is_incoming(stream) {
-            return false;
+            return self.defer_event(stream, event);
         }
         match (event, fed) {
             (StreamEvent::Message(message), _) => match &message.kind {
@@ -160,6 +162,11 @@ impl Custody for Guard {
         } else if self.halves.get(&name) == Some(&key) {
             self.halves.remove(&name);
         }
+    }
+
+    fn forget_name(&mut self, name: Name) {
+        self.halves.remove(&name);
+        self.came.remove(&name);
     }
 
     fn note_end(&mut self, name: Name, cause: EndCause) {

@@ -13,7 +13,7 @@ use proto::call::{
 use proto::id::{Epoch, PopId, TrunkId};
 use proto::time::{Duration, Instant, earlier};
 
-use super::{Accepted, CAPSULE_BYTES_MAX, FIRST_WINDOW, Takeover, WINDOW, choose};
+use super::{Accepted, FIRST_WINDOW, Takeover, WINDOW, bytes_max, choose};
 use crate::call::{Call, Calls, Name};
 use crate::resources::{CallKey, CallStream, Link, Refusal, Resources};
 
@@ -31,16 +31,20 @@ struct Basis {
     peer: Option<PopId>,
     /// That POP knows where this half is.
     joined: bool,
+    /// It has a program in place of another half.
+    alone: bool,
 }
 
 /// A half of ours that is guarded.
 #[derive(Debug)]
 pub(super) struct OwnHalf {
     key: CallKey,
-    /// Of the half as it was last seen, to find out whether it changed.
+    /// This shows whether the half has changed since it was last seen.
     hash: u64,
     version: u64,
     chosen: Basis,
+    /// Only these guardians may say that they have taken it.
+    offered_to: BTreeSet<PopId>,
     pub(super) guardians: Vec<GuardianState>,
 }
 
@@ -57,7 +61,6 @@ pub(super) struct GuardianState {
     ruled_out: bool,
 }
 
-/// To one guardian.
 #[derive(Debug, Default)]
 pub(super) struct Feed {
     stream: Option<CallStream>,
@@ -66,7 +69,7 @@ pub(super) struct Feed {
     /// Halves it shall forget: ours, or those of a POP from which we took them.
     gone: BTreeSet<(Name, Option<PopId>)>,
     in_flight: u32,
-    /// As the guardian named it on this stream.
+    /// The guardian named this window on this stream.
     window: u32,
     synced: bool,
     reopen_at: Option<Instant>,
@@ -94,13 +97,13 @@ fn hash(capsule: &Capsule) -> u64 {
     hasher.finish()
 }
 
-/// As it is sent. One that is too long goes without what only an heir needs, and its peer is re-INVITEd;
-/// `None`: it is too long all the same.
+/// Encodes a capsule. One that is too long goes without what only an heir needs, and its peer is
+/// re-INVITEd; `None` if it is too long all the same.
 fn fit(mut capsule: Capsule) -> Option<Vec<u8>> {
-    if capsule.encoded_len() > CAPSULE_BYTES_MAX {
+    if capsule.encoded_len() > bytes_max(&capsule) {
         (capsule.local, capsule.theirs) = Default::default();
     }
-    Some(capsule.encode_to_vec()).filter(|bytes| bytes.len() <= CAPSULE_BYTES_MAX)
+    Some(capsule.encode_to_vec()).filter(|bytes| bytes.len() <= bytes_max(&capsule))
 }
 
 impl Takeover<'_> {
@@ -133,7 +136,16 @@ impl Takeover<'_> {
         let joined = self.calls.get(&key).is_some_and(|call| call.half.unjoined().is_none());
         let trunks = trunks(self.calls, key);
         let hash = hash(&capsule);
-        let basis = Basis { pops: self.guard.pops, peer: PopId::new(&capsule.peer).ok(), joined };
+        let basis = Basis {
+            pops: self.guard.pops,
+            peer: PopId::new(&capsule.peer).ok(),
+            joined,
+            alone: self.is_alone(key),
+        };
+        if self.guard.names.get(&key).is_some_and(|known| *known != name) {
+            // Its program has joined it with a callee, or goes on after one.
+            self.unguard(key);
+        }
         self.guard.names.insert(key, name);
         let before = self.guard.own.remove(&name).filter(|own| own.key == key);
         let stay = before.as_ref().is_some_and(|own| own.chosen == basis);
@@ -141,7 +153,8 @@ impl Takeover<'_> {
             self.guard.own.extend(before.map(|own| (name, own)));
             return;
         }
-        let had = before.map(|own| own.guardians).unwrap_or_default();
+        let (had, offered_to) =
+            before.map(|own| (own.guardians, own.offered_to)).unwrap_or_default();
         // Both halves of a call chose at one time: their trunks may name other POPs by now.
         let guardians = if stay { had } else { self.guardians(name, &basis, &trunks, had) };
         for guardian in &guardians {
@@ -151,7 +164,14 @@ impl Takeover<'_> {
             self.guard.pump.insert(guardian.pop.clone());
         }
         self.guard.version += 1;
-        let own = OwnHalf { key, hash, version: self.guard.version, chosen: basis, guardians };
+        let own = OwnHalf {
+            key,
+            hash,
+            version: self.guard.version,
+            chosen: basis,
+            offered_to,
+            guardians,
+        };
         self.guard.own.insert(name, own);
         changed.insert(key, Box::new(capsule));
     }
@@ -275,6 +295,12 @@ impl Takeover<'_> {
             self.guard.known_at(name.other(), older).filter(|other| *other == stream)?;
         }
         say(&stream, handover(name, until, now), self.resources);
+        // A guardian that is asked for one half of a local call takes both.
+        for half in [name, name.other()] {
+            if let Some(own) = self.guard.own.get_mut(&half) {
+                own.offered_to.insert(stream.peer.clone());
+            }
+        }
         Some(stream.peer)
     }
 
@@ -294,7 +320,7 @@ impl Takeover<'_> {
         }
     }
 
-    /// Who guards a half from now on; others that did shall forget it.
+    /// Chooses who guards a half from now on; others that did shall forget it.
     fn guardians(
         &mut self,
         name: Name,
@@ -302,12 +328,22 @@ impl Takeover<'_> {
         trunks: &[TrunkId],
         mut had: Vec<GuardianState>,
     ) -> Vec<GuardianState> {
-        let (own, heir) = (&self.resources.config.id, self.resources.config.heir.as_ref());
-        let mut chosen =
-            choose::guardians(&self.resources.view, own, heir, peer.as_ref(), trunks, name.call_id);
+        let (view, config) = (&self.resources.view, &self.resources.config);
+        let at_home =
+            config.residency && choose::is_safe_at_home(view, &config.id, peer.as_ref(), trunks);
+        let own = choose::Chooser { id: &config.id, heir: config.heir.as_ref(), at_home };
+        let mut chosen = choose::guardians(view, own, peer.as_ref(), trunks, name.call_id);
         if !joined {
             // Should the POP of the other half be lost, too, others go on with both as they were.
             chosen.retain(|(id, _)| Some(id) == peer.as_ref());
+        }
+        let is_abroad =
+            |id: &PopId| Some(id) != peer.as_ref() && !choose::share_region(view, &config.id, id);
+        if config.residency
+            && chosen.iter().any(|(id, _)| is_abroad(id))
+            && !had.iter().any(|had| is_abroad(&had.pop))
+        {
+            self.notice_abroad();
         }
         let mut guardians: Vec<GuardianState> =
             chosen.into_iter().map(|(pop, epoch)| keep_state(pop, epoch, &mut had)).collect();
@@ -383,6 +419,11 @@ impl GuardianState {
 }
 
 impl super::Guard {
+    /// Whether a guardian may say how the handover of this half went. Its word may come late.
+    pub(super) fn may_report(&self, name: Name, guardian: &PopId) -> bool {
+        self.own.get(&name).is_none_or(|own| own.offered_to.contains(guardian))
+    }
+
     fn forget_at(&mut self, guardian: &PopId, name: Name) {
         let feed = self.feeds.entry(guardian.clone()).or_default();
         feed.pending.remove(&name);
@@ -430,10 +471,11 @@ impl super::Guard {
 
     /// When there is something to do.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        earlier(earlier(self.reopens_at(), self.drain_at), earlier(self.look_at, self.stop_at))
+        let streams = earlier(self.reopens_at(), self.claims.deadline());
+        earlier(earlier(streams, self.drain_at), earlier(self.look_at, self.stop_at))
     }
 
-    /// Who has this half of ours.
+    /// Lists the guardians of a half of ours for operators.
     pub(super) fn guardians(
         &self,
         name: Name,
@@ -460,7 +502,7 @@ impl super::Guard {
         self.holders(name).next().is_some()
     }
 
-    /// All such guardians.
+    /// Lists the guardians that have, or had, a capsule of this half.
     pub(super) fn holders(&self, name: Name) -> impl Iterator<Item = (&PopId, Epoch)> {
         let guardians = self.own.get(&name).into_iter().flat_map(|own| &own.guardians);
         guardians.filter(|state| state.kept).map(|state| (&state.pop, state.epoch))
@@ -490,7 +532,7 @@ impl super::Guard {
         let own = self.own.get(&name)?;
         // The same for both halves of a call. Of a call with another POP nobody but that one: it has
         // the other half.
-        let local = self.own.contains_key(&name.other());
+        let local = own.chosen.alone || self.own.contains_key(&name.other());
         let may = |state: &&GuardianState| local || own.chosen.peer.as_ref() == Some(&state.pop);
         let feed = |id: &PopId| self.feeds.get(id).filter(|feed| feed.stream.is_some());
         let stays = |state: &&GuardianState| !self.is_stopping(&state.pop, state.epoch);

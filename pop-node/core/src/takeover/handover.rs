@@ -13,6 +13,7 @@ use super::feed::say;
 use super::{Owner, Takeover};
 use crate::call::{Arrival, Input, Name, RestoredHalf, TakeoverInput};
 use crate::media::Lane;
+use crate::resources::Refusal;
 
 impl Takeover<'_> {
     /// A POP asks us to take a half while it still has it; `until`: it does not reach the peer, and ends
@@ -27,13 +28,17 @@ impl Takeover<'_> {
             return self.answer_handover(&from, name, 200);
         }
         if let Some(LocalHalf { key, .. }) = self.half(name) {
-            // Asked again: it comes yet, as long as its other half does, or is here and that was not heard.
+            // Its POP asks again: the half is still on its way, or is here and our answer was lost.
             let comes = self.is_moving(key) || self.guard.waiting.contains_key(&name);
             let call = self.calls.get(&key).filter(|_| !comes);
             if call.is_some_and(|call| call.half.record.moved_from.as_ref() == Some(&from)) {
                 self.answer_handover(&from, name, 200);
             }
             return;
+        }
+        if self.is_usurped(&owner) || self.known_owner(name).is_some_and(|known| *known != from) {
+            self.resources.counters.refuse(Refusal::FalseClaim);
+            return self.answer_handover(&from, name, 404);
         }
         let existing = self.half(name.other());
         let with_other = existing.is_some_and(|other| self.is_moving(other.key));
@@ -101,7 +106,9 @@ impl Takeover<'_> {
             (Some(here), Some(other)) if !self.is_paired(here.key) => self.join(here, other, now),
             // Its other half was here and is over, which its old POP hears from that one; or it is not
             // here at all.
-            (Some(_), None) => return self.send_back(name, &from, 487, last, now),
+            (Some(here), None) if !self.is_alone(here.key) => {
+                return self.send_back(name, &from, 487, last, now);
+            }
             _ => {}
         }
         self.keep_handed(name, &from, now);

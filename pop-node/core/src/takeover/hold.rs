@@ -10,8 +10,9 @@ use proto::id::{Epoch, PopId};
 use proto::time::{Duration, Instant};
 
 use super::feed::say;
-use super::{CAPSULE_BYTES_MAX, HeldCapsule, Owner, Takeover, WINDOW};
-use crate::call::{Custody as _, Name, RestoredHalf};
+use super::shares::Slot;
+use super::{HeldCapsule, Owner, Takeover, WINDOW, bytes_max};
+use crate::call::{Name, RestoredHalf};
 use crate::resources::{CallStream, Initiator, Refusal, is_lost};
 
 /// A POP that gave us a half asks for it within this, if it did not hear that we have it.
@@ -21,7 +22,7 @@ const REMEMBER: Duration = Duration::from_secs(120);
 #[derive(Debug)]
 pub(super) struct Incoming {
     epoch: Epoch,
-    /// Said since the stream began; `None`: all were.
+    /// These halves were named since the stream began; `None` once all were.
     said: Option<BTreeSet<Name>>,
 }
 
@@ -30,6 +31,7 @@ impl Takeover<'_> {
     pub(crate) fn accept_feed(&mut self, stream: CallStream, open: GuardOpen) {
         let epoch = Epoch(open.epoch);
         if stream.initiator == Initiator::Local
+            || self.resources.view.pop(&stream.peer).is_none()
             || is_lost(&self.resources.view, &stream.peer, epoch)
         {
             self.resources.counters.refuse(Refusal::StaleEpoch);
@@ -44,7 +46,7 @@ impl Takeover<'_> {
         self.guard.incoming.insert(stream, Incoming { epoch, said: Some(BTreeSet::new()) });
     }
 
-    /// On a stream of either direction.
+    /// Handles a message from a guardian of ours, or from a POP that we guard.
     pub(super) fn handle_guard(
         &mut self,
         stream: &CallStream,
@@ -57,11 +59,12 @@ impl Takeover<'_> {
                 Some(Guarding::Stopping(stopping)) => {
                     self.guard.stopping.insert(guardian, Epoch(stopping.epoch));
                 }
-                Some(Guarding::Taken(taken)) => {
-                    if let Some(name) = Name::read(taken.half.as_ref()) {
+                Some(Guarding::Taken(taken)) => match Name::read(taken.half.as_ref()) {
+                    Some(name) if self.guard.may_report(name, &guardian) => {
                         self.finish_handover(name, taken.status, now);
                     }
-                }
+                    _ => self.resources.counters.refuse(Refusal::FalseClaim),
+                },
                 _ => self.resources.counters.refuse(Refusal::BadPeerMessage),
             };
         }
@@ -70,7 +73,7 @@ impl Takeover<'_> {
         };
         let pop = stream.peer.clone();
         if is_lost(&self.resources.view, &pop, epoch) {
-            // Fenced since: what it says now may be of a call that is elsewhere.
+            // It was fenced meanwhile: what it says now may be of a call that is elsewhere.
             return self.resources.counters.refuse(Refusal::StaleEpoch);
         }
         match message.kind {
@@ -79,8 +82,10 @@ impl Takeover<'_> {
                 let Some(name) = Name::read(end.half.as_ref()) else {
                     return self.resources.counters.refuse(Refusal::BadCapsule);
                 };
-                let taken_from = PopId::new(&end.taken_from).ok();
-                self.guard.forget_half(name, &pop, epoch, taken_from.as_ref());
+                match PopId::new(&end.taken_from) {
+                    Ok(from) => self.forget_taken(name, &pop, &from),
+                    Err(_) => self.guard.forget_half(name, &pop, epoch),
+                }
                 self.acknowledge(stream, end.half, 0);
             }
             Some(Guarding::Synced(_)) => self.guard.sweep(stream),
@@ -115,25 +120,23 @@ impl Takeover<'_> {
     ) {
         let capsule = Capsule::decode(bytes.as_slice()).unwrap_or_default();
         let (half, version) = (capsule.half.clone(), capsule.version);
-        let bytes = Bytes::from(bytes);
-        let guard = &self.guard;
+        let (bytes, limit) = (Bytes::from(bytes), bytes_max(&capsule));
         let refused = match RestoredHalf::read(capsule, now) {
             None => Err(Refusal::BadCapsule),
-            Some(_) if bytes.len() > CAPSULE_BYTES_MAX => Err(Refusal::CapsuleTooLong),
+            Some(_) if bytes.len() > limit => Err(Refusal::CapsuleTooLong),
             Some(restored) => {
                 let owner = Owner { name: restored.name, pop, epoch };
-                let room = guard.held.len() < guard.held_max || guard.holds(owner.name);
-                if room { Ok(owner) } else { Err(Refusal::Overload) }
+                self.find_slot(&owner).map(|slot| (owner, slot)).ok_or(Refusal::Overload)
             }
         };
-        let owner = match refused {
-            Ok(owner) => owner,
+        let (owner, slot) = match refused {
+            Ok(accepted) => accepted,
             Err(refusal) => {
                 self.resources.counters.refuse(refusal);
                 return self.acknowledge(stream, half, 0);
             }
         };
-        // Who had it before is lost, or gave it away.
+        // The POP that had it before is lost, or gave it away.
         self.forget_lost(owner.name);
         let guard = &mut self.guard;
         if let Some(said) = guard.incoming.get_mut(stream).and_then(|i| i.said.as_mut()) {
@@ -145,14 +148,29 @@ impl Takeover<'_> {
             return self.acknowledge(stream, half, 0);
         }
         let over = before.and_then(|held| held.over);
-        guard.put(owner, HeldCapsule { bytes, version, at: now, over, lost: None, declined: None });
+        guard.put(
+            owner,
+            HeldCapsule { bytes, version, at: now, over, lost: None, declined: None, slot },
+        );
         self.acknowledge(stream, half, version);
+    }
+
+    fn find_slot(&mut self, owner: &Owner) -> Option<Slot> {
+        if let Some(older) = self.guard.find_held(owner) {
+            return Some(older.slot.clone());
+        }
+        let others = self.resources.view.pops().count().saturating_sub(1);
+        self.guard.shares.take(&owner.pop, self.guard.held_max, others)
     }
 
     /// Another POP has this half by now, or had it: not those that are lost.
     pub(super) fn forget_lost(&mut self, name: Name) {
+        // Until its successor has joined our half, the capsule of a lost POP proves who that is.
+        let known = self.known_owner(name).cloned();
         let Some(capsules) = self.guard.held.get_mut(&name) else { return };
-        capsules.retain(|(pop, epoch), _| !is_lost(&self.resources.view, pop, *epoch));
+        capsules.retain(|(pop, epoch), _| {
+            Some(pop) == known.as_ref() || !is_lost(&self.resources.view, pop, *epoch)
+        });
         if capsules.is_empty() {
             self.guard.held.remove(&name);
         }
@@ -160,22 +178,10 @@ impl Takeover<'_> {
 }
 
 impl super::Guard {
-    /// A POP says that a half is over: its own, or one that it was to take over and did, perhaps
-    /// before the POP that had it is known to be lost here.
-    fn forget_half(&mut self, name: Name, sender: &PopId, epoch: Epoch, from: Option<&PopId>) {
-        // The other half is here, and hears from whoever has this one now (`handle_rejoin`).
-        let waits = self.halves.contains_key(&name.other());
+    /// A POP says that a half of its own is over.
+    fn forget_half(&mut self, name: Name, sender: &PopId, epoch: Epoch) {
         let Some(capsules) = self.held.get_mut(&name) else { return };
-        capsules.retain(|(pop, of), held| match from {
-            None => (pop, *of) != (sender, epoch),
-            Some(_) if waits => true,
-            // Only who was to take it may say so.
-            Some(from) => {
-                let is_sender =
-                    |guardian: &proto::call::Guardian| guardian.pop_id == sender.as_str();
-                pop != from || !held.guardians().iter().any(is_sender)
-            }
-        });
+        capsules.retain(|(pop, of), _| (pop, *of) != (sender, epoch));
         if capsules.is_empty() {
             self.held.remove(&name);
         }
@@ -194,19 +200,20 @@ impl super::Guard {
         self.came.get(&name).is_some_and(|(pop, _)| pop == from)
     }
 
-    /// Was a POP to take this half over from `pop`, or has it said so already?
-    pub(super) fn names(&self, name: Name, pop: &PopId, guardian: &PopId) -> bool {
-        let mut capsules = self.held.get(&name).into_iter().flat_map(|capsules| &capsules.0);
-        let is_named =
-            |held: &HeldCapsule| held.guardians().iter().any(|g| g.pop_id == guardian.as_str());
-        capsules.any(|((of, _), held)| of == guardian || of == pop && is_named(held))
-    }
-
     /// A guardian of a lost POP's half has no room for it: the next one takes it. Says whether it is here.
-    pub(super) fn decline(&mut self, name: Name, pop: &PopId, guardian: &PopId) -> bool {
+    pub(super) fn decline(
+        &mut self,
+        name: Name,
+        pop: &PopId,
+        guardian: &PopId,
+        own: &PopId,
+    ) -> bool {
         let mut capsules =
             self.held.get_mut(&name).into_iter().flat_map(|capsules| &mut capsules.0);
         let Some((_, held)) = capsules.find(|((of, _), _)| of == pop) else { return false };
+        if !held.puts_first(guardian, own) {
+            return false;
+        }
         held.declined = Some(guardian.clone());
         self.stale = true;
         true

@@ -26,7 +26,7 @@ pub(crate) enum Hold {
     Returning,
 }
 
-/// By POP; as many as the configuration names, at most.
+/// This holds at most the POPs that the configuration names.
 pub(crate) type InheritedAddresses = BTreeMap<PopId, Hold>;
 
 impl Takeover<'_> {

@@ -2,8 +2,11 @@
 //!
 //! ```text
 //!   our answered halves ─ feed ─▶ guardians        (feed.rs; who they are: choose.rs)
-//!   halves of others    ─▶ held ─ their POP is lost ─▶ adopted here   (hold.rs, takeover.rs)
+//!   halves of others    ─▶ held ─ their POP is lost ─▶ adopted here   (hold.rs, adopt.rs)
+//!                               its POP asks ──────▶ adopted here   (drain.rs, rescue.rs, handover.rs)
 //! ```
+//!
+//! The way in is `entry.rs`. What other POPs are believed is in `claims.rs`.
 //!
 //! A POP's epoch is *lost* when the control plane says so (`Pop.fenced`), or a newer one is
 //! registered. Then the first guardian of a half that is not lost itself takes it; nobody asks and
@@ -11,12 +14,13 @@
 //! itself (`Pop::handle_lease`). A POP may name an heir, which has its
 //! addresses then, too (`inherit.rs`).
 //!
-//! Bounds: [`WINDOW`] capsules under way to a guardian, [`CAPSULE_BYTES_MAX`] for each, [`held
-//! halves`](Guard::held_max) in all.
+//! Bounds: [`WINDOW`] capsules under way to a guardian, [`CAPSULE_BYTES_MAX`] for each, and the room
+//! that `shares.rs` gives out.
 
 mod abort;
 mod adopt;
 mod choose;
+mod claims;
 mod drain;
 mod entry;
 mod feed;
@@ -27,6 +31,7 @@ mod notice;
 mod outlook;
 mod rejoin;
 mod rescue;
+mod shares;
 mod stop;
 
 use std::collections::hash_map::DefaultHasher;
@@ -55,13 +60,15 @@ pub use outlook::{Accepted, Guardian, Obstacle};
 
 /// A capsule has about 1.2 KiB; a longer one is refused.
 pub(crate) const CAPSULE_BYTES_MAX: usize = 4_096;
+/// With a program it must still fit into one message of a stream.
+const PROGRAM_CAPSULE_BYTES_MAX: usize = 56 << 10;
 /// Halves of other POPs guarded here, for each call this one may have: two of its own calls, and as
 /// many of those that have another POP.
 const HELD_PER_CALL: usize = 4;
 /// Capsules and ends a guardian has not confirmed. A call makes four, so this bounds the calls
 /// that are guarded in one round trip.
 const WINDOW: u32 = 256;
-/// Until the guardian has named its own: the queue of a 0.1.0 has no room for more answers.
+/// This holds until the guardian has named its own: the queue of a 0.1.0 has no room for more answers.
 const FIRST_WINDOW: u32 = 32;
 
 /// Whose half a capsule is.
@@ -78,7 +85,7 @@ pub(crate) struct HeldCapsule {
     /// The capsule, encoded: it was read once, to see that it can be.
     bytes: Bytes,
     version: u64,
-    /// When it came.
+    /// It arrived then.
     at: Instant,
     /// The other half ended here meanwhile, and that one could not be told.
     over: Option<EndCause>,
@@ -86,10 +93,10 @@ pub(crate) struct HeldCapsule {
     lost: Option<Instant>,
     /// This guardian should have taken it over, and has no room.
     declined: Option<PopId>,
+    slot: shares::Slot,
 }
 
 impl HeldCapsule {
-    /// Who is to take it over.
     fn guardians(&self) -> Vec<proto::call::Guardian> {
         Capsule::decode(self.bytes.clone()).map(|capsule| capsule.guardians).unwrap_or_default()
     }
@@ -112,15 +119,15 @@ impl HeldCapsules {
 /// What is done about halves that outlive their POP.
 #[derive(Debug, Default)]
 pub(crate) struct Guard {
-    /// By half; of several owners all but one are lost, or a half is being handed over.
+    /// If a half has several owners, all but one are lost, or it is being handed over.
     pub(crate) held: BTreeMap<Name, HeldCapsules>,
     incoming: BTreeMap<CallStream, Incoming>,
     feeds: BTreeMap<PopId, Feed>,
-    /// All answered halves here, those that still call their peer over, too.
+    /// This has all answered halves here, also those whose peers have yet to follow.
     halves: BTreeMap<Name, CallKey>,
-    /// Those that are guarded, or should be.
+    /// These halves are guarded, or should be.
     own: BTreeMap<Name, OwnHalf>,
-    /// Of the half that changed last. One count for all: what left and came back is newer than it was.
+    /// All halves share one count, so a half that left and came back is newer than it was.
     version: u64,
     names: BTreeMap<CallKey, Name>,
     dirty: BTreeSet<CallKey>,
@@ -159,6 +166,10 @@ pub(crate) struct Guard {
     /// Halves that were to come with another one that did not: they go back.
     doomed: BTreeSet<Name>,
     held_max: usize,
+    shares: shares::Shares,
+    claims: claims::Claims,
+    /// The log was told that halves are guarded outside the region, since the POPs last changed.
+    noticed_abroad: bool,
     inherited: InheritedAddresses,
     /// Halves whose peers have followed, or have not, until the POP returns to its shell.
     arrivals: Vec<Arrival>,
@@ -171,17 +182,24 @@ impl Guard {
         Self { held_max: limits.max_calls.saturating_mul(HELD_PER_CALL), ..Self::default() }
     }
 
+    fn capsules(&self, name: Name) -> impl Iterator<Item = &((PopId, Epoch), HeldCapsule)> {
+        self.held.get(&name).into_iter().flat_map(|capsules| &capsules.0)
+    }
+
     fn find_held(&self, owner: &Owner) -> Option<&HeldCapsule> {
-        let capsules = &self.held.get(&owner.name)?.0;
-        capsules
-            .iter()
-            .find(|(of, _)| (&of.0, of.1) == (&owner.pop, owner.epoch))
-            .map(|(_, held)| held)
+        let mut capsules = self.capsules(owner.name);
+        capsules.find(|(of, _)| (&of.0, of.1) == (&owner.pop, owner.epoch)).map(|(_, held)| held)
     }
 
     fn put(&mut self, owner: Owner, held: HeldCapsule) {
         let capsules = &mut self.held.entry(owner.name).or_default().0;
-        capsules.retain(|((pop, epoch), _)| (pop, *epoch) != (&owner.pop, owner.epoch));
+        // They stay in the order in which their POPs first spoke.
+        if let Some((_, older)) =
+            capsules.iter_mut().find(|((pop, epoch), _)| (pop, *epoch) == (&owner.pop, owner.epoch))
+        {
+            *older = held;
+            return;
+        }
         // Nearly always the only one.
         capsules.reserve_exact(1);
         capsules.push(((owner.pop, owner.epoch), held));
@@ -206,6 +224,8 @@ impl Guard {
     /// a POP change nothing for those whose calls it guards.
     pub(crate) fn note_view(&mut self, view: &View) {
         let pops = hash_of(view);
+        self.noticed_abroad &= self.pops == pops;
+        self.claims.review_at_once();
         self.stale |= std::mem::replace(&mut self.pops, pops) != pops;
     }
 
@@ -220,7 +240,7 @@ impl Guard {
         (capsules().count(), capsules().map(|(_, held)| held.bytes.len()).sum())
     }
 
-    /// Nothing is under way; wards of others may be here.
+    /// Nothing is under way; capsules of others may be here.
     pub(crate) fn is_idle(&self) -> bool {
         self.own.is_empty()
             && self.names.is_empty()
@@ -231,7 +251,7 @@ impl Guard {
     }
 }
 
-/// Of all that choosing guardians and finding lost POPs asks of a view.
+/// Hashes all that choosing guardians and finding lost POPs asks of a view.
 fn hash_of(view: &View) -> u64 {
     let mut hasher = DefaultHasher::new();
     for (id, pop) in view.pops() {
@@ -256,4 +276,8 @@ pub(crate) fn successor<'a>(
         guardians.iter().position(|guardian| Some(&guardian.0) == peer && !lives(&guardian));
     let after = place.map_or(0, |place| place + 1);
     guardians.iter().skip(after).find(lives).or_else(|| guardians.iter().find(lives))
+}
+
+fn bytes_max(capsule: &Capsule) -> usize {
+    if capsule.program.is_some() { PROGRAM_CAPSULE_BYTES_MAX } else { CAPSULE_BYTES_MAX }
 }

@@ -23,7 +23,7 @@ enum Drain {
 
 #[derive(Debug, Default)]
 struct Tally {
-    /// Each was a ward, so their bound holds here.
+    /// Each had a capsule here, so the bound of those holds.
     awaited: Vec<Name>,
     saved: usize,
     gone: usize,
@@ -71,6 +71,13 @@ impl Takeover<'_> {
         for (from, names) in by_pop {
             self.resources.notice(Notice::TakingOver { from: from.clone(), halves: names.len() });
             self.guard.noticed.takeovers.entry(from).or_default().awaited.extend(names);
+        }
+    }
+
+    pub(super) fn notice_abroad(&mut self) {
+        self.resources.counters.halves_guarded_abroad += 1;
+        if !std::mem::replace(&mut self.guard.noticed_abroad, true) {
+            self.resources.notice(Notice::GuardedAbroad);
         }
     }
 }

@@ -53,7 +53,6 @@ pub(super) fn lacks_tls(view: &View, trunk: &TrunkId, pop: &PopId) -> bool {
 /// A POP that guards a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Guardian {
-    /// Which.
     pub pop: PopId,
     /// It has the call as it is now.
     pub fresh: bool,
@@ -72,7 +71,7 @@ pub enum Obstacle {
     NoGuardian,
     /// A trunk rules out the POP to which it would move.
     NotAccepted(PopId),
-    /// This POP is calling it over.
+    /// This POP is re-INVITing its peer.
     Pending(PopId),
     /// This POP was asked to take it, and reported this SIP status.
     Failed(PopId, u32),
@@ -104,7 +103,7 @@ impl fmt::Display for Obstacle {
 }
 
 impl super::Guard {
-    /// Who would take this call over if this POP were lost.
+    /// Lists who would take this call over if this POP were lost.
     pub(crate) fn guardians_of(
         &self,
         call: &Call,

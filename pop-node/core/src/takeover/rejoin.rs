@@ -8,6 +8,7 @@ use proto::id::{CallId, Epoch, PopId};
 use proto::time::{Duration, Instant};
 
 use super::Takeover;
+use super::claims::Proof;
 use crate::call::{Call, Half, Input, Name, Side};
 use crate::resources::{CallKey, CallStream, EndCause, Handle, Link, Refusal, is_lost};
 
@@ -44,7 +45,8 @@ impl Takeover<'_> {
         let side = if rejoin.egress { Side::Egress } else { Side::Ingress };
         let theirs = CallId::from_slice(&rejoin.call_id).map(|call_id| Name { call_id, side });
         let name = theirs.map(Name::other);
-        let stale = is_lost(&self.resources.view, &stream.peer, Epoch(rejoin.epoch));
+        let stale = self.resources.view.pop(&stream.peer).is_none()
+            || is_lost(&self.resources.view, &stream.peer, Epoch(rejoin.epoch));
         let gave = theirs.is_some_and(|theirs| self.guard.has_come(theirs, &stream.peer));
         if stale || gave {
             // The half is its guardians' by now, or ours, and so is its record.
@@ -57,25 +59,27 @@ impl Takeover<'_> {
         }
         let taken_from = PopId::new(&rejoin.taken_from).ok();
         if let (true, Some(theirs), Some(from)) = (rejoin.declined, theirs, &taken_from)
-            && self.guard.decline(theirs, from, &stream.peer)
+            && self.guard.decline(theirs, from, &stream.peer, &self.resources.config.id)
         {
             self.resources.close_stream(stream);
             return;
         }
+        let proof = theirs.map(|theirs| self.judge_claim(theirs, &stream.peer, rejoin));
+        if let (Some(theirs), Some(Proof::AwaitsVerdict)) = (theirs, proof) {
+            return self.await_verdict(theirs, stream, rejoin.clone(), now);
+        }
         let key = name.and_then(|name| self.guard.halves.get(&name).copied());
         let link = Link::Remote(stream.clone());
         let call = key.and_then(|key| Some((key, self.calls.get_mut(&key)?)));
-        let guard = &self.guard;
-        // Who was to take the half over from where it was.
-        let took = |from: &PopId| {
-            taken_from.as_ref() == Some(from)
-                && theirs.is_some_and(|theirs| guard.names(theirs, from, &stream.peer))
-        };
         let is_it = |call: &Call| {
-            call.half.record.peer.as_ref().is_some_and(|peer| *peer == stream.peer || took(peer))
+            call.half
+                .record
+                .peer
+                .as_ref()
+                .is_some_and(|peer| *peer == stream.peer || proof == Some(Proof::Proven))
         };
         let Some((key, call)) = call.filter(|(_, call)| is_it(call)) else {
-            // Ended, or moved: that one has not heard of it.
+            // The call has ended or moved, and the sender has not heard of it.
             if self.would_know(name, now) {
                 let reason = "link_lost".to_owned();
                 let bye = CallBye { status: 481, reason, ..CallBye::default() };

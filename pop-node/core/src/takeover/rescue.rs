@@ -1,9 +1,9 @@
 //! The peer of a half answers nothing here, and other POPs hear us well: the upstream to its carrier may be
-//! cut, or a firewall closed to us. Its guardian is asked to call it over, once, before the call ends.
+//! cut, or a firewall closed to us. Its guardian is asked to re-INVITE it, once, before the call ends.
 //!
 //! Like a drain, but for this: the guardian has less time, for somebody hears silence; and if it does not
 //! succeed either, the call is over, which the peer can hear from the guardian only.
-//! Storms are held back there: it calls over at the pace of the carrier, and refuses what would come too late, or
+//! Storms are held back there: it re-INVITEs at the pace of the carrier, and refuses what would come too late, or
 //! take the ports that new calls need.
 
 use proto::time::{Duration, Instant};
@@ -24,7 +24,7 @@ impl Takeover<'_> {
     pub(super) fn rescue(&mut self, key: CallKey, now: Instant) {
         let Some(name) = self.calls.get(&key).map(|call| Name::of(&call.half)) else { return };
         if self.guard.is_offered(name) {
-            // With the other half of its call, or as we are drained.
+            // It was offered with the other half of its call, or because we are drained.
             return;
         }
         if !self.may_leave(name, true) || !self.has_fit_taker(name) {

@@ -22,7 +22,7 @@ use super::{Accepted, Takeover};
 use crate::call::{Call, Input, Name, Phase};
 use crate::resources::{CallKey, CallStream, Notice, is_lost};
 
-/// Between two looks at what is left.
+/// A process that stops looks at what is left at this interval.
 const ROUND: Duration = Duration::from_millis(20);
 /// Peers get so long to answer BYE, and guardians to confirm that a call is over.
 const ENDING: Duration = Duration::from_secs(5);

@@ -75,6 +75,9 @@ impl World {
             return;
         }
         self.trace.note(now, format_args!("stream {from} > {to} {} {event:?}", wire.number), &[]);
+        if self.plan.liar == Some(to) {
+            self.abuse_capsule(to, from, wire, &event);
+        }
         self.on_pop(to, |node| {
             let stream = node.named(wire, from);
             node.pop.handle_call_stream(stream, event, now);

@@ -1,5 +1,6 @@
 //! The clock, the queue of what is under way, and the loop.
 
+mod liar;
 mod links;
 mod lost;
 mod nodes;
@@ -142,6 +143,7 @@ pub struct World {
     skew_ms: Vec<u64>,
     sync: Rng,
     counted: u64,
+    lies: liar::Lies,
     /// Steps without time passing.
     steps_now: u64,
 }
@@ -167,6 +169,7 @@ impl World {
             skew_ms: regions().map(|_| rng.below(60_000)).collect(),
             sync: Rng::split(plan.seed, "disks"),
             counted: 0,
+            lies: liar::Lies::default(),
             steps_now: 0,
             plan,
         };

@@ -161,6 +161,7 @@ impl World {
             }
             MediaTransmit::Datagram { peer, bytes, .. } => {
                 let Some(to) = region_of(&peer) else { return };
+                self.forge_datagram(region, to, &bytes);
                 let up = self.links.get(&pair(region, to)).is_some_and(|link| link.up);
                 let lost = self.plan.mutation == Some(Mutation::LoseDatagrams) && self.seventh();
                 if let Some(at) = self.net.far(region, to, self.now).filter(|_| up && !lost) {

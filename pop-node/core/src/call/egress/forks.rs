@@ -20,7 +20,8 @@ const FORKS_MAX: usize = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct Forks {
-    /// By To tag. Boxed: nearly always there is one, and a node of the map has room for eleven.
+    /// The key is the To tag. Forks are boxed: nearly always there is one, and a node of the map has room
+    /// for eleven.
     forks: BTreeMap<Text, Box<Fork>>,
     /// The session of the INVITE, kept while the leg has that of a fork which went beyond it.
     offered: Option<Box<Negotiation>>,
@@ -31,7 +32,7 @@ pub(super) struct Forks {
 #[derive(Debug)]
 struct Fork {
     dialog: Dialog,
-    /// Of the last reliable response.
+    /// The last reliable response had this number.
     rseq: Option<u32>,
     prack: Option<Prack>,
     /// Its answer in a 18x: a 2xx without one means the same (RFC 3261 §13.2.1).
@@ -50,7 +51,7 @@ struct Update {
 #[derive(Debug)]
 struct Prack {
     tx: ClientTx,
-    /// Without the credentials of the INVITE: a challenge to those says nothing of the password.
+    /// It lacks the credentials of the INVITE: a challenge to those says nothing of the password.
     request: Request,
     retries: u8,
 }

@@ -17,7 +17,6 @@ pub(crate) struct Inviting {
     host: String,
     tx: ClientTx,
     request: Request,
-    /// Not tried yet.
     addresses: VecDeque<SocketAddr>,
     /// How many challenges of this address were answered.
     challenges: u8,

@@ -23,6 +23,7 @@ use proto::time::Instant;
 use super::info::Infos;
 use super::leg::{Agreed, FarMedia, SDP};
 use super::liveness::Liveness;
+use super::program::Program;
 use super::reinvite::Exchange;
 use super::session::Session;
 use super::timer::{Terms, Wish};
@@ -33,6 +34,7 @@ use crate::codec::Codec;
 use crate::resources::{
     Begin, Details, EndCause, Handle, Link, Record, Refusal, Resources, is_lost,
 };
+use crate::route::may_leave;
 use crate::sdp::offer_answer::Description;
 use crate::sip::answers::plain;
 use crate::sip::{
@@ -98,6 +100,7 @@ pub(super) fn begin(
         resources.reject(back, 503, super::failover::TRUNK_DOWN);
         return None;
     }
+    let program = Program::of_placed_call(&setup, &back, resources, now);
     let (wanted, trunk) = match check(&back, setup, resources) {
         Ok(checked) => checked,
         Err((status, refusal)) => {
@@ -128,10 +131,7 @@ pub(super) fn begin(
     leg.media.note_far(&wanted.media);
     // The other POP has the call: its timer for a dead candidate stops, ours run now.
     resources.send(&back, Kind::Progress(CallProgress { status: 100, media: None, invited: None }));
-    let peer = match &back {
-        Link::Remote(stream) => Some(stream.peer.clone()),
-        Link::Local(_) => None,
-    };
+    let peer = back.peer().cloned();
     let record = Record {
         from: wanted.from.clone(),
         to: wanted.to.clone(),
@@ -147,7 +147,10 @@ pub(super) fn begin(
         details: Details { withheld: wanted.caller.withheld, ..<_>::default() },
     };
     let begun = Begun { key, call_id, side: Side::Egress, link: Some(back), peer_leg };
-    let half = Half::new(begun, leg, record, resources);
+    let mut half = Half::new(begun, leg, record, resources);
+    if let Some(program) = program {
+        half.own_placed_call(program, resources);
+    }
     let deadline = now + resources.config.timing.first_response;
     let (host, port) = (trunk.host, u16::try_from(trunk.port).unwrap_or(0));
     let opening = Preparing { wanted, host, port, addresses: VecDeque::new(), deadline };
@@ -172,6 +175,10 @@ fn check(
             return Err((503, Refusal::Overload));
         }
     }
+    let is_allowed = match back {
+        Link::Remote(stream) => may_leave(&resources.view, &stream.peer, &setup),
+        Link::Local(_) => true,
+    };
     let wanted = Wanted::of(setup).ok_or((500, Refusal::BadPeerMessage))?;
     let is_here = |trunk: &&control::Trunk| {
         !trunk.host.is_empty()
@@ -180,6 +187,9 @@ fn check(
     let trunk = resources.view.trunk(&wanted.trunk).filter(is_here);
     // The other POP's view may be ahead of ours: it should try another way.
     let trunk = trunk.cloned().ok_or((503, Refusal::NoRoute))?;
+    if !is_allowed {
+        return Err((503, Refusal::NotAllowed));
+    }
     if resources.is_full(&wanted.trunk) {
         return Err((503, Refusal::TrunkFull));
     }
@@ -240,21 +250,19 @@ fn gave_up(input: &Input) -> Option<EndCause> {
     }
 }
 
-// ---------------------------------------------------------------- opening
-
 /// Waits for the media port: the offer names it, so it must be ours.
 #[derive(Debug)]
 pub(crate) struct Preparing {
     wanted: Wanted,
     host: String,
     port: u16,
-    /// Of the host, not tried yet; none before it is looked up.
+    /// These are still to be tried. There are none before the host is looked up.
     addresses: VecDeque<SocketAddr>,
     deadline: Instant,
 }
 
 impl Preparing {
-    /// For the next of these addresses, which is of another family than the port so far.
+    /// Opens a port for the next of these addresses, which is of another family than the port so far.
     fn again(
         wanted: Wanted,
         host: String,
@@ -292,7 +300,7 @@ impl Preparing {
             }
             Input::Shutdown => reject(EndCause::Shutdown, 503, turn),
             Input::Timeout if self.deadline <= turn.now => reject(EndCause::Overload, 503, turn),
-            // Of a server that was given up.
+            // It comes from a server that was given up.
             Input::Sip(SipInput::Request { tx, request, .. }) => {
                 turn.respond(tx, plain(&request, 481));
                 State::Opening(self)
@@ -301,8 +309,6 @@ impl Preparing {
         }
     }
 }
-
-// ---------------------------------------------------------------- resolving
 
 #[derive(Debug)]
 pub(crate) struct Resolving {

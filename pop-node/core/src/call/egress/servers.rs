@@ -51,7 +51,7 @@ pub(super) fn is_passed_over(setup: &CallSetup, resources: &mut Resources, now: 
     is_passed
 }
 
-/// Those of the host's addresses that this call tries, in turn.
+/// Picks the addresses of the host that this call tries, in turn.
 pub(super) fn choose(mut addresses: Vec<SocketAddr>, turn: &mut Turn<'_>) -> VecDeque<SocketAddr> {
     addresses.retain(|remote| {
         turn.resources.local_sip(turn.half.leg.sip.flow.transport, remote.ip()).is_some()

@@ -27,7 +27,7 @@ use super::{
 use crate::codec::Codec;
 use crate::media::Lane;
 use crate::resources::{Begin, EndCause, Handle, Link, Refusal};
-use crate::route::{Candidate, Sample};
+use crate::route::{Candidate, Sample, Target};
 use crate::sdp::SessionDescription;
 use crate::sdp::offer_answer::RemoteMedia;
 use crate::sip::answers::{ALLOW, plain};
@@ -80,10 +80,10 @@ pub(crate) struct Hunt {
     /// Nothing is under way but that.
     pub(crate) waiting: bool,
     pub(crate) ways: Ways,
-    /// Until a first sign of life of the candidate.
+    /// The candidate must give a first sign of life by then.
     pub(crate) silence_limit: Option<Instant>,
     pub(crate) early: Early,
-    /// For a caller that wants its provisional responses acknowledged.
+    /// Only a caller that acknowledges provisional responses has this.
     pub(crate) reliable: Option<Reliable>,
     /// What the record says, and the caller is told, if no candidate is left.
     pub(crate) failure: (EndCause, u16),
@@ -107,6 +107,7 @@ impl Hunt {
 
     /// Tries the next candidate, or tells the caller that there is none.
     fn next(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
+        turn.end_program(self.failure.0, self.failure.1);
         turn.half.leg.disconnect(turn.resources);
         turn.half.far = None;
         turn.half.peer_leg = None;
@@ -116,18 +117,21 @@ impl Hunt {
         self.ways.attempt = None;
         if let Some(candidate) = self.choose(turn) {
             self.begin_attempt(&candidate, turn.resources, turn.now);
-            let Candidate { pop, trunk, .. } = candidate;
+            let Candidate { pop, target } = candidate;
             turn.half.record.attempts += 1;
-            turn.record_attempt(&trunk);
+            turn.record_attempt(&target);
             turn.half.receive = turn.resources.ids.new_stream_id();
             let mut setup = self.setup.clone();
-            setup.trunk_id = trunk.as_str().to_owned();
+            setup.trunk_id = target.trunk_name().to_owned();
             setup.media = Some(self.media(turn.half));
             if pop == turn.resources.config.id {
                 turn.half.record.peer = None;
                 self.begin_here(setup, turn);
             } else {
-                turn.half.record.peer = Some(pop.clone());
+                match &target {
+                    Target::Trunk(_) => turn.half.record.peer = Some(pop.clone()),
+                    Target::App(app) => turn.begin_program(app, &pop, &mut setup),
+                }
                 let link = turn.resources.open_stream(turn.half.key, pop);
                 turn.resources.send(&link, Kind::Setup(Box::new(setup)));
                 turn.half.link = Some(link);
@@ -186,7 +190,7 @@ impl Hunt {
     }
 
     /// What the caller offers; without an offer, all the trunk may use.
-    fn media(&self, half: &Half) -> Media {
+    pub(super) fn media(&self, half: &Half) -> Media {
         let allowed = half.leg.media.treatment.presume(&half.leg.media.allowed);
         match &self.offer {
             Some(offer) => half.leg.media.to_far(&offer.remote, half.receive),

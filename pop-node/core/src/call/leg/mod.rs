@@ -32,7 +32,7 @@ pub(crate) const SDP: &str = "application/sdp";
 pub(crate) struct Agreed {
     pub(crate) codec: Codec,
     pub(crate) telephone_event: bool,
-    /// Ours.
+    /// This is the direction as we see it.
     pub(crate) direction: Direction,
 }
 
@@ -71,7 +71,6 @@ pub(crate) struct Measurements {
 }
 
 impl Measurements {
-    /// The regular report.
     pub(crate) fn note_report(&mut self, report: Box<QualityReport>) {
         report.add_to(&mut self.timeline, &mut self.hop);
         self.quality = Some(report);
@@ -131,7 +130,8 @@ impl Leg {
         resources.media(MediaCommand::OpenLeg { leg: id, local });
         let told = resources.advertise_media(local, &flow);
         let security = Security::new(policy, resources.ids.key_source());
-        let session = LocalSession::new(resources.ids.random(), told.ip(), told.port(), security);
+        let session_id = u64::from_be_bytes(resources.ids.unguessable());
+        let session = LocalSession::new(session_id, told.ip(), told.port(), security);
         let media = MediaSession {
             allowed,
             treatment,
@@ -204,7 +204,7 @@ impl Leg {
         resources.release_trunk(&self.trunk);
     }
 
-    /// Back to addresses of our own, of which the peer knows nothing yet.
+    /// Moves the leg to addresses of our own, of which the peer knows nothing yet.
     pub(super) fn return_to_own_address(
         &mut self,
         dialog: &Dialog,
@@ -257,12 +257,12 @@ impl Leg {
 }
 
 impl FarMedia {
-    /// From the other half's offer or answer; `None` without a codec we know.
+    /// Reads the other half's offer or answer; `None` without a codec we know.
     pub(crate) fn of(media: &Media, codec: Option<Codec>) -> Option<Self> {
         Some(Self::with(media, codec.or_else(|| media::codecs(media).first().copied())?))
     }
 
-    /// From the other half's offer, with what is between the halves.
+    /// Reads the other half's offer, given the codec between the halves.
     pub(crate) fn with(media: &Media, codec: Codec) -> Self {
         Self {
             codec,
@@ -274,7 +274,6 @@ impl FarMedia {
         }
     }
 
-    /// For another POP.
     pub(super) fn to_proto(self) -> Media {
         Media {
             codecs: vec![media::to_proto(self.codec)],

@@ -28,7 +28,7 @@ pub(crate) struct MediaSession {
     /// Why an answer of the peer was of no use.
     pub(crate) bad_answer: Option<NegotiationError>,
     pub(super) session: LocalSession,
-    /// Of our own media ports; the session has another while the leg is `away`.
+    /// This is one of our own ports; the session has another while the leg is `away`.
     pub(super) port: u16,
     /// It has the addresses of the lost POP it was at before.
     pub(super) away: bool,
@@ -36,11 +36,10 @@ pub(crate) struct MediaSession {
     pub(super) theirs: Bytes,
     /// What our last offer or answer said.
     pub(super) described: Option<Description>,
-    /// That was at another POP or address, and nothing was said of this one yet.
+    /// The last description named another POP or address, and none has named this one yet.
     pub(super) resumed: bool,
     /// The codecs of the other party, by its last offer or answer.
     pub(super) far_codecs: Vec<Codec>,
-    /// Of the host name in the description of the peer.
     pub(super) lookup: Option<Box<Lookup>>,
     pub(super) connected: Option<Far>,
     /// The trunk's sources: its media may come from there.

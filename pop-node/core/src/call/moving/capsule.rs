@@ -18,6 +18,7 @@ use proto::time::{Duration, Instant};
 
 use crate::call::leg::FarMedia;
 use crate::call::liveness::{Liveness, RestoredTimer};
+use crate::call::program::RestoredProgram;
 use crate::call::session::Session;
 use crate::call::timer::Terms;
 use crate::call::{Half, Side, media};
@@ -72,14 +73,13 @@ pub(crate) struct RestoredHalf {
     pub(crate) trunk: TrunkId,
     /// POP of the other half, if another.
     pub(crate) peer: Option<PopId>,
-    /// With the epoch of each.
     pub(crate) guardians: Vec<(PopId, Epoch)>,
-    /// With the Contact of the POP it comes from.
+    /// It still has the Contact of the POP that it comes from.
     pub(crate) dialog: Dialog,
     pub(crate) transport: Transport,
     /// Where requests were sent.
     pub(crate) remote: SocketAddr,
-    /// Of the media between the halves.
+    /// The media between the halves uses this lane.
     pub(crate) lane: Lane,
     /// What its POP's heir needs to go on in its place.
     pub(crate) place: Option<Place>,
@@ -92,6 +92,7 @@ pub(crate) struct RestoredHalf {
     pub(crate) wish: Direction,
     pub(crate) timer: RestoredTimer,
     pub(crate) record: Record,
+    pub(crate) program: Option<Box<RestoredProgram>>,
 }
 
 /// Where a peer finds the half, and what it said of its own media: then it need not be told that the
@@ -158,6 +159,7 @@ impl Session {
                 false => flow.local.to_string(),
             },
             theirs: leg.media.theirs().to_vec(),
+            program: half.program.as_ref().map(|program| Box::new(program.carry())),
         })
     }
 }
@@ -187,7 +189,7 @@ fn describe(what: &Description) -> Media {
     }
 }
 
-fn record(record: &Record) -> RecordState {
+pub(in crate::call) fn record(record: &Record) -> RecordState {
     let number = |number: &E164| number.as_str().to_owned();
     let trunk = |trunk: &Option<TrunkId>| {
         trunk.as_ref().map(|trunk| trunk.as_str().to_owned()).unwrap_or_default()
@@ -235,6 +237,11 @@ impl RestoredHalf {
         };
         let wish = Media { direction: capsule.wish, ..Media::default() };
         let theirs = Media { direction: session.remote, ..Media::default() };
+        let mut record = read_record(capsule.record?, capsule.now_ms, at)?;
+        let program = match capsule.program {
+            Some(state) => Some(RestoredProgram::read(*state, &mut record, capsule.now_ms, at)?),
+            None => None,
+        };
         Some(Self {
             name: Name::read(capsule.half.as_ref())?,
             trunk: TrunkId::new(&capsule.trunk_id).ok()?,
@@ -263,7 +270,8 @@ impl RestoredHalf {
                 updates: timer.updates,
                 passed_on: timer.passed_on,
             },
-            record: read_record(capsule.record?, capsule.now_ms, at)?,
+            record,
+            program,
         })
     }
 }
@@ -305,7 +313,11 @@ fn read_description(said: &Media, redundant: bool) -> Option<Description> {
     })
 }
 
-fn read_record(record: RecordState, their_now: u64, at: Instant) -> Option<Record> {
+pub(in crate::call) fn read_record(
+    record: RecordState,
+    their_now: u64,
+    at: Instant,
+) -> Option<Record> {
     let then = |ms: u64| at.before(Duration::from_millis(their_now.saturating_sub(ms)));
     let trunk = |id: &str| match id {
         "" => Some(None),
@@ -331,6 +343,8 @@ fn read_record(record: RecordState, their_now: u64, at: Instant) -> Option<Recor
             side_out: record.side_out.clone(),
             rate: record.rate.clone(),
             q850: None,
+            app: None,
+            parent: None,
             withheld: record.withheld,
         },
     })

@@ -3,7 +3,7 @@
 //!
 //! That works if the network brings the addresses here (`[[inherit]]`), and the first packet of the peer
 //! says that it does. If none comes in time, if the port is taken or if the lost POP is back, the peer is
-//! re-INVITEd to our own addresses, as any other (`adopt.rs`).
+//! re-INVITEd to our own addresses, as any other.
 
 use proto::time::{Duration, Instant};
 
@@ -13,7 +13,8 @@ use crate::call::{State, Turn};
 use crate::codec::Codec;
 use crate::sdp::offer_answer::RemoteMedia;
 
-/// For BGP to bring the peer's packets here; longer than it takes from one router to the next ones.
+/// BGP gets so long to bring the peer's packets here, which is more than it takes between neighbouring
+/// routers.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A half that did not tell its peer.
@@ -69,7 +70,10 @@ impl Session {
             return;
         }
         let place = self.moving.as_ref().and_then(|moving| moving.in_place.as_ref());
-        if place.is_some_and(|place| place.heard && !place.leaves) && turn.half.is_joined() {
+        let needs_nobody = turn.half.record.details.app.is_some() && turn.half.peer().is_none();
+        if place.is_some_and(|place| place.heard && !place.leaves)
+            && (turn.half.is_joined() || needs_nobody)
+        {
             self.finish_move(turn);
             self.liveness.hurry(turn);
         }

@@ -1,4 +1,4 @@
-//! A half that goes on at this POP: made of its capsule, it calls its peer over by a re-INVITE with
+//! A half that goes on at this POP: made of its capsule, it sends its peer a re-INVITE with
 //! our Contact and our media (RFC 3261 §14, §12.2.1.1).
 //!
 //! The peer may be in the middle of anything: 491 is tried again as RFC 3261 §14.1 says, 500 (our CSeq
@@ -40,7 +40,7 @@ const CSEQ_MAX: u32 = i32::MAX.unsigned_abs();
 const TRIES_MAX: u32 = 12;
 /// The peer has to be re-INVITEd within this, once it is its turn.
 const LIMIT: Duration = Duration::from_secs(60);
-/// After an answer that names no time.
+/// We wait so long after an answer that names no time.
 const RETRY: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(15);
 
@@ -53,7 +53,7 @@ pub(crate) struct Move {
     /// The next try; `None`: one is under way.
     pub(in crate::call) at: Option<Instant>,
     pub(in crate::call) since: Instant,
-    /// Since when it is its turn to be re-INVITEd.
+    /// The time limit counts from here, not from the wait before it.
     pub(in crate::call) first_try: Option<Instant>,
     tries: u32,
     /// It is not asked again.
@@ -64,9 +64,9 @@ pub(crate) struct Move {
     direction: Direction,
     /// The POP before lives, and waits to hear how it went.
     pub(in crate::call) asked: bool,
-    /// But no longer than that, for it does not reach the peer.
+    /// That POP waits only until then, because it does not reach the peer.
     pub(in crate::call) until: Option<Instant>,
-    /// Who would have taken the half.
+    /// These POPs would have taken the half.
     guardians: Vec<(PopId, Epoch)>,
     /// The peer was re-INVITEd, and the other half has yet to hear where this one is.
     pub(in crate::call) followed: bool,
@@ -81,7 +81,7 @@ pub(in crate::call) fn rank(guardians: &[(PopId, Epoch)], resources: &Resources)
     u32::try_from(place + 1).map_or(JUMPS_MAX, |rank| rank.min(JUMPS_MAX))
 }
 
-/// Above what so many other POPs may have sent in this dialog.
+/// Raises our CSeq above what so many other POPs may have sent in this dialog.
 pub(in crate::call) fn jump(dialog: &mut Dialog, times: u32) {
     dialog.local_cseq = dialog.local_cseq.saturating_add(times * CSEQ_JUMP).min(CSEQ_MAX);
 }
@@ -94,15 +94,14 @@ pub(crate) struct Arrival {
     pub(crate) asked: bool,
     /// The POP before does not reach the peer, and ends the call if it is not here.
     pub(crate) last: bool,
-    /// Of the peer's answer; 200: it is here.
+    /// The peer answered with this; 200 means that it has followed.
     pub(crate) status: u16,
-    /// Since the half was taken over.
+    /// This counts from when the half was taken over.
     pub(crate) took: Duration,
-    /// Who would have taken it after this POP.
+    /// These POPs would have taken it after this one.
     pub(crate) guardians: Vec<(PopId, Epoch)>,
 }
 
-/// Who a half is taken from, and how.
 #[derive(Debug)]
 pub(crate) struct Taking {
     pub(crate) key: CallKey,
@@ -159,6 +158,7 @@ impl Call {
         record.peer = far;
         let mut half = Half::new(begun, leg, record, resources);
         half.far = Some(restored.far);
+        half.program = restored.program.map(|program| program.resume());
         let passed_on = restored.timer.passed_on || until.is_some();
         let timer = RestoredTimer { passed_on, ..restored.timer };
         let turn = &mut Turn { half: &mut half, resources, custody, now };
@@ -269,7 +269,7 @@ impl Call {
         turn.recount(|half| {
             half.link = Some(Link::Local(other));
             half.peer_leg = Some(other_leg);
-            // Of one that came here, too, its own POP before is told.
+            // The record names the POP that had the other half.
             half.record.other_from = half.record.peer.take();
         });
         if let Some(far) = turn.half.far
@@ -294,9 +294,9 @@ impl Session {
         moving.at.map(|at| moving.until.map_or(at, |until| until.min(at)))
     }
 
-    /// The peer may believe the leg to be at a POP that did not keep it: it is called back.
+    /// Re-INVITEs a peer that may believe the leg to be at a POP that did not keep it.
     pub(in crate::call) fn reinvite_back(&mut self, turn: &mut Turn<'_>) {
-        // That one jumped, perhaps twice.
+        // That POP raised the numbers, perhaps twice.
         turn.half.leg.media.skip_versions(JUMPS_MAX);
         jump(&mut self.dialog, JUMPS_MAX);
         let direction = turn.half.leg.media.remote.as_ref().map(|remote| remote.direction);
@@ -331,7 +331,7 @@ impl Session {
         }
     }
 
-    /// The time has come to call the peer over.
+    /// Sends the re-INVITE that moves the peer to this POP.
     pub(in crate::call) fn reinvite_here(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         let Some(moving) = &mut self.moving else { return State::Talking(self) };
         if moving.in_place.is_some() {
@@ -379,7 +379,7 @@ impl Session {
         }
     }
 
-    /// The peer did not take the re-INVITE that calls it over.
+    /// The peer refused the re-INVITE that moves it.
     pub(in crate::call) fn handle_move_refusal(
         mut self: Box<Self>,
         response: &Response,
@@ -414,7 +414,7 @@ impl Session {
         State::Talking(self)
     }
 
-    /// No answer to the re-INVITE that calls the peer over will come.
+    /// The re-INVITE that moves the peer will get no answer.
     pub(in crate::call) fn handle_move_failure(
         mut self: Box<Self>,
         reason: FailReason,
@@ -470,7 +470,7 @@ impl Session {
             return self.end(cause, status, turn);
         };
         if moving.from == turn.resources.config.id && !matches!(status, 408 | 481) {
-            // Only called back: what it refuses changes nothing (RFC 3261 §14.1).
+            // The half was here all along, so a refusal changes nothing (RFC 3261 §14.1).
             return State::Talking(self);
         }
         turn.custody.note_arrival(moving.to_arrival(status, turn.half, turn.now));
@@ -503,7 +503,7 @@ impl Session {
 }
 
 impl Move {
-    /// Of a half that is here: its peer is to be re-INVITEd now.
+    /// Plans an immediate re-INVITE for a half that is here already.
     pub(in crate::call) const fn new(from: PopId, direction: Direction, now: Instant) -> Self {
         Self {
             from,

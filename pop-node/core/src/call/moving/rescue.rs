@@ -1,5 +1,5 @@
 //! A peer that answers nothing here. Perhaps only our way to it is cut: before its call ends, the half is
-//! offered to its guardian (`takeover/rescue.rs`), which calls the peer over to its own address.
+//! offered to its guardian (`takeover/rescue.rs`), which re-INVITEs the peer to its own address.
 //!
 //! Once for each half, so that no two POPs pass it to and fro. A peer that says that it knows no such call
 //! (481) has answered: that one ends at once.
@@ -11,7 +11,7 @@ use crate::call::session::Session;
 use crate::call::{State, Turn, ending, reason};
 use crate::resources::EndCause;
 
-/// For a guardian to call the peer over, and for its word about that.
+/// A guardian gets so long to re-INVITE the peer and to say how it went.
 pub(crate) const LAST_CHANCE: Duration = Duration::from_secs(10);
 
 /// Whether another POP may try to reach the peer.

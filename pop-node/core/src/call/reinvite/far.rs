@@ -131,7 +131,7 @@ impl Session {
         self.liveness.agree(Terms::as_client(&response.headers), turn);
         let refreshes = invite.draft.media.is_none() && !invite.draft.moves_peer;
         if refreshes && response.body.is_empty() {
-            // A refresh: not what RFC 3264 §4 asks for, but nothing is to change.
+            // RFC 3264 §4 asks for an answer, but a refresh is to change nothing anyway.
             return State::Talking(self);
         }
         if let Some(wanted) = &invite.draft.media {

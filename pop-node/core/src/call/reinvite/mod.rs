@@ -41,7 +41,7 @@ pub(crate) enum Exchange {
         tx: ServerTx,
         first: bool,
         offered: bool,
-        /// Of the first INVITE: the direction that the other half was told. The caller may have changed it
+        /// The other half was told this direction for the first INVITE. The caller may have changed it
         /// while it rang.
         told: Option<Direction>,
     },
@@ -62,7 +62,7 @@ pub(crate) enum Exchange {
 pub(crate) enum Then {
     /// Answer the near peer's INVITE.
     Answer(Box<Pending>),
-    /// Nothing but media: the near peer has its answer.
+    /// Only the media is joined: the near peer has its answer.
     Settle,
     /// The near peer cancelled its INVITE: take the update back.
     Undo,
@@ -89,9 +89,9 @@ pub(crate) struct Draft {
     media: Option<Media>,
     /// How often it was sent again, with credentials or a longer interval.
     retries: u8,
-    /// Sent over a new connection already.
+    /// It was sent over a new connection already.
     moved: bool,
-    /// Calls the peer over to this POP.
+    /// It moves the peer to this POP.
     moves_peer: bool,
 }
 
@@ -165,7 +165,7 @@ impl Draft {
         Self { request, media, retries: 0, moved: false, moves_peer: false }
     }
 
-    /// Calls the peer over to this POP.
+    /// It moves the peer to this POP.
     pub(super) fn of_move(request: Request) -> Self {
         Self { moves_peer: true, ..Self::new(request, None) }
     }

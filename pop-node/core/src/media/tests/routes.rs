@@ -5,7 +5,7 @@ use proto::overlay::{PathId, PopTag};
 
 use super::mesh::rtp;
 use super::*;
-use crate::overlay::{Hop, Route};
+use crate::overlay::{Hop, RelayKeys, Route};
 
 fn at_pop(name: &str, seed: u64) -> Media {
     let mut media = media(seed);
@@ -133,4 +133,28 @@ fn datagrams_grow_with_what_the_paths_take_and_have_a_bound() {
     fra.handle_timeout(at(2));
     let longest = datagrams(&mut fra).iter().map(|(_, _, bytes)| bytes.len()).max().unwrap();
     assert!((1_161..=1_400).contains(&longest), "{longest}");
+}
+
+#[test]
+fn the_pop_between_can_neither_forge_nor_change_what_it_passes_on() {
+    let [mut fra, mut iad, mut sin] = three();
+    let share = |secret, peer| RelayKeys::share(&[secret; 32], &pop(peer));
+    let (of_fra, of_sin) = (share(1, "sin1"), share(3, "fra1"));
+    let at_sin = RelayKeys::new(of_sin, of_fra);
+    fra.handle_relay_keys(&pop("sin1"), Some(RelayKeys::new(of_fra, of_sin)));
+    sin.handle_relay_keys(&pop("fra1"), Some(at_sin.clone()));
+    fra.handle_route(&pop("sin1"), &Route { primary: Hop::via(pop("iad1")), ..Route::default() });
+    speak(&mut fra, 1, at(0));
+    iad.handle_datagram(&pop("fra1"), &datagrams(&mut fra)[0].2, at(1));
+    let (_, _, signed) = datagrams(&mut iad).remove(0);
+    let bare = at_sin.verify(&signed).unwrap();
+    let mut changed = signed.to_vec();
+    changed[100] ^= 1;
+    let with_its_own_shares = RelayKeys::new(share(1, "iad1"), share(3, "iad1")).sign(bare);
+    for forged in [bare, &changed, &with_its_own_shares, &at_sin.sign(bare)] {
+        sin.handle_datagram(&pop("iad1"), forged, at(2));
+    }
+    assert_eq!((packets(&mut sin), sin.counters().dropped(DropReason::ForgedSender)), (0, 4));
+    sin.handle_datagram(&pop("iad1"), &signed, at(3));
+    assert_eq!((packets(&mut sin), sin.counters().dropped(DropReason::MalformedDatagram)), (1, 0));
 }

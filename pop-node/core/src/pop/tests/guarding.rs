@@ -54,7 +54,7 @@ pub(super) fn hears(world: &mut World, stream: &CallStream, kind: Guarding) -> V
         .collect()
 }
 
-fn says(world: &mut World, stream: &CallStream, kind: Kind) -> Vec<Kind> {
+pub(super) fn says(world: &mut World, stream: &CallStream, kind: Kind) -> Vec<Kind> {
     let now = world.now;
     let pop = world.pop(&PopId::new("sin1").unwrap());
     let event = StreamEvent::Message(CallMessage { kind: Some(kind) });
@@ -74,7 +74,7 @@ fn refused(world: &mut World, reason: Refusal) -> u64 {
     world.pop(&PopId::new("sin1").unwrap()).counters().refused(reason)
 }
 
-fn acknowledged(said: &[Guarding]) -> Option<u64> {
+pub(super) fn acknowledged(said: &[Guarding]) -> Option<u64> {
     said.iter().find_map(|kind| match kind {
         Guarding::Ack(ack) => Some(ack.version),
         _ => None,

@@ -55,6 +55,7 @@ fn only_of_the_mesh_for_our_trunks_and_while_there_is_room() {
     assert_eq!(ask("nowhere1", "carol", 1), refused("stale_epoch"));
     assert_eq!(ask("fra1", "carol", 0), refused("stale_epoch"));
     assert_eq!(ask("fra1", "bob", 1), refused("no_route"), "Bob's trunk is not at sin1");
+    assert_eq!(ask("fra1", "dave", 1), refused("not_allowed"), "no route leads there");
     for _ in 0..3 {
         assert_eq!(ask("fra1", "carol", 1), (100, String::new()));
     }
@@ -71,4 +72,12 @@ fn a_trunk_that_is_down_is_tried_for_an_older_pop() {
         matches!(verdict(world, 1, "fra1", newer), Kind::Reject(r) if r.reason == "trunk_down")
     );
     assert!(matches!(verdict(world, 2, "fra1", setup("carol", 1)), Kind::Progress(_)));
+}
+
+#[test]
+fn a_setup_cannot_take_the_name_of_another_pops_call() {
+    let mut world = super::guarding::talking();
+    let call_id = super::guarding::capsule(&world, "fra1").half.unwrap().call_id;
+    let said = verdict(&mut world, 900, "iad1", CallSetup { call_id, ..setup("carol", 1) });
+    assert!(matches!(said, Kind::Reject(reject) if reject.reason == "false_claim"));
 }

@@ -14,6 +14,7 @@ use proto::time::{Duration, Instant, earlier};
 
 use super::numbers::{self, NAMES, POPS};
 use super::phone::{Phone, describe, key};
+use super::programs::Nodes;
 use crate::media::{Far, MediaCommand, MediaEvent, QualityReport};
 use crate::pop::Pop;
 use crate::resources::{
@@ -34,6 +35,9 @@ pub(super) struct World {
     pub(super) pops: BTreeMap<PopId, Pop>,
     pub(super) phones: BTreeMap<String, Phone>,
     pub(super) cdrs: Vec<Cdr>,
+    pub(super) nodes: Nodes,
+    /// Whom each open leg hears.
+    pub(super) joined: BTreeMap<(PopId, proto::id::LegId), Far>,
     /// The leg that was set last at each POP.
     pub(super) legs: BTreeMap<PopId, (proto::id::LegId, crate::media::LegParams)>,
     /// Log lines are in the trace, too.
@@ -57,7 +61,7 @@ pub(super) struct World {
     sent: u64,
 }
 
-fn config(id: &str, address: &str, seed: u64) -> PopConfig {
+pub(super) fn config(id: &str, address: &str, seed: u64) -> PopConfig {
     let sip: SocketAddr = format!("{address}:5060").parse().unwrap();
     PopConfig {
         id: PopId::new(id).unwrap(),
@@ -71,6 +75,7 @@ fn config(id: &str, address: &str, seed: u64) -> PopConfig {
         media_shared: false,
         media_threads: 1,
         heir: None,
+        residency: false,
         inherit: Vec::new(),
         limits: Limits { max_calls: 3, ..Limits::default() },
         timing: Timing::default(),
@@ -103,6 +108,8 @@ impl World {
             pops,
             phones: numbers::phones(),
             cdrs: Vec::new(),
+            nodes: Nodes::default(),
+            joined: BTreeMap::new(),
             legs: BTreeMap::new(),
             tells_log: false,
             trace: String::new(),
@@ -127,7 +134,8 @@ impl World {
     /// A phone sends; the POP is the one with that address.
     pub(super) fn phone_sends(&mut self, name: &str, bytes: &Bytes) {
         let phone = &self.phones[name];
-        let (id, flow) = (self.pop_at(phone.pop), phone.flow());
+        let secured = phone.heard_on.filter(|flow| flow.transport == Transport::Tls);
+        let (id, flow) = (self.pop_at(phone.pop), secured.unwrap_or_else(|| phone.flow()));
         if self.dead.contains(&id) {
             return self.note(&format!("{name} -> {id}, dead: {}", describe(bytes)));
         }
@@ -224,7 +232,18 @@ impl World {
                 self.fly(id, stream, StreamEvent::Message(message));
             }
             PopCommand::CloseStream { stream } => self.fly(id, stream, StreamEvent::Closed),
-            PopCommand::Media(command) => self.media(id, command),
+            PopCommand::Media(command) => {
+                match &command {
+                    MediaCommand::Connect { leg, to } => {
+                        _ = self.joined.insert((id.clone(), *leg), to.clone())
+                    }
+                    MediaCommand::Disconnect { leg } | MediaCommand::CloseLeg { leg } => {
+                        _ = self.joined.remove(&(id.clone(), *leg))
+                    }
+                    _ => {}
+                }
+                self.media(id, command);
+            }
             PopCommand::Resolve { query, host, .. } => {
                 self.note(&format!("{id} resolves {host}"));
                 let (result, now) = (numbers::resolve(&host), self.now);
@@ -311,6 +330,7 @@ impl World {
                 format!("expect {percent} % lost for {leg}")
             }
             MediaCommand::PlayKey { leg, key } => format!("play key {} to {leg}", key.code),
+            MediaCommand::Tap { leg, taps } => format!("tap {leg} for {}", taps.len()),
             MediaCommand::Probe { leg } => format!("probe {leg}"),
             MediaCommand::Disconnect { leg } => format!("part {leg}"),
             MediaCommand::CloseLeg { leg } => {
@@ -323,7 +343,7 @@ impl World {
         self.note(&format!("{id} media: {line}"));
     }
 
-    fn fly(&mut self, from: &PopId, stream: CallStream, event: StreamEvent) {
+    pub(super) fn fly(&mut self, from: &PopId, stream: CallStream, event: StreamEvent) {
         if self.mute.contains(from) {
             return;
         }
@@ -360,7 +380,10 @@ impl World {
             if self.dead.contains(&to) {
                 continue;
             }
-            self.pop(&to).handle_call_stream(stream, event, now);
+            match self.pops.get_mut(&to) {
+                Some(pop) => pop.handle_call_stream(stream, event, now),
+                None => self.node_gets(to, stream, event),
+            }
             self.drain();
         }
         let ids: Vec<PopId> = self.pops.keys().cloned().collect();
@@ -374,7 +397,12 @@ impl World {
     pub(super) fn declare(&mut self, pop_id: &str, change: impl FnOnce(&mut proto::control::Pop)) {
         let pop = self.view.get_mut(&PopId::new(pop_id).unwrap()).unwrap();
         change(pop);
-        let put = change::Kind::Put(Resource { kind: Some(resource::Kind::Pop(pop.clone())) });
+        let kind = resource::Kind::Pop(pop.clone());
+        self.publish(kind);
+    }
+
+    pub(super) fn publish(&mut self, kind: resource::Kind) {
+        let put = change::Kind::Put(Resource { kind: Some(kind) });
         let changes = vec![Change { kind: Some(put) }];
         let prev_revision = self.revision;
         self.revision += 1;
@@ -459,6 +487,7 @@ fn describe_call(kind: &Kind) -> String {
         Kind::Guard(guard) => format!("guard {:?}", guard.kind.as_ref().unwrap()),
         Kind::Rejoin(_) => "rejoin".to_owned(),
         Kind::Moved(_) => "moved".to_owned(),
+        Kind::Program(_) => "program".to_owned(),
         Kind::Hello(_) | Kind::Ack(_) => unreachable!("the shell's own"),
     }
 }

@@ -15,7 +15,6 @@ use crate::sip::{Method, Response};
 /// How a check came out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Grade {
-    /// Nothing is wrong.
     Ok,
     /// Calls may work all the same.
     Warning,
@@ -37,7 +36,7 @@ impl Grade {
 /// One finding of a test.
 #[derive(Debug, Clone)]
 pub struct Check {
-    /// `dns`, `tls`, `options`, `codecs` or `nat`.
+    /// `dns`, `tls`, `options`, `codecs`, `nat` or `auth`.
     pub topic: &'static str,
     /// How it came out.
     pub grade: Grade,
@@ -111,6 +110,9 @@ impl TestReport {
         );
         all.extend([("codecs", self.check_codecs()), ("nat", self.check_own_address())]);
         all.extend([("nat", self.check_contact()), ("nat", self.check_media_source())]);
+        let is_open = proto::profile::trusts_address_alone(&self.order.trunk);
+        let warn = || (Grade::Warning, format!("its calls are {}", proto::profile::ADDRESS_ALONE));
+        all.push(("auth", is_open.then(warn)));
         let check = |(topic, found): (&'static str, Option<Finding>)| {
             found.map(|(grade, finding)| Check { topic, grade, finding })
         };

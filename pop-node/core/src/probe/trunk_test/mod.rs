@@ -33,7 +33,7 @@ pub use report::{TestReport, TestVerdict};
 
 /// A test call rings so long at most.
 const RING: Duration = Duration::from_secs(30);
-/// And lasts so long once it is answered.
+/// A test call lasts so long once it is answered.
 const TALK: Duration = Duration::from_secs(5);
 /// The media plane has told what it heard within this.
 const LAST_WORDS: Duration = Duration::from_secs(10);
@@ -46,9 +46,8 @@ const KEPT: Duration = Duration::from_secs(600);
 pub struct TestOrder {
     /// The trunk as the control plane has it now.
     pub trunk: Trunk,
-    /// Who is called.
     pub to: E164,
-    /// Who calls; `None`: anonymous.
+    /// The call is anonymous without it.
     pub from: Option<E164>,
 }
 
@@ -59,20 +58,17 @@ pub enum TestState {
     Behind,
     /// The call is under way.
     Calling,
-    /// It is over.
     Done(Box<TestReport>),
 }
 
 /// Why there is no such test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TestRefusal {
-    /// Of the called number.
     #[error("that may be an emergency number: a test calls ordinary numbers only")]
     Emergency,
     /// One at a time.
     #[error("another test of this trunk is under way: try again in half a minute")]
     Running,
-    /// See `TESTS_MAX`.
     #[error("this POP has placed {TESTS_MAX} test calls within ten minutes: try again later")]
     TooMany,
     /// It was asked about, and never ordered of this process.
@@ -95,7 +91,7 @@ struct Test {
     egress: CallKey,
     leg: LegId,
     began: Instant,
-    /// With its deadline; `None` when it is done.
+    /// Each stage has a deadline; `None` when the test is done.
     stage: Option<(Stage, Instant)>,
     report: TestReport,
 }
@@ -198,7 +194,7 @@ fn offered(trunk: &Trunk) -> Vec<Codec> {
     allowed.into_iter().filter(|codec| !(has_beeps && codec.is_relayed())).collect()
 }
 
-/// As of a caller who speaks all that the trunk may.
+/// Makes the set-up of a caller who speaks all codecs that the trunk may use.
 fn setup(order: &TestOrder) -> CallSetup {
     let codecs = offered(&order.trunk).into_iter();
     let codecs = codecs.map(|codec| i32::from(call::Codec::from(codec))).collect();

@@ -15,7 +15,7 @@ use crate::sip::{FailReason, Flow, HeaderName, Method, Response};
 const SOUND_MIN: Duration = Duration::from_millis(100);
 /// With more packets lost, people complain.
 const LOST_PERCENT_MAX: u64 = 5;
-/// Of a carrier's own words.
+/// A carrier's own words are cut to this length.
 const WORDS_MAX: usize = 200;
 
 /// What a test call saw.
@@ -23,15 +23,14 @@ const WORDS_MAX: usize = 200;
 pub struct TestReport {
     /// What was asked for.
     pub order: TestOrder,
-    /// Who called.
     pub pop: PopId,
-    /// As in its record; `None` if the POP placed no call.
+    /// The record has the same id; `None` if the POP placed no call.
     pub call_id: Option<CallId>,
     /// Why the POP itself refused or ended the call, by the name in metrics and records.
     pub hindrance: Option<String>,
     /// Why the host has no address.
     pub unresolved: Option<ResolveError>,
-    /// From where to where the last INVITE went.
+    /// The last INVITE went this way.
     pub flow: Option<Flow>,
     /// An INVITE could not be sent, or its connection failed.
     pub unreachable: bool,
@@ -41,7 +40,7 @@ pub struct TestReport {
     pub challenged: bool,
     /// Why its session description was of no use.
     pub bad_answer: Option<NegotiationError>,
-    /// From the beginning to the answer.
+    /// This counts from the beginning of the test.
     pub answered_after: Option<Duration>,
     /// The call ended before the test hung up.
     pub hung_up: bool,
@@ -73,7 +72,6 @@ pub enum TestVerdict {
     NotAnswered,
     /// They are missing, or were not accepted.
     Credentials,
-    /// With any other status.
     Refused,
     /// No codec or encryption in common.
     NoCommonMedia,

@@ -30,7 +30,6 @@ impl Called {
         Self::Unread(dialled.chars().take(32).map(plain).collect())
     }
 
-    /// In full, for records.
     pub fn as_str(&self) -> &str {
         match self {
             Self::Number(number) => number.as_str(),
@@ -90,7 +89,7 @@ pub enum EndCause {
     NoRoute,
     /// The POP that had the leg was lost, and the peer did not follow to another one.
     NotMoved,
-    /// As many calls as this POP or the trunk takes, or no media port.
+    /// This POP or the trunk has as many calls as it takes, or no media port is free.
     Overload,
     /// The other POP ended it for a reason of its own; the status says more.
     PeerEnded,
@@ -180,13 +179,11 @@ impl EndCause {
 pub struct Cdr {
     /// The call, the same at each POP.
     pub call_id: CallId,
-    /// Who writes.
     pub pop: PopId,
     /// Which part it had.
     pub role: CdrRole,
-    /// Caller; `None`: anonymous.
+    /// An anonymous caller has none.
     pub from: Option<E164>,
-    /// Called number.
     pub to: Called,
     /// Where it came in, if here.
     pub trunk_in: Option<TrunkId>,
@@ -196,17 +193,15 @@ pub struct Cdr {
     pub peer: Option<PopId>,
     /// INVITE or setup received.
     pub started: Instant,
-    /// First 18x.
+    /// The first 18x came then.
     pub ringing: Option<Instant>,
     /// 2xx.
     pub answered: Option<Instant>,
-    /// End.
     pub ended: Instant,
-    /// Why it ended.
     pub cause: EndCause,
     /// SIP status: 200 after an answer, else what the caller was told.
     pub status: u16,
-    /// Candidates tried.
+    /// So many candidates were tried.
     pub attempts: u32,
     /// The POP that had a half of the call before this one took it over.
     pub moved_from: Option<PopId>,
@@ -243,6 +238,11 @@ pub(crate) struct Record {
 }
 
 impl Record {
+    /// A call that a program places has no ingress, so the attempt that is answered is the one to bill.
+    pub(crate) fn is_answered_for_app(&self) -> bool {
+        self.details.app.is_some() && self.answered.is_some()
+    }
+
     /// The record of a call that ended without media; the POP and its role are the caller's.
     pub(crate) fn close(
         self,

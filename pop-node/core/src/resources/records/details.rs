@@ -4,6 +4,7 @@ use std::fmt;
 
 use proto::call::{CallRate, SipSide};
 use proto::control::Trunk;
+use proto::id::CallId;
 use proto::time::Duration;
 
 use crate::dialplan::DialPlan;
@@ -19,12 +20,12 @@ const NUMBER_BYTES_MAX: usize = 64;
 /// A shorter call says little of how its trunk sounds.
 const RATED_FROM: Duration = Duration::from_secs(5);
 
-/// Of the side where the call left, it is what the last attempt had.
+/// For the side where the call left, these are the details of the last attempt.
 #[derive(Clone, Default, PartialEq)]
 pub struct Details {
-    /// The caller's INVITE.
+    /// This describes the caller's INVITE.
     pub side_in: Option<SipSide>,
-    /// Ours.
+    /// This describes our INVITE.
     pub side_out: Option<SipSide>,
     /// What `trunk_out` charged when the call began.
     pub rate: Option<CallRate>,
@@ -32,6 +33,10 @@ pub struct Details {
     pub q850: Option<u8>,
     /// The caller asked not to be shown.
     pub withheld: bool,
+    /// The app that answered or placed the call.
+    pub app: Option<String>,
+    /// The call whose program dialled this one.
+    pub parent: Option<CallId>,
 }
 
 impl fmt::Debug for Details {
@@ -42,7 +47,6 @@ impl fmt::Debug for Details {
 }
 
 impl Details {
-    /// Of a call that this trunk begins.
     pub(crate) fn of_caller(invite: &Request, trunk: &Trunk) -> Self {
         let to = DialPlan::of(trunk).find_called(invite).text;
         Self { side_in: Some(sip_side(invite, &to)), ..Self::default() }

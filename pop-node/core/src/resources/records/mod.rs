@@ -26,9 +26,9 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// Which leg of the record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Which {
-    /// Towards the caller.
+    /// The leg faces the caller.
     In,
-    /// Towards the callee.
+    /// The leg faces the callee.
     Out,
 }
 
@@ -39,7 +39,7 @@ struct Pending {
     until: Instant,
 }
 
-/// At most one entry a call; each leaves after a bounded time.
+/// A call has at most one entry, which leaves after a bounded time.
 #[derive(Debug)]
 pub(crate) struct Records {
     limit: Duration,

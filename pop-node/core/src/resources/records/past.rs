@@ -15,7 +15,6 @@ const CALLS_MAX: usize = 1_000;
 /// What a leg of a call received, from its beginning until now.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LegTimeline {
-    /// Which leg.
     pub which: Which,
     /// Points of 5 s and more.
     pub timeline: Timeline,
@@ -37,7 +36,7 @@ pub struct CallTimeline {
 #[derive(Debug, Default)]
 pub(crate) struct Past {
     calls: BTreeMap<CallId, CallTimeline>,
-    /// Oldest first.
+    /// The oldest comes first.
     order: VecDeque<CallId>,
 }
 

@@ -1,0 +1,42 @@
+//! The capsules of fra1 are to stay in its region, where fra2 is, too.
+
+use proto::id::PopId;
+
+use super::script::act;
+use super::world::World;
+
+/// Plays the lines. Gives the guardians of the call at fra1, and how many halves went abroad.
+fn play(world: &mut World, script: &str) -> (String, u64) {
+    let fra1 = PopId::new("fra1").unwrap();
+    world.pop(&fra1).resources.config.residency = true;
+    for line in script.split(", ").chain(["wait 1s"]) {
+        act(world, &line.split(' ').collect::<Vec<_>>()).unwrap();
+    }
+    let pop = world.pop(&fra1);
+    let mut guardians: Vec<_> =
+        pop.calls()[0].guard.guardians.iter().map(|one| one.pop.to_string()).collect();
+    guardians.sort();
+    (guardians.join(" "), pop.counters().halves_guarded_abroad)
+}
+
+#[test]
+fn capsules_leave_their_region_only_while_nobody_there_could_save_the_call() {
+    let mut world = World::new();
+    let held_abroad = |world: &World| {
+        ["iad1", "sin1"].map(|id| world.pops[&PopId::new(id).unwrap()].guarding().held)
+    };
+    play(&mut world, "opens fra2, heir of fra1 iad1, alice calls +4930901820 pcmu");
+    assert_eq!(play(&mut world, "bob answers pcmu, alice acks"), ("fra2".into(), 0));
+    assert_eq!(held_abroad(&world), [0, 0]);
+    world.declare("fra2", |pop| pop.expired = true);
+    assert_eq!(play(&mut world, "wait 1s"), ("iad1 sin1".into(), 2));
+    world.declare("fra2", |pop| pop.expired = false);
+    assert_eq!(play(&mut world, "wait 1s"), ("fra2".into(), 2));
+    assert_eq!(held_abroad(&world), [0, 0]);
+}
+
+#[test]
+fn a_call_to_another_region_is_guarded_in_no_third_one() {
+    let call = "alice calls +6561234567 pcmu, wait 50ms, carol answers pcmu, wait 50ms, alice acks";
+    assert_eq!(play(&mut World::new(), call), ("sin1".into(), 0));
+}

@@ -1,0 +1,190 @@
+//! Which claims of other POPs to a half are believed.
+//!
+//! A half changes hands only if its own POP offers it, or if our own view says that this POP is lost.
+//! A guardian may have the verdict before we do, so its claim waits here until ours comes.
+//!
+//! Bound: one waiting claim for each of our halves and each guardian of its other half.
+
+use std::collections::BTreeMap;
+
+use proto::call::CallRejoin;
+use proto::call::call_message::Kind;
+use proto::id::{CallId, PopId};
+use proto::time::{Duration, Instant};
+
+use super::{HeldCapsule, Owner, Takeover};
+use crate::call::{Half, Input, LinkInput, Name, Side};
+use crate::resources::{CallStream, Handle, Refusal, StreamEvent, is_lost};
+
+/// Claims are looked at so often, to drop those whose call has ended.
+const REVIEW: Duration = Duration::from_secs(1);
+/// So many messages may wait behind a claim, beside the one that ends the call.
+const MESSAGES_MAX: usize = 16;
+
+/// What we know of a POP's word that it has taken a half over.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Proof {
+    Proven,
+    /// It would be the one to take over, but our view has no verdict.
+    AwaitsVerdict,
+    Unfounded,
+}
+
+#[derive(Debug)]
+struct Claim {
+    name: Name,
+    rejoin: CallRejoin,
+    /// The half gets these once the claim is proven.
+    inputs: Vec<Input>,
+    is_over: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Claims {
+    waiting: BTreeMap<CallStream, Claim>,
+    streams: BTreeMap<(Name, PopId), CallStream>,
+    review_at: Option<Instant>,
+}
+
+impl Claims {
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.review_at
+    }
+
+    pub(super) fn review_at_once(&mut self) {
+        self.review_at = self.review_at.and(Some(Instant::ZERO));
+    }
+}
+
+impl HeldCapsule {
+    /// Whether `pop` guards this half and would take it over before `own`.
+    pub(super) fn puts_first(&self, pop: &PopId, own: &PopId) -> bool {
+        let guardians = self.guardians();
+        let mut before = guardians.iter().take_while(|one| one.pop_id != own.as_str());
+        before.any(|one| one.pop_id == pop.as_str())
+    }
+}
+
+impl Takeover<'_> {
+    fn find_half(&self, name: Name) -> Option<&Half> {
+        Some(&self.calls.get(self.guard.halves.get(&name)?)?.half)
+    }
+
+    /// The POP that has this half, as its other half here knows it.
+    pub(super) fn known_owner(&self, name: Name) -> Option<&PopId> {
+        self.find_half(name.other())?.peer()
+    }
+
+    pub(super) fn judge_claim(&self, name: Name, sender: &PopId, rejoin: &CallRejoin) -> Proof {
+        let from = self.known_owner(name).filter(|from| from.as_str() == rejoin.taken_from);
+        let capsule = self.guard.capsules(name).find(|((pop, _), held)| {
+            Some(pop) == from && held.puts_first(sender, &self.resources.config.id)
+        });
+        match capsule {
+            Some(((pop, epoch), _)) if is_lost(&self.resources.view, pop, *epoch) => Proof::Proven,
+            Some(_) => Proof::AwaitsVerdict,
+            None => Proof::Unfounded,
+        }
+    }
+
+    pub(super) fn await_verdict(
+        &mut self,
+        name: Name,
+        stream: CallStream,
+        rejoin: CallRejoin,
+        now: Instant,
+    ) {
+        let claims = &mut self.guard.claims;
+        if let Some(older) = claims.streams.insert((name, stream.peer.clone()), stream.clone()) {
+            claims.waiting.remove(&older);
+            self.resources.close_stream(older);
+        }
+        claims.waiting.insert(stream, Claim { name, rejoin, inputs: Vec::new(), is_over: false });
+        claims.review_at.get_or_insert(now + REVIEW);
+    }
+
+    /// Keeps the event if a claim waits on its stream, and says whether one does.
+    pub(super) fn defer_event(&mut self, stream: &CallStream, event: &StreamEvent) -> bool {
+        let Some(claim) = self.guard.claims.waiting.get_mut(stream) else { return false };
+        let input = match event {
+            StreamEvent::Message(message) => message.kind.clone().map(Input::Far),
+            StreamEvent::Closed | StreamEvent::Failed => Some(Input::Link(LinkInput::Lost)),
+            StreamEvent::Opened => None,
+        };
+        if let Some(input) = input.filter(|_| !claim.is_over) {
+            claim.is_over = matches!(input, Input::Far(Kind::Bye(_)) | Input::Link(_));
+            if claim.is_over || claim.inputs.len() < MESSAGES_MAX {
+                claim.inputs.push(input);
+            } else {
+                self.resources.counters.refuse(Refusal::BadPeerMessage);
+            }
+        }
+        true
+    }
+
+    /// Accepts or refuses the claims that need wait no longer.
+    pub(super) fn review_claims(&mut self, now: Instant) {
+        for (stream, claim) in std::mem::take(&mut self.guard.claims.waiting) {
+            if self.judge_claim(claim.name, &stream.peer, &claim.rejoin) == Proof::AwaitsVerdict {
+                self.guard.claims.waiting.insert(stream, claim);
+                continue;
+            }
+            self.guard.claims.streams.remove(&(claim.name, stream.peer.clone()));
+            self.handle_rejoin(stream.clone(), &claim.rejoin, now);
+            if let Some(key) = self.resources.index.find(&Handle::Stream(stream)) {
+                claim.inputs.into_iter().for_each(|input| self.deliver(key, input, now));
+            }
+        }
+        let claims = &mut self.guard.claims;
+        claims.review_at = (!claims.waiting.is_empty()).then(|| now + REVIEW);
+    }
+
+    /// Whether a capsule is of a half that another, living POP has. Each guardian could send a copy of
+    /// what it holds as its own, and then hand that over or have itself found lost.
+    pub(super) fn is_usurped(&self, owner: &Owner) -> bool {
+        if let Some(ours) = self.find_half(owner.name) {
+            return ours.record.moved_from.as_ref() != Some(&owner.pop);
+        }
+        let capsules = self.guard.capsules(owner.name).map(|(of, _)| of);
+        let view = &self.resources.view;
+        match self.known_owner(owner.name) {
+            Some(known) => {
+                *known != owner.pop
+                    && capsules
+                        .filter(|(pop, _)| pop == known)
+                        .any(|(pop, epoch)| !is_lost(view, pop, *epoch))
+            }
+            // The first capsule counts, as long as its POP could tell us that it gave the half away.
+            None => capsules.take_while(|(pop, _)| *pop != owner.pop).any(|(pop, epoch)| {
+                !is_lost(view, pop, *epoch) && self.guard.incoming_of(pop).is_some()
+            }),
+        }
+    }
+
+    /// Whether a set-up names an answered call that this POP has with somebody else. A second half of
+    /// that name would displace the first at its guardians.
+    pub(crate) fn is_call_of_others(&self, call_id: CallId, sender: &PopId) -> bool {
+        let halves =
+            [Side::Ingress, Side::Egress].map(|side| self.find_half(Name { call_id, side }));
+        halves.into_iter().flatten().any(|half| half.peer() != Some(sender))
+    }
+
+    /// A guardian says that it has taken a half from `from`, so that we need not.
+    pub(super) fn forget_taken(&mut self, name: Name, sender: &PopId, from: &PopId) {
+        if self.guard.halves.contains_key(&name.other()) {
+            // The capsule is the proof when the sender joins our half.
+            return;
+        }
+        let (view, own) = (&self.resources.view, &self.resources.config.id);
+        // A guardian before us could as well fail to take over. One after us is not believed while
+        // `from` can speak for itself.
+        let is_believed = self.guard.capsules(name).any(|((pop, epoch), held)| {
+            let is_silent = || is_lost(view, pop, *epoch) || self.guard.incoming_of(pop).is_none();
+            let is_named = || held.guardians().iter().any(|one| one.pop_id == sender.as_str());
+            pop == from && (held.puts_first(sender, own) || is_silent() && is_named())
+        });
+        if is_believed {
+            self.guard.release(name, from);
+        }
+    }
+}
