@@ -8,6 +8,7 @@ use prost::Message as _;
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = [
         "schema/voxmesh/control/v1/access.proto",
+        "schema/voxmesh/control/v1/apps.proto",
         "schema/voxmesh/control/v1/cluster.proto",
         "schema/voxmesh/control/v1/compliance.proto",
         "schema/voxmesh/control/v1/control.proto",
@@ -27,6 +28,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // Few of a million routes have one.
         .boxed(".voxmesh.control.v1.Route.policy")
         .boxed(".voxmesh.call.v1.CallSetup.caller")
+        .boxed(".voxmesh.call.v1.CallSetup.program")
+        .boxed(".voxmesh.call.v1.Capsule.program")
+        .boxed(".voxmesh.call.v1.CallMessage.kind.program")
         .boxed(".voxmesh.call.v1.CallMessage.kind.setup")
         .build_client(grpc)
         .build_server(grpc)

@@ -30,12 +30,18 @@ reasons! {
     CallStreamMalformed = "call_stream_malformed",
     /// A CDR could not be written to disk; it went to the log.
     CdrNotWritten = "cdr_not_written",
+    /// No other POP took the copy of a billed record in time.
+    CdrNotCopied = "cdr_not_copied",
+    /// A batch of another POP's copies was malformed, found no room, or could not be written.
+    CdrCopyRefused = "cdr_copy_refused",
     /// The media thread was behind with datagrams of other POPs: the oldest were dropped.
     DatagramQueueFull = "datagram_queue_full",
     /// QUIC's send buffer was full: the oldest datagrams were dropped.
     DatagramSendFull = "datagram_send_full",
     /// A datagram longer than the path takes.
     DatagramTooLarge = "datagram_too_large",
+    /// An event of a program found no room on its way to the outbox: the disk is too slow.
+    EventQueueFull = "event_queue_full",
     /// A connection that showed no identity of this mesh, or the wrong one.
     LinkRefused = "link_refused",
     /// Media for a POP without a link.
@@ -55,6 +61,8 @@ reasons! {
     OverlaySocketFull = "overlay_socket_full",
     /// A name to resolve while too many others were being resolved.
     ResolverBusy = "resolver_busy",
+    /// A stranger's datagram came while SIP messages were waiting.
+    UdpUnknownSource = "udp_unknown_source",
     /// SIP over TCP: more connections than `[limits] max_tcp_connections`.
     TcpConnectionRefused = "tcp_connection_refused",
     /// SIP over TCP: a connection that was silent for too long.

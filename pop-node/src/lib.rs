@@ -6,6 +6,7 @@
 
 pub mod admin;
 pub mod announce;
+pub mod app;
 pub mod backoff;
 pub mod bgp;
 pub mod cdr;
@@ -14,6 +15,7 @@ pub mod clock;
 pub mod config;
 pub mod control;
 pub mod drops;
+pub mod erase;
 pub mod link;
 pub mod log;
 pub mod media;

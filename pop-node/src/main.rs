@@ -31,6 +31,17 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Runs programs, menus and recorders, as the table "apps" of the file says
+    ///
+    /// A POP whose file has that table starts this by itself. On a host of its own the file has no "sip" and
+    /// no "media" (see deploy/app-node.toml), and `pop-node --config FILE` does the same.
+    App {
+        #[command(flatten)]
+        file: File,
+        /// Stop when standard input ends, as the child of a POP does
+        #[arg(long)]
+        supervised: bool,
+    },
     /// Explains what is wrong with a configuration, before a start or beside the running node
     Check {
         #[command(flatten)]
@@ -112,7 +123,13 @@ fn main() -> ExitCode {
             join(&token, dir, address, start)
         }
         (Some(Command::Announce(options)), _) => announce(options),
-        (None, Some(file)) => run_file(&file),
+        (Some(Command::App { file, supervised }), _) => {
+            if supervised {
+                pop_node::app::child::follow_parent();
+            }
+            run_file(&file, true)
+        }
+        (None, Some(file)) => run_file(&file, false),
         (None, None) => ExitCode::FAILURE,
     }
 }
@@ -189,9 +206,28 @@ fn announce(options: Announce) -> ExitCode {
     }
 }
 
-fn run_file(file: &File) -> ExitCode {
+fn run_programs(config: &Config, file: &File) -> anyhow::Result<()> {
+    let missing = || anyhow::anyhow!("[apps] is missing in the file; see deploy/app-node.toml");
+    let node = config.app_node().ok_or_else(missing)?;
+    // Programs are one loop. The second worker is for links and requests.
+    let workers = std::thread::available_parallelism().map_or(1, |cores| cores.get().min(2));
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(workers)
+        .max_blocking_threads(32)
+        .enable_all()
+        .build()?;
+    let ended = runtime.block_on(runtime.spawn(pop_node::app::run(node, file.config.clone())));
+    // A name server that is silent must not hold the next process up.
+    runtime.shutdown_background();
+    ended?
+}
+
+fn run_file(file: &File, programs_only: bool) -> ExitCode {
     let _log = pop_node::log::start();
     let outcome = Config::load(&file.config).map_err(anyhow::Error::from).and_then(|config| {
+        if programs_only || !config.is_pop {
+            return run_programs(&config, file);
+        }
         let one_core = std::thread::available_parallelism().is_ok_and(|cores| cores.get() == 1);
         // Calls are one loop and media is its own thread: more threads would only cost memory.
         let runtime = tokio::runtime::Builder::new_multi_thread()

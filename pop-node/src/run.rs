@@ -123,7 +123,9 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
 
     let (sip_events, sip_in) = mpsc::channel(EVENTS_MAX);
     let (answers, resolved_in) = mpsc::channel(EVENTS_MAX);
+    let (copies, copied) = cdr::Copies::start(&config.data_dir, config.residency, &links, &drops);
     let outputs = Outputs {
+        copies,
         udp: Udp::start(bound.udp, &sip_events, drops.clone())?,
         tcp: Tcp::start(bound.tcp, config.max_tcp_connections, sip_events, drops.clone())?,
         tls,
@@ -157,10 +159,10 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
         unseen: links.unseen(),
         media: media_in,
         resolved: resolved_in,
+        copied,
         status: status_in,
         sip: sip_in,
     };
-    tracing::info!(pop = %config.id, "running");
     // Everything a call needs ends with the loop; call records are on disk when it is dropped.
     Signaling::new(pop, clock, inputs, outputs).run().await;
     links.shutdown().await;

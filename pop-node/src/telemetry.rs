@@ -9,9 +9,7 @@ use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 /// Grows or goes both ways.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Only grows.
     Counter,
-    /// Goes both ways.
     Gauge,
     /// A histogram, named by its buckets; `_sum` and `_count` stand beside them.
     Buckets,
@@ -20,11 +18,9 @@ pub enum Kind {
 /// One row of the table.
 #[derive(Debug, Clone, Copy)]
 pub struct Metric {
-    /// Name as scraped.
     pub name: &'static str,
     /// Grows or goes both ways.
     pub kind: Kind,
-    /// Base unit.
     pub unit: Unit,
     /// Meaning, with the labels in braces.
     pub help: &'static str,
@@ -41,7 +37,6 @@ impl Metric {
         metrics::counter!(self.name, label => of.into()).absolute(value);
     }
 
-    /// Sets a gauge.
     pub fn set(&self, value: f64) {
         metrics::gauge!(self.name).set(value);
     }
@@ -79,7 +74,6 @@ macro_rules! table {
                 Metric { name: $name, kind: Kind::$kind, unit: Unit::$unit, help: $help };
         )+
 
-        /// All metrics.
         pub const TABLE: &[Metric] = &[$($const,)+];
     };
 }
@@ -241,6 +235,35 @@ table! {
         "Deliveries that failed and will be tried again {outbox}";
     OUTBOX_DROPPED = Counter "pop_outbox_dropped_total" Count
         "Events that will never be delivered {outbox, reason}";
+    APP_INFO = Gauge "pop_app_info" Count "Always 1 on a node that runs programs {node, region, version}";
+    APP_RESTARTS = Counter "pop_app_restarts_total" Count
+        "How often this POP had to start its child for programs again";
+    APP_PROGRAMS = Gauge "pop_app_programs" Count "Calls whose program runs at this node";
+    APP_STARTED = Counter "pop_app_started_total" Count "Programs that began at this node";
+    APP_RESUMED = Counter "pop_app_resumed_total" Count
+        "Programs that went on at this node after their node or their POP changed";
+    APP_REFUSED = Counter "pop_app_refused_total" Count
+        "Calls, taps and messages that this node did not take {reason}";
+    APP_WEBHOOK = Buckets "pop_app_webhook_seconds_bucket" Seconds
+        "Time until an app answered with a document, or failed to";
+    APP_VERB_ERRORS = Counter "pop_app_verb_errors_total" Count "Steps of programs that failed {reason}";
+    APP_IGNORED = Counter "pop_app_ignored_attributes_total" Count
+        "Harmless attributes in documents that mean nothing here";
+    APP_SKIPPED = Counter "pop_app_skipped_frames_total" Count
+        "Frames of 20 ms that callers missed because this node was behind";
+    APP_API_REQUESTS = Counter "pop_app_api_requests_total" Count "Requests of the calls API {status}";
+    APP_NOTIFICATIONS_LOST = Counter "pop_app_notifications_lost_total" Count
+        "Callbacks and voice messages that an app did not take in any try";
+    RECORDINGS = Gauge "pop_recording_active" Count "Recordings that this node is writing";
+    RECORDING_GAPS = Counter "pop_recording_gap_seconds_total" Count
+        "Seconds that this recorder marked as missing, added over channels {cause}";
+    RECORDING_PENDING = Gauge "pop_recording_pending_bytes" Bytes
+        "Finished parts of recordings that wait on disk for their upload";
+    RECORDING_STORED = Counter "pop_recording_stored_total" Count "Parts of recordings uploaded";
+    RECORDING_FAILURES = Counter "pop_recording_upload_failures_total" Count
+        "Uploads of recordings that failed and will be tried again";
+    RECORDING_DROPPED = Counter "pop_recording_dropped_total" Count
+        "Pieces of recordings, about a second each, that did not reach the disk {reason}";
     LOG_LOST = Counter "pop_log_lines_lost_total" Count
         "Lines of the log that found no room: who reads it, or its disk, is too slow";
     LINK_JITTER = Gauge "pop_link_jitter_seconds" Seconds "Interarrival jitter {peer}";
@@ -248,10 +271,12 @@ table! {
 
 /// Makes the recorder this process's own and describes the table.
 pub fn install() -> Result<PrometheusHandle, metrics_exporter_prometheus::BuildError> {
-    let handle = PrometheusBuilder::new().install_recorder()?;
+    let seconds = [0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
+    let handle = PrometheusBuilder::new().set_buckets(&seconds)?.install_recorder()?;
+    metrics::describe_histogram!(APP_WEBHOOK.name.trim_end_matches("_bucket"), APP_WEBHOOK.help);
     for metric in TABLE {
         match metric.kind {
-            // They do not pass through the recorder: see `admin/histograms.rs`.
+            // Those of a POP do not pass through the recorder: see `admin/histograms.rs`.
             Kind::Buckets => {}
             Kind::Counter => metrics::describe_counter!(metric.name, metric.unit, metric.help),
             Kind::Gauge => metrics::describe_gauge!(metric.name, metric.unit, metric.help),

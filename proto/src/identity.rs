@@ -63,7 +63,6 @@ pub enum IdentityError {
 pub struct Identity {
     /// The mesh's name; identities of other meshes are refused.
     pub mesh: String,
-    /// What it is.
     pub kind: Kind,
     /// Its name: POP id, node id or operator name.
     pub name: String,
@@ -80,7 +79,6 @@ impl Identity {
         Ok(Self { mesh: mesh.into(), kind, name: name.into(), region: region.into() })
     }
 
-    /// Reads a URI.
     pub fn parse_uri(uri: &str) -> Result<Self, IdentityError> {
         let rest = uri.strip_prefix("spiffe://").ok_or(IdentityError::Shape)?;
         let mut parts = rest.split('/');
@@ -92,7 +90,6 @@ impl Identity {
         Self::new(mesh, region, kind.parse()?, name)
     }
 
-    /// Writes the URI.
     pub fn to_uri(&self) -> String {
         format!("spiffe://{}/{}/{}/{}", self.mesh, self.region, self.kind.as_str(), self.name)
     }
@@ -117,6 +114,14 @@ impl Identity {
 
 /// What clients of the control plane verify, whichever node answers.
 pub const CONTROL_DNS_NAME: &str = "control.voxmesh";
+
+/// The node that runs programs as the child of a POP has that POP's name with this ending.
+pub const CHILD_SUFFIX: &str = "--apps";
+
+/// The name in the certificate of a POP or a node: a child shows the certificate of its POP.
+pub fn certified_name(node: &str) -> &str {
+    node.strip_suffix(CHILD_SUFFIX).unwrap_or(node)
+}
 
 /// What a POP verifies when it dials another.
 pub fn pop_dns_name(pop: &str) -> String {

@@ -68,6 +68,11 @@ impl Block {
         third(10 * self.number + 1 + narrow(index), 1)
     }
 
+    /// The address of a host that only runs programs.
+    pub(super) fn app(&self, index: usize) -> IpAddr {
+        third(10 * self.number, narrow(index).saturating_add(101))
+    }
+
     /// The address of the carrier beside a POP.
     pub(super) fn carrier(&self, index: usize) -> IpAddr {
         third(10 * self.number + 1 + narrow(index), 2)

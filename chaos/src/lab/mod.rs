@@ -6,6 +6,7 @@
 
 mod address;
 pub mod admin;
+mod apps;
 mod config;
 pub mod pki;
 mod plan;
@@ -14,6 +15,7 @@ pub mod provision;
 pub mod routers;
 #[cfg(test)]
 mod tests;
+pub mod web;
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -25,6 +27,7 @@ use proto::identity::{Identity, Kind};
 use tempfile::TempDir;
 
 pub use address::{ADMIN_PORT, API_PORT, BMP_PORT, OVERLAY_PORT, SIP_PORT, SIP_TLS_PORT};
+pub use apps::{AppSite, Apps};
 
 use crate::wan::{Profile, Wan};
 use address::Block;
@@ -61,6 +64,8 @@ pub struct Topology {
     pub heirs: Vec<(String, String)>,
     /// A POP that its routers tell of its upstreams, by BMP.
     pub bgp: Option<Routers>,
+    /// Where programs run.
+    pub apps: Apps,
     /// Where `control-plane` and `pop-node` are.
     pub bin_dir: PathBuf,
     /// Keep certificates, data and logs here instead of in a directory that goes away.
@@ -87,6 +92,7 @@ impl Topology {
             sip_tls: false,
             heirs: Vec::new(),
             bgp: None,
+            apps: Apps::default(),
             bin_dir: bin_dir.to_owned(),
             keep_dir: None,
             log: "info".into(),
@@ -103,7 +109,6 @@ pub struct Routers {
     pub routers: Vec<IpAddr>,
     /// BGP neighbors of each of its upstreams.
     pub upstreams: Vec<Vec<IpAddr>>,
-    /// RPKI caches.
     pub rpki_caches: Vec<SocketAddr>,
 }
 
@@ -126,7 +131,6 @@ pub enum Node {
 }
 
 impl Node {
-    /// A POP.
     pub fn pop(id: &str) -> Self {
         Self::Pop(id.to_owned())
     }
@@ -146,7 +150,6 @@ impl std::fmt::Display for Node {
 pub struct Site {
     /// POP id.
     pub id: String,
-    /// Region.
     pub region: String,
     /// Where it takes SIP, over UDP and TCP.
     pub sip: SocketAddr,
@@ -187,6 +190,7 @@ pub struct Mesh {
     wan: Option<Wan>,
     client: Client,
     sites: Vec<Site>,
+    apps: Vec<AppSite>,
     api: Vec<SocketAddr>,
     operator: pki::Files,
     sip_authority: pki::Authority,
@@ -228,6 +232,7 @@ impl Mesh {
         let mut members = plan.controls(&authority)?;
         let sip_authority = pki::Authority::new("SIP", &dir.join("sip-pki"))?;
         members.extend(plan.pops(&authority, &sip_authority)?);
+        members.extend(plan.app_nodes(&authority)?);
         config::operator(&dir.join("operator.toml"), &plan.api, &operator)?;
         let wan = topology.wan.map(|p| Wan::start(&plan.fronts, p, topology.seed)).transpose()?;
         Ok(Self {
@@ -235,6 +240,7 @@ impl Mesh {
             wan,
             client: Client::new(&plan.api, &operator)?,
             sites: plan.sites,
+            apps: plan.apps,
             api: plan.api,
             operator,
             sip_authority,
@@ -300,7 +306,7 @@ impl Mesh {
                 missing.extend(absent.map(|other| format!("{} to {}", site.id, other.id)));
             }
             if missing.is_empty() {
-                return Ok(());
+                return self.apps_ready(0, patience).await;
             }
             if Instant::now() >= deadline {
                 bail!("no overlay link from {} after {patience:?}", missing.join(", "));
@@ -327,7 +333,7 @@ impl Mesh {
                 .map(|s| s.id.as_str())
                 .collect();
             if late.is_empty() {
-                return Ok(());
+                return self.apps_ready(revision, patience).await;
             }
             if Instant::now() >= deadline {
                 bail!("{} did not see revision {revision} in {patience:?}", late.join(", "));

@@ -8,7 +8,7 @@ use proto::identity::{Identity, Kind};
 
 use super::address::{ADMIN_PORT, API_PORT, Block, OVERLAY_PORT, SIP_PORT};
 use super::process::Recipe;
-use super::{Member, Node, Site, Topology, config, pki};
+use super::{AppSite, Member, Node, Site, Topology, config, pki};
 use crate::wan::Front;
 
 /// Everything `prepare` derives from the topology.
@@ -16,6 +16,7 @@ pub(super) struct Plan<'a> {
     topology: &'a Topology,
     dir: &'a Path,
     pub(super) sites: Vec<Site>,
+    pub(super) apps: Vec<AppSite>,
     pub(super) api: Vec<SocketAddr>,
     pub(super) fronts: Vec<Front>,
 }
@@ -42,11 +43,12 @@ impl<'a> Plan<'a> {
                 target: upstream_of(site.overlay, upstream),
             })
         });
-        let fronts = fronts.collect();
+        let apps = AppSite::plan(topology, &sites, block);
+        let fronts = fronts.chain(apps.iter().map(AppSite::front)).collect();
         let api = (0..topology.control.len())
             .map(|i| SocketAddr::new(block.control(i), API_PORT))
             .collect();
-        Self { topology, dir, sites, api, fronts }
+        Self { topology, dir, sites, apps, api, fronts }
     }
 
     pub(super) fn controls(&self, authority: &pki::Authority) -> Result<Vec<Member>> {
@@ -120,6 +122,31 @@ impl<'a> Plan<'a> {
         };
         let upstreams = usize::from(self.topology.upstreams.max(1));
         self.sites.iter().zip(self.fronts.chunks(upstreams)).map(pop).collect()
+    }
+
+    /// Adds `[apps]` to the files of POPs, and writes those of nodes on hosts of their own.
+    pub(super) fn app_nodes(&self, authority: &pki::Authority) -> Result<Vec<Member>> {
+        let mut members = Vec::new();
+        for app in &self.apps {
+            let node = app.host();
+            let path = self.dir.join(format!("{node}.toml"));
+            let head = if app.is_child() {
+                std::fs::read_to_string(&path)?
+            } else {
+                let AppSite { id, region, admin, .. } = app;
+                let pki::Files { ca, cert, key } =
+                    self.issue(authority, &node, region, admin.ip())?;
+                let (mesh, data_dir) = (&self.topology.mesh, self.data_dir(&node)?);
+                let endpoints: Vec<String> = self.api.iter().map(ToString::to_string).collect();
+                members.push(self.member(node, *admin, "pop-node", &path));
+                format!(
+                    "[pop]\nid = {id:?}\nregion = {region:?}\nmesh = {mesh:?}\ndata_dir = {data_dir:?}\n\
+                     [control]\nendpoints = {endpoints:?}\n[tls]\nca = {ca:?}\ncert = {cert:?}\nkey = {key:?}"
+                )
+            };
+            std::fs::write(&path, head + &app.tables(self.topology))?;
+        }
+        Ok(members)
     }
 
     fn heirs(

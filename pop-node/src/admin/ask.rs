@@ -14,6 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::{paths, route, takeovers, trunk_test};
 use crate::clock::Clock;
 use crate::control::Asked;
+use crate::erase::Eraser;
 use crate::link::Links;
 use crate::quality;
 use crate::signaling::StatusRequest;
@@ -24,23 +25,25 @@ const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 /// Calls of one page; they fit also with the longest names.
 const PAGE_MAX: usize = 500;
 
-/// Questions that wait.
 const QUESTIONS_MAX: usize = 32;
 
 /// Answers what comes until the process ends.
 pub fn start(
     links: Links,
     signaling: mpsc::Sender<StatusRequest>,
+    eraser: Eraser,
     clock: Clock,
 ) -> mpsc::Sender<Asked> {
     let (asked, questions) = mpsc::channel(QUESTIONS_MAX);
-    tokio::spawn(answer(questions, (links, signaling), clock));
+    tokio::spawn(answer(questions, links, signaling, eraser, clock));
     asked
 }
 
 async fn answer(
     mut asked: mpsc::Receiver<Asked>,
-    (links, signaling): (Links, mpsc::Sender<StatusRequest>),
+    links: Links,
+    signaling: mpsc::Sender<StatusRequest>,
+    mut eraser: Eraser,
     clock: Clock,
 ) {
     while let Some(Asked { question, answer }) = asked.recv().await {
@@ -49,6 +52,7 @@ async fn answer(
             Some(About::Calls(about)) => on_calls(&about, &signaling, &clock).await,
             Some(About::Takeovers(_)) => takeovers::left(&signaling, clock.now()).await,
             Some(About::AbortTakeover(wanted)) => takeovers::abort(&wanted, &signaling).await,
+            Some(About::Erasure(wanted)) => eraser.answer(&wanted),
             Some(About::Route(request)) => route::explain(request, &signaling).await,
             Some(About::TestCall(wanted)) => trunk_test::run(wanted, &signaling, &clock).await,
             None => Err("this POP is of a version that does not know the question".to_owned()),
@@ -80,7 +84,10 @@ async fn on_calls(
     clock: &Clock,
 ) -> Result<PopAnswer, String> {
     let mut calls = ask(signaling, StatusRequest::Figures).await?.calls;
-    calls.retain(|(call, _)| about.call_id.is_empty() || call.call_id.to_string() == about.call_id);
+    let is_meant = |id: CallId| about.call_id.is_empty() || id.to_string() == about.call_id;
+    calls.retain(|(call, _)| {
+        is_meant(call.call_id) || call.program.as_ref().is_some_and(|own| is_meant(own.call_id))
+    });
     let next = keep_page(&mut calls, about)?.map(|id| id.to_string());
     let calls: Vec<_> = calls.iter().map(super::call).collect();
     let sound = match CallId::parse(&about.call_id) {
@@ -121,7 +128,11 @@ async fn sound(
     Ok(call.map_or(Value::Null, |call| quality::call(id, &call, clock)))
 }
 
-async fn on_paths(about: &PathsQuestion, links: &Links, clock: Clock) -> Result<PopAnswer, String> {
+pub(crate) async fn on_paths(
+    about: &PathsQuestion,
+    links: &Links,
+    clock: Clock,
+) -> Result<PopAnswer, String> {
     let ending = || "the process is ending".to_owned();
     let now = clock.now();
     if about.seconds_ago > 0 {

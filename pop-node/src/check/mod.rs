@@ -39,6 +39,9 @@ pub enum Problem {
     /// The secret of an outbox.
     #[error("{0}")]
     Outbox(String),
+    /// A file that `[apps]` names.
+    #[error("{0}")]
+    Apps(String),
     #[error(transparent)]
     Tls(#[from] TlsError),
     #[error(transparent)]
@@ -65,8 +68,10 @@ pub fn check(config: &Config, wall: SystemTime) -> Findings {
         Ok(certificates) => findings.notes.extend(sip_certificates(config, &certificates)),
         Err(error) => problems.push(error.into()),
     }
+    crate::app::check::examine(config, &mut findings);
     findings.notes.extend(half_advertised(config));
     findings.notes.extend(deaf(config));
+    findings.notes.extend(forgeable_trunks(config));
     findings.notes.extend(control(config));
     findings.notes.extend(heir(config));
     findings.notes.extend(outbox::notes(&config.outbox, &config.data_dir));
@@ -105,6 +110,20 @@ pub fn data_dir(config: &Config) -> Result<(), Problem> {
         fs::remove_file(&probe)
     };
     write().map_err(|source| Problem::DataDir { path: config.data_dir.clone(), source })
+}
+
+/// Reads the trunks from the copy on disk, which a POP has once it has run.
+fn forgeable_trunks(config: &Config) -> Option<String> {
+    const NAMED_MAX: usize = 10;
+    config.sip.iter().find(|listen| listen.transport == Transport::Udp)?;
+    let view = crate::control::Copy::new(&config.data_dir).load();
+    let open = view.trunks().filter(|(_, trunk)| proto::profile::trusts_address_alone(trunk));
+    let open: Vec<&str> = open.map(|(id, _)| id.as_str()).collect();
+    let mut names = open.chunks(NAMED_MAX).next()?.join(", ");
+    if open.len() > NAMED_MAX {
+        names += &format!(" and {} more", open.len() - NAMED_MAX);
+    }
+    Some(format!("calls of trunk {names} are {}", proto::profile::ADDRESS_ALONE))
 }
 
 /// One media port stands for all of an address: that must be ours.

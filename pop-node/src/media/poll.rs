@@ -33,12 +33,23 @@ impl Events {
 }
 
 /// Wakes [`Poll::wait`] from another thread.
-pub(super) struct Waker(Arc<OwnedFd>);
+pub(super) enum Waker {
+    Thread(Arc<OwnedFd>),
+    /// In its place, the task that reads a [`Portless`](super::Portless).
+    Task(Arc<tokio::sync::Notify>),
+}
 
 impl Waker {
     pub(super) fn wake(&self) -> io::Result<()> {
+        let counter = match self {
+            Self::Thread(counter) => counter,
+            Self::Task(task) => {
+                task.notify_one();
+                return Ok(());
+            }
+        };
         // EAGAIN: the counter is full, so the other side is awake.
-        match rustix::io::write(&*self.0, &1_u64.to_ne_bytes()) {
+        match rustix::io::write(&**counter, &1_u64.to_ne_bytes()) {
             Ok(_) | Err(rustix::io::Errno::AGAIN) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -50,7 +61,7 @@ impl Poll {
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
         let wake = Arc::new(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?);
         epoll::add(&epoll, &wake, EventData::new_u64(WAKE), EventFlags::IN)?;
-        Ok((Self { epoll, wake: wake.clone() }, Waker(wake)))
+        Ok((Self { epoll, wake: wake.clone() }, Waker::Thread(wake)))
     }
 
     /// Reports `socket` as `token` from now on, until it is closed.

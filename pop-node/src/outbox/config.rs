@@ -30,6 +30,11 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Whether it takes any event of a node that runs programs.
+    pub(crate) fn wants_programs(&self) -> bool {
+        self.events.iter().any(|kind| !kind.starts_with("call."))
+    }
+
     pub(super) fn wants(&self, kind: &str) -> bool {
         self.events.iter().any(|wanted| wanted == kind)
     }

@@ -2,6 +2,9 @@
 
 use std::time::SystemTime;
 
+use app_core::node::{
+    PROGRAM_ENDED, PROGRAM_FAILED, PROGRAM_STARTED, RECORDING_FAILED, RECORDING_STORED,
+};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::json;
@@ -13,7 +16,15 @@ pub const CALL_ENDED: &str = "call.ended";
 /// The record of the POP where a call left, or tried to.
 pub const CALL_EGRESS_ENDED: &str = "call.egress_ended";
 /// What `[[outbox]] events` may name.
-pub const KINDS: [&str; 2] = [CALL_ENDED, CALL_EGRESS_ENDED];
+pub const KINDS: [&str; 7] = [
+    CALL_ENDED,
+    CALL_EGRESS_ENDED,
+    PROGRAM_STARTED,
+    PROGRAM_FAILED,
+    PROGRAM_ENDED,
+    RECORDING_STORED,
+    RECORDING_FAILED,
+];
 
 /// Receivers tell doubles by source and id, and two POPs may report the same event.
 const SOURCE: &str = "/voxmesh";

@@ -22,7 +22,8 @@ use crate::telemetry;
 pub async fn run(config: Config, credentials: Credentials, links: Links, control: Arc<Shared>) {
     let tls = &config.tls;
     let seen = Seen::new(vec![tls.ca.clone(), tls.cert.clone(), tls.key.clone()]);
-    let one_file = (tls.cert == tls.key).then_some(tls.cert.as_path());
+    // A child only follows the file that its POP renews.
+    let one_file = (tls.cert == tls.key && !config.is_child()).then_some(tls.cert.as_path());
     let (validity, aging) = watch::channel(credentials.validity());
     let reload = || match reload(&config, &credentials, &links) {
         Ok(now_valid) => {

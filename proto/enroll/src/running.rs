@@ -58,6 +58,7 @@ fn data_dir_of(process: &Path, table: &str) -> Option<PathBuf> {
     let line = fs::read_to_string(process.join("cmdline")).ok()?;
     let (program, arguments) = line.trim_end_matches('\0').split_once('\0')?;
     let is_node = ["pop-node", "control-plane"].iter().any(|name| program.ends_with(name));
+    let arguments = arguments.trim_start_matches("app\0").trim_start_matches("--supervised\0");
     let file = arguments.strip_prefix("--config")?.strip_prefix(['\0', '='])?;
     let file = Some(process.join("cwd").join(file)).filter(|file| is_node && file.is_file())?;
     let config: toml::Table = fs::read_to_string(file).ok()?.parse().ok()?;

@@ -62,7 +62,9 @@ impl Session {
             Input::Takeover(input) => self.handle_takeover(input, turn),
             Input::Shutdown => self.end_here(EndCause::Shutdown, 503, turn),
             Input::Timeout => self.handle_timeout(turn),
-            Input::Link(LinkInput::Up) | Input::Resolved(_) => State::Talking(self),
+            Input::Link(LinkInput::Up | LinkInput::Aside { .. }) | Input::Resolved(_) => {
+                State::Talking(self)
+            }
         }
     }
 
@@ -232,6 +234,7 @@ impl Session {
             }
             Kind::Setup(_)
             | Kind::Guard(_)
+            | Kind::Program(_)
             | Kind::Progress(_)
             | Kind::Answer(_)
             | Kind::Reject(_)

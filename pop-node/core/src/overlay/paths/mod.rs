@@ -119,6 +119,8 @@ impl Paths {
         };
         let linked = self.peers.iter().filter_map(|(id, peer)| Some((direct(peer)?, id.clone())));
         let mut linked: Vec<(Duration, PopId)> = linked.collect();
+        // The child of a POP has no way that its POP does not have.
+        linked.retain(|(_, id)| !id.as_str().ends_with(proto::identity::CHILD_SUFFIX));
         linked.sort();
         for (id, peer) in &mut self.peers {
             let wanted: Vec<&PopId> = linked

@@ -1,0 +1,9 @@
+//! The pure core of an application node. Input and time go in, effects come out.
+pub mod document;
+pub mod job;
+pub mod menu;
+pub mod node;
+pub mod program;
+pub mod recording;
+pub mod sound;
+pub mod stream;

@@ -1,0 +1,94 @@
+//! A setup: a program begins here, goes on here, or is refused so that the owner tries another node.
+
+use pop_core::pop::CallStream;
+use prost::Message as _;
+use proto::call::call_message::Kind;
+use proto::call::{CallReject, CallSetup};
+use proto::control::App;
+use proto::id::CallId;
+use proto::time::Instant;
+
+use super::Node;
+use super::half::Half;
+use super::kept::Kept;
+use super::leg::choose_codec;
+
+const NO_CODEC: &str = "no_codec";
+
+impl Node {
+    pub(super) fn admit(&mut self, stream: CallStream, setup: CallSetup, now: Instant) {
+        match self.find_or_make_half(&stream, &setup, now) {
+            Ok(key) => {
+                self.change(key, now, |half, shared| half.attach(stream, setup, shared, now));
+            }
+            Err(reason) => {
+                self.shared.count_refusal(reason);
+                let status = if reason == NO_CODEC { 488 } else { 503 };
+                let reject =
+                    CallReject { status, reason: reason.to_owned(), ..CallReject::default() };
+                self.shared.send(&stream, Kind::Reject(reject));
+                self.shared.close(stream);
+            }
+        }
+    }
+
+    fn find_or_make_half(
+        &mut self,
+        stream: &CallStream,
+        setup: &CallSetup,
+        now: Instant,
+    ) -> Result<u64, &'static str> {
+        let call = CallId::from_slice(&setup.call_id).ok_or("bad_message")?;
+        let program = setup.program.as_ref().ok_or("bad_message")?;
+        setup.media.as_ref().and_then(choose_codec).ok_or(NO_CODEC)?;
+        let owner = self.shared.view.pop(&stream.peer).ok_or("unknown_pop")?;
+        if setup.epoch < owner.epoch || (setup.epoch == owner.epoch && owner.fenced) {
+            return Err("stale_epoch");
+        }
+        let kept = program.kept.as_ref().map(|kept| Kept::decode(kept.state.as_slice()));
+        let kept = kept.transpose().map_err(|_| "bad_message")?;
+        if let Some(half) = self.calls.get(&call).and_then(|key| self.halves.get(key)) {
+            // What runs here is at least as new as what this process told the owner.
+            let is_ours = kept.as_ref().is_none_or(|kept| kept.writer == half.record.kept.writer);
+            let key = half.key;
+            if is_ours
+                && half.is_answered()
+                && program.answered_ms.is_some()
+                && half.record.app == program.app_id
+            {
+                return Ok(key);
+            }
+            self.change(key, now, |half, _| half.has_moved = true);
+        }
+        if self.is_full() {
+            return Err("overload");
+        }
+        let app = match self.shared.view.app(&program.app_id) {
+            Some(app) if app.tenant == program.tenant_id => app.clone(),
+            // Its app was deleted. A menu and a Dial need nothing of it.
+            _ if kept.is_some() => App {
+                app_id: program.app_id.clone(),
+                tenant: program.tenant_id.clone(),
+                ..App::default()
+            },
+            _ => return Err("unknown_app"),
+        };
+        let kept = kept.unwrap_or_else(|| {
+            let is_hidden = setup.from.is_empty()
+                || setup.caller.as_ref().is_some_and(|caller| caller.withheld);
+            let from = if is_hidden { "anonymous" } else { &setup.from }.to_owned();
+            Kept {
+                from,
+                to: setup.to.clone(),
+                created_unix_ms: self.shared.unix_ms(now),
+                ..Kept::default()
+            }
+        });
+        let half = Half::new(call, app, kept, &mut self.shared);
+        Ok(self.add(half, now))
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.halves.len() >= self.shared.config.max_calls
+    }
+}

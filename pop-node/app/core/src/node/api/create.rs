@@ -1,0 +1,112 @@
+//! Placing a call: what is asked for, whether the tenant may, and by which ways.
+
+use pop_core::route::ways_to_trunks;
+use proto::call::ConnectTarget;
+use proto::control::App;
+use proto::e164::E164;
+use proto::id::{CallId, PopId, TrunkId};
+use proto::identity::certified_name;
+use proto::time::{Duration, Instant};
+
+use super::form::{Form, invalid};
+use crate::document::Target;
+use crate::node::half::{Half, Placing};
+use crate::node::kept::{Kept, Placed};
+use crate::node::words::{Reply, Request};
+use crate::node::{Node, rights};
+
+const PARAMETERS: &[&str] = &[
+    "To",
+    "From",
+    "Timeout",
+    "Record",
+    "FallbackUrl",
+    "FallbackMethod",
+    "StatusCallback",
+    "StatusCallbackMethod",
+    "StatusCallbackEvent",
+];
+
+impl Node {
+    pub(super) fn create_call(
+        &mut self,
+        app: App,
+        request: &Request,
+        now: Instant,
+    ) -> Result<Reply, Reply> {
+        let (form, view) = (Form(&request.params), &self.shared.view);
+        let placed = read_placed(form)?;
+        if placed.record.is_some() && app.domain_id.is_empty() {
+            return Err(invalid("Record: the app has no domain; see meshctl apps put --domain"));
+        }
+        let ring_s = match form.get("Timeout") {
+            "" => Some(60),
+            given => given.parse().ok().filter(|seconds| (1..=600).contains(seconds)),
+        };
+        let ring =
+            Duration::from_secs(ring_s.ok_or_else(|| invalid("Timeout must be 1 to 600 seconds"))?);
+        let from = rights::check_caller(view, &app.tenant, form.require("From")?);
+        let from = from.map_err(|why| invalid(&format!("From: {why}")))?;
+        let target = rights::check_target(view, &app.tenant, &read_target(form.require("To")?));
+        let target = target.map_err(|why| invalid(&format!("To: {why}")))?;
+        let ways = self.find_ways(&target, request.fresh, now).filter(|ways| !ways.is_empty());
+        let ways =
+            ways.ok_or_else(|| invalid("To: no trunk leads there; see meshctl routes explain"))?;
+        if self.is_full() {
+            self.shared.count_refusal("overload");
+            return Err(Reply::error(
+                429,
+                "this node has as many calls as it may; try again, or another node",
+            ));
+        }
+        let events = request.params.iter().filter(|(name, _)| name == "StatusCallbackEvent");
+        let events =
+            events.flat_map(|(_, value)| value.split_whitespace()).take(8).map(str::to_owned);
+        let created_unix_ms = self.shared.unix_ms(now);
+        let kept =
+            Kept { from, to: target.to, created_unix_ms, placed: Some(placed), ..Kept::default() };
+        let mut half = Half::new(request.fresh, app, kept, &mut self.shared);
+        half.place(Placing::new(ways, now + ring, events.collect()), &mut self.shared, now);
+        let body = half.record.describe();
+        self.add(half, now);
+        Ok(Reply { status: 201, body })
+    }
+
+    fn find_ways(
+        &self,
+        target: &ConnectTarget,
+        call: CallId,
+        now: Instant,
+    ) -> Option<Vec<(PopId, TrunkId)>> {
+        let view = &self.shared.view;
+        if target.trunk_id.is_empty() {
+            let to = E164::parse_called(&target.to).ok()?;
+            let near = PopId::new(certified_name(self.shared.config.id.as_str())).ok()?;
+            let random = u128::from_be_bytes(call.0) as u64;
+            return Some(ways_to_trunks(view, &to, &near, random, self.shared.unix_ms(now)));
+        }
+        let trunk = TrunkId::new(&target.trunk_id).ok()?;
+        let pops = view.trunk(&trunk)?.pop_ids.iter().filter_map(|pop| PopId::new(pop).ok());
+        Some(pops.map(|pop| (pop, trunk.clone())).collect())
+    }
+}
+
+fn read_placed(form: Form<'_>) -> Result<Placed, Reply> {
+    form.allow(&[PARAMETERS, Form::DOCUMENT, Form::RECORDING])?;
+    form.choose("FallbackMethod", &["POST"])?;
+    form.choose("StatusCallbackMethod", &["POST"])?;
+    let records = form.choose("Record", &["true", "false"])? == "true";
+    Ok(Placed {
+        fallback_url: form.read_url("FallbackUrl")?,
+        status_url: form.read_url("StatusCallback")?,
+        record: records.then(|| form.read_recording()).transpose()?,
+        ..form.read_document()?
+    })
+}
+
+fn read_target(to: &str) -> Target {
+    match to.strip_prefix("sip:").and_then(|rest| rest.split_once('@')) {
+        Some((user, trunk)) => Target::Sip { user: user.to_owned(), trunk: trunk.to_owned() },
+        None => Target::Number(to.to_owned()),
+    }
+}

@@ -1,0 +1,97 @@
+//! The parameters of a request, checked. One that would change the call and is not understood is refused.
+
+use crate::document::Document;
+use crate::node::kept::{Placed, Recording};
+use crate::node::words::Reply;
+
+/// URLs travel in the owner's capsule.
+const URL_BYTES_MAX: usize = 1_024;
+
+pub(super) fn invalid(message: &str) -> Reply {
+    Reply::error(400, message)
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Form<'a>(pub(super) &'a [(String, String)]);
+
+impl<'a> Form<'a> {
+    pub(super) const DOCUMENT: &'static [&'static str] = &["Url", "Method", "Twiml"];
+    pub(super) const RECORDING: &'static [&'static str] = &[
+        "RecordingTrack",
+        "RecordingChannels",
+        "RecordingStatusCallback",
+        "RecordingStatusCallbackMethod",
+        "RecordingStatusCallbackEvent",
+        "Trim",
+    ];
+
+    pub(super) fn allow(self, known: &[&[&str]]) -> Result<(), Reply> {
+        let known = known.concat();
+        match self.0.iter().find(|(name, _)| !known.contains(&name.as_str())) {
+            Some((name, _)) => Err(invalid(&format!(
+                "{name:.64} is not supported here; these are: {}",
+                known.join(", ")
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Empty if it is not given.
+    pub(super) fn get(self, name: &str) -> &'a str {
+        self.0.iter().find(|(given, _)| given == name).map_or("", |(_, value)| value)
+    }
+
+    pub(super) fn require(self, name: &str) -> Result<&'a str, Reply> {
+        Some(self.get(name))
+            .filter(|value| !value.is_empty())
+            .ok_or_else(|| invalid(&format!("{name} is missing")))
+    }
+
+    /// One of `choices`, or empty.
+    pub(super) fn choose(
+        self,
+        name: &str,
+        choices: &[&'static str],
+    ) -> Result<&'static str, Reply> {
+        let chosen =
+            choices.iter().chain(&[""]).find(|choice| choice.eq_ignore_ascii_case(self.get(name)));
+        chosen.copied().ok_or_else(|| invalid(&format!("{name} must be {}", choices.join(" or "))))
+    }
+
+    pub(super) fn read_url(self, name: &str) -> Result<String, Reply> {
+        let text = self.get(name);
+        let is_web =
+            url::Url::parse(text).is_ok_and(|url| matches!(url.scheme(), "http" | "https"));
+        match text.is_empty() || (is_web && text.len() <= URL_BYTES_MAX) {
+            true => Ok(text.to_owned()),
+            false => Err(invalid(&format!(
+                "{name} must be an http or https URL of at most {URL_BYTES_MAX} bytes"
+            ))),
+        }
+    }
+
+    pub(super) fn read_document(self) -> Result<Placed, Reply> {
+        let (url, xml) = (self.read_url("Url")?, self.get("Twiml").to_owned());
+        if !xml.is_empty() {
+            Document::parse(&xml, None).map_err(|fault| invalid(&format!("Twiml: {fault}")))?;
+        }
+        Ok(Placed {
+            url,
+            xml,
+            by_get: self.choose("Method", &["GET", "POST"])? == "GET",
+            ..Placed::default()
+        })
+    }
+
+    pub(super) fn read_recording(self) -> Result<Recording, Reply> {
+        self.choose("RecordingStatusCallbackMethod", &["POST"])?;
+        let track = self.choose("RecordingTrack", &["inbound", "outbound", "both"])?;
+        let callback = self.read_url("RecordingStatusCallback")?;
+        Ok(Recording {
+            inbound: track != "outbound",
+            outbound: track != "inbound",
+            callback,
+            ..Recording::default()
+        })
+    }
+}

@@ -1,0 +1,213 @@
+//! The calls API without HTTP: who asks, for what, and the answer.
+//!
+//! A token sees the calls of its tenant; any other call does not exist for it. The account in the path
+//! means nothing.
+
+mod create;
+mod form;
+mod survey;
+
+use proto::id::CallId;
+use proto::time::Instant;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use self::form::{Form, invalid};
+pub(super) use self::survey::Survey;
+use super::Node;
+use super::half::{Half, source_of};
+use super::kept::Recording;
+use super::record::Record;
+use super::shared::Shared;
+use super::words::{ACCOUNTS, Command, Reply, Request, Wanted};
+use crate::program::Input;
+
+/// A request about one call, as nodes pass it to each other.
+#[derive(Debug, Serialize, Deserialize)]
+struct Question {
+    tenant: String,
+    call: [u8; 16],
+    about: About,
+    /// The parameters of a change. `None` only reads.
+    change: Option<Vec<(String, String)>>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum About {
+    Call,
+    Recordings,
+    Recording(String),
+}
+
+/// What one node knows.
+#[derive(Debug, Serialize, Deserialize)]
+struct Answer {
+    reply: Reply,
+    /// No other node knows better.
+    is_final: bool,
+}
+
+fn no_call() -> Reply {
+    Reply::error(404, "there is no such call, or it ended long ago")
+}
+
+fn no_recording() -> Reply {
+    Reply::error(404, "there is no such recording")
+}
+
+fn moving() -> Reply {
+    Reply::error(503, "the call may be moving to another node; try again in a second")
+}
+
+impl Node {
+    /// A request of the calls API. `Command::Reply` or `Command::Fetch` with this number follows.
+    pub fn handle_request(&mut self, number: u64, request: &Request, now: Instant) {
+        if let Err(reply) = self.route_request(number, request, now) {
+            self.shared.commands.push_back(Command::Reply { request: number, reply });
+        }
+    }
+
+    fn route_request(&mut self, number: u64, request: &Request, now: Instant) -> Result<(), Reply> {
+        let view = &self.shared.view;
+        if view.cluster_id().is_empty() {
+            return Err(Reply::error(503, "this node has not heard from the control plane yet"));
+        }
+        let unknown =
+            || Reply::error(401, "the password is no token; see meshctl apps token create");
+        let token = view.app_token(&request.token).ok_or_else(unknown)?;
+        let app = view.app(&token.app_id).ok_or_else(unknown)?;
+        let (may, verb) =
+            if request.is_post { (token.may_write, "change") } else { (token.may_read, "read") };
+        if !may {
+            return Err(Reply::error(
+                403,
+                &format!("{} has no role that may {verb} calls", token.principal),
+            ));
+        }
+        let tenant = token.tenant.clone();
+        let path = request.path.strip_prefix(ACCOUNTS).unwrap_or_default();
+        let parts: Vec<&str> = path.trim_end_matches(".json").split('/').skip(1).collect();
+        let (sid, about) = match *parts.as_slice() {
+            ["Calls"] if request.is_post => {
+                let reply = self.create_call(app.clone(), request, now)?;
+                self.shared.commands.push_back(Command::Reply { request: number, reply });
+                return Ok(());
+            }
+            ["Recordings", name] if !request.is_post => {
+                let id = name.trim_end_matches(".wav").parse().map_err(|_| no_recording())?;
+                let place = view.domain(&app.domain_id).ok_or_else(no_recording)?.place.clone();
+                let wanted = Wanted { id, tenant, place, as_sound: !path.ends_with(".json") };
+                self.shared.commands.push_back(Command::Fetch { request: number, wanted });
+                return Ok(());
+            }
+            ["Calls", sid] => (sid, About::Call),
+            ["Calls", sid, "Recordings"] => (sid, About::Recordings),
+            ["Calls", sid, "Recordings", name] => (sid, About::Recording(name.to_owned())),
+            _ => {
+                return Err(Reply::error(
+                    404,
+                    "the calls API has no such request; see docs/calls-api.md",
+                ));
+            }
+        };
+        let call = sid.strip_prefix("CA").and_then(CallId::parse).ok_or_else(no_call)?.0;
+        let change = request.is_post.then(|| request.params.clone());
+        self.ask_for_request(number, &Question { tenant, call, about, change }, now);
+        Ok(())
+    }
+
+    /// Answers by what this node has, and carries out a change if the call runs here.
+    fn answer(&mut self, question: &Question, now: Instant) -> Answer {
+        let call = CallId(question.call);
+        let half = self.calls.get(&call).and_then(|key| self.halves.get(key));
+        let record = half.map(|half| &half.record).or_else(|| self.past.get(call));
+        let Some(record) = record.filter(|record| record.tenant == question.tenant) else {
+            return Answer { reply: no_call(), is_final: false };
+        };
+        if half.is_some_and(|half| half.suspended.is_some()) {
+            return Answer { reply: moving(), is_final: false };
+        }
+        let running = half.filter(|_| !record.status.is_over()).map(|half| half.key);
+        // A POP that gave this node up before the answer may have found another one.
+        let is_final =
+            running.is_some() || record.answered_unix_ms.is_some() || record.kept.placed.is_some();
+        let about = &question.about;
+        let reply = match (question.change.as_deref().map(Form), running) {
+            (None, _) => read(record, about),
+            (Some(form), Some(key)) => {
+                let done =
+                    self.change(key, now, |half, shared| write(half, about, form, shared, now));
+                done.unwrap_or_else(|| Err(no_call()))
+            }
+            // Hanging up twice is no mistake.
+            (Some(form), None) if matches!(form.get("Status"), "completed" | "canceled") => {
+                read(record, about)
+            }
+            (Some(_), None) => Err(invalid("the call has ended")),
+        };
+        Answer { reply: reply.unwrap_or_else(|refusal| refusal), is_final }
+    }
+}
+
+fn find_recording<'a>(record: &'a Record, name: &str) -> Result<&'a Recording, Reply> {
+    let is_it = |one: &&Recording| one.sid == name || (name == "Twilio.CURRENT" && !one.is_stopped);
+    record.kept.recordings.iter().rfind(is_it).ok_or_else(no_recording)
+}
+
+fn read(record: &Record, about: &About) -> Result<Reply, Reply> {
+    let body = match about {
+        About::Call => record.describe(),
+        About::Recording(name) => record.describe_recording(find_recording(record, name)?),
+        About::Recordings => {
+            let all: Vec<Value> =
+                record.kept.recordings.iter().map(|one| record.describe_recording(one)).collect();
+            json!({ "recordings": all, "next_page_uri": null })
+        }
+    };
+    Ok(Reply { status: 200, body })
+}
+
+fn write(
+    half: &mut Half,
+    about: &About,
+    form: Form<'_>,
+    shared: &mut Shared,
+    now: Instant,
+) -> Result<Reply, Reply> {
+    match about {
+        About::Call => {
+            form.allow(&[Form::DOCUMENT, &["Status"]])?;
+            match (
+                form.choose("Status", &["completed", "canceled"])?,
+                source_of(&form.read_document()?),
+            ) {
+                ("", None) => return Err(invalid("give Url, Twiml or Status")),
+                ("", Some(_)) if half.program.is_none() => {
+                    return Err(invalid("the call is not answered yet"));
+                }
+                ("", Some(source)) => half.feed(Input::Update(source), now),
+                ("canceled", _) if half.is_answered() => {}
+                _ => half.hang_up(487, shared, now),
+            }
+            read(&half.record, about)
+        }
+        About::Recordings if !half.is_answered() => Err(invalid("the call is not answered yet")),
+        About::Recordings => {
+            form.allow(&[Form::RECORDING])?;
+            let id = half.record_for_api(form.read_recording()?, shared, now).map_err(invalid)?;
+            Ok(Reply { status: 201, ..read(&half.record, &About::Recording(id.to_string()))? })
+        }
+        About::Recording(name) => {
+            form.allow(&[&["Status", "PauseBehavior"]])?;
+            form.require("Status")?;
+            let recording = find_recording(&half.record, name)?;
+            let id = recording.id().ok_or_else(no_recording)?;
+            match form.choose("Status", &["paused", "in-progress", "stopped"])? {
+                "stopped" => half.stop_recording(id.number(), shared, now),
+                _ if recording.is_stopped => return Err(invalid("the recording was stopped")),
+                status => half.pause_recording(id.number(), status == "paused", now),
+            }
+            read(&half.record, &About::Recording(id.to_string()))
+        }
+    }
+}

@@ -1,0 +1,304 @@
+//! An application half: one program, its media, and the stream to its owner.
+//!
+//! Whatever happens to it is followed by [`Half::settle`], which carries out what the program asks for and
+//! then tells the owner all changes in one word.
+
+mod dial;
+mod owner;
+mod placing;
+mod recordings;
+
+use std::sync::Arc;
+
+use pop_core::pop::CallStream;
+use prost::Message as _;
+use proto::call::call_message::Kind;
+use proto::call::program_message::Kind as Word;
+use proto::call::{
+    CallAnswer, CallBye, CallCancel, CallInfo, CallOutcome, CallProgram, CallProgress, CallReject,
+};
+use proto::control::App;
+use proto::id::{CallId, LegId};
+use proto::time::{Duration, Instant};
+
+pub(super) use self::placing::Placing;
+use super::kept::{Kept, Placed};
+use super::leg::Leg;
+use super::record::{Record, Status, account};
+use super::shared::Shared;
+use super::words::{Command, PROGRAM_ENDED, PROGRAM_FAILED, PROGRAM_STARTED};
+use crate::job::{Fault, Job, JobId, Method};
+use crate::program::{Context, Effect, Input, Program, Source};
+
+/// A caller whose program has not answered by then hears it ring.
+const RING_AFTER: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(crate) struct Half {
+    /// Names it at this node, and its leg and its jobs too.
+    pub(super) key: u64,
+    pub(super) record: Record,
+    pub(super) leg: Leg,
+    /// `None` until a placed call is answered.
+    pub(super) program: Option<Program>,
+    pub(super) owner: Option<CallStream>,
+    /// Since when the owner is lost or out of sight.
+    pub(super) suspended: Option<Instant>,
+    /// The program goes on at another node.
+    pub(super) has_moved: bool,
+    app: Arc<App>,
+    /// What the owner is to do. Its state is filled in when it is sent.
+    orders: CallProgram,
+    /// The owner has yet to hear of a change.
+    is_changed: bool,
+    outcome: Option<CallOutcome>,
+    placing: Option<Placing>,
+    ring_at: Option<Instant>,
+}
+
+impl Half {
+    pub(super) fn new(call: CallId, app: App, kept: Kept, shared: &mut Shared) -> Self {
+        let key = shared.new_number();
+        let record = Record {
+            call,
+            tenant: app.tenant.clone(),
+            app: app.app_id.clone(),
+            status: Status::Ringing,
+            answered_unix_ms: None,
+            ended_unix_ms: None,
+            kept: Kept { writer: shared.config.media.seed, ..kept },
+        };
+        Self {
+            key,
+            record,
+            leg: Leg::new(LegId(key), shared.new_stream_id()),
+            program: None,
+            owner: None,
+            suspended: None,
+            has_moved: false,
+            app: Arc::new(app),
+            orders: CallProgram::default(),
+            is_changed: false,
+            outcome: None,
+            placing: None,
+            ring_at: None,
+        }
+    }
+
+    pub(super) fn is_answered(&self) -> bool {
+        self.record.status == Status::InProgress
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        self.has_moved
+            || (self.record.status.is_over()
+                && self.program.as_ref().is_none_or(Program::is_finished))
+    }
+
+    /// Begins the program, or goes on where the kept state stands.
+    fn run(&mut self, shared: &mut Shared, now: Instant) {
+        let kept = &self.record.kept;
+        let placed = kept.placed.clone().unwrap_or_default();
+        let or = |given: &str, usual: &str| if given.is_empty() { usual } else { given }.to_owned();
+        let context = Context {
+            call: self.record.call,
+            account: account(&self.app.tenant),
+            from: kept.from.clone(),
+            to: kept.to.clone(),
+            outbound: kept.placed.is_some(),
+            answered: self.is_answered(),
+            fallback_url: or(&placed.fallback_url, &self.app.fallback_url),
+            status_url: or(&placed.status_url, &self.app.status_url),
+            sensitive: self.app.sensitive,
+            unix_ms: shared.unix_ms(now),
+        };
+        if !kept.program.is_empty() {
+            self.program = Some(Program::resume(context, &kept.program, now));
+            return self.mute_streams(now);
+        }
+        let source = source_of(&placed).unwrap_or_else(|| match &self.app.menu {
+            Some(menu) => Source::Menu(menu.encode_to_vec().into()),
+            None => Source::Url { url: self.app.url.clone(), method: Method::Post },
+        });
+        self.program = Some(Program::start(context, source, now));
+        self.ring_at = Some(now + RING_AFTER);
+        shared.counters.started += 1;
+        self.announce(PROGRAM_STARTED, "started", shared);
+        self.record_from_answer(shared, now);
+    }
+
+    pub(super) fn feed(&mut self, input: Input, now: Instant) {
+        if let Some(program) = &mut self.program {
+            program.handle(input, now);
+        }
+    }
+
+    /// The time of the next frame has come.
+    pub(super) fn tick(&mut self, shared: &mut Shared, now: Instant) {
+        match self.program.as_mut().and_then(|program| program.tick(now)) {
+            Some(frame) => self.leg.play(&frame, &mut shared.media, now),
+            None => self.leg.skip(1),
+        }
+        if self.ring_at.take_if(|at| *at <= now).is_some() && !self.is_answered() {
+            self.tell(
+                Kind::Progress(CallProgress { status: 180, ..CallProgress::default() }),
+                shared,
+            );
+        }
+        self.watch_placing(shared, now);
+    }
+
+    pub(super) fn settle(&mut self, shared: &mut Shared, now: Instant) {
+        while let Some(effect) = self.program.as_mut().and_then(Program::poll_effect) {
+            self.carry_out(effect, shared, now);
+        }
+        let is_heard = self.is_answered() || self.orders.connect.is_some();
+        if let Some(owner) = self.owner.as_ref().filter(|_| self.is_changed && is_heard) {
+            shared.say(owner, Word::Program(self.write_orders()));
+            self.is_changed = false;
+        }
+    }
+
+    fn write_orders(&self) -> CallProgram {
+        CallProgram { state: self.record.kept.encode_to_vec(), ..self.orders.clone() }
+    }
+
+    fn carry_out(&mut self, effect: Effect, shared: &mut Shared, now: Instant) {
+        match effect {
+            Effect::Save { state, verb } => {
+                self.record.kept.program = state;
+                if let Some(placed) = &mut self.record.kept.placed {
+                    // The state has the document now.
+                    (placed.url, placed.xml) = Default::default();
+                }
+                if self.orders.verb != verb {
+                    self.orders.verb = verb.to_owned();
+                    self.orders.step += 1;
+                }
+                self.is_changed = true;
+            }
+            Effect::Answer if self.record.status == Status::Ringing => self.answer(shared, now),
+            Effect::Answer => {}
+            Effect::Reject { busy } => self.hang_up(if busy { 486 } else { 603 }, shared, now),
+            Effect::Hangup => self.hang_up(480, shared, now),
+            Effect::SendDigit(digit) => {
+                // The owner passes it on in the way that its trunk takes keys.
+                let body = format!("Signal={digit}\r\nDuration=100\r\n").into_bytes();
+                self.tell(
+                    Kind::Info(CallInfo { content_type: "application/dtmf-relay".into(), body }),
+                    shared,
+                );
+            }
+            Effect::Dial(dial) => self.dial(&dial, shared, now),
+            Effect::CancelDial { attempt } => {
+                self.is_changed |=
+                    self.orders.connect.take_if(|connect| connect.attempt == attempt).is_some();
+            }
+            Effect::Listen(wanted) => self.listen(wanted, shared),
+            Effect::StartRecording { number, tracks } => {
+                self.record_for_program(number, tracks, shared, now)
+            }
+            Effect::StopRecording { number } => self.stop_recording(number, shared, now),
+            Effect::PauseRecordings(is_secret) => {
+                self.record.kept.is_secret = is_secret;
+                self.apply_pauses();
+            }
+            Effect::Job(id, job) => self.hand_over(id, job, shared),
+            Effect::Fault(fault) => self.note_fault(fault, shared),
+            Effect::Ignored(count) => shared.counters.ignored_attributes += u64::from(count),
+        }
+    }
+
+    fn hand_over(&mut self, id: JobId, job: Job, shared: &mut Shared) {
+        // A long call follows a new secret and a narrower reach.
+        let is_newer = |app: &&App| app.etag != self.app.etag && app.tenant == self.app.tenant;
+        if let Some(app) = shared.view.app(&self.app.app_id).filter(is_newer) {
+            self.app = Arc::new(app.clone());
+        }
+        shared.commands.push_back(Command::Job {
+            program: self.key,
+            app: self.app.clone(),
+            id,
+            job: Box::new(job),
+        });
+    }
+
+    fn note_fault(&mut self, fault: Fault, shared: &mut Shared) {
+        *shared.counters.faults.entry(fault.reason).or_default() += 1;
+        self.record.kept.faults += 1;
+        self.record.kept.last_fault = fault.to_string();
+        self.announce(PROGRAM_FAILED, &format!("failed-{}", self.record.kept.faults), shared);
+        shared.commands.push_back(Command::Fault {
+            call: self.record.call,
+            app: self.record.app.clone(),
+            fault,
+        });
+    }
+
+    fn announce(&self, kind: &'static str, name: &str, shared: &mut Shared) {
+        let id = format!("{}-{name}", self.record.call);
+        shared.commands.push_back(Command::Event { kind, id, data: self.record.describe() });
+    }
+
+    fn tell(&self, kind: Kind, shared: &mut Shared) {
+        if let Some(owner) = &self.owner {
+            shared.send(owner, kind);
+        }
+    }
+
+    fn answer(&mut self, shared: &mut Shared, now: Instant) {
+        self.note_answer(shared.unix_ms(now));
+        self.tell(Kind::Answer(CallAnswer { media: Some(self.leg.describe()) }), shared);
+    }
+
+    fn note_answer(&mut self, unix_ms: u64) {
+        self.record.status = Status::InProgress;
+        self.record.answered_unix_ms.get_or_insert(unix_ms);
+        self.is_changed = true;
+    }
+
+    /// Ends the call. A caller who was not answered yet is refused with `status`.
+    pub(super) fn hang_up(&mut self, status: u32, shared: &mut Shared, now: Instant) {
+        let (word, end) = if self.is_answered() {
+            (Kind::Bye(CallBye::default()), Status::Completed)
+        } else if self.placing.is_some() {
+            (Kind::Cancel(CallCancel::default()), Status::of_refusal(status))
+        } else {
+            let reject = CallReject { status, reason: "program".into(), ..CallReject::default() };
+            (Kind::Reject(reject), Status::of_refusal(status))
+        };
+        self.tell(word, shared);
+        self.end(end, shared, now);
+    }
+
+    /// The call is over. The half stays until the program has told its app.
+    pub(super) fn end(&mut self, status: Status, shared: &mut Shared, now: Instant) {
+        if self.record.status.is_over() {
+            return;
+        }
+        self.record.status = status;
+        self.record.ended_unix_ms = Some(shared.unix_ms(now));
+        self.suspended = None;
+        self.detach(shared, now);
+        self.report_status(status.label(), shared);
+        self.placing = None;
+        self.stop_recordings(shared, now);
+        self.feed(Input::Ended, now);
+        self.announce(PROGRAM_ENDED, "ended", shared);
+    }
+
+    /// Closes the stream to the owner, and the media.
+    pub(super) fn detach(&mut self, shared: &mut Shared, now: Instant) {
+        if let Some(owner) = self.owner.take() {
+            shared.close(owner);
+        }
+        self.leg.close(&mut shared.media, now);
+    }
+}
+
+/// The first document that the calls API named, if it did.
+pub(super) fn source_of(placed: &Placed) -> Option<Source> {
+    let method = if placed.by_get { Method::Get } else { Method::Post };
+    let url = (!placed.url.is_empty()).then(|| Source::Url { url: placed.url.clone(), method });
+    url.or_else(|| (!placed.xml.is_empty()).then(|| Source::Xml(placed.xml.clone())))
+}

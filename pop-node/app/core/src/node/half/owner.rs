@@ -1,0 +1,133 @@
+//! What the owner of a program says, and what follows when it is lost.
+
+use pop_core::call::read_key;
+use pop_core::media::Lane;
+use pop_core::pop::CallStream;
+use pop_core::rtp::telephone_event::Key;
+use proto::call::call_message::Kind;
+use proto::call::program_message::Kind as Word;
+use proto::call::{
+    CallProgram, CallProgress, CallSetup, Media, MediaUpdateAnswer, MediaUpdateReject,
+};
+use proto::time::Instant;
+
+use super::Half;
+use crate::node::leg::Way;
+use crate::node::record::Status;
+use crate::node::shared::{Shared, User};
+use crate::program::Input;
+
+impl Half {
+    /// Takes the sender of a checked setup for its owner.
+    pub(crate) fn attach(
+        &mut self,
+        stream: CallStream,
+        setup: CallSetup,
+        shared: &mut Shared,
+        now: Instant,
+    ) {
+        self.detach(shared, now);
+        self.leg.lane = Lane(u8::try_from(setup.lane).unwrap_or_default());
+        shared.streams.insert(stream.clone(), User::Half(self.key));
+        self.owner = Some(stream);
+        self.join(&setup.media.unwrap_or_default(), shared, now);
+        self.tell(Kind::Progress(CallProgress { status: 100, ..CallProgress::default() }), shared);
+        let told = *setup.program.unwrap_or_default();
+        if let Some(ago_ms) = told.answered_ms {
+            shared.counters.resumed += 1;
+            self.note_answer(shared.unix_ms(now).saturating_sub(ago_ms));
+            self.answer(shared, now);
+        }
+        self.outcome = told.outcome;
+        if self.program.is_some() {
+            self.suspend(now);
+            return self.go_on(now);
+        }
+        self.orders = CallProgram { state: Vec::new(), ..told.kept.unwrap_or_default() };
+        // The streams that listened were those of another node.
+        self.listen(false, shared);
+        self.run(shared, now);
+    }
+
+    pub(super) fn join(&mut self, far: &Media, shared: &mut Shared, now: Instant) -> bool {
+        self.owner
+            .as_ref()
+            .is_some_and(|owner| self.leg.join(&owner.peer, far, &mut shared.media, now))
+    }
+
+    pub(crate) fn handle_message(&mut self, kind: Kind, shared: &mut Shared, now: Instant) {
+        match kind {
+            kind if self.placing.is_some() => self.follow_placing(kind, shared, now),
+            Kind::Bye(_) if self.is_answered() => self.end(Status::Completed, shared, now),
+            Kind::Bye(_) | Kind::Cancel(_) => self.end(Status::Canceled, shared, now),
+            Kind::Moved(_) => self.has_moved = true,
+            Kind::Update(update) => {
+                let answer = match self.join(&update.media.unwrap_or_default(), shared, now) {
+                    true => {
+                        Kind::UpdateAnswer(MediaUpdateAnswer { media: Some(self.leg.describe()) })
+                    }
+                    false => {
+                        Kind::UpdateReject(MediaUpdateReject { status: 488, reason: String::new() })
+                    }
+                };
+                self.tell(answer, shared);
+            }
+            Kind::Info(info) => {
+                if let Some(key) = read_key(&info.body) {
+                    self.press(key, Way::Info, now);
+                }
+            }
+            Kind::Program(message) => match message.kind {
+                Some(Word::Outcome(outcome)) => {
+                    self.outcome = Some(outcome);
+                    self.pass_outcome(shared, now);
+                }
+                _ => shared.count_refusal("bad_message"),
+            },
+            // The owner writes the record.
+            Kind::Leg(_) | Kind::Loss(_) => {}
+            _ => shared.count_refusal("bad_message"),
+        }
+    }
+
+    pub(crate) fn press(&mut self, key: Key, way: Way, now: Instant) {
+        if let Some(digit) = self.leg.admit(key, way, now) {
+            self.feed(Input::Digit(digit), now);
+        }
+    }
+
+    /// The stream has ended without a last word.
+    pub(crate) fn lose_owner(&mut self, shared: &mut Shared, now: Instant) {
+        self.detach(shared, now);
+        if self.is_answered() {
+            self.suspend(now);
+        } else if self.record.status == Status::Queued {
+            self.try_next(Status::Failed, shared, now);
+        } else {
+            // Nobody guards a call that is not answered.
+            self.end(Status::Failed, shared, now);
+        }
+    }
+
+    /// A caller whose POP is out of sight hears nothing, so the program waits.
+    pub(crate) fn look_for_owner(&mut self, shared: &Shared, now: Instant) {
+        match self.owner.as_ref().filter(|_| self.is_answered()) {
+            Some(owner) if shared.unseen.contains(&owner.peer) => self.suspend(now),
+            Some(_) => self.go_on(now),
+            None => {}
+        }
+    }
+
+    fn suspend(&mut self, now: Instant) {
+        if self.suspended.is_none() {
+            self.suspended = Some(now);
+            self.feed(Input::Suspended, now);
+        }
+    }
+
+    fn go_on(&mut self, now: Instant) {
+        if self.suspended.take().is_some() {
+            self.feed(Input::Rejoined, now);
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! A call that the calls API places, until it is answered: the node hunts, and the callee's half becomes
+//! the owner.
+
+use std::collections::VecDeque;
+
+use pop_core::call::is_failure_of_way;
+use proto::call::call_message::Kind;
+use proto::call::{CallBye, CallCancel, CallSetup, ProgramSetup};
+use proto::id::{PopId, TrunkId};
+use proto::time::{Duration, Instant};
+
+use super::Half;
+use crate::node::record::{Status, account};
+use crate::node::shared::{Shared, User};
+
+/// A POP says within this that it has the call.
+const FIRST_WORD: Duration = Duration::from_secs(4);
+
+#[derive(Debug)]
+pub(crate) struct Placing {
+    ways: VecDeque<(PopId, TrunkId)>,
+    /// The trunk that is being tried.
+    trunk: Option<TrunkId>,
+    first_word_by: Option<Instant>,
+    answer_by: Instant,
+    /// `StatusCallbackEvent`
+    events: Vec<String>,
+    callbacks: u32,
+}
+
+impl Placing {
+    pub(crate) fn new(
+        ways: Vec<(PopId, TrunkId)>,
+        answer_by: Instant,
+        events: Vec<String>,
+    ) -> Self {
+        Self {
+            ways: ways.into(),
+            trunk: None,
+            first_word_by: None,
+            answer_by,
+            events,
+            callbacks: 0,
+        }
+    }
+}
+
+impl Half {
+    pub(crate) fn place(&mut self, placing: Placing, shared: &mut Shared, now: Instant) {
+        self.placing = Some(placing);
+        self.record.status = Status::Queued;
+        // Spreads such calls over the media threads of a POP.
+        self.leg.lane.0 = self.record.call.0[0] % 8;
+        self.report_status("initiated", shared);
+        self.try_next(Status::Failed, shared, now);
+    }
+
+    /// Tries the next way. If there is none, the call ends with `failure`.
+    pub(super) fn try_next(&mut self, failure: Status, shared: &mut Shared, now: Instant) {
+        self.detach(shared, now);
+        let program = ProgramSetup {
+            app_id: self.record.app.clone(),
+            tenant_id: self.record.tenant.clone(),
+            kept: Some(self.write_orders()),
+            ..ProgramSetup::default()
+        };
+        let Some(placing) = &mut self.placing else { return };
+        placing.ways.retain(|(pop, _)| shared.sees(pop));
+        let Some((pop, trunk)) = placing.ways.pop_front() else {
+            return self.end(failure, shared, now);
+        };
+        let setup = CallSetup {
+            call_id: self.record.call.0.to_vec(),
+            epoch: shared.epoch.0,
+            trunk_id: trunk.to_string(),
+            from: self.record.kept.from.clone(),
+            to: self.record.kept.to.clone(),
+            max_forwards: 70,
+            media: Some(self.leg.describe()),
+            lane: self.leg.lane.0.into(),
+            has_alternative: !placing.ways.is_empty(),
+            program: Some(Box::new(program)),
+            ..CallSetup::default()
+        };
+        (placing.trunk, placing.first_word_by) = (Some(trunk), Some(now + FIRST_WORD));
+        self.owner = Some(shared.open(pop, User::Half(self.key)));
+        self.tell(Kind::Setup(Box::new(setup)), shared);
+    }
+
+    pub(super) fn follow_placing(&mut self, kind: Kind, shared: &mut Shared, now: Instant) {
+        let Some(placing) = &mut self.placing else { return };
+        placing.first_word_by = None;
+        let has_rung = self.record.status == Status::Ringing;
+        match kind {
+            Kind::Progress(progress) if progress.status >= 180 && !has_rung => {
+                self.record.status = Status::Ringing;
+                self.report_status("ringing", shared);
+            }
+            Kind::Answer(answer) => {
+                if !self.join(&answer.media.unwrap_or_default(), shared, now) {
+                    self.tell(Kind::Bye(CallBye { status: 488, ..CallBye::default() }), shared);
+                    return self.end(Status::Failed, shared, now);
+                }
+                self.note_answer(shared.unix_ms(now));
+                self.report_status("answered", shared);
+                self.placing = None;
+                self.run(shared, now);
+            }
+            Kind::Reject(reject) => {
+                let trunk = placing.trunk.as_ref().and_then(|trunk| shared.view.trunk(trunk));
+                if !is_failure_of_way(&reject, trunk, has_rung) {
+                    placing.ways.clear();
+                }
+                self.try_next(Status::of_refusal(reject.status), shared, now);
+            }
+            Kind::Bye(_) => self.lose_owner(shared, now),
+            _ => {}
+        }
+    }
+
+    pub(super) fn watch_placing(&mut self, shared: &mut Shared, now: Instant) {
+        let Some(placing) = &self.placing else { return };
+        if placing.answer_by <= now {
+            self.hang_up(408, shared, now);
+        } else if placing.first_word_by.is_some_and(|by| by <= now) {
+            self.tell(Kind::Cancel(CallCancel::default()), shared);
+            self.try_next(Status::Failed, shared, now);
+        }
+    }
+
+    /// The status callback, for the end and for events that were asked for. From the answer on it is
+    /// the program that tells.
+    pub(super) fn report_status(&mut self, event: &str, shared: &mut Shared) {
+        let record = &self.record;
+        let (Some(placing), Some(placed)) = (&mut self.placing, &record.kept.placed) else {
+            return;
+        };
+        if !record.status.is_over() && !placing.events.iter().any(|wanted| wanted == event) {
+            return;
+        }
+        let url =
+            if placed.status_url.is_empty() { &self.app.status_url } else { &placed.status_url };
+        let params: [(&str, &str); 7] = [
+            ("CallSid", &record.sid()),
+            ("AccountSid", &account(&record.tenant)),
+            ("From", &record.kept.from),
+            ("To", &record.kept.to),
+            ("Direction", "outbound-api"),
+            (
+                "CallStatus",
+                if record.status == Status::Queued { event } else { record.status.label() },
+            ),
+            ("SequenceNumber", &placing.callbacks.to_string()),
+        ];
+        placing.callbacks += 1;
+        shared.notify(&self.app, url, format!("{}-{event}", record.sid()), &params);
+    }
+}

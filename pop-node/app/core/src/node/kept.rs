@@ -1,0 +1,76 @@
+//! `CallProgram.state`: what the owner keeps for whichever node goes on. Nodes of other versions read it, so
+//! a tag never gets another meaning.
+
+use bytes::Bytes;
+use proto::recording::RecordingId;
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Kept {
+    /// The interpreter's own state. Empty until the program has begun.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(super) program: Bytes,
+    /// The process that wrote this.
+    #[prost(fixed64, tag = "2")]
+    pub(super) writer: u64,
+    #[prost(string, tag = "3")]
+    pub(super) from: String,
+    #[prost(string, tag = "4")]
+    pub(super) to: String,
+    #[prost(uint64, tag = "5")]
+    pub(super) created_unix_ms: u64,
+    #[prost(message, optional, tag = "6")]
+    pub(super) placed: Option<Placed>,
+    #[prost(message, repeated, tag = "7")]
+    pub(super) recordings: Vec<Recording>,
+    /// The number of the latest tap.
+    #[prost(uint32, tag = "8")]
+    pub(super) last_tap: u32,
+    /// Secret keys are being gathered, so all taps pause.
+    #[prost(bool, tag = "9")]
+    pub(super) is_secret: bool,
+    #[prost(uint32, tag = "10")]
+    pub(super) faults: u32,
+    #[prost(string, tag = "11")]
+    pub(super) last_fault: String,
+}
+
+/// What the calls API was told when it placed the call. An empty URL stands for that of the app.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Placed {
+    #[prost(string, tag = "1")]
+    pub(super) url: String,
+    #[prost(bool, tag = "2")]
+    pub(super) by_get: bool,
+    #[prost(string, tag = "3")]
+    pub(super) xml: String,
+    #[prost(string, tag = "4")]
+    pub(super) fallback_url: String,
+    #[prost(string, tag = "5")]
+    pub(super) status_url: String,
+    /// It is to be recorded from its answer on.
+    #[prost(message, optional, tag = "6")]
+    pub(super) record: Option<Recording>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Recording {
+    #[prost(string, tag = "1")]
+    pub(super) sid: String,
+    #[prost(bool, tag = "2")]
+    pub(super) inbound: bool,
+    #[prost(bool, tag = "3")]
+    pub(super) outbound: bool,
+    #[prost(bool, tag = "4")]
+    pub(super) is_paused: bool,
+    #[prost(bool, tag = "5")]
+    pub(super) is_stopped: bool,
+    /// Of one that the calls API began.
+    #[prost(string, tag = "6")]
+    pub(super) callback: String,
+}
+
+impl Recording {
+    pub(super) fn id(&self) -> Option<RecordingId> {
+        self.sid.parse().ok()
+    }
+}

@@ -1,0 +1,310 @@
+//! [`Node`], the root machine of a node that runs programs: application halves, recorders and the calls API.
+//!
+//! A node holds nothing that a call needs to survive. The half at the caller's POP owns the program and
+//! sets it up anew, here or elsewhere, after any loss; `call.proto` has the protocol.
+//! Deliberately not here: what verbs mean (`program`), and what a recording looks like (`recording`).
+
+mod admission;
+mod api;
+mod half;
+mod kept;
+mod leg;
+mod past;
+mod record;
+mod rights;
+mod shared;
+mod taps;
+#[cfg(test)]
+mod tests;
+mod words;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use pop_core::media::{Media, MediaEvent, MediaTransmit};
+use pop_core::pop::{CallStream, Initiator, LinkState, StreamEvent};
+use pop_core::rtp::Packet;
+use pop_core::view::View;
+use proto::call::call_message::Kind;
+use proto::call::program_message::Kind as Word;
+use proto::id::{CallId, Epoch, PopId, StreamId};
+use proto::time::{Duration, Instant};
+
+use self::api::Survey;
+use self::half::Half;
+use self::leg::Way;
+use self::past::Past;
+pub use self::record::describe_recording;
+use self::shared::{Shared, User};
+use self::taps::Listener;
+pub use self::words::*;
+use crate::job::{JobId, Report};
+use crate::program::{Input, Program, TICK};
+use crate::recording::Recorders;
+use crate::sound::Track;
+
+/// Frames are due on multiples of this: those of many calls share a datagram and a wake-up.
+const GRID_MS: u64 = 5;
+/// A half that is further behind skips its frames, because the caller could not play them any more.
+const BEHIND_MAX: Duration = Duration::from_millis(200);
+/// Between looks at what is not urgent.
+const LOOK: Duration = Duration::from_millis(250);
+
+#[derive(Debug)]
+pub struct Node {
+    shared: Shared,
+    halves: BTreeMap<u64, Box<Half>>,
+    calls: BTreeMap<CallId, u64>,
+    /// When the next frame of each half is due.
+    ticks: BTreeSet<(Instant, u64)>,
+    recorders: Recorders,
+    listeners: BTreeMap<StreamId, Listener>,
+    ended_taps: VecDeque<(Instant, StreamId)>,
+    /// At most one for each half and each connection of the calls API.
+    surveys: BTreeMap<u64, Survey>,
+    past: Past,
+    look: Instant,
+}
+
+impl Node {
+    pub fn new(config: NodeConfig, now: Instant) -> Self {
+        Self {
+            shared: Shared::new(config, now),
+            halves: BTreeMap::new(),
+            calls: BTreeMap::new(),
+            ticks: BTreeSet::new(),
+            recorders: Recorders::default(),
+            listeners: BTreeMap::new(),
+            ended_taps: VecDeque::new(),
+            surveys: BTreeMap::new(),
+            past: Past::default(),
+            look: now,
+        }
+    }
+
+    pub fn view(&self) -> &View {
+        &self.shared.view
+    }
+
+    pub fn view_mut(&mut self) -> &mut View {
+        &mut self.shared.view
+    }
+
+    /// For datagrams and the news of paths. [`Node::handle_media`] must follow.
+    pub fn media_mut(&mut self) -> &mut Media {
+        &mut self.shared.media
+    }
+
+    pub fn set_epoch(&mut self, epoch: Epoch) {
+        self.shared.epoch = epoch;
+    }
+
+    pub fn set_wall_clock(&mut self, unix_ms: u64, now: Instant) {
+        self.shared.origin_ms = unix_ms.saturating_sub(now.as_millis());
+    }
+
+    pub fn handle_link(&mut self, peer: PopId, state: LinkState, now: Instant) {
+        if state == LinkState::Up {
+            self.shared.linked.insert(peer);
+            return;
+        }
+        self.shared.linked.remove(&peer);
+        let lost: Vec<CallStream> =
+            self.shared.streams.keys().filter(|stream| stream.peer == peer).cloned().collect();
+        for stream in lost {
+            self.handle_stream(stream, StreamEvent::Failed, now);
+        }
+    }
+
+    /// The POPs and nodes that no path leads to now.
+    pub fn handle_unseen(&mut self, unseen: BTreeSet<PopId>, now: Instant) {
+        self.shared.unseen = unseen;
+        for half in self.halves.values_mut() {
+            half.look_for_owner(&self.shared, now);
+            half.settle(&mut self.shared, now);
+        }
+    }
+
+    pub fn handle_stream(&mut self, stream: CallStream, event: StreamEvent, now: Instant) {
+        let kind = match event {
+            StreamEvent::Opened => return,
+            StreamEvent::Message(message) if message.kind.is_none() => {
+                return self.shared.count_refusal("bad_message");
+            }
+            StreamEvent::Message(message) => message.kind,
+            StreamEvent::Closed | StreamEvent::Failed => None,
+        };
+        match (self.shared.streams.get(&stream).copied(), kind) {
+            (Some(User::Half(key)), kind) => {
+                self.change(key, now, |half, shared| match kind {
+                    Some(kind) => half.handle_message(kind, shared, now),
+                    None => half.lose_owner(shared, now),
+                });
+            }
+            (Some(User::Tap(id)), kind) => self.follow_tap(stream, id, kind, now),
+            (Some(User::Survey(number)), kind) => self.follow_survey(stream, number, kind, now),
+            (None, Some(kind)) if stream.initiator == Initiator::Remote => {
+                self.accept(stream, kind, now)
+            }
+            (None, _) => {}
+        }
+    }
+
+    /// The first message of a stream, or one that crossed its end.
+    fn accept(&mut self, stream: CallStream, kind: Kind, now: Instant) {
+        match kind {
+            Kind::Setup(setup) => self.admit(stream, *setup, now),
+            Kind::Program(message) => match message.kind {
+                Some(Word::TapOpen(open)) => self.open_tap(stream, &open, now),
+                Some(Word::Question(question)) => self.answer_node(stream, &question, now),
+                _ => self.shared.close(stream),
+            },
+            _ => self.shared.close(stream),
+        }
+    }
+
+    /// What came of a job.
+    pub fn handle_report(&mut self, program: u64, job: JobId, report: Report, now: Instant) {
+        self.change(program, now, |half, _| half.feed(Input::Report(job, report), now));
+    }
+
+    /// Passes on what the media plane has: to programs, to recorders and to POPs.
+    pub fn handle_media(&mut self, now: Instant) {
+        while let Some(event) = self.shared.media.poll_event() {
+            if let MediaEvent::Key { leg, key } = event {
+                self.change(leg.0, now, |half, _| half.press(key, Way::Event, now));
+            }
+        }
+        while let Some(tapped) = self.shared.media.poll_tapped() {
+            self.take_tapped(tapped, now);
+        }
+        while let Some(transmit) = self.shared.media.poll_transmit() {
+            match transmit {
+                MediaTransmit::Rtp { leg, bytes, .. } => self.hear(leg.0, &bytes, now),
+                MediaTransmit::Rtcp { .. } => {}
+                MediaTransmit::Datagram { peer, path, bytes } => {
+                    self.shared.commands.push_back(Command::Datagram { peer, path, bytes });
+                }
+            }
+        }
+    }
+
+    fn hear(&mut self, key: u64, packet: &[u8], now: Instant) {
+        if let Some(half) = self.halves.get_mut(&key)
+            && let Some(program) = half.program.as_mut().filter(|program| program.wants_audio())
+            && let Ok(Packet { header, payload }) = Packet::parse(packet)
+        {
+            program.handle_audio(Track::Inbound, header.timestamp, &half.leg.decode(payload), now);
+            half.settle(&mut self.shared, now);
+        }
+    }
+
+    pub fn handle_timeout(&mut self, now: Instant) {
+        while let Some(&(due, key)) = self.ticks.first().filter(|(due, _)| *due <= now) {
+            self.ticks.pop_first();
+            let behind = now.since(due);
+            let skipped = if behind > BEHIND_MAX {
+                (behind.as_millis() / TICK.as_millis()) as u32
+            } else {
+                0
+            };
+            let ticked = self.change(key, now, |half, shared| {
+                if skipped > 0 {
+                    shared.counters.skipped_frames += u64::from(skipped);
+                    half.leg.skip(skipped);
+                }
+                half.tick(shared, now);
+            });
+            self.ticks.extend(ticked.map(|()| (due + TICK * (skipped + 1), key)));
+        }
+        self.shared.media.handle_timeout(now);
+        self.handle_media(now);
+        if self.recorders.poll_timeout().is_some_and(|due| due <= now) {
+            self.recorders.handle_timeout(now);
+        }
+        if self.look <= now {
+            self.look = now + LOOK;
+            self.watch_surveys(now);
+            self.forget_taps(now);
+            self.past.forget(now);
+            self.halves.values_mut().for_each(|half| half.replace_recorders(&self.shared));
+        }
+    }
+
+    pub fn poll_timeout(&self) -> Instant {
+        let tick = self.ticks.first().map(|(due, _)| *due);
+        let others = [tick, self.shared.media.poll_timeout(), self.recorders.poll_timeout()];
+        others.into_iter().flatten().fold(self.look, Instant::min)
+    }
+
+    pub fn poll_command(&mut self) -> Option<Command> {
+        let command = self.shared.commands.pop_front();
+        command
+            .or_else(|| self.recorders.poll_piece().map(|piece| Command::Record(Box::new(piece))))
+    }
+
+    /// The process ends. Programs need no word, because their owners set them up elsewhere.
+    pub fn stop(&mut self) {
+        self.recorders.stop();
+    }
+
+    pub fn counters(&self) -> &Counters {
+        &self.shared.counters
+    }
+
+    /// Application halves here, also those that are still telling their app of the end.
+    pub fn count_calls(&self) -> usize {
+        self.halves.len()
+    }
+
+    pub fn programs(&self) -> Vec<Summary> {
+        let running = self.halves.values().filter(|half| !half.record.status.is_over());
+        let summaries = running.map(|half| Summary {
+            call: half.record.call,
+            app: half.record.app.clone(),
+            verb: half.program.as_ref().map_or("", Program::verb).to_owned(),
+            owner: half
+                .owner
+                .as_ref()
+                .filter(|_| half.suspended.is_none())
+                .map(|owner| owner.peer.clone()),
+        });
+        summaries.collect()
+    }
+
+    fn add(&mut self, half: Half, now: Instant) -> u64 {
+        let key = half.key;
+        self.calls.insert(half.record.call, key);
+        // Calls that come at once, as after a loss, are spread over the time of a frame.
+        let slot = u64::from(half.record.call.0[1]) % 4 * GRID_MS;
+        self.ticks
+            .insert((Instant::from_millis(now.as_millis().next_multiple_of(GRID_MS) + slot), key));
+        self.halves.insert(key, Box::new(half));
+        key
+    }
+
+    /// Lets something happen to a half, if it is still there.
+    fn change<T>(
+        &mut self,
+        key: u64,
+        now: Instant,
+        what: impl FnOnce(&mut Half, &mut Shared) -> T,
+    ) -> Option<T> {
+        let half = self.halves.get_mut(&key)?;
+        let result = what(half, &mut self.shared);
+        half.settle(&mut self.shared, now);
+        if half.is_finished() {
+            self.remove(key, now);
+        }
+        Some(result)
+    }
+
+    fn remove(&mut self, key: u64, now: Instant) {
+        let Some(mut half) = self.halves.remove(&key) else { return };
+        half.detach(&mut self.shared, now);
+        self.calls.remove(&half.record.call);
+        self.shared.commands.push_back(Command::Forget { program: key });
+        if !half.has_moved {
+            self.past.add(half.record, now);
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Calls that have ended here, for the calls API.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use proto::id::CallId;
+use proto::time::{Duration, Instant};
+
+use super::kept::Placed;
+use super::record::Record;
+
+const CALLS_MAX: usize = 10_000;
+const KEPT: Duration = Duration::from_secs(3_600);
+
+#[derive(Debug, Default)]
+pub(super) struct Past {
+    records: BTreeMap<CallId, Record>,
+    ends: VecDeque<(Instant, CallId)>,
+}
+
+impl Past {
+    pub(super) fn add(&mut self, mut record: Record, now: Instant) {
+        record.kept.program = bytes::Bytes::new();
+        record.kept.placed = record.kept.placed.map(|_| Placed::default());
+        self.ends.push_back((now, record.call));
+        self.records.insert(record.call, record);
+        self.forget(now);
+    }
+
+    pub(super) fn get(&self, call: CallId) -> Option<&Record> {
+        self.records.get(&call)
+    }
+
+    pub(super) fn forget(&mut self, now: Instant) {
+        while let Some(&(ended, call)) = self.ends.front()
+            && (self.ends.len() > CALLS_MAX || ended + KEPT <= now)
+        {
+            self.ends.pop_front();
+            self.records.remove(&call);
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! A call and its recordings as the calls API shows them.
+
+use proto::id::CallId;
+use proto::recording::RecordingId;
+use serde_json::{Value, json};
+
+use super::kept::{Kept, Recording};
+use super::words::ACCOUNTS;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Status {
+    Queued,
+    Ringing,
+    InProgress,
+    Completed,
+    Busy,
+    NoAnswer,
+    Failed,
+    Canceled,
+}
+
+impl Status {
+    /// Of a call that was refused with this SIP status.
+    pub(super) const fn of_refusal(status: u32) -> Self {
+        match status {
+            486 | 600 | 603 => Self::Busy,
+            408 | 480 => Self::NoAnswer,
+            487 => Self::Canceled,
+            _ => Self::Failed,
+        }
+    }
+
+    pub(super) const fn is_over(self) -> bool {
+        !matches!(self, Self::Queued | Self::Ringing | Self::InProgress)
+    }
+
+    pub(super) const fn label(self) -> &'static str {
+        match self {
+            Self::Queued => "queued",
+            Self::Ringing => "ringing",
+            Self::InProgress => "in-progress",
+            Self::Completed => "completed",
+            Self::Busy => "busy",
+            Self::NoAnswer => "no-answer",
+            Self::Failed => "failed",
+            Self::Canceled => "canceled",
+        }
+    }
+}
+
+/// What is known of a call, also for a while after its end.
+#[derive(Debug, Clone)]
+pub(super) struct Record {
+    pub(super) call: CallId,
+    pub(super) tenant: String,
+    pub(super) app: String,
+    pub(super) status: Status,
+    pub(super) answered_unix_ms: Option<u64>,
+    pub(super) ended_unix_ms: Option<u64>,
+    pub(super) kept: Kept,
+}
+
+/// `AccountSid`. Client libraries insist on the two letters.
+pub(super) fn account(tenant: &str) -> String {
+    format!("AC{}", if tenant.is_empty() { "operator" } else { tenant })
+}
+
+pub(super) fn recording_path(tenant: &str, id: RecordingId) -> String {
+    format!("{ACCOUNTS}{}/Recordings/{id}", account(tenant))
+}
+
+/// RFC 2822.
+fn date(unix_ms: u64) -> String {
+    let time = jiff::Timestamp::from_millisecond(unix_ms.cast_signed()).unwrap_or_default();
+    time.strftime("%a, %d %b %Y %H:%M:%S +0000").to_string()
+}
+
+/// A recording in the JSON of the calls API.
+pub fn describe_recording(
+    id: RecordingId,
+    tenant: &str,
+    call: CallId,
+    status: &str,
+    length_ms: Option<u32>,
+) -> Value {
+    let began = date(id.unix_s() * 1_000);
+    json!({
+        "sid": id.to_string(),
+        "account_sid": account(tenant),
+        "call_sid": format!("CA{call}"),
+        "call_id": call.to_string(),
+        "status": status,
+        "date_created": began,
+        "start_time": began,
+        "duration": length_ms.map(|ms| ms.div_ceil(1_000).to_string()),
+        "uri": recording_path(tenant, id) + ".json",
+    })
+}
+
+impl Record {
+    pub(super) fn sid(&self) -> String {
+        format!("CA{}", self.call)
+    }
+
+    pub(super) fn describe(&self) -> Value {
+        let (account, kept) = (account(&self.tenant), &self.kept);
+        let seconds =
+            |end: u64| end.saturating_sub(self.answered_unix_ms.unwrap_or(end)).div_ceil(1_000);
+        json!({
+            "sid": self.sid(),
+            "account_sid": account,
+            "call_id": self.call.to_string(),
+            "app": self.app,
+            "from": kept.from,
+            "to": kept.to,
+            "status": self.status.label(),
+            "direction": if kept.placed.is_some() { "outbound-api" } else { "inbound" },
+            "date_created": date(kept.created_unix_ms),
+            "start_time": self.answered_unix_ms.map(date),
+            "end_time": self.ended_unix_ms.map(date),
+            "duration": self.ended_unix_ms.map(|end| seconds(end).to_string()),
+            "last_error": (kept.faults > 0).then_some(&kept.last_fault),
+            "uri": format!("{ACCOUNTS}{account}/Calls/{}.json", self.sid()),
+        })
+    }
+
+    pub(super) fn describe_recording(&self, recording: &Recording) -> Value {
+        let status = match recording {
+            Recording { is_stopped: true, .. } => "stopped",
+            Recording { is_paused: true, .. } => "paused",
+            _ => "in-progress",
+        };
+        let describe = |id| describe_recording(id, &self.tenant, self.call, status, None);
+        recording.id().map(describe).unwrap_or_default()
+    }
+}

@@ -1,0 +1,120 @@
+//! What all calls of a node share: the view, the media plane, the streams, and the way out.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use pop_core::media::Media;
+use pop_core::pop::{CallStream, Initiator};
+use pop_core::view::View;
+use proto::call::call_message::Kind;
+use proto::call::program_message::Kind as Word;
+use proto::call::{CallMessage, ProgramMessage};
+use proto::control::App;
+use proto::id::{Epoch, PopId, StreamId};
+use proto::time::Instant;
+
+use super::words::{Command, Counters, NodeConfig};
+use crate::job::{self, Job, JobId, Method};
+
+/// Whose a call stream is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum User {
+    Half(u64),
+    Tap(StreamId),
+    Survey(u64),
+}
+
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(super) config: NodeConfig,
+    pub(super) view: View,
+    pub(super) epoch: Epoch,
+    pub(super) media: Media,
+    pub(super) streams: BTreeMap<CallStream, User>,
+    pub(super) linked: BTreeSet<PopId>,
+    pub(super) unseen: BTreeSet<PopId>,
+    pub(super) commands: VecDeque<Command>,
+    pub(super) counters: Counters,
+    /// Unix ms at `Instant::ZERO`.
+    pub(super) origin_ms: u64,
+    numbers: u64,
+}
+
+impl Shared {
+    pub(super) fn new(config: NodeConfig, now: Instant) -> Self {
+        Self {
+            media: Media::new(config.media.clone(), now),
+            config,
+            view: View::default(),
+            epoch: Epoch::default(),
+            streams: BTreeMap::new(),
+            linked: BTreeSet::new(),
+            unseen: BTreeSet::new(),
+            commands: VecDeque::new(),
+            counters: Counters::default(),
+            origin_ms: 0,
+            numbers: 0,
+        }
+    }
+
+    /// One that was never used in this process.
+    pub(super) fn new_number(&mut self) -> u64 {
+        self.numbers += 1;
+        self.numbers
+    }
+
+    /// They begin at random, because POPs may still send what the process before this one asked for.
+    pub(super) fn new_stream_id(&mut self) -> StreamId {
+        let number = self.config.media.seed % (1 << 20) + self.new_number();
+        StreamId((number % u64::from(u32::MAX)) as u32 + 1)
+    }
+
+    pub(super) fn unix_ms(&self, at: Instant) -> u64 {
+        self.origin_ms.saturating_add(at.as_millis())
+    }
+
+    pub(super) fn sees(&self, peer: &PopId) -> bool {
+        *peer == self.config.id || (self.linked.contains(peer) && !self.unseen.contains(peer))
+    }
+
+    pub(super) fn open(&mut self, peer: PopId, user: User) -> CallStream {
+        let stream = CallStream { peer, number: self.new_number(), initiator: Initiator::Local };
+        self.streams.insert(stream.clone(), user);
+        self.commands.push_back(Command::OpenStream(stream.clone()));
+        stream
+    }
+
+    pub(super) fn send(&mut self, stream: &CallStream, kind: Kind) {
+        self.commands.push_back(Command::Send(stream.clone(), CallMessage { kind: Some(kind) }));
+    }
+
+    pub(super) fn say(&mut self, stream: &CallStream, word: Word) {
+        self.send(stream, Kind::Program(Box::new(ProgramMessage { kind: Some(word) })));
+    }
+
+    pub(super) fn close(&mut self, stream: CallStream) {
+        self.streams.remove(&stream);
+        self.commands.push_back(Command::CloseStream(stream));
+    }
+
+    pub(super) fn count_refusal(&mut self, reason: &'static str) {
+        *self.counters.refused.entry(reason).or_default() += 1;
+    }
+
+    /// Posts to a callback of an app, unless `url` is empty. `key` is the idempotency key.
+    pub(super) fn notify(
+        &mut self,
+        app: &Arc<App>,
+        url: &str,
+        key: String,
+        params: &[(&str, &str)],
+    ) {
+        let Ok(url) = url.parse() else { return };
+        let params =
+            params.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let job = Box::new(Job::Notify(job::Request { url, method: Method::Post, params, key }));
+        let program = self.new_number();
+        self.commands.push_back(Command::Job { program, app: app.clone(), id: JobId(0), job });
+        self.commands.push_back(Command::Forget { program });
+    }
+}

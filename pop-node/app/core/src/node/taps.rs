@@ -1,0 +1,138 @@
+//! Taps that end at this node: for its recorders, or for the streams of one of its programs.
+
+use pop_core::media::{self, Tapped};
+use pop_core::pop::CallStream;
+use proto::call::call_message::Kind;
+use proto::call::program_message::Kind as Word;
+use proto::call::{TapOpen, TapReady};
+use proto::id::{CallId, StreamId};
+use proto::time::{Duration, Instant};
+
+use super::Node;
+use super::record::{account, describe_recording, recording_path};
+use super::shared::User;
+use super::words::{Awaited, Command, RECORDING_FAILED, RECORDING_STORED};
+use crate::job::Reason;
+use crate::program::Input;
+use crate::recording::Decoding;
+use crate::sound::Track;
+
+/// The last packets of a tap may come so long after the word of its end.
+const LINGER: Duration = Duration::from_millis(300);
+
+#[derive(Debug)]
+pub(super) struct Listener {
+    half: u64,
+    inbound: Decoding,
+    outbound: Decoding,
+}
+
+impl Node {
+    pub(super) fn open_tap(&mut self, stream: CallStream, open: &TapOpen, now: Instant) {
+        let id = self.shared.new_stream_id();
+        let taken = match open.tap.as_ref().is_some_and(|tap| tap.purpose.is_empty()) {
+            true => self.add_listener(id, open),
+            false => self.recorders.open(id, open, &self.shared.view, now),
+        };
+        if let Err(reason) = taken {
+            self.shared.count_refusal(reason);
+            return self.shared.close(stream);
+        }
+        self.shared.media.listen(stream.peer.clone(), id);
+        self.shared.say(&stream, Word::TapReady(TapReady { stream: id.0 }));
+        self.shared.streams.insert(stream, User::Tap(id));
+    }
+
+    fn add_listener(&mut self, id: StreamId, open: &TapOpen) -> Result<(), &'static str> {
+        let half = CallId::from_slice(&open.call_id).and_then(|call| self.calls.get(&call));
+        let half = *half.ok_or("unknown_call")?;
+        self.listeners.insert(
+            id,
+            Listener { half, inbound: Decoding::new(8_000), outbound: Decoding::new(8_000) },
+        );
+        Ok(())
+    }
+
+    /// A message on the stream of a tap, or with `None` the end of that stream.
+    pub(super) fn follow_tap(
+        &mut self,
+        stream: CallStream,
+        id: StreamId,
+        kind: Option<Kind>,
+        now: Instant,
+    ) {
+        match kind {
+            Some(Kind::Bye(_)) => self.recorders.end(id, now),
+            None => self.recorders.lose(id),
+            Some(Kind::Program(message)) => {
+                if let Some(Word::TapState(state)) = &message.kind {
+                    self.recorders.handle_state(id, state, now);
+                }
+                return;
+            }
+            Some(_) => return self.shared.count_refusal("bad_message"),
+        }
+        self.shared.close(stream);
+        self.ended_taps.push_back((now + LINGER, id));
+    }
+
+    pub(super) fn forget_taps(&mut self, now: Instant) {
+        while let Some(&(_, id)) = self.ended_taps.front().filter(|(until, _)| *until <= now) {
+            self.ended_taps.pop_front();
+            self.shared.media.unlisten(id);
+            self.listeners.remove(&id);
+        }
+    }
+
+    pub(super) fn take_tapped(&mut self, tapped: Tapped, now: Instant) {
+        let Some(listener) = self.listeners.get_mut(&tapped.stream) else {
+            return self.recorders.handle_packet(tapped, now);
+        };
+        let (track, decoding) = match tapped.track {
+            media::Track::Inbound => (Track::Inbound, &mut listener.inbound),
+            media::Track::Outbound => (Track::Outbound, &mut listener.outbound),
+        };
+        let Some(samples) = decoding.decode(tapped.codec, &tapped.payload) else { return };
+        let key = listener.half;
+        self.change(key, now, |half, _| {
+            if let Some(program) = &mut half.program {
+                program.handle_audio(track, tapped.at, &samples, now);
+            }
+        });
+    }
+
+    /// A recording of so many milliseconds is in its store, or did not get there in time.
+    pub fn handle_stored(&mut self, awaited: &Awaited, stored: Result<u32, String>, now: Instant) {
+        let &Awaited { id, call, ref app, .. } = awaited;
+        let (number, length_ms) = (id.number(), stored.as_ref().ok().copied());
+        let seconds = length_ms.unwrap_or_default().div_ceil(1_000);
+        let (kind, status, input) = match stored {
+            Ok(_) => (RECORDING_STORED, "completed", Input::RecordingStored { number, seconds }),
+            Err(why) => {
+                let fault = Reason::Recording.because(&why);
+                self.shared.commands.push_back(Command::Fault {
+                    call,
+                    app: app.app_id.clone(),
+                    fault,
+                });
+                (RECORDING_FAILED, "absent", Input::RecordingFailed { number, why })
+            }
+        };
+        self.change(awaited.program, now, |half, _| half.feed(input, now));
+        let params: [(&str, &str); 6] = [
+            ("AccountSid", &account(&app.tenant)),
+            ("CallSid", &format!("CA{call}")),
+            ("RecordingSid", &id.to_string()),
+            (
+                "RecordingUrl",
+                &format!("{}{}", self.shared.config.api_url, recording_path(&app.tenant, id)),
+            ),
+            ("RecordingStatus", status),
+            ("RecordingDuration", &seconds.to_string()),
+        ];
+        let name = format!("{id}-{status}");
+        self.shared.notify(app, &awaited.callback, name.clone(), &params);
+        let data = describe_recording(id, &app.tenant, call, status, length_ms);
+        self.shared.commands.push_back(Command::Event { kind, id: name, data });
+    }
+}

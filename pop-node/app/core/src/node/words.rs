@@ -1,0 +1,162 @@
+//! What goes into and comes out of a [`Node`](super::Node): plain data.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use pop_core::media::MediaConfig;
+use pop_core::pop::CallStream;
+use proto::call::CallMessage;
+use proto::control::App;
+use proto::id::{CallId, PopId};
+use proto::overlay::PathId;
+use proto::recording::RecordingId;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::job::{Fault, Job, JobId, Reason};
+use crate::recording::Piece;
+
+pub const PROGRAM_STARTED: &str = "program.started";
+pub const PROGRAM_FAILED: &str = "program.failed";
+pub const PROGRAM_ENDED: &str = "program.ended";
+pub const RECORDING_STORED: &str = "recording.stored";
+pub const RECORDING_FAILED: &str = "recording.failed";
+
+/// Every path of the calls API begins so. An account follows.
+pub const ACCOUNTS: &str = "/2010-04-01/Accounts/";
+
+#[derive(Debug, Clone)]
+pub struct NodeConfig {
+    pub id: PopId,
+    pub max_calls: usize,
+    /// Where programs fetch recordings, without a slash at the end.
+    pub api_url: String,
+    /// Its seed must differ for each process, because it also tells who wrote a state.
+    pub media: MediaConfig,
+}
+
+/// An effect for the shell to execute, in order.
+#[derive(Debug)]
+pub enum Command {
+    OpenStream(CallStream),
+    Send(CallStream, CallMessage),
+    CloseStream(CallStream),
+    Datagram {
+        peer: PopId,
+        path: PathId,
+        bytes: Bytes,
+    },
+    /// To be done with the secrets and the reach of `app`.
+    Job {
+        program: u64,
+        app: Arc<App>,
+        id: JobId,
+        job: Box<Job>,
+    },
+    /// The program is gone, and its sockets are to be closed.
+    Forget {
+        program: u64,
+    },
+    Record(Box<Piece>),
+    /// Wait until the recording is in its store, then call `handle_stored`.
+    AwaitRecording(Box<Awaited>),
+    /// Answer a request of the calls API with a recording from its store.
+    Fetch {
+        request: u64,
+        wanted: Wanted,
+    },
+    Reply {
+        request: u64,
+        reply: Reply,
+    },
+    /// For the outbox. `id` is the same if another node tells of the same thing.
+    Event {
+        kind: &'static str,
+        id: String,
+        data: Value,
+    },
+    /// For the log.
+    Fault {
+        call: CallId,
+        app: String,
+        fault: Fault,
+    },
+}
+
+/// A recording that has ended.
+#[derive(Debug, Clone)]
+pub struct Awaited {
+    pub id: RecordingId,
+    pub app: Arc<App>,
+    /// The store of its domain.
+    pub place: String,
+    pub(super) call: CallId,
+    pub(super) program: u64,
+    pub(super) callback: String,
+}
+
+/// A recording that the calls API was asked for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Wanted {
+    pub id: RecordingId,
+    pub tenant: String,
+    pub place: String,
+    /// The sound, and not its description.
+    pub as_sound: bool,
+}
+
+/// A request of the calls API.
+#[derive(Clone)]
+pub struct Request {
+    pub token: String,
+    pub is_post: bool,
+    pub path: String,
+    pub params: Vec<(String, String)>,
+    /// Random. It names the call if one is placed.
+    pub fresh: CallId,
+}
+
+/// An HTTP status and its JSON.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Reply {
+    pub status: u16,
+    pub body: Value,
+}
+
+impl Reply {
+    /// An error in the shape that client libraries read.
+    pub fn error(status: u16, message: &str) -> Self {
+        let code = match status {
+            400 => 20_001,
+            401 => 20_003,
+            405 => 20_004,
+            _ => 20_000 + u32::from(status),
+        };
+        Self { status, body: json!({ "status": status, "code": code, "message": message }) }
+    }
+}
+
+/// A program as operators see it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Summary {
+    pub call: CallId,
+    pub app: String,
+    pub verb: String,
+    /// `None` while the POP of the call is lost.
+    pub owner: Option<PopId>,
+}
+
+/// Totals.
+#[derive(Debug, Clone, Default)]
+pub struct Counters {
+    pub started: u64,
+    /// Programs that went on here after the loss of a node or a POP.
+    pub resumed: u64,
+    /// Calls, taps and messages that were not taken, by reason.
+    pub refused: BTreeMap<&'static str, u64>,
+    pub faults: BTreeMap<Reason, u64>,
+    pub ignored_attributes: u64,
+    /// Frames of sound that were left out because the node was behind.
+    pub skipped_frames: u64,
+}
