@@ -11,6 +11,7 @@ mod memory;
 mod micro;
 mod paths;
 mod poor;
+mod programs;
 mod row;
 mod setup;
 mod sip;
@@ -24,7 +25,7 @@ use anyhow::Result;
 pub use table::{Figure, Table, Target};
 
 /// Name, and what it measures.
-pub const BENCHES: [(&str, &str); 8] = [
+pub const BENCHES: [(&str, &str); 9] = [
     (
         "control",
         "the control plane beside etcd (about 11 min, as root; [--quick] writes allocate reads watchers size leader region)",
@@ -47,6 +48,10 @@ pub const BENCHES: [(&str, &str); 8] = [
         "what calls hear when an upstream falls silent, is withdrawn in BGP, loses or flaps, how they sound, and what a full BGP table and a mesh of 200 POPs cost (about 13 min; [--quick] [silent withdrawn loss sound clean overhead flap feed row poor])",
     ),
     (
+        "programs",
+        "the first prompt, 500 menus on one core, delay to a bot and barge-in, what recording and relaying cost a POP (under 3 min; [--quick] has a tenth of the calls; [menus bots recorded relay])",
+    ),
+    (
         "survive",
         "calls through the loss of POPs, regions and the control plane: the drills (about 2 h; [--quick] about 8 min; [kill silent region leader pause upstream control drain restart cost]); pages in tests/out/survive",
     ),
@@ -63,6 +68,7 @@ pub async fn run(name: &str, arguments: &[String]) -> Option<Result<Table>> {
         "edge" => Some(edge::run(arguments).await),
         "mesh" => Some(mesh().await),
         "paths" => Some(paths::run(arguments).await),
+        "programs" => Some(programs::run(arguments).await),
         "micro" => Some(micro::run()),
         "survive" => Some(survive::run(arguments).await),
         "voice" => Some(voice::run(arguments).await),
