@@ -6,19 +6,15 @@ use anyhow::{Context, Result, anyhow};
 use futures_util::future::join_all;
 use proto::control::pop_question::About;
 use proto::control::pops_client::PopsClient;
-use proto::control::{AskPopRequest, ListPopsRequest, PopAnswer, PopQuestion};
+use proto::control::{AskPopRequest, ListPopsRequest, ListPopsResponse, PopAnswer, PopQuestion};
 
 use crate::connect::{LIST_BYTES_MAX, Mesh, Unreached};
 
 /// Living POPs and their regions. One that is neither heard nor given up may still carry calls: it is
 /// named on standard error.
 pub(crate) async fn pops(mesh: &Mesh) -> Result<Vec<(String, String)>> {
-    let ask = async |channel, request| {
-        let client = PopsClient::new(channel);
-        client.max_decoding_message_size(LIST_BYTES_MAX).list(request).await
-    };
     let mut living = Vec::new();
-    for entry in mesh.call(ListPopsRequest::default(), ask).await?.pops {
+    for entry in members(mesh).await?.pops {
         let pop = entry.pop.unwrap_or_default();
         if entry.alive {
             living.push((pop.pop_id, pop.region));
@@ -29,6 +25,14 @@ pub(crate) async fn pops(mesh: &Mesh) -> Result<Vec<(String, String)>> {
         }
     }
     Ok(living)
+}
+
+pub(crate) async fn members(mesh: &Mesh) -> Result<ListPopsResponse> {
+    let ask = async |channel, request| {
+        let client = PopsClient::new(channel);
+        client.max_decoding_message_size(LIST_BYTES_MAX).list(request).await
+    };
+    mesh.call(ListPopsRequest::default(), ask).await
 }
 
 /// One question to one POP.

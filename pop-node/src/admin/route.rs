@@ -38,13 +38,13 @@ fn tell(answer: &RouteAnswer) -> PopAnswer {
     let (mut tried, mut left_out) = (Vec::new(), Vec::new());
     for (place, prospect) in (1..).zip(prospects) {
         let (trunk, pop, sent) =
-            (&prospect.candidate.trunk, &prospect.candidate.pop, &prospect.sent);
-        let Some(way) = plan.ways.iter().find(|way| way.trunk == *trunk) else { continue };
+            (&prospect.candidate.target, &prospect.candidate.pop, &prospect.sent);
+        let Some(way) = plan.ways.iter().find(|way| way.target == *trunk) else { continue };
         let why = [of_way(way, &policy, plan.compared), of_prospect(prospect)].concat();
         lines.push(format!("  {place}. {trunk} at {pop}, as {sent}: {}", why.join("; ")));
         let length = plan.compared.unwrap_or(MINUTE);
         tried.push(json!({
-            "trunk": trunk.as_str(),
+            "trunk": trunk.to_string(),
             "pop": pop.as_str(),
             "sent": sent,
             "price": way.rate.as_ref().map(|rate| price::to_json(rate, Some(length))),
@@ -53,12 +53,13 @@ fn tell(answer: &RouteAnswer) -> PopAnswer {
             "why": why,
         }));
     }
-    let is_untried = |way: &&Way| prospects.iter().all(|tried| tried.candidate.trunk != way.trunk);
+    let is_untried =
+        |way: &&Way| prospects.iter().all(|tried| tried.candidate.target != way.target);
     for way in plan.ways.iter().filter(is_untried) {
         let why = why_left_out(way, &policy)
             .unwrap_or_else(|| format!("only {CANDIDATES_MAX} candidates are tried"));
-        lines.push(format!("  not {}: {why}", way.trunk));
-        left_out.push(json!({ "trunk": way.trunk.as_str(), "why": why }));
+        lines.push(format!("  not {}: {why}", way.target));
+        left_out.push(json!({ "trunk": way.target.to_string(), "why": why }));
     }
     let document = json!({
         "pop": pop.as_str(),
@@ -79,6 +80,7 @@ fn why_refused(refusal: Refusal, answer: &RouteAnswer) -> &'static str {
         Refusal::NotACaller => "the trunk has no sources, so no call comes from it: add --source",
         Refusal::NoRegion => "its country is not known: give the trunk a --default-region",
         Refusal::BadNumber => "by the trunk's number format, this is no number: see `trunks get`",
+        Refusal::NoAppNode => "no node runs programs: add [apps] to the file of a POP",
         Refusal::Overload => "the POP has as many calls as it takes",
         Refusal::TrunkFull => "the calling trunk has as many calls as its --max-calls",
         Refusal::NoRoute if !answer.plan.ways.is_empty() => "all its trunks are left out",
@@ -114,7 +116,7 @@ fn of_way(way: &Way, policy: &RoutePolicy, compared: Option<Duration>) -> Vec<St
     } else if policy.least_cost {
         all.push("no price".into());
     }
-    let terms = policy.terms.iter().find(|terms| terms.trunk_id == way.trunk.as_str());
+    let terms = policy.terms.iter().find(|terms| terms.trunk_id == way.target.trunk_name());
     let share = terms.map(|terms| terms.share_percent).filter(|share| *share > 0);
     all.extend(share.map(|share| format!("first for {share} % of the calls")));
     all.extend(way.shortfall.map(|shortfall| shortfall.to_string()));
@@ -125,9 +127,11 @@ fn of_way(way: &Way, policy: &RoutePolicy, compared: Option<Duration>) -> Vec<St
 fn why_left_out(way: &Way, policy: &RoutePolicy) -> Option<String> {
     Some(match way.left_out? {
         LeftOut::NoHost => "it has no host to call".into(),
+        LeftOut::NoNode => "no node runs programs".into(),
         LeftOut::Blocked => "its price list blocks the number".into(),
         LeftOut::OutsideHours => {
-            let terms = policy.terms.iter().find(|terms| terms.trunk_id == way.trunk.as_str())?;
+            let terms =
+                policy.terms.iter().find(|terms| terms.trunk_id == way.target.trunk_name())?;
             format!("outside its hours ({}, {})", terms.hours, policy.time_zone)
         }
     })

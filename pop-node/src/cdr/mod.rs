@@ -1,18 +1,21 @@
 //! Call records: one JSON object per line in `data_dir/cdr.jsonl`, and an event for the outbox.
 //!
 //! A thread of its own writes, so that a slow disk delays no call. A record that cannot be
-//! written goes to the log as a whole: it is money. Numbers stand in full here, and only here;
+//! written goes to the log as a whole: it is money. Numbers stand in full here and in the copies;
 //! the file is readable by its owner and group only.
 
+mod copies;
 mod failures;
 pub(crate) mod price;
+mod store;
 
-use std::fs::{File, OpenOptions};
+use std::fs::OpenOptions;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use pop_core::call::{Cdr, CdrRole};
 use pop_core::codec::Codec;
@@ -21,6 +24,7 @@ use proto::e164::E164;
 use proto::id::{PopId, TrunkId};
 use serde_json::{Value, json};
 
+pub use self::copies::Copies;
 use self::failures::Failures;
 use crate::clock::{Clock, rfc3339};
 use crate::drops::{Drops, Reason};
@@ -30,7 +34,9 @@ use crate::quality;
 /// Records that may wait for the disk: ten seconds of the busiest POP.
 const QUEUE_MAX: usize = 4_096;
 /// Records written at once.
-const BATCH_MAX: usize = 256;
+const BATCH_MAX: usize = 1_024;
+/// Records gather so long after a sync, so that a busy POP does not sync for each call.
+const GATHER: Duration = Duration::from_millis(20);
 
 /// A record on its way to the disk.
 struct Entry {
@@ -66,17 +72,19 @@ impl Writer {
         })
     }
 
-    /// Writes one record, soon, and tells the log if the call failed.
-    pub fn write(&mut self, cdr: &Cdr) {
+    /// Writes one record, soon, and tells the log if the call failed. Gives its line if it is billed.
+    pub fn write(&mut self, cdr: &Cdr) -> Option<String> {
         self.failures.log(cdr);
         let line = format!("{}\n", to_json(cdr, &self.clock));
+        let billed = (cdr.role != CdrRole::Egress).then(|| line.clone());
         let record = Entry { event: self.event(cdr, line.trim_end()), line };
-        let Some(queue) = &self.queue else { return };
+        let Some(queue) = &self.queue else { return billed };
         if let Err(TrySendError::Full(record) | TrySendError::Disconnected(record)) =
             queue.try_send(record)
         {
             lost(&record.line, &self.drops);
         }
+        billed
     }
 
     /// The record to bill has the id of its call, so a second one after a takeover counts as a double.
@@ -109,7 +117,7 @@ fn lost(record: &str, drops: &Drops) {
     tracing::error!(cdr = record.trim_end(), "a call record was not written");
 }
 
-/// Takes what waits, writes it with one system call, and looks at the path anew each time: a
+/// Takes what waits, writes and syncs it at once, and looks at the path anew each time: a
 /// renamed file (logrotate) is followed by a new one.
 fn write_all(path: &Path, records: &Receiver<Entry>, drops: &Drops, outbox: &Outbox) {
     while let Ok(first) = records.recv() {
@@ -125,18 +133,31 @@ fn write_all(path: &Path, records: &Receiver<Entry>, drops: &Drops, outbox: &Out
             tracing::error!(path = %path.display(), %error, "cannot write call records");
             batch.iter().for_each(|record| lost(record, drops));
         }
-    }
-    let synced = File::open(path).and_then(|file| file.sync_all());
-    if let Err(error) = synced.and_then(|()| enroll::durable::sync_name(path))
-        && error.kind() != io::ErrorKind::NotFound
-    {
-        tracing::error!(%error, "call records may not be on disk");
+        if batch.len() < BATCH_MAX {
+            std::thread::sleep(GATHER);
+        }
     }
 }
 
+/// Returns when the lines are on disk.
 fn append(path: &Path, lines: &[u8]) -> io::Result<()> {
-    let mut file = OpenOptions::new().create(true).append(true).mode(0o640).open(path)?;
-    file.write_all(lines)
+    let mut file =
+        OpenOptions::new().create(true).read(true).append(true).mode(0o640).open(path)?;
+    let mut last = *b"\n";
+    match file.metadata()?.len().checked_sub(1) {
+        Some(end) => _ = file.read_at(&mut last, end)?,
+        None => enroll::durable::sync_name(path)?,
+    }
+    if last != *b"\n" {
+        // A crash tore the last line, which must not spoil the next.
+        file.write_all(b"\n")?;
+    }
+    file.write_all(lines)?;
+    match file.sync_data() {
+        // The path may lead to a pipe or a device.
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+        synced => synced,
+    }
 }
 
 fn to_json(cdr: &Cdr, clock: &Clock) -> Value {
@@ -172,6 +193,13 @@ fn to_json(cdr: &Cdr, clock: &Clock) -> Value {
     });
     // The macro would copy these, and they are most of a record.
     if let Some(fields) = record.as_object_mut() {
+        if let Some(app) = &cdr.details.app {
+            fields.insert("app".into(), app.as_str().into());
+            fields.insert(
+                "parent_call_id".into(),
+                cdr.details.parent.map(|id| id.to_string()).into(),
+            );
+        }
         fields.insert("quality_in".into(), cdr.quality_in.as_ref().map(quality).into());
         fields.insert("quality_out".into(), cdr.quality_out.as_ref().map(quality).into());
     }
@@ -231,7 +259,7 @@ mod tests {
                 .unwrap()
         };
         let mut first = writer();
-        (0..3).for_each(|_| first.write(&cdr()));
+        (0..3).for_each(|_| drop(first.write(&cdr())));
         drop(first);
         let text = std::fs::read_to_string(&path).unwrap();
         let lines: Vec<Value> =

@@ -6,6 +6,7 @@
 //! Deliberately not here: what a message means (`pop_core::pop`), packets (`media`).
 
 mod execute;
+mod gate;
 mod notice;
 mod sip;
 mod tcp;
@@ -26,7 +27,7 @@ use pop_core::sip::{Counters as SipCounters, Flow};
 use proto::id::{CallId, Epoch, PopId, Revision, TrunkId};
 use proto::overlay::PathId;
 use proto::time::Instant;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::clock::{Clock, unix_ms};
 use crate::drops::Drops;
@@ -132,8 +133,10 @@ pub struct Inputs {
     pub stop: oneshot::Receiver<Duration>,
     pub control: mpsc::Receiver<control::Event>,
     pub link: mpsc::Receiver<link::Event>,
+    pub unseen: watch::Receiver<BTreeSet<PopId>>,
     pub media: mpsc::Receiver<MediaEvent>,
     pub resolved: mpsc::Receiver<resolve::Answer>,
+    pub copied: mpsc::Receiver<Vec<CallId>>,
     pub status: mpsc::Receiver<StatusRequest>,
     pub sip: mpsc::Receiver<SipEvent>,
 }
@@ -148,6 +151,7 @@ pub struct Outputs {
     pub links: link::Links,
     pub resolver: resolve::Resolver,
     pub cdr: cdr::Writer,
+    pub copies: cdr::Copies,
     pub control: Arc<control::Shared>,
     pub drops: Drops,
 }
@@ -160,8 +164,10 @@ enum Event {
     Timer,
     Control(control::Event),
     Link(link::Event),
+    Unseen,
     Media(MediaEvent),
     Resolved(resolve::Answer),
+    Copied(Vec<CallId>),
     Status(StatusRequest),
     Sip(SipEvent),
 }
@@ -215,7 +221,9 @@ impl Signaling {
 
     /// Runs until told to stop and all calls have moved, ended or been left to their guardians.
     pub async fn run(mut self) {
-        self.tell_missing_links(self.clock.now());
+        tracing::info!(pop = %self.pop.id(), "running");
+        self.pop.expect_record_copies();
+        self.follow_members(self.clock.now());
         loop {
             let due = self.wake();
             let event = self.next().await;
@@ -257,9 +265,11 @@ impl Signaling {
             Some(event) = inputs.control.recv() => Event::Control(event),
             // 4. Calls of other POPs: already admitted there.
             Some(event) = inputs.link.recv(), if speaks => Event::Link(event),
+            Ok(()) = inputs.unseen.changed(), if speaks => Event::Unseen,
             // 5. What media tells, and names that calls wait for.
             Some(event) = inputs.media.recv(), if speaks => Event::Media(event),
             Some(answer) = inputs.resolved.recv(), if speaks => Event::Resolved(answer),
+            Some(calls) = inputs.copied.recv(), if speaks => Event::Copied(calls),
             // 6. People.
             Some(request) = inputs.status.recv() => Event::Status(request),
             // 7. Carriers, and whoever else sends to our SIP ports.
@@ -300,6 +310,10 @@ impl Signaling {
             }
             Event::Control(event) => self.control(event, now),
             Event::Link(event) => self.link(event, now),
+            Event::Unseen => {
+                let unseen = self.inputs.unseen.borrow().clone();
+                self.pop.handle_unseen(&unseen, now);
+            }
             Event::Media(event) => self.pop.handle_media_event(event, now),
             Event::Resolved(answer) => {
                 self.pop.handle_resolved(answer.number, answer.result, now);
@@ -323,6 +337,7 @@ impl Signaling {
             Event::Status(StatusRequest::TestTrunk(trunk, id, order, answer)) => {
                 drop(answer.send(self.pop.test_trunk(&trunk, &id, order.map(|o| *o), now)));
             }
+            Event::Copied(calls) => self.pop.handle_records_copied(&calls, now),
             Event::Sip(event) => self.sip(event, now),
         }
         // Also after other events: under load the timer alone could come late.
@@ -357,12 +372,12 @@ impl Signaling {
                 let old = self.pop.restore_view(*view, now);
                 // A million numbers take their time to go.
                 drop(tokio::task::spawn_blocking(move || drop(old)));
-                self.tell_missing_links(now);
+                self.follow_members(now);
             }
             control::Event::View(update) => match self.pop.handle_view(update, now) {
                 Ok(revision) => {
                     tracing::debug!(%revision, "view");
-                    self.tell_missing_links(now);
+                    self.follow_members(now);
                 }
                 // The watch has checked the same update against the same view.
                 Err(gap) => tracing::error!(%gap, "the view did not take a checked update"),
@@ -371,13 +386,14 @@ impl Signaling {
     }
 
     /// A POP we never had a link to is not there yet: calls may wait a moment for it.
-    fn tell_missing_links(&mut self, now: Instant) {
+    fn follow_members(&mut self, now: Instant) {
         let own = self.pop.id().clone();
+        self.outputs.copies.follow(self.pop.view(), &own);
         let is_news = |id: &&PopId| {
             **id != own && !self.links.contains_key(*id) && !self.missing.contains(*id)
         };
         let news: Vec<PopId> =
-            self.pop.view().pops().map(|(id, _)| id).filter(is_news).cloned().collect();
+            self.pop.view().members().map(|(id, _)| id).filter(is_news).cloned().collect();
         for peer in news {
             self.missing.insert(peer.clone());
             self.pop.handle_link(peer, LinkState::Down, now);
@@ -387,6 +403,7 @@ impl Signaling {
     fn link(&mut self, event: link::Event, now: Instant) {
         match event {
             link::Event::Up { peer, path, connection, instance } => {
+                self.outputs.copies.receive(peer.clone(), connection.clone());
                 self.link_up(peer, path, connection, instance, now);
             }
             link::Event::Down { peer, path, connection } => {
@@ -449,6 +466,8 @@ impl Signaling {
         self.order(media::Order::LinkUp(peer.clone(), path, connection));
         if first {
             self.pop.handle_link(peer, LinkState::Up, now);
+            // It may be the first node that can replace an unseen one.
+            self.inputs.unseen.mark_changed();
         }
     }
 

@@ -1,5 +1,6 @@
 //! `meshctl call`, `meshctl drill preview`: calls as their POPs know them, and what would become of them.
 
+mod programs;
 mod sound;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +12,7 @@ use proto::control::pop_question::About;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use self::programs::{Loss, Program, Programs, living_nodes};
 use self::sound::Sound;
 use crate::connect::Mesh;
 use crate::survey::{self, pops};
@@ -76,6 +78,7 @@ struct Half {
     guardians: Vec<Guardian>,
     /// Why it is still at a POP that is drained.
     obstacle: Option<String>,
+    program: Option<Program>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -178,7 +181,8 @@ fn only_if(pops: &BTreeSet<String>) -> String {
 pub(crate) async fn run(command: Call, mesh: &Mesh, printer: &Printer) -> Result<()> {
     match command {
         Call::List { pop } => list(pop, mesh, printer).await,
-        Call::Show { call } => show(&call, mesh, printer).await,
+        // Programs know a call by its CallSid.
+        Call::Show { call } => show(call.strip_prefix("CA").unwrap_or(&call), mesh, printer).await,
     }
 }
 
@@ -188,33 +192,36 @@ pub(crate) async fn drill(command: Drill, mesh: &Mesh, printer: &Printer) -> Res
     let of_region = |region: &str| -> BTreeSet<String> {
         pops.iter().filter(|(_, r)| r == region).map(|(id, _)| id.clone()).collect()
     };
-    let (what, lost, voters, stuck) = match preview {
+    let (what, lost, region, voters, stuck) = match preview {
         Preview::RegionLoss { region } => {
             let voters = voters(mesh).await?;
             let stuck = too_few_without(&region, &voters);
-            (format!("region {region}"), of_region(&region), Some(voters), stuck)
+            (format!("region {region}"), of_region(&region), Some(region), Some(voters), stuck)
         }
         // Control nodes stay.
         Preview::PopLoss { pop } => {
             let known = pops.iter().any(|(id, _)| *id == pop);
-            (format!("POP {pop}"), known.then_some(pop).into_iter().collect(), None, None)
+            (format!("POP {pop}"), known.then_some(pop).into_iter().collect(), None, None, None)
         }
     };
     if lost.is_empty() {
         bail!("there is no live POP in {what}: see `meshctl pop list`");
     }
     let Known { halves, missing, .. } = all(mesh, &pops, "").await;
-    let lost: BTreeSet<&str> = lost.iter().map(String::as_str).collect();
+    let nodes = living_nodes(mesh).await?;
+    let loss = Loss::new(lost.iter().map(String::as_str).collect(), region.as_deref(), &nodes);
     let calls = by_call(&halves);
-    let mut tally = Tally::default();
+    let (mut tally, mut programs) = (Tally::default(), Programs::new(&loss));
     for (call, halves) in &calls {
-        match fate(halves, &lost) {
+        let fate = loss.judge(halves, stuck.is_none());
+        programs.count(halves, &fate);
+        match fate {
             Fate::Untouched => tally.untouched += 1,
             Fate::SettingUp => tally.setting_up += 1,
             Fate::Unknown => tally.unknown += 1,
-            Fate::Survives if stuck.is_none() => tally.survive += 1,
-            Fate::OnlyIf(pops) if stuck.is_none() => *tally.only_if.entry(pops).or_default() += 1,
-            Fate::Survives | Fate::OnlyIf(_) | Fate::Lost => tally.lost.push(call),
+            Fate::Survives => tally.survive += 1,
+            Fate::OnlyIf(pops) => *tally.only_if.entry(pops).or_default() += 1,
+            Fate::Lost => tally.lost.push(call),
         }
     }
     let conditions =
@@ -225,12 +232,12 @@ pub(crate) async fn drill(command: Drill, mesh: &Mesh, printer: &Printer) -> Res
         "conditional": tally.only_if.values().sum::<usize>(),
         "only_if_accepted": conditions.collect::<Vec<_>>(),
         "lost_calls": (!tally.lost.is_empty()).then_some(&tally.lost),
-        "unknown": tally.unknown, "missing": missing,
+        "unknown": tally.unknown, "missing": missing, "programs": programs,
         "voters": voters, "majority_left": stuck.is_none(),
     });
     let mut words =
         vec![format!("If {what} were lost now: of {} calls {}", calls.len(), tally.words())];
-    words.extend(stuck);
+    words.extend(programs.words().into_iter().chain(stuck));
     words.extend(missing.iter().map(Missing::words));
     printer.done(&document, &words.join(" "))?;
     // To a script, calls that nobody told of must not look safe.
@@ -362,6 +369,7 @@ async fn list(pop: Option<String>, mesh: &Mesh, printer: &Printer) -> Result<()>
         None => all(mesh, &pops(mesh).await?, "").await,
     };
     let row = |half: &Half| {
+        let app = half.program.as_ref().map(|program| format!("app/{}", program.app));
         let text = |value: &Option<String>| or_dash(value.clone().unwrap_or_default());
         vec![
             half.call_id.clone(),
@@ -369,7 +377,7 @@ async fn list(pop: Option<String>, mesh: &Mesh, printer: &Printer) -> Result<()>
             half.role.clone(),
             half.phase.clone(),
             text(&half.trunk_in),
-            text(&half.trunk_out),
+            text(&half.trunk_out.clone().or(app)),
             text(&half.peer),
             format!("{:.0}", half.age_seconds),
             half.mos.map_or("-".to_owned(), |mos| format!("{mos:.2}")),
@@ -386,9 +394,18 @@ async fn list(pop: Option<String>, mesh: &Mesh, printer: &Printer) -> Result<()>
     printer.list(&documents, &head, &rows)
 }
 
+/// What is known of a call and, while its program has it talk with somebody, of the call to that one.
+async fn find(mesh: &Mesh, pops: &[(String, String)], call: &str) -> Known {
+    let known = all(mesh, pops, call).await;
+    match known.halves.iter().find(|half| half.call_id != call) {
+        Some(dialled) => all(mesh, pops, &dialled.call_id).await,
+        None => known,
+    }
+}
+
 async fn show(call: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let pops = pops(mesh).await?;
-    let Known { halves, sounds, missing } = all(mesh, &pops, call).await;
+    let Known { halves, sounds, missing } = find(mesh, &pops, call).await;
     let gaps: Vec<String> = missing.iter().map(Missing::words).collect();
     if halves.is_empty() && sounds.is_empty() {
         if !gaps.is_empty() {
@@ -409,12 +426,14 @@ async fn show(call: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
             half.age_seconds,
             capsules(half)
         ));
+        words.extend(half.program.iter().map(Program::words));
         words.extend(half.obstacle.iter().map(|why| format!("It cannot move: {why}")));
     }
     let voters = voters(mesh).await?;
-    let mut losses: Vec<(String, BTreeSet<&str>, Option<String>)> = Vec::new();
+    let (nodes, mut losses) = (living_nodes(mesh).await?, Vec::new());
+    let of_pop = |pop| Loss::new(BTreeSet::from([pop]), None, &nodes);
     let at: BTreeSet<&str> = halves.iter().map(|half| half.pop.as_str()).collect();
-    losses.extend(at.iter().map(|pop| (format!("POP {pop}"), BTreeSet::from([*pop]), None)));
+    losses.extend(at.iter().map(|pop| (format!("POP {pop}"), of_pop(*pop), None)));
     let regions: BTreeSet<&str> = pops
         .iter()
         .filter(|(id, _)| at.contains(id.as_str()))
@@ -423,14 +442,15 @@ async fn show(call: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
     for region in regions {
         let of = pops.iter().filter(|(_, r)| r == region).map(|(id, _)| id.as_str());
         let stuck = too_few_without(region, &voters);
-        losses.push((format!("region {region}"), of.collect(), stuck));
+        losses.push((
+            format!("region {region}"),
+            Loss::new(of.collect(), Some(region), &nodes),
+            stuck,
+        ));
     }
     let mut fates = Vec::new();
-    for (what, lost, stuck) in &losses {
-        let fate = match fate(&halves, lost) {
-            Fate::Survives | Fate::OnlyIf(_) if stuck.is_some() => Fate::Lost,
-            fate => fate,
-        };
+    for (what, loss, stuck) in &losses {
+        let fate = loss.judge(&halves, stuck.is_none());
         let word = match fate {
             Fate::Untouched => "is not touched by",
             Fate::Survives | Fate::OnlyIf(_) => "survives",
@@ -455,7 +475,7 @@ async fn show(call: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
 mod tests {
     use super::*;
 
-    fn half(pop: &str, phase: &str, guardians: &[(&str, bool)]) -> Half {
+    pub(super) fn half(pop: &str, phase: &str, guardians: &[(&str, bool)]) -> Half {
         Half {
             pop: pop.into(),
             call_id: "c".into(),
@@ -468,6 +488,7 @@ mod tests {
             age_seconds: 1.0,
             mos: None,
             obstacle: None,
+            program: None,
             guardians: guardians
                 .iter()
                 .map(|(pop, fresh)| Guardian {

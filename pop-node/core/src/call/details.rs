@@ -2,23 +2,18 @@
 
 use proto::call::CallProgress;
 use proto::call::call_message::Kind;
-use proto::id::TrunkId;
 
 use super::Turn;
-use crate::resources::sip_side;
-use crate::route::Sample;
+use crate::resources::{Record, Resources, sip_side};
+use crate::route::{Sample, Target};
 use crate::sip::Request;
 
 impl Turn<'_> {
     /// The call tries this trunk; if it tried one before, that has failed.
-    pub(super) fn record_attempt(&mut self, trunk: &TrunkId) {
+    pub(super) fn record_attempt(&mut self, target: &Target) {
         self.measure_trunk(Sample::Unanswered);
-        let record = &mut self.half.record;
-        let began_ms = self.resources.router.unix_ms(record.started);
-        record.trunk_out = Some(trunk.clone());
-        record.details.side_out = None;
-        record.details.rate =
-            self.resources.view.prices().quote(trunk.as_str(), &record.to, began_ms).into_rate();
+        self.half.record.details.app = None;
+        note_target(&mut self.half.record, target, self.resources);
     }
 
     /// Our INVITE has left; the other half writes the record that is billed.
@@ -37,4 +32,13 @@ impl Turn<'_> {
             self.resources.measure_trunk(&self.half.record.to, trunk, sample, self.now);
         }
     }
+}
+
+/// Notes where a call tries to leave, and at which price.
+pub(super) fn note_target(record: &mut Record, target: &Target, resources: &Resources) {
+    let began_ms = resources.router.unix_ms(record.started);
+    record.trunk_out = target.trunk().cloned();
+    record.details.side_out = None;
+    record.details.rate =
+        resources.view.prices().quote(target.trunk_name(), &record.to, began_ms).into_rate();
 }

@@ -31,10 +31,16 @@ pub(crate) fn farewell(
         let flow = Flow { remote: next.unwrap_or(remote), ..flow };
         say(bye, flow, &restored.trunk, resources, now);
     }
-    let RestoredHalf { name, record, far, codec, peer, .. } = restored;
+    let RestoredHalf { name, record, far, codec, peer, program, .. } = restored;
+    let is_alone = program.as_ref().is_some_and(|program| !program.is_bridged());
+    if let Some(program) = program {
+        program.record_lost_parent(&from, cause, resources, now);
+    }
     let mut cdr = record.close(resources.config.id.clone(), name.call_id, cause, 200, now);
     (cdr.moved_from, cdr.peer) = (Some(from), peer);
     (cdr.role, cdr.codec_in, cdr.codec_out) = match (name.side, &cdr.peer) {
+        (Side::Egress, _) if is_alone => (CdrRole::Local, Some(far.codec), Some(codec)),
+        (Side::Ingress, _) if is_alone => (CdrRole::Ingress, Some(codec), Some(far.codec)),
         // The record of a call of one POP is that of where it came in.
         (Side::Egress, None) => return,
         (Side::Egress, Some(_)) => (CdrRole::Egress, Some(far.codec), Some(codec)),

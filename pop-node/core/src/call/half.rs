@@ -9,6 +9,7 @@ use proto::time::Instant;
 
 use super::far_leg::Told;
 use super::leg::{Agreed, FarMedia, Leg, Measurements};
+use super::program::Program;
 use super::{Name, Side, Turn, media};
 use crate::codec::Codec;
 use crate::media::Direction;
@@ -43,6 +44,7 @@ pub(crate) struct Half {
     /// What it was told of ours.
     pub(super) told: Option<Told>,
     pub(crate) record: Record,
+    pub(super) program: Option<Box<Program>>,
     /// The POP that last failed to take it in a drain, and the status it reported.
     pub(crate) failed_move: Option<(PopId, u32)>,
     /// It is all there is of a test call (`probe/trunk_test`): nobody guards it.
@@ -68,6 +70,7 @@ impl Half {
             far_leg: None,
             told: None,
             record,
+            program: None,
             failed_move: None,
             is_test: false,
             finished: false,
@@ -155,6 +158,7 @@ impl Half {
 
     pub(crate) fn role(&self) -> CdrRole {
         match (self.side, &self.peer_leg) {
+            (Side::Egress, _) if self.record.is_answered_for_app() => CdrRole::Local,
             (Side::Egress, _) => CdrRole::Egress,
             (Side::Ingress, Some(_)) => CdrRole::Local,
             (Side::Ingress, None) => CdrRole::Ingress,
@@ -162,7 +166,13 @@ impl Half {
     }
 
     /// The record as it is before the last reports of the legs here.
-    fn closed_record(&mut self, pop: PopId, cause: EndCause, status: u16, now: Instant) -> Cdr {
+    pub(super) fn closed_record(
+        &mut self,
+        pop: PopId,
+        cause: EndCause,
+        status: u16,
+        now: Instant,
+    ) -> Cdr {
         let mut cdr = self.record.clone().close(pop, self.call_id, cause, status, now);
         cdr.role = self.role();
         let ours = self.leg.media.agreed.map(|agreed| agreed.codec);
@@ -211,6 +221,7 @@ impl Turn<'_> {
         if std::mem::replace(&mut self.half.finished, true) {
             return;
         }
+        self.leave_program();
         self.drop_link();
         self.half.leg.close(self.resources, self.now);
         self.resources.remove_calls(usize::from(self.half.counts()));
@@ -266,6 +277,7 @@ impl Turn<'_> {
         if std::mem::replace(&mut self.half.finished, true) {
             return;
         }
+        let cause = self.end_program(cause, status);
         self.drop_link();
         // If its POP is lost it may never hear of this.
         self.custody.note_end(Name::of(self.half).other(), cause);
@@ -289,6 +301,9 @@ impl Turn<'_> {
         }
         let cdr =
             self.half.closed_record(self.resources.config.id.clone(), cause, status, self.now);
+        if cdr.answered.is_some() && cdr.role != CdrRole::Egress {
+            self.custody.await_record_copy(self.half.key, cdr.call_id, self.now);
+        }
         self.resources.records.add(cdr, missing, self.now);
     }
 }

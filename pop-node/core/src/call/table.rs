@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::call::call_message::Kind;
+use proto::id::PopId;
 use proto::time::Instant;
 
-use super::{Call, Custody, Input, Name, Phase};
-use crate::resources::{CallKey, Resources};
+use super::{Call, Custody, Input, LinkInput, Name, Phase};
+use crate::resources::{CallKey, Link, Resources};
 
 #[derive(Debug, Default)]
 pub(crate) struct Calls {
@@ -15,6 +17,35 @@ pub(crate) struct Calls {
 }
 
 impl Calls {
+    /// What a message on a link, or with `None` its loss, is to the half that has the link.
+    pub(crate) fn to_input(&self, key: CallKey, link: Link, said: Option<Kind>) -> Input {
+        let is_aside =
+            |call: &Call| call.half.program.is_some() && call.half.link.as_ref() != Some(&link);
+        if self.get(&key).is_some_and(is_aside) {
+            return Input::Link(LinkInput::Aside { link, said: said.map(Box::new) });
+        }
+        said.map_or(Input::Link(LinkInput::Lost), Input::Far)
+    }
+
+    /// Tells the halves that their streams to this POP or node are lost.
+    pub(crate) fn lose_peer(
+        &mut self,
+        peer: &PopId,
+        resources: &mut Resources,
+        custody: &mut dyn Custody,
+        now: Instant,
+    ) {
+        for (key, stream) in resources.index.with_peer(peer) {
+            self.deliver(
+                key,
+                self.to_input(key, Link::Remote(stream), None),
+                resources,
+                custody,
+                now,
+            );
+        }
+    }
+
     /// Lets a half handle an input, unless it is gone.
     pub(crate) fn deliver(
         &mut self,

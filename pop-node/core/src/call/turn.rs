@@ -1,7 +1,7 @@
 //! What a half has at hand while it handles one input.
 
 use proto::call::call_message::Kind;
-use proto::id::TrunkId;
+use proto::id::{CallId, TrunkId};
 use proto::time::{Duration, Instant};
 
 use super::{Arrival, Half, Name};
@@ -18,8 +18,12 @@ pub(crate) trait Custody {
     fn pace(&mut self, trunk: TrunkId, limits: &Limits, now: Instant) -> Instant;
     /// Notes that a half may have changed, and whether it is answered and goes on.
     fn touch(&mut self, name: Name, key: CallKey, answered: bool);
+    /// Notes that a half goes on under another name.
+    fn forget_name(&mut self, name: Name);
     /// Notes that the call of another POP's half has ended here; that half may never hear of it.
     fn note_end(&mut self, name: Name, cause: EndCause);
+    /// Has the guardians of a half that ends keep it until its record is safe at another POP.
+    fn await_record_copy(&mut self, key: CallKey, call: CallId, now: Instant);
     /// Notes whether the peer of a half has followed it to this POP.
     fn note_arrival(&mut self, arrived: Arrival);
     /// Asks that another POP try to reach a peer that answers nothing here.

@@ -12,6 +12,8 @@ use crate::sip::{ClientTx, ServerTx, Text};
 pub(crate) enum Handle {
     /// A call that waits for the link to this POP.
     Awaited(PopId, CallKey),
+    /// The address under which a half gets the mail of one of several callees that ring here.
+    Branch(CallKey),
     Client(ClientTx),
     /// Call-ID and our tag.
     Dialog(Text, Text),
@@ -59,9 +61,9 @@ impl Index {
     }
 
     /// Calls with a stream to this POP.
-    pub(crate) fn with_peer(&self, peer: &PopId) -> Vec<CallKey> {
+    pub(crate) fn with_peer(&self, peer: &PopId) -> Vec<(CallKey, CallStream)> {
         let streams = self.owners.iter().filter_map(|(handle, key)| match handle {
-            Handle::Stream(stream) if stream.peer == *peer => Some(*key),
+            Handle::Stream(stream) if stream.peer == *peer => Some((*key, stream.clone())),
             _ => None,
         });
         streams.collect()

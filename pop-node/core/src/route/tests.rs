@@ -11,7 +11,7 @@ use super::*;
 use crate::view::ViewUpdate;
 
 fn way(trunk_id: &str, priority: u32, weight: u32) -> RouteCandidate {
-    RouteCandidate { trunk_id: trunk_id.to_owned(), priority, weight }
+    RouteCandidate { trunk_id: trunk_id.to_owned(), priority, weight, ..<_>::default() }
 }
 
 fn trunk(id: &str, host: &str, pops: &[&str]) -> Kind {
@@ -46,7 +46,7 @@ fn find(view: &View, to: &str, local: &str, random: u64) -> Vec<String> {
     let local = &PopId::new(local).unwrap();
     let query = Query { to: &to, local, random, unix_ms: 0, now: Instant::ZERO };
     let found = Router::default().plan(view, query).candidates;
-    found.iter().map(|c| format!("{}@{}", c.trunk, c.pop)).collect()
+    found.iter().map(|c| format!("{}@{}", c.target, c.pop)).collect()
 }
 
 fn mesh() -> View {
@@ -186,7 +186,7 @@ fn tried(router: &Router, view: &View, to: &str, second: u64) -> String {
     let (to, local) = (&E164::parse_called(to).unwrap(), &PopId::new("fra1").unwrap());
     let now = Instant::from_millis(second * 1_000);
     let plan = router.plan(view, Query { to, local, random: 0, unix_ms: router.unix_ms(now), now });
-    plan.candidates.iter().map(|candidate| candidate.trunk.as_str()).collect()
+    plan.candidates.iter().map(|candidate| candidate.target.trunk_name()).collect()
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The way into this room: the root machine calls [`Takeover`], and halves call [`Custody`].
 
 use proto::call::call_message::Kind;
-use proto::id::{Epoch, PopId, TrunkId};
+use proto::id::{CallId, Epoch, PopId, TrunkId};
 use proto::time::Instant;
 
 use super::Guard;
@@ -45,6 +45,7 @@ impl<'a> Takeover<'a> {
         self.notice_takeovers_done();
         self.notice_drain();
         self.drain(now);
+        self.guard.expire_ended(now);
         self.feed(now);
     }
 
@@ -184,6 +185,10 @@ impl Custody for Guard {
         let at = (*next).max(now);
         *next = at + limits.reinvite_gap();
         at
+    }
+
+    fn await_record_copy(&mut self, key: CallKey, call: CallId, now: Instant) {
+        self.ended.add(key, call, now);
     }
 
     fn note_arrival(&mut self, arrived: Arrival) {

@@ -182,7 +182,9 @@ impl Takeover<'_> {
         let Some(name) = guard.names.remove(&key) else { return };
         let Some(own) = guard.own.remove(&name) else { return };
         for guardian in own.guardians {
-            guard.forget_at(&guardian.pop, name);
+            if !guard.ended.put_off(key, &guardian.pop, name) {
+                guard.forget_at(&guardian.pop, name);
+            }
         }
     }
 
@@ -424,7 +426,7 @@ impl super::Guard {
         self.own.get(&name).is_none_or(|own| own.offered_to.contains(guardian))
     }
 
-    fn forget_at(&mut self, guardian: &PopId, name: Name) {
+    pub(super) fn forget_at(&mut self, guardian: &PopId, name: Name) {
         let feed = self.feeds.entry(guardian.clone()).or_default();
         feed.pending.remove(&name);
         feed.gone.insert((name, None));
@@ -471,7 +473,8 @@ impl super::Guard {
 
     /// When there is something to do.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        let streams = earlier(self.reopens_at(), self.claims.deadline());
+        let streams =
+            earlier(self.reopens_at(), earlier(self.claims.deadline(), self.ended.deadline()));
         earlier(earlier(streams, self.drain_at), earlier(self.look_at, self.stop_at))
     }
 

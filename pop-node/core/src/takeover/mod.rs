@@ -22,6 +22,7 @@ mod adopt;
 mod choose;
 mod claims;
 mod drain;
+mod ended;
 mod entry;
 mod feed;
 mod handover;
@@ -168,6 +169,7 @@ pub(crate) struct Guard {
     held_max: usize,
     shares: shares::Shares,
     claims: claims::Claims,
+    ended: ended::Ended,
     /// The log was told that halves are guarded outside the region, since the POPs last changed.
     noticed_abroad: bool,
     inherited: InheritedAddresses,
@@ -248,6 +250,7 @@ impl Guard {
             && self.dirty.is_empty()
             && self.waiting.is_empty()
             && self.doomed.is_empty()
+            && self.ended.is_empty()
     }
 }
 

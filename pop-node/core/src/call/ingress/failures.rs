@@ -11,6 +11,9 @@ use crate::call::{Half, State, Turn, cause, status};
 use crate::resources::{EndCause, Refusal, Resources};
 use crate::route::Candidate;
 
+/// The reason of a reject that is the program's own, and not its node's.
+const BY_PROGRAM: &str = "program";
+
 impl Hunt {
     pub(super) fn begin_attempt(
         &mut self,
@@ -18,10 +21,11 @@ impl Hunt {
         resources: &Resources,
         now: Instant,
     ) {
-        let options = failover::options(resources.view.trunk(&candidate.trunk));
+        let options = failover::options(candidate.target.find_trunk(&resources.view));
         self.setup.has_alternative = !self.candidates.is_empty();
-        let is_other =
-            |way: &Candidate| way.trunk != candidate.trunk && !resources.is_out_of_reach(&way.pop);
+        let is_other = |way: &Candidate| {
+            way.target != candidate.target && !resources.is_out_of_reach(&way.pop)
+        };
         let has_other_trunk = self.candidates.iter().any(is_other);
         self.ways.attempt = Some(Attempt {
             candidate: candidate.clone(),
@@ -47,12 +51,12 @@ impl Hunt {
         if self.silence_limit.is_some() {
             return self.fail_candidate(EndCause::Unreachable, 408, turn);
         }
-        let options = failover::options(turn.resources.view.trunk(&attempt.candidate.trunk));
+        let options = failover::options(attempt.candidate.target.find_trunk(&turn.resources.view));
         let is_urgent = self.is_urgent(turn.half);
         if !attempt.ringing.has_begun() || options.next_after_ringing || is_urgent {
             // This trunk has had the call, and would take as long again from another POP.
             if !is_urgent {
-                self.candidates.retain(|way| way.trunk != attempt.candidate.trunk);
+                self.candidates.retain(|way| way.target != attempt.candidate.target);
             }
             return self.fail_candidate(EndCause::RingTimeout, 480, turn);
         }
@@ -74,6 +78,12 @@ impl Hunt {
         }
         let status = status(reject.status, 500);
         reject.status = status.into();
+        if attempt.candidate.target.trunk().is_none() {
+            return match reject.reason.as_str() {
+                BY_PROGRAM => self.refuse(EndCause::Rejected, status, turn),
+                _ => self.fail_candidate(EndCause::Unreachable, status, turn),
+            };
+        }
         let cause = EndCause::of_reject(&reject.reason);
         let lacks_codec = reject.reason == Refusal::BadOffer.name();
         if lacks_codec || cause != EndCause::Rejected {
@@ -83,7 +93,7 @@ impl Hunt {
         }
         let has_rung = attempt.ringing.has_rung(turn.now);
         let call = Circumstances { has_rung, is_urgent };
-        let options = failover::options(turn.resources.view.trunk(&attempt.candidate.trunk));
+        let options = failover::options(attempt.candidate.target.find_trunk(&turn.resources.view));
         if failover::leads_on(&reject, call, options) {
             attempt.refusal = Some(reject);
             return self.fail_candidate(EndCause::Rejected, status, turn);

@@ -39,10 +39,25 @@ impl Session {
             return self.end(EndCause::NoMedia, 488, turn);
         }
         self.mismatch = Some(Mismatch { next_try: turn.now + RETRY, tries: tries + 1 });
+        self.offer_unasked(what, turn);
+        State::Talking(self)
+    }
+
+    /// Ends the hold of a far party that is gone.
+    pub(in crate::call) fn lift_hold(&mut self, turn: &mut Turn<'_>) {
+        if self.wish != Direction::SendRecv
+            && matches!(self.exchange, Exchange::Idle)
+            && self.moving.is_none()
+        {
+            self.wish = Direction::SendRecv;
+            self.offer_unasked(full_offer(turn.half, self.wish), turn);
+        }
+    }
+
+    fn offer_unasked(&mut self, what: Description, turn: &mut Turn<'_>) {
         let mut request = self.dialog.request(Method::Invite);
         self.liveness.put(&mut request.headers);
         request.set_body(SDP, turn.half.leg.media.offer(what));
         self.invite(Draft::new(request, None), turn);
-        State::Talking(self)
     }
 }

@@ -17,7 +17,8 @@ const LONDON: &str = "00442079460123";
 
 /// London is reached by Bob at fra1, and for these prices by Carol at sin1.
 fn offer(world: &mut World, carols: &str) {
-    let way = |id: &str| RouteCandidate { trunk_id: id.into(), priority: 0, weight: 0 };
+    let way =
+        |id: &str| RouteCandidate { trunk_id: id.into(), priority: 0, weight: 0, ..<_>::default() };
     let policy = RoutePolicy {
         least_cost: true,
         min_answer_percent: 30,
@@ -66,7 +67,7 @@ fn explain(world: &World, trunk: &str, dialled: &str) -> RouteAnswer {
 }
 
 fn first(world: &World) -> String {
-    explain(world, "alice", LONDON).prospects[0].candidate.trunk.to_string()
+    explain(world, "alice", LONDON).prospects[0].candidate.target.to_string()
 }
 
 fn billed(world: &World) -> &Cdr {

@@ -1,0 +1,151 @@
+//! The programs of calls, and what a loss would do to them.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use proto::control::Pop;
+use proto::identity::certified_name;
+use serde::{Deserialize, Serialize};
+
+use super::{Fate, Half, fate};
+use crate::connect::Mesh;
+use crate::survey;
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Program {
+    /// This differs from the id of the half while that talks with somebody whom the program dialled.
+    call_id: String,
+    pub(super) app: String,
+    verb: String,
+    verb_seconds: f64,
+    node: Option<String>,
+}
+
+impl Program {
+    pub(super) fn words(&self) -> String {
+        let verb = if self.verb.is_empty() { "waiting for its document" } else { &self.verb };
+        let place = self.node.as_ref().map_or("looking for a node".into(), |id| format!("at {id}"));
+        format!("app/{} {place}: {verb}, for {:.0} s", self.app, self.verb_seconds)
+    }
+}
+
+pub(super) async fn living_nodes(mesh: &Mesh) -> Result<Vec<Pop>> {
+    let living = survey::members(mesh).await?.app_nodes.into_iter().filter(|entry| entry.alive);
+    Ok(living.filter_map(|entry| entry.pop).collect())
+}
+
+/// POPs that are lost at once, and the application nodes that are left then.
+pub(super) struct Loss<'a> {
+    pops: BTreeSet<&'a str>,
+    nodes_left: BTreeSet<&'a str>,
+}
+
+impl<'a> Loss<'a> {
+    /// A POP takes its child along, and a region all its nodes.
+    pub(super) fn new(pops: BTreeSet<&'a str>, region: Option<&str>, nodes: &'a [Pop]) -> Self {
+        let left = nodes.iter().filter(|node| {
+            Some(node.region.as_str()) != region && !pops.contains(certified_name(&node.pop_id))
+        });
+        Self { nodes_left: left.map(|node| node.pop_id.as_str()).collect(), pops }
+    }
+
+    /// The fate of one call. A takeover needs a majority of the control nodes; a change of node does not.
+    pub(super) fn judge(&self, halves: &[&Half], has_majority: bool) -> Fate {
+        let fate = match fate(halves, &self.pops) {
+            Fate::Survives | Fate::OnlyIf(_) if !has_majority => Fate::Lost,
+            fate => fate,
+        };
+        // Two people who talk need no node.
+        let is_heard = |half: &Half, program: &Program| program.call_id == half.call_id;
+        let loses_node = |half: &&&Half| {
+            half.program.as_ref().is_some_and(|program| {
+                is_heard(half, program)
+                    && program.node.as_deref().is_none_or(|node| !self.nodes_left.contains(node))
+            })
+        };
+        match halves.iter().find(loses_node) {
+            Some(half) if half.phase == "setting_up" => Fate::SettingUp,
+            Some(_) if self.nodes_left.is_empty() => Fate::Lost,
+            Some(_) if fate == Fate::Untouched => Fate::Survives,
+            _ => fate,
+        }
+    }
+}
+
+/// The calls that have a program, by their fate.
+#[derive(Default, Serialize)]
+pub(super) struct Programs {
+    calls: usize,
+    /// This includes those whose carrier has to accept another POP.
+    survive: usize,
+    lost: usize,
+    nodes_left: usize,
+}
+
+impl Programs {
+    pub(super) fn new(loss: &Loss<'_>) -> Self {
+        Self { nodes_left: loss.nodes_left.len(), ..Self::default() }
+    }
+
+    pub(super) fn count(&mut self, halves: &[&Half], fate: &Fate) {
+        if halves.iter().any(|half| half.program.is_some()) {
+            self.calls += 1;
+            self.survive += usize::from(matches!(fate, Fate::Survives | Fate::OnlyIf(_)));
+            self.lost += usize::from(*fate == Fate::Lost);
+        }
+    }
+
+    pub(super) fn words(&self) -> Option<String> {
+        let Self { calls, survive, lost, nodes_left } = self;
+        let advice = if *nodes_left == 0 {
+            " No node would be left to run programs: start one elsewhere."
+        } else {
+            ""
+        };
+        (*calls > 0).then(|| {
+            format!(
+                "Of {calls} programs {survive} would move and go on, {lost} would be lost.{advice}"
+            )
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::half;
+    use super::*;
+
+    #[test]
+    fn a_program_survives_if_a_node_is_left() {
+        let program = Program {
+            call_id: "c".into(),
+            app: "shop".into(),
+            verb: "Gather".into(),
+            verb_seconds: 3.2,
+            node: Some("fra2--apps".into()),
+        };
+        assert_eq!(program.words(), "app/shop at fra2--apps: Gather, for 3 s");
+        let menu = Half { program: Some(program), ..half("fra1", "answered", &[("sin1", true)]) };
+        let nodes = ["fra2--apps", "own"].map(|id| Pop {
+            pop_id: id.into(),
+            region: "eu".into(),
+            ..Pop::default()
+        });
+        let loss =
+            |pop, region, count: usize| Loss::new(BTreeSet::from([pop]), region, &nodes[..count]);
+        assert_eq!(loss("sin1", None, 1).judge(&[&menu], true), Fate::Untouched);
+        assert_eq!(loss("fra2", None, 2).judge(&[&menu], false), Fate::Survives);
+        assert_eq!(loss("fra2", None, 1).judge(&[&menu], true), Fate::Lost);
+        let region = loss("fra1", Some("eu"), 2);
+        let (talk, mut programs) =
+            (Half { call_id: "dialled".into(), ..menu.clone() }, Programs::new(&region));
+        for half in [&menu, &talk] {
+            programs.count(&[half], &region.judge(&[half], true));
+        }
+        let words = programs.words().unwrap();
+        assert!(
+            words.starts_with("Of 2 programs 1 would move and go on, 1 would be lost. No node"),
+            "{words}"
+        );
+    }
+}

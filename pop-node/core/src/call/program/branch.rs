@@ -1,0 +1,172 @@
+//! One target of a Dial: a call with an id and a record of its own, which hunts through its trunks.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use proto::call::call_message::Kind;
+use proto::call::{CallCancel, CallProgress, CallReject, CallSetup};
+use proto::id::{CallId, LegId, StreamId};
+use proto::profile::failover::progress_time;
+use proto::time::{Instant, earlier};
+
+use crate::call::details::note_target;
+use crate::call::failover::{self, TRUNK_DOWN};
+use crate::call::{Turn, cause, status};
+use crate::media::Lane;
+use crate::resources::{Begin, CallKey, EndCause, Handle, Link, Record, Refusal, Resources};
+use crate::route::Candidate;
+
+#[derive(Debug)]
+pub(super) struct Branch {
+    /// Which of the targets it is.
+    pub(super) index: u32,
+    pub(super) call_id: CallId,
+    pub(super) record: Record,
+    pub(super) setup: CallSetup,
+    pub(super) candidates: VecDeque<Candidate>,
+    /// These are tried last, because their trunks are down.
+    pub(super) down: VecDeque<Candidate>,
+    /// Without one, the branch has failed.
+    pub(super) attempt: Option<Attempt>,
+    pub(super) failure: (EndCause, u16),
+}
+
+#[derive(Debug)]
+pub(super) struct Attempt {
+    candidate: Candidate,
+    pub(super) link: Link,
+    pub(super) receive: StreamId,
+    /// Of a callee at this POP: the address to which it sends its mail, and its leg.
+    pub(super) local: Option<(CallKey, LegId)>,
+    silence_limit: Option<Instant>,
+    progress_limit: Option<Instant>,
+    has_rung: bool,
+}
+
+impl Branch {
+    pub(super) fn speaks_on(&self, link: &Link) -> bool {
+        self.attempt.as_ref().is_some_and(|attempt| match attempt.local {
+            Some((address, _)) => *link == Link::Local(address),
+            None => *link == attempt.link,
+        })
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let attempt = self.attempt.as_ref()?;
+        earlier(attempt.silence_limit, attempt.progress_limit)
+    }
+
+    pub(super) fn try_next(&mut self, turn: &mut Turn<'_>) {
+        let resources = &mut *turn.resources;
+        self.candidates.retain(|way| !resources.is_out_of_reach(&way.pop));
+        let Some(candidate) = self.candidates.pop_front().or_else(|| self.down.pop_front()) else {
+            return;
+        };
+        self.record.attempts += 1;
+        note_target(&mut self.record, &candidate.target, resources);
+        self.setup.trunk_id = candidate.target.trunk_name().to_owned();
+        self.setup.has_alternative = !self.candidates.is_empty();
+        let (mut setup, receive) = (self.setup.clone(), resources.ids.new_stream_id());
+        setup.media.get_or_insert_default().stream = receive.0;
+        let (link, local) = if candidate.pop == resources.config.id {
+            let (key, address) = (resources.ids.new_key(), resources.ids.new_key());
+            let (back, leg) =
+                (Link::Local(address), resources.ids.new_leg(Lane::of(turn.half.leg.id)));
+            resources.index.add(Handle::Branch(address), turn.half.key);
+            // It learns of our leg only if it wins, so that its early media is not heard.
+            resources.begin_here(Begin {
+                key,
+                back,
+                leg,
+                peer_leg: None,
+                call_id: self.call_id,
+                setup,
+            });
+            (Link::Local(key), Some((address, leg)))
+        } else {
+            let link = resources.open_stream(turn.half.key, candidate.pop.clone());
+            resources.send(&link, Kind::Setup(Box::new(setup)));
+            (link, None)
+        };
+        self.record.peer = link.peer().cloned();
+        let options = failover::options(candidate.target.find_trunk(&resources.view));
+        let has_other_trunk = self.candidates.iter().any(|way| way.target != candidate.target);
+        self.attempt = Some(Attempt {
+            silence_limit: Some(turn.now + resources.config.timing.first_response),
+            progress_limit: has_other_trunk.then(|| turn.now + progress_time(options)),
+            candidate,
+            link,
+            receive,
+            local,
+            has_rung: false,
+        });
+    }
+
+    pub(super) fn note_progress(&mut self, progress: CallProgress, now: Instant) {
+        let Some(attempt) = &mut self.attempt else { return };
+        attempt.silence_limit = None;
+        attempt.has_rung |= matches!(progress.status, 180..=182);
+        if progress.status >= 180 {
+            attempt.progress_limit = None;
+            self.record.ringing.get_or_insert(now);
+        }
+        if progress.invited.is_some() {
+            self.record.details.side_out = progress.invited;
+        }
+    }
+
+    pub(super) fn handle_reject(&mut self, reject: &CallReject, turn: &mut Turn<'_>) {
+        let Some(attempt) = self.take_attempt(turn.resources) else { return };
+        turn.resources.close_link(attempt.link);
+        if reject.reason == TRUNK_DOWN && self.setup.has_alternative {
+            self.down.push_back(attempt.candidate);
+            return self.try_next(turn);
+        }
+        let cause = EndCause::of_reject(&reject.reason);
+        self.failure = (cause, status(reject.status, 500));
+        let trunk = attempt.candidate.target.find_trunk(&turn.resources.view);
+        if cause != EndCause::Rejected
+            || failover::is_failure_of_way(reject, trunk, attempt.has_rung)
+        {
+            turn.resources.counters.candidates_failed += 1;
+            return self.try_next(turn);
+        }
+        self.record.details.q850 = cause::q850(&reject.causes);
+    }
+
+    /// Gives up a candidate that is lost or says nothing of use, and tries the next.
+    pub(super) fn fail_attempt(&mut self, turn: &mut Turn<'_>) {
+        self.cancel(turn.resources);
+        turn.resources.counters.candidates_failed += 1;
+        self.failure = (EndCause::Unreachable, 503);
+        self.try_next(turn);
+    }
+
+    pub(super) fn refuse(&mut self, refusal: Refusal, status: u16, resources: &mut Resources) {
+        resources.counters.refuse(refusal);
+        self.failure = (EndCause::of_refusal(refusal), status);
+    }
+
+    pub(super) fn take_attempt(&mut self, resources: &mut Resources) -> Option<Attempt> {
+        let attempt = self.attempt.take()?;
+        if let Some((address, _)) = attempt.local {
+            resources.index.remove(&Handle::Branch(address));
+        }
+        Some(attempt)
+    }
+
+    fn cancel(&mut self, resources: &mut Resources) {
+        if let Some(Attempt { link, .. }) = self.take_attempt(resources) {
+            resources.send(&link, Kind::Cancel(CallCancel::default()));
+            resources.close_link(link);
+        }
+    }
+
+    /// Hands in the record of a branch that did not win. If it still rings, it ends for `cause`.
+    pub(super) fn finish(mut self, cause: EndCause, turn: &mut Turn<'_>) {
+        let (cause, status) = if self.attempt.is_some() { (cause, 487) } else { self.failure };
+        self.cancel(turn.resources);
+        let pop = turn.resources.config.id.clone();
+        let cdr = self.record.close(pop, self.call_id, cause, status, turn.now);
+        turn.resources.records.add(cdr, BTreeMap::new(), turn.now);
+    }
+}

@@ -1,0 +1,137 @@
+//! While its peer talks with a callee, the owner *is* the ingress half of the dialled call: it has that
+//! call's id and record, and its own wait in [`Parent`]. So the two are guarded, taken over and drained like
+//! any call, and nothing that is left of one callee can be mistaken for the next.
+
+use std::mem::replace;
+
+use proto::call::call_message::Kind;
+use proto::call::{CallOutcome, ConnectStage};
+use proto::time::Duration;
+
+use super::Program;
+use super::branch::Branch;
+use crate::call::reinvite::Exchange;
+use crate::call::session::Session;
+use crate::call::{Input, LinkInput, Name, Side, Turn, cause};
+use crate::resources::{EndCause, Link, Record, Which};
+
+/// The call that has the program.
+#[derive(Debug, Clone)]
+pub(super) struct Parent {
+    pub(super) name: Name,
+    pub(super) record: Record,
+}
+
+fn rename(name: Name, turn: &mut Turn<'_>) {
+    turn.custody.forget_name(Name::of(turn.half));
+    (turn.half.call_id, turn.half.side) = (name.call_id, name.side);
+    turn.half.far_leg = None;
+}
+
+impl Program {
+    pub(super) fn bridge(&mut self, mut winner: Branch, turn: &mut Turn<'_>) {
+        let Some(attempt) = winner.take_attempt(turn.resources) else { return };
+        let half = &mut *turn.half;
+        if let (Link::Local(callee), Some((_, leg))) = (&attempt.link, attempt.local) {
+            half.peer_leg = Some(leg);
+            turn.resources.pair_here(*callee, half.key, half.leg.id);
+        }
+        if let Some(link) = half.link.replace(attempt.link) {
+            self.node.aside = Some(link);
+            (self.node.far, self.node.receive) = (half.far.or(self.node.far), half.receive);
+        }
+        half.receive = attempt.receive;
+        half.record.answered.get_or_insert(turn.now);
+        let record =
+            replace(&mut half.record, Record { answered: Some(turn.now), ..winner.record });
+        self.kept.parent = Some(Parent { name: Name::of(half), record });
+        rename(Name { call_id: winner.call_id, side: Side::Ingress }, turn);
+        self.report(
+            CallOutcome { target: winner.index, ..self.to_outcome(ConnectStage::Answered) },
+            turn,
+        );
+    }
+
+    /// What would end a plain call from its far side only ends the bridge.
+    pub(super) fn watch_callee(
+        &mut self,
+        input: Input,
+        session: &mut Session,
+        turn: &mut Turn<'_>,
+    ) -> Option<Input> {
+        let may_return = self.parted.is_none()
+            && (turn.custody.holds(Name::of(turn.half).other())
+                || session.moving.is_some() && turn.half.peer().is_some());
+        let cause = match input {
+            Input::Far(Kind::Bye(bye)) => {
+                turn.half.record.details.q850 = cause::q850(&bye.causes);
+                turn.drop_link();
+                turn.half.far_ended(&bye)
+            }
+            Input::Link(LinkInput::Lost) if !may_return => EndCause::LinkLost,
+            Input::Timeout if session.orphaned.is_some_and(|until| until <= turn.now) => {
+                EndCause::LinkLost
+            }
+            other => return Some(other),
+        };
+        turn.part_with_bye(503, cause.name());
+        self.parted.get_or_insert((turn.now, cause));
+        session.orphaned = None;
+        if session.moving.is_some() {
+            // The move need not wait for the callee's POP any more.
+            turn.half.record.peer = None;
+            session.finish_move_if_ready(turn);
+        }
+        None
+    }
+
+    pub(super) fn hang_up_on_callee(&mut self, turn: &mut Turn<'_>) {
+        if self.is_bridged() {
+            turn.part_with_bye(0, "");
+            self.parted.get_or_insert((turn.now, EndCause::CallerHungUp));
+        }
+    }
+
+    /// Ends a bridge that is taken back, has reached its limit, or has lost its callee.
+    pub(super) fn watch_bridge(&mut self, session: &mut Session, turn: &mut Turn<'_>) {
+        let Some(answered) = turn.half.record.answered.filter(|_| self.is_bridged()) else {
+            return;
+        };
+        let until = match self.standing_order().map(|connect| connect.limit_s) {
+            None => Some(turn.now),
+            Some(0) => None,
+            Some(limit) => Some(answered + Duration::from_secs(limit.into())),
+        };
+        if until.is_some_and(|until| until <= turn.now) {
+            self.hang_up_on_callee(turn);
+        }
+        let Some((at, cause)) = self.parted else { return self.wake_at(until) };
+        session.orphaned = None;
+        // The answer to a re-INVITE in the callee's name would join the leg with the callee's media.
+        if !matches!(session.exchange, Exchange::Inviting { .. }) {
+            self.unbridge(cause, 200, turn);
+            let seconds = u32::try_from(at.since(answered).as_secs()).unwrap_or(u32::MAX);
+            self.report(CallOutcome { seconds, ..self.to_outcome(ConnectStage::Ended) }, turn);
+        }
+    }
+
+    /// Hands in the record of the dialled call, and makes the half that of its own call again.
+    pub(super) fn unbridge(&mut self, cause: EndCause, status: u16, turn: &mut Turn<'_>) {
+        let Some(Parent { name, record }) = self.kept.parent.take() else { return };
+        let (ended, cause) = self.parted.take().unwrap_or((turn.now, cause));
+        turn.drop_link();
+        turn.custody.note_end(Name::of(turn.half).other(), cause);
+        let (half, resources) = (&mut *turn.half, &mut *turn.resources);
+        half.leg.disconnect(resources);
+        resources.records.past.add(half.call_id, half.timeline(), cause, ended);
+        let cdr = half.closed_record(resources.config.id.clone(), cause, status, ended);
+        half.leg.measured.quality = cdr.quality_in.clone().map(Box::new);
+        let missing = half.peer_leg.take().map(|leg| (leg, Which::Out));
+        resources.records.add(cdr, missing.into_iter().collect(), turn.now);
+        let dialled = replace(&mut half.record, record);
+        half.record.moved_from = dialled.moved_from.or(half.record.moved_from.take());
+        // The caller may have been refused while the callee's answer waited for its PRACK.
+        half.record.answered = half.record.answered.filter(|_| status == 200);
+        rename(name, turn);
+    }
+}

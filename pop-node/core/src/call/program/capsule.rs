@@ -1,0 +1,103 @@
+//! A program in the capsule of its owner.
+
+use std::collections::BTreeMap;
+
+use proto::call::{CallOutcome, ConnectStage, ProgramState};
+use proto::id::PopId;
+use proto::time::{Duration, Instant};
+
+use super::bridge::Parent;
+use super::{Kept, Program, is_bounded};
+use crate::call::moving::capsule::{read_record, record};
+use crate::call::{Name, Side};
+use crate::resources::{CdrRole, EndCause, Record, Resources};
+
+#[derive(Debug, Clone)]
+pub(crate) struct RestoredProgram {
+    kept: Kept,
+    node: PopId,
+}
+
+impl Program {
+    pub(in crate::call) fn carry(&self) -> ProgramState {
+        let kept = &self.kept;
+        ProgramState {
+            app_id: kept.app.clone(),
+            tenant_id: kept.tenant.clone(),
+            orders: kept.orders.clone(),
+            outcome: kept.outcome,
+            node: self.node.id.to_string(),
+            step_began_ms: kept.step_began.as_millis(),
+            taps_began_ms: kept.taps_began.iter().map(|began| began.as_millis()).collect(),
+            caller: Some(kept.caller.clone()),
+            max_forwards: kept.max_forwards,
+            parent: kept.parent.as_ref().map(|parent| parent.name.write()),
+            parent_record: kept.parent.as_ref().map(|parent| record(&parent.record)),
+        }
+    }
+}
+
+impl RestoredProgram {
+    /// Reads the program of a capsule that came in at `at`, and notes it in the capsule's record.
+    pub(in crate::call) fn read(
+        state: ProgramState,
+        record: &mut Record,
+        their_now: u64,
+        at: Instant,
+    ) -> Option<Box<Self>> {
+        let then = |ms: u64| at.before(Duration::from_millis(their_now.saturating_sub(ms)));
+        record.details.app = Some(state.app_id.clone());
+        let mut parent = None;
+        if let Some(said) = state.parent_record {
+            let name = Name::read(state.parent.as_ref())?;
+            let mut own = read_record(said, their_now, at)?;
+            own.details.app.clone_from(&record.details.app);
+            record.details.parent = Some(name.call_id);
+            parent = Some(Parent { name, record: own });
+        }
+        // Callees that ring are guarded by nobody.
+        let outcome = state.outcome.map(|outcome| match outcome.stage() {
+            ConnectStage::Ringing => {
+                CallOutcome { stage: ConnectStage::Failed.into(), status: 503, ..outcome }
+            }
+            _ => outcome,
+        });
+        let kept = Kept {
+            app: state.app_id,
+            tenant: state.tenant_id,
+            orders: state.orders.filter(is_bounded),
+            outcome,
+            step_began: then(state.step_began_ms),
+            taps_began: state.taps_began_ms.into_iter().map(then).collect(),
+            caller: state.caller.unwrap_or_default(),
+            max_forwards: state.max_forwards,
+            parent,
+        };
+        Some(Box::new(Self { kept, node: PopId::new(&state.node).ok()? }))
+    }
+
+    pub(in crate::call) fn resume(self) -> Box<Program> {
+        Program::new(self.kept, self.node)
+    }
+
+    pub(in crate::call) fn is_bridged(&self) -> bool {
+        self.kept.parent.is_some()
+    }
+
+    /// A bridged half that cannot go on anywhere ends two calls. This records the one with the program.
+    pub(in crate::call) fn record_lost_parent(
+        self,
+        from: &PopId,
+        cause: EndCause,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
+        let Some(Parent { name, record }) = self.kept.parent else { return };
+        let mut cdr = record.close(resources.config.id.clone(), name.call_id, cause, 200, now);
+        cdr.moved_from = Some(from.clone());
+        if name.side == Side::Egress {
+            cdr.role = CdrRole::Local;
+        }
+        resources.records.add(cdr, BTreeMap::new(), now);
+    }
+}

@@ -1,0 +1,234 @@
+//! `CallConnect` until the answer: all targets ring at once, as far as the tenant may call them.
+
+use std::collections::VecDeque;
+
+use proto::call::call_message::Kind;
+use proto::call::{
+    CallAnswer, CallConnect, CallOutcome, CallSetup, Caller, ConnectStage, ConnectTarget, Media,
+};
+use proto::e164::E164;
+use proto::id::TrunkId;
+use proto::time::{Duration, Instant};
+
+use super::Program;
+use super::branch::Branch;
+use crate::call::leg::FarMedia;
+use crate::call::{Input, State, Turn};
+use crate::media::Lane;
+use crate::resources::{Details, EndCause, Link, Record, Refusal};
+use crate::route::{Candidate, Query, Sample, Target, pops_of};
+use crate::view::View;
+
+const TARGETS_MAX: usize = 10;
+const RING_SECONDS_MAX: u32 = 600;
+
+#[derive(Debug)]
+pub(super) struct Ringing {
+    branches: Vec<Branch>,
+    until: Instant,
+}
+
+impl Ringing {
+    pub(super) fn deadline(&self) -> Instant {
+        self.branches.iter().filter_map(Branch::deadline).fold(self.until, Instant::min)
+    }
+
+    /// The refusal that says most about the callees.
+    fn best_status(&self) -> u16 {
+        let statuses = self.branches.iter().map(|branch| branch.failure.1);
+        statuses
+            .min_by_key(|status| (!matches!(status, 486 | 600..), *status != 480, *status))
+            .unwrap_or(404)
+    }
+}
+
+impl Program {
+    /// The order for the latest attempt, unless the node has taken it back.
+    pub(super) fn standing_order(&self) -> Option<&CallConnect> {
+        let connect = self.kept.orders.as_ref()?.connect.as_ref()?;
+        (connect.attempt == self.kept.outcome?.attempt).then_some(connect)
+    }
+
+    pub(super) fn to_outcome(&self, stage: ConnectStage) -> CallOutcome {
+        CallOutcome { stage: stage.into(), ..self.kept.outcome.unwrap_or_default() }
+    }
+
+    /// Begins an attempt that is ordered and new.
+    pub(super) fn dial(&mut self, offer: &Media, turn: &mut Turn<'_>) {
+        if self.is_bridged() || self.standing_order().is_some() {
+            return;
+        }
+        let Some(connect) = self.kept.orders.as_ref().and_then(|orders| orders.connect.clone())
+        else {
+            return;
+        };
+        let mut branches = Vec::new();
+        for (index, target) in (0..).zip(&connect.targets).take(TARGETS_MAX) {
+            let Some(mut branch) = self.make_branch(index, target, &connect.from, turn) else {
+                turn.resources.counters.refuse(Refusal::BadNumber);
+                continue;
+            };
+            branch.setup.media = Some(offer.clone());
+            if !self.may_call(target, &connect.from, &turn.resources.view) {
+                branch.refuse(Refusal::NotAllowed, 403, turn.resources);
+            } else if branch.candidates.is_empty() {
+                branch.refuse(Refusal::NoRoute, 404, turn.resources);
+            } else {
+                branch.try_next(turn);
+            }
+            branches.push(branch);
+        }
+        let until =
+            turn.now + Duration::from_secs(connect.ring_s.clamp(1, RING_SECONDS_MAX).into());
+        self.ringing = Some(Ringing { branches, until });
+        self.report(CallOutcome { attempt: connect.attempt, ..CallOutcome::default() }, turn);
+        self.watch_ringing(turn);
+    }
+
+    fn may_call(&self, target: &ConnectTarget, from: &str, view: &View) -> bool {
+        let tenant = &self.kept.tenant;
+        let may_reach = match target.trunk_id.as_str() {
+            "" => view.may_ring(tenant, &target.to),
+            trunk => view.may_use_trunk(tenant, trunk),
+        };
+        may_reach && (from.is_empty() || view.may_show(tenant, from))
+    }
+
+    fn make_branch(
+        &self,
+        index: u32,
+        target: &ConnectTarget,
+        from: &str,
+        turn: &mut Turn<'_>,
+    ) -> Option<Branch> {
+        let to = E164::parse_called(&target.to).ok()?;
+        let caller = match from {
+            "" => self.kept.caller.clone(),
+            number => Caller { number: number.to_owned(), ..Caller::default() },
+        };
+        let (app, parent) = (Some(self.kept.app.clone()), Some(turn.half.call_id));
+        let record = Record {
+            from: E164::parse(&caller.number).ok(),
+            to: to.clone(),
+            trunk_in: None,
+            trunk_out: None,
+            peer: None,
+            started: turn.now,
+            ringing: None,
+            answered: None,
+            attempts: 0,
+            moved_from: None,
+            other_from: None,
+            details: Details { withheld: caller.withheld, app, parent, ..Details::default() },
+        };
+        let call_id = turn.resources.ids.new_call_id();
+        let setup = CallSetup {
+            call_id: call_id.0.to_vec(),
+            epoch: turn.resources.config.epoch.0,
+            from: if caller.withheld { String::new() } else { caller.number.clone() },
+            to: to.as_str().to_owned(),
+            caller: Some(Box::new(caller)),
+            max_forwards: self.kept.max_forwards,
+            lane: Lane::of(turn.half.leg.id).0.into(),
+            for_app: if target.trunk_id.is_empty() { String::new() } else { self.kept.app.clone() },
+            ..CallSetup::default()
+        };
+        let (candidates, down) = (find_ways(&to, &target.trunk_id, turn)?, VecDeque::new());
+        let failure = (EndCause::Unreachable, 503);
+        Some(Branch { index, call_id, record, setup, candidates, down, attempt: None, failure })
+    }
+
+    /// Ends an attempt that is taken back, has rung for long enough, or has no branch left.
+    pub(super) fn watch_ringing(&mut self, turn: &mut Turn<'_>) {
+        let is_wanted = self.standing_order().is_some();
+        let Some(ringing) = &mut self.ringing else { return };
+        let (cause, status) = if !is_wanted {
+            (EndCause::CallerCancelled, 487)
+        } else if ringing.until <= turn.now {
+            (EndCause::RingTimeout, 408)
+        } else {
+            for branch in &mut ringing.branches {
+                if branch.deadline().is_some_and(|at| at <= turn.now) {
+                    branch.fail_attempt(turn);
+                }
+            }
+            if ringing.branches.iter().any(|branch| branch.attempt.is_some()) {
+                return;
+            }
+            (EndCause::Rejected, ringing.best_status())
+        };
+        self.stop_ringing(cause, turn);
+        self.report(
+            CallOutcome { status: status.into(), ..self.to_outcome(ConnectStage::Failed) },
+            turn,
+        );
+    }
+
+    pub(super) fn stop_ringing(&mut self, cause: EndCause, turn: &mut Turn<'_>) {
+        for branch in self.ringing.take().into_iter().flat_map(|ringing| ringing.branches) {
+            branch.finish(cause, turn);
+        }
+    }
+
+    pub(super) fn hear_branch(
+        &mut self,
+        link: &Link,
+        said: Option<Kind>,
+        state: &mut State,
+        turn: &mut Turn<'_>,
+    ) -> Option<Input> {
+        let branches = &mut self.ringing.as_mut()?.branches;
+        let (at, branch) =
+            branches.iter_mut().enumerate().find(|(_, branch)| branch.speaks_on(link))?;
+        match said {
+            Some(Kind::Progress(progress)) => branch.note_progress(progress, turn.now),
+            Some(Kind::Reject(reject)) => branch.handle_reject(&reject, turn),
+            Some(Kind::Answer(CallAnswer { media: Some(media) }))
+                if FarMedia::of(&media, None).is_some() =>
+            {
+                let winner = branches.remove(at);
+                self.stop_ringing(EndCause::CallerCancelled, turn);
+                self.bridge(winner, turn);
+                return join_callee(media, state, turn);
+            }
+            Some(Kind::Loss(_) | Kind::Leg(_)) => {}
+            _ => branch.fail_attempt(turn),
+        }
+        None
+    }
+}
+
+/// Joins the media. For a caller that still rings, the callee's answer is passed on as that of its call.
+fn join_callee(media: Media, state: &mut State, turn: &mut Turn<'_>) -> Option<Input> {
+    turn.half.leg.media.note_far(&media);
+    let State::Talking(session) = state else {
+        return Some(Input::Far(Kind::Answer(CallAnswer { media: Some(media) })));
+    };
+    session.orphaned = None;
+    session.exchange.forget_far(turn.resources, turn.now);
+    turn.measure_trunk(Sample::Answered);
+    turn.connect(FarMedia::of(&media, None)?);
+    None
+}
+
+/// The POPs of the named trunk, or else the routes of the number. A half has one program, so apps are left out.
+fn find_ways(to: &E164, trunk: &str, turn: &mut Turn<'_>) -> Option<VecDeque<Candidate>> {
+    let (random, now) = (turn.resources.ids.random(), turn.now);
+    let (view, router, local) =
+        (&turn.resources.view, &turn.resources.router, &turn.resources.config.id);
+    if trunk.is_empty() {
+        let plan =
+            router.plan(view, Query { to, local, random, unix_ms: router.unix_ms(now), now });
+        return Some(
+            plan.candidates.into_iter().filter(|way| way.target.trunk().is_some()).collect(),
+        );
+    }
+    let trunk = TrunkId::new(trunk).ok()?;
+    let mut pops = pops_of(view, &trunk, local);
+    pops.sort_by_key(|pop| view.is_cordoned(pop));
+    Some(
+        pops.into_iter()
+            .map(|pop| Candidate { pop, target: Target::Trunk(trunk.clone()) })
+            .collect(),
+    )
+}

@@ -1,0 +1,357 @@
+//! A half that owns a program. It understands no verb: it keeps what its node last ordered, and after each
+//! input does what is left to do of that. The words are at the end of `call.proto`.
+//!
+//! ```text
+//!   alone ── CallConnect ─▶ ringing ── answer ─▶ bridged ── the callee is gone ─▶ alone
+//! ```
+//!
+//! `Half::link` leads to whom the peer hears: the node, or the callee while bridged. All other links
+//! are *aside*. A node is never `Half::peer`, so it guards nothing.
+
+mod branch;
+mod bridge;
+mod capsule;
+mod dial;
+mod node;
+
+use prost::Message as _;
+use proto::call::call_message::Kind;
+use proto::call::program_message::Kind as Word;
+use proto::call::{CallBye, CallOutcome, CallProgram, CallSetup, Caller, ProgramSetup};
+use proto::id::{CallId, PopId};
+use proto::time::{Duration, Instant, earlier};
+
+use self::bridge::Parent;
+use self::dial::Ringing;
+use self::node::Node;
+use super::details::note_target;
+use super::leg::FarMedia;
+use super::session::Session;
+use super::{Half, Input, LinkInput, Name, Side, State, Turn};
+use crate::resources::{EndCause, Link, Refusal, Resources};
+use crate::route::Target;
+
+pub(crate) use capsule::RestoredProgram;
+
+/// The state, eight taps and ten targets fit into this.
+const ORDERS_BYTES_MAX: usize = 50 << 10;
+const VERB_BYTES_MAX: usize = 32;
+/// What cannot be done now is tried again after this.
+const RETRY: Duration = Duration::from_millis(250);
+
+/// A program as operators see it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProgramSummary {
+    /// The id that the program knows. A call that it dials has another.
+    pub call_id: CallId,
+    pub app: String,
+    /// This is empty before the first verb.
+    pub verb: String,
+    pub since: Instant,
+    /// This is `None` while another node is looked for.
+    pub node: Option<PopId>,
+}
+
+/// The part of a program that outlives its POP.
+#[derive(Debug, Clone)]
+struct Kept {
+    app: String,
+    tenant: String,
+    orders: Option<CallProgram>,
+    outcome: Option<CallOutcome>,
+    step_began: Instant,
+    taps_began: Vec<Instant>,
+    caller: Caller,
+    max_forwards: u32,
+    /// This is set while the half is bridged.
+    parent: Option<Parent>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Program {
+    kept: Kept,
+    node: Node,
+    ringing: Option<Ringing>,
+    /// When and why the callee went, if the half is still bridged in name.
+    parted: Option<(Instant, EndCause)>,
+    are_taps_due: bool,
+    deadline: Option<Instant>,
+}
+
+/// Takes what is for the program out of an input. If nothing is left, the state gets a timeout, which
+/// does nothing before its time.
+pub(super) fn intercept(input: Input, state: &mut State, turn: &mut Turn<'_>) -> Input {
+    let Some(mut program) = turn.half.program.take() else { return input };
+    let rest = program.handle(input, state, turn);
+    turn.half.program = Some(program);
+    rest.unwrap_or(Input::Timeout)
+}
+
+/// Does what is left to do of the orders, as far as the state allows.
+pub(super) fn follow_orders(state: &mut State, turn: &mut Turn<'_>) {
+    let Some(mut program) = turn.half.program.take() else { return };
+    program.deadline = None;
+    match state {
+        State::Hunting(hunt) => {
+            program.set_taps(turn);
+            program.watch_ringing(turn);
+            program.dial(&hunt.media(turn.half), turn);
+        }
+        State::Talking(session) => program.follow_in_session(session, turn),
+        _ => {}
+    }
+    program.wake_at(program.ringing.as_ref().map(Ringing::deadline));
+    turn.half.program = Some(program);
+}
+
+impl Program {
+    fn new(kept: Kept, node: PopId) -> Box<Self> {
+        let node = Node::new(node);
+        Box::new(Self {
+            kept,
+            node,
+            ringing: None,
+            parted: None,
+            are_taps_due: true,
+            deadline: None,
+        })
+    }
+
+    /// Our own view says whose the app is, whatever a node claims.
+    fn begin(
+        app: &str,
+        node: &PopId,
+        setup: &CallSetup,
+        resources: &Resources,
+        now: Instant,
+    ) -> Option<Box<Self>> {
+        // Signatures and locations were given for the called number, and for no other.
+        let Caller { number, name, withheld, asserted, .. } =
+            setup.caller.as_deref().cloned().unwrap_or_default();
+        let kept = Kept {
+            app: app.to_owned(),
+            tenant: resources.view.app(app)?.tenant.clone(),
+            orders: None,
+            outcome: None,
+            step_began: now,
+            taps_began: Vec::new(),
+            caller: Caller { number, name, withheld, asserted, ..Caller::default() },
+            max_forwards: setup.max_forwards,
+            parent: None,
+        };
+        Some(Self::new(kept, node.clone()))
+    }
+
+    /// The program in the setup of an application node.
+    pub(super) fn of_placed_call(
+        setup: &CallSetup,
+        back: &Link,
+        resources: &Resources,
+        now: Instant,
+    ) -> Option<Box<Self>> {
+        let told = setup.program.as_ref()?;
+        let node = back.peer().filter(|sender| resources.view.app_node(sender).is_some())?;
+        let mut program = Self::begin(&told.app_id, node, setup, resources, now)?;
+        program.kept.orders = told.kept.clone().filter(is_bounded);
+        Some(program)
+    }
+
+    fn is_bridged(&self) -> bool {
+        self.kept.parent.is_some()
+    }
+
+    fn call_id(&self, half: &Half) -> CallId {
+        self.kept.parent.as_ref().map_or(half.call_id, |parent| parent.name.call_id)
+    }
+
+    fn to_setup(&self, answered_ms: Option<u64>) -> Box<ProgramSetup> {
+        let Kept { app, tenant, orders, outcome, .. } = &self.kept;
+        let (app_id, tenant_id) = (app.clone(), tenant.clone());
+        Box::new(ProgramSetup {
+            app_id,
+            tenant_id,
+            kept: orders.clone(),
+            outcome: *outcome,
+            answered_ms,
+        })
+    }
+
+    fn wake_at(&mut self, at: Option<Instant>) {
+        self.deadline = earlier(self.deadline, at);
+    }
+
+    fn handle(&mut self, input: Input, state: &mut State, turn: &mut Turn<'_>) -> Option<Input> {
+        match (input, state) {
+            (Input::Link(LinkInput::Aside { link, said }), state) => {
+                let said = said.map(|kind| *kind);
+                match self.node.aside.as_ref() == Some(&link) {
+                    true => self.hear_node(said, turn),
+                    false => self.hear_branch(&link, said, state, turn),
+                }
+            }
+            (input, State::Talking(session)) if self.is_bridged() => {
+                self.watch_callee(input, session, turn)
+            }
+            (input, _) if self.is_bridged() => Some(input),
+            (Input::Far(kind @ (Kind::Program(_) | Kind::Moved(_))), _) => {
+                self.hear_node(Some(kind), turn)
+            }
+            (Input::Link(LinkInput::Lost), State::Talking(session)) => {
+                session.exchange.forget_far(turn.resources, turn.now);
+                self.hear_node(None, turn)
+            }
+            (Input::Far(Kind::Progress(mut progress)), _) => {
+                // This is for after the Dial. Until then the caller's own phone plays the ringing.
+                if let Some(media) = progress.media.take() {
+                    self.node.far = FarMedia::of(&media, None);
+                }
+                Some(Input::Far(Kind::Progress(progress)))
+            }
+            (input, _) => Some(input),
+        }
+    }
+
+    fn keep_orders(&mut self, word: Option<Word>, turn: &mut Turn<'_>) {
+        let orders = match word {
+            Some(Word::Program(orders)) if is_bounded(&orders) => orders,
+            _ => return turn.resources.counters.refuse(Refusal::BadPeerMessage),
+        };
+        let before = self.kept.orders.as_ref();
+        if before.is_none_or(|before| before.step != orders.step || before.verb != orders.verb) {
+            self.kept.step_began = turn.now;
+        }
+        if before.is_none_or(|before| before.taps != orders.taps) {
+            self.kept.taps_began.clear();
+            self.are_taps_due = true;
+        }
+        self.kept.orders = Some(orders);
+    }
+
+    fn set_taps(&mut self, turn: &mut Turn<'_>) {
+        let Some(orders) = self.kept.orders.as_ref().filter(|_| self.are_taps_due) else { return };
+        let (leg, now) = (turn.half.leg.id, turn.now);
+        let ages: Vec<u64> = self.kept.taps_began.iter().map(|began| age_ms(*began, now)).collect();
+        turn.resources.set_taps(leg, self.call_id(turn.half), &orders.taps, &ages, now);
+        let ages = turn.resources.taps.ages(leg, &orders.taps, now).into_iter();
+        self.kept.taps_began = ages.map(|age| now.before(Duration::from_millis(age))).collect();
+        self.are_taps_due = false;
+    }
+
+    fn follow_in_session(&mut self, session: &mut Session, turn: &mut Turn<'_>) {
+        // During a handover two POPs have the half, and must not take the nodes from each other.
+        if session.moving.as_ref().is_some_and(|moving| moving.asked || !moving.opened) {
+            return self.watch_ringing(turn);
+        }
+        self.set_taps(turn);
+        self.watch_ringing(turn);
+        if turn.custody.is_offered(Name::of(turn.half)) {
+            return self.wake_at(Some(turn.now + RETRY));
+        }
+        let Some(offer) = node::offer(turn.half) else { return };
+        // A half keeps its name while it moves, because other POPs wait to hear of it by that name.
+        if session.moving.is_none() {
+            self.watch_bridge(session, turn);
+            self.dial(&offer, turn);
+        } else {
+            self.wake_at(Some(turn.now + RETRY));
+        }
+        self.find_node(offer, turn);
+        self.join_node(session, turn);
+    }
+}
+
+fn is_bounded(orders: &CallProgram) -> bool {
+    orders.encoded_len() <= ORDERS_BYTES_MAX
+        && orders.verb.len() <= VERB_BYTES_MAX
+        && !orders.verb.contains(char::is_control)
+}
+
+fn age_ms(since: Instant, now: Instant) -> u64 {
+    now.as_millis().saturating_sub(since.as_millis())
+}
+
+impl Half {
+    /// Whether it has a program in place of another half.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.program.as_ref().is_some_and(|program| !program.is_bridged())
+    }
+
+    /// Whether callees ring for it. They would not follow it to another POP.
+    pub(crate) fn is_dialling(&self) -> bool {
+        self.program.as_ref().is_some_and(|program| program.ringing.is_some())
+    }
+
+    /// A bridged half belongs to two calls.
+    pub(crate) fn is_of_call(&self, call: CallId) -> bool {
+        self.call_id == call || self.record.details.parent == Some(call)
+    }
+
+    pub(crate) fn describe_program(&self) -> Option<ProgramSummary> {
+        let program = self.program.as_ref()?;
+        Some(ProgramSummary {
+            call_id: program.call_id(self),
+            app: program.kept.app.clone(),
+            verb: program
+                .kept
+                .orders
+                .as_ref()
+                .map(|orders| orders.verb.clone())
+                .unwrap_or_default(),
+            since: program.kept.step_began,
+            node: program.node_link(self).and_then(Link::peer).cloned(),
+        })
+    }
+
+    pub(super) fn program_deadline(&self) -> Option<Instant> {
+        self.program.as_ref()?.deadline
+    }
+
+    pub(super) fn own_placed_call(&mut self, program: Box<Program>, resources: &Resources) {
+        note_target(&mut self.record, &Target::Trunk(self.leg.trunk.clone()), resources);
+        self.own(program);
+    }
+
+    fn own(&mut self, program: Box<Program>) {
+        (self.record.peer, self.record.details.app) = (None, Some(program.kept.app.clone()));
+        self.program = Some(program);
+    }
+}
+
+impl Turn<'_> {
+    /// Makes this a setup for an app. If the app is gone, the node refuses it.
+    pub(super) fn begin_program(&mut self, app: &str, node: &PopId, setup: &mut CallSetup) {
+        if let Some(program) = Program::begin(app, node, setup, self.resources, self.now) {
+            setup.program = Some(program.to_setup(None));
+            self.half.own(program);
+        }
+    }
+
+    /// Ends all that the program has begun, and gives the cause as the record of its call names it.
+    pub(super) fn end_program(&mut self, cause: EndCause, status: u16) -> EndCause {
+        let Some(mut program) = self.half.program.take() else { return cause };
+        let was_bridged = program.is_bridged();
+        program.stop_ringing(EndCause::CallerCancelled, self);
+        program.unbridge(cause, status, self);
+        if let Some(link) = program.node.aside.take() {
+            self.resources.send(&link, Kind::Bye(CallBye::default()));
+            self.resources.close_link(link);
+        }
+        self.resources.set_taps(self.half.leg.id, self.half.call_id, &[], &[], self.now);
+        // The callee of a placed call is the caller of those that are dialled for it.
+        match (cause, was_bridged && self.half.side == Side::Egress) {
+            (EndCause::CallerHungUp, true) => EndCause::CalleeHungUp,
+            (EndCause::CalleeHungUp, true) => EndCause::CallerHungUp,
+            _ => cause,
+        }
+    }
+
+    /// The half goes on at another POP, for which its nodes wait.
+    pub(super) fn leave_program(&mut self) {
+        let Some(mut program) = self.half.program.take() else { return };
+        program.stop_ringing(EndCause::LinkLost, self);
+        if let Some(link) = program.node.aside.take() {
+            self.resources.close_link(link);
+        }
+        self.resources.leave_taps(self.half.leg.id);
+    }
+}

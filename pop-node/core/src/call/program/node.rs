@@ -1,0 +1,166 @@
+//! The application half as its owner sees it, and the search for another one.
+
+use proto::call::call_message::Kind;
+use proto::call::program_message::Kind as Word;
+use proto::call::{CallMoved, CallOutcome, CallSetup, Direction, Media, ProgramMessage};
+use proto::id::{PopId, StreamId};
+use proto::time::{Duration, Instant};
+
+use super::{Program, RETRY, age_ms};
+use crate::call::leg::FarMedia;
+use crate::call::session::Session;
+use crate::call::{Half, Input, Turn};
+use crate::codec::Codec;
+use crate::media::Lane;
+use crate::resources::{Link, Refusal};
+use crate::route::rank_nodes;
+
+/// A peer hears silence for so long before its call ends for want of a node.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+#[derive(Debug)]
+pub(super) struct Node {
+    /// This one ran the program last, and may still have a bot's socket.
+    pub(super) id: PopId,
+    /// The link and its media wait here while the peer does not hear the node.
+    pub(super) aside: Option<Link>,
+    pub(super) far: Option<FarMedia>,
+    pub(super) receive: StreamId,
+    answer_by: Option<Instant>,
+    /// These were asked in this round of the search.
+    tried: Vec<PopId>,
+    next_round: Instant,
+}
+
+impl Node {
+    pub(super) fn new(id: PopId) -> Self {
+        Self {
+            id,
+            aside: None,
+            far: None,
+            receive: StreamId(0),
+            answer_by: None,
+            tried: Vec::new(),
+            next_round: Instant::ZERO,
+        }
+    }
+}
+
+/// What an answered half offers to nodes and callees; `None` until its peer has agreed on media. A hold
+/// is left out, because they would not hear of its end before they are joined.
+pub(super) fn offer(half: &Half) -> Option<Media> {
+    let agreed = half.leg.media.agreed?;
+    let codec = if agreed.codec.is_relayed() { Codec::Pcmu } else { agreed.codec };
+    Some(Media { direction: Direction::Sendrecv.into(), ..half.media(agreed, codec) })
+}
+
+impl Program {
+    pub(super) fn node_link<'a>(&'a self, half: &'a Half) -> Option<&'a Link> {
+        self.node.aside.as_ref().or(half.link.as_ref().filter(|_| !self.is_bridged()))
+    }
+
+    /// Tells the node how an attempt stands. The next node finds that in its setup.
+    pub(super) fn report(&mut self, outcome: CallOutcome, turn: &mut Turn<'_>) {
+        self.kept.outcome = Some(outcome);
+        if let Some(link) = self.node_link(turn.half) {
+            let message = ProgramMessage { kind: Some(Word::Outcome(outcome)) };
+            turn.resources.send(link, Kind::Program(Box::new(message)));
+        }
+    }
+
+    pub(super) fn hear_node(&mut self, said: Option<Kind>, turn: &mut Turn<'_>) -> Option<Input> {
+        match said {
+            Some(Kind::Program(message)) => self.keep_orders(message.kind, turn),
+            Some(Kind::Answer(answer)) => {
+                let far = FarMedia::of(&answer.media?, None)?;
+                self.node.id = self.node.aside.as_ref()?.peer()?.clone();
+                (self.node.far, self.node.answer_by) = (Some(far), None);
+                self.node.tried.clear();
+            }
+            Some(Kind::Bye(bye)) => {
+                self.drop_node(turn);
+                self.hang_up_on_callee(turn);
+                return Some(Input::Far(Kind::Bye(bye)));
+            }
+            Some(Kind::Reject(_) | Kind::Moved(_)) | None => self.drop_node(turn),
+            Some(
+                Kind::Progress(_) | Kind::Loss(_) | Kind::UpdateAnswer(_) | Kind::UpdateReject(_),
+            ) => {}
+            Some(_) => turn.resources.counters.refuse(Refusal::BadPeerMessage),
+        }
+        None
+    }
+
+    fn drop_node(&mut self, turn: &mut Turn<'_>) {
+        let heard = turn.half.link.take_if(|_| !self.is_bridged());
+        if let Some(link) = self.node.aside.take().or(heard) {
+            // A node that was only out of sight must not wait for us with the program.
+            turn.resources.send(&link, Kind::Moved(CallMoved {}));
+            turn.resources.close_link(link);
+        }
+        (self.node.far, self.node.answer_by) = (None, None);
+    }
+
+    /// Asks one node after the other to go on with the program, unless one runs it.
+    pub(super) fn find_node(&mut self, offer: Media, turn: &mut Turn<'_>) {
+        if self.node.answer_by.is_some_and(|by| by <= turn.now) {
+            self.drop_node(turn);
+        }
+        if self.node_link(turn.half).is_some() {
+            return self.wake_at(self.node.answer_by);
+        }
+        if self.node.next_round <= turn.now {
+            let random = turn.resources.ids.random();
+            let mut nodes = rank_nodes(&turn.resources.view, &turn.resources.config.id, random);
+            nodes.retain(|id| !self.node.tried.contains(id) && !turn.resources.is_out_of_reach(id));
+            if let Some(node) = nodes.into_iter().min_by_key(|id| *id != self.node.id) {
+                return self.ask_node(node, offer, turn);
+            }
+            self.node.tried.clear();
+            self.node.next_round = turn.now + RETRY;
+        }
+        self.wake_at(Some(self.node.next_round));
+    }
+
+    fn ask_node(&mut self, node: PopId, offer: Media, turn: &mut Turn<'_>) {
+        let record = self.kept.parent.as_ref().map_or(&turn.half.record, |parent| &parent.record);
+        // Whatever an earlier node still sends is not heard.
+        self.node.receive = turn.resources.ids.new_stream_id();
+        let caller = &self.kept.caller;
+        let setup = CallSetup {
+            call_id: self.call_id(turn.half).0.to_vec(),
+            epoch: turn.resources.config.epoch.0,
+            from: if caller.withheld { String::new() } else { caller.number.clone() },
+            to: record.to.as_str().to_owned(),
+            media: Some(Media { stream: self.node.receive.0, ..offer }),
+            lane: Lane::of(turn.half.leg.id).0.into(),
+            program: Some(self.to_setup(record.answered.map(|at| age_ms(at, turn.now)))),
+            ..CallSetup::default()
+        };
+        self.node.tried.push(node.clone());
+        let link = turn.resources.open_stream(turn.half.key, node);
+        turn.resources.send(&link, Kind::Setup(Box::new(setup)));
+        self.node.aside = Some(link);
+        self.node.answer_by = Some(turn.now + turn.resources.config.timing.first_response);
+        self.wake_at(self.node.answer_by);
+    }
+
+    /// Lets a peer that hears nobody hear the node, as soon as there is one.
+    pub(super) fn join_node(&mut self, session: &mut Session, turn: &mut Turn<'_>) {
+        if self.is_bridged() {
+            return;
+        }
+        if turn.half.link.is_none() {
+            let Some(far) = self.node.far.take() else {
+                session.orphaned.get_or_insert(turn.now + PATIENCE);
+                return;
+            };
+            (turn.half.link, turn.half.receive) = (self.node.aside.take(), self.node.receive);
+            session.orphaned = None;
+            session.exchange.forget_far(turn.resources, turn.now);
+            turn.half.leg.media.note_far(&far.to_proto());
+            turn.connect(far);
+        }
+        session.lift_hold(turn);
+    }
+}

@@ -1,0 +1,67 @@
+//! Routes that lead to a program, and the choice of the node that runs it.
+
+use std::fmt;
+
+use proto::control::{RouteCandidate, Trunk};
+use proto::id::{PopId, TrunkId};
+use proto::identity::certified_name;
+
+use crate::random::splitmix;
+use crate::view::View;
+
+/// A new call tries so many nodes of one app, which leaves room for the ways after it.
+pub(super) const NODES_MAX: usize = 4;
+
+/// Where a route leads.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Target {
+    Trunk(TrunkId),
+    App(String),
+}
+
+impl Target {
+    pub(super) fn of(way: &RouteCandidate) -> Option<Self> {
+        match way.app_id.is_empty() {
+            true => TrunkId::new(&way.trunk_id).ok().map(Self::Trunk),
+            false => Some(Self::App(way.app_id.clone())),
+        }
+    }
+
+    pub fn trunk(&self) -> Option<&TrunkId> {
+        match self {
+            Self::Trunk(trunk) => Some(trunk),
+            Self::App(_) => None,
+        }
+    }
+
+    /// This is empty for an app.
+    pub fn trunk_name(&self) -> &str {
+        self.trunk().map_or("", TrunkId::as_str)
+    }
+
+    pub(crate) fn find_trunk<'a>(&self, view: &'a View) -> Option<&'a Trunk> {
+        view.trunk(self.trunk()?)
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Trunk(trunk) => write!(f, "{trunk}"),
+            Self::App(app) => write!(f, "app/{app}"),
+        }
+    }
+}
+
+/// All application nodes for a caller at `pop`, best first. Another host of the region comes before the
+/// POP's own, so that a bot keeps its socket when that host is lost. Equal nodes share the calls.
+pub(crate) fn rank_nodes(view: &View, pop: &PopId, random: u64) -> Vec<PopId> {
+    let region = view.pop(pop).map(|pop| &pop.region);
+    let mut nodes: Vec<_> = view.app_nodes().collect();
+    nodes.sort_by_key(|(id, node)| {
+        let is_beside = certified_name(id.as_str()) == pop.as_str();
+        let lot = id.as_str().bytes().fold(random, |hash, byte| splitmix(hash ^ u64::from(byte)));
+        (node.expired || node.fenced, node.cordoned, Some(&node.region) != region, is_beside, lot)
+    });
+    nodes.into_iter().map(|(id, _)| id.clone()).collect()
+}

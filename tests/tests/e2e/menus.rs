@@ -1,0 +1,127 @@
+//! A menu that the mesh keeps, as its callers hear it.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use chaos::endpoint::prompts::{CODEC, Prompts};
+use chaos::endpoint::{Agent, Config, Dial};
+use chaos::lab::web::WebServer;
+use chaos::lab::{Apps, Mesh, SIP_PORT, Topology, bin_dir};
+
+use crate::run;
+
+const PATIENCE: Duration = Duration::from_secs(40);
+const NUMBER: &str = "+493023125099";
+
+/// No route leads to the number of `sales`, so its callers get the voicemail.
+const MENU: &str = "languages = ['en', 'de']
+[steps]
+start = { play.en = 'WEB/0.wav', play.de = 'WEB/1.wav', keys.2 = 'sales', seconds = 60 }
+sales = { language = 'de', dial = ['+493023125000'], next = 'message' }
+message = { play.en = 'WEB/2.wav', play.de = 'WEB/3.wav', voicemail = 'WEB/mail', seconds = 3 }";
+const LATER: &str = "languages = ['en']\nsteps.start.play.en = 'WEB/4.wav'";
+
+async fn until(what: &str, is_true: impl Fn() -> bool) -> Result<()> {
+    let began = Instant::now();
+    while !is_true() {
+        ensure!(began.elapsed() < PATIENCE, "waited in vain for {what}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    Ok(())
+}
+
+/// Runs a command, and waits until all nodes know what it changed.
+async fn operate(mesh: &Mesh, line: &str) -> Result<()> {
+    mesh.meshctl(&line.split(' ').collect::<Vec<_>>()).await?;
+    mesh.in_view(mesh.client().pops().await?.header.unwrap_or_default().revision, PATIENCE).await
+}
+
+async fn store(mesh: &Mesh, menu: &str, web: &WebServer) -> Result<()> {
+    let file = mesh.dir().join("menu.toml");
+    std::fs::write(&file, menu.replace("WEB", &web.url))?;
+    operate(mesh, &format!("menus put desk {} --tenant acme", file.display())).await
+}
+
+/// The one call is in the menu's first step.
+async fn look_as_operator(mesh: &Mesh) -> Result<()> {
+    let listed = mesh.meshctl(&["call", "list"]).await?;
+    let id = listed.split(|c: char| !c.is_ascii_hexdigit()).find(|word| word.len() == 32);
+    for (line, wanted) in [
+        (format!("call show CA{}", id.unwrap_or_default()), "Gather"),
+        (format!("routes explain {NUMBER} --pop fra1"), "app/desk at fra1--apps"),
+        ("drill preview pop-loss fra1".into(), "No node would be left"),
+    ] {
+        let said = mesh.meshctl(&line.split(' ').collect::<Vec<_>>()).await?;
+        ensure!(said.contains(wanted), "{line}: {said}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_caller_keeps_his_version_of_the_menu_on_a_new_node_and_leaves_a_message() {
+    run(async {
+        let mut mesh = Mesh::start(&Topology {
+            control: vec!["eu".into()],
+            pops: vec![("fra1".into(), "eu".into())],
+            apps: Apps { children: vec!["fra1".into()], ..Apps::default() },
+            wan: None,
+            ..Topology::three_regions(&bin_dir()?)
+        })
+        .await?;
+        let (site, prompts) = (mesh.site("fra1")?.clone(), Prompts::cut(8)?);
+        let served = prompts.clone();
+        let web = WebServer::start(
+            site.carrier,
+            Box::new(move |request| served.file(&request.path).unwrap_or_default()),
+        )
+        .await?;
+        store(&mesh, MENU, &web).await?;
+        mesh.client().import("de", &[NUMBER.into()]).await?;
+        operate(&mesh, "tenants put acme --destinations +4930").await?;
+        operate(&mesh, &format!("trunks put telco --pop fra1 --source {}", site.carrier)).await?;
+        operate(&mesh, &format!("numbers allocate {NUMBER} --tenant acme --to app/desk")).await?;
+
+        let agent = Agent::start(Config {
+            diary: true,
+            ..Config::new(SocketAddr::new(site.carrier, SIP_PORT))
+        })?;
+        let (from, to, codecs) = ("+493023125911".into(), NUMBER.into(), vec![CODEC]);
+        let dial = Dial {
+            proxy: site.sip,
+            from,
+            to,
+            codecs,
+            talk: None,
+            digits: String::new(),
+            srtp: false,
+        };
+        let first = agent.dial(dial.clone());
+        let received = || agent.live().iter().map(|call| call.received).sum::<u64>();
+        until("the greeting", || agent.live().iter().any(|call| call.last_voice.is_some())).await?;
+        look_as_operator(&mesh).await?;
+        store(&mesh, LATER, &web).await?;
+        mesh.kill_app("fra1--apps").await?;
+        // The count lags, so only packets for 1.5 s more are surely those of another node.
+        let before = received();
+        until("the new node", || received() > before + 75).await?;
+        agent.press(first, "2");
+        agent.dial(dial);
+        until("the end of both calls", || agent.open() == 0).await?;
+
+        let mut reports = agent.reports()?;
+        reports.sort_by_key(|report| report.number);
+        let heard: Vec<_> = reports
+            .iter()
+            .flat_map(|report| &report.diary)
+            .map(|diary| prompts.heard(diary))
+            .collect();
+        assert_eq!(heard, [vec![0, 3], vec![4]]);
+        let is_message =
+            |body: &[u8]| body.len() > 8_000 && body.windows(4).any(|mark| mark == b"WAVE");
+        until("the message", || {
+            web.posts().iter().any(|post| post.path == "/mail" && is_message(&post.body))
+        })
+        .await
+    });
+}
