@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Subcommand;
 use control_core::state::audit::Verifier;
-use control_plane::audit::{self, Row, hex};
+use control_plane::audit::{self, Row, head, hex};
+use control_plane::signature::Trust;
 use proto::control::audit_client::AuditClient;
 use proto::control::{AuditRow, ListAuditRequest, ListAuditResponse, ReadOptions};
 use serde_json::json;
@@ -44,6 +45,9 @@ pub(crate) enum Audit {
         /// What the last row must be: "SEQUENCE:HASH", as an earlier verify printed it
         #[arg(long, value_name = "SEQUENCE:HASH")]
         expect_last: Option<String>,
+        /// Also demand that a control node of the authority in --ca signed this directory's head
+        #[arg(long, requires = "file")]
+        signed: bool,
     },
 }
 
@@ -56,34 +60,52 @@ pub(crate) async fn run(command: Audit, mesh: &Mesh, printer: &Printer) -> Resul
             follow(0, mesh, |row| write(&mut out, row)).await.map(drop)
         }
         Audit::Export { file } => export(&file, mesh, printer).await,
-        Audit::Verify { file: Some(file), expect_last } => {
-            verify_file(&file, expect_last.as_deref(), printer)
-        }
-        Audit::Verify { file: None, expect_last } => {
+        // A file is verified before a connection is needed.
+        Audit::Verify { expect_last, .. } => {
             let mut verifier = Verifier::default();
             let head = follow(0, mesh, |row| Ok(verifier.row(row)?)).await?;
             ensure!(
                 verifier.last().is_none_or(|last| last == (head.0, head.1.as_slice())),
                 "the last row is not the head of the chain: ask again"
             );
-            verdict(&verifier, expect_last.as_deref(), printer)
+            verdict(&verifier, None, expect_last.as_deref(), printer)
         }
     }
 }
 
 /// Of a file or directory, without the mesh.
 pub(crate) fn verify_file(path: &Path, expected: Option<&str>, printer: &Printer) -> Result<()> {
-    verdict(&audit::verify(path)?, expected, printer)
+    verdict(&audit::verify(path)?, None, expected, printer)
 }
 
-fn verdict(verifier: &Verifier, expected: Option<&str>, printer: &Printer) -> Result<()> {
+/// Of a node's export and its signed head.
+pub(crate) fn verify_signed(
+    dir: &Path,
+    ca: &Path,
+    expected: Option<&str>,
+    printer: &Printer,
+) -> Result<()> {
+    let signed = head::verify(dir, &Trust::read(ca)?)?;
+    verdict(&signed.chain, Some(&signed), expected, printer)
+}
+
+fn verdict(
+    verifier: &Verifier,
+    signed: Option<&head::Signed>,
+    expected: Option<&str>,
+    printer: &Printer,
+) -> Result<()> {
     let (sequence, hash) = verifier.last().map_or((0, String::new()), |(n, h)| (n, hex(h)));
     let last = format!("{sequence}:{hash}");
     if let Some(expected) = expected {
         ensure!(last == expected, "the last row is {last}, not {expected}: rows are missing");
     }
-    let document = json!({ "valid": true, "last": last });
-    printer.done(&document, &format!("the chain holds; last row {last}"))
+    let mut sentence = format!("the chain holds; last row {last}");
+    let signed = signed.map(|head::Signed { by, rows, .. }| {
+        sentence += &format!("\n{by} signed rows {} to {}", rows.start(), rows.end());
+        json!({ "by": by, "from": rows.start(), "to": rows.end() })
+    });
+    printer.done(&json!({ "valid": true, "last": last, "signed": signed }), &sentence)
 }
 
 async fn page(
@@ -134,7 +156,7 @@ async fn list(limit: u64, read: Read, mesh: &Mesh, printer: &Printer) -> Result<
         row: |row: &AuditRow| cells(&Row::from(row.clone())),
         document: |row: &AuditRow| Row::from(row.clone()),
     };
-    printer.paged((Pages { limit: 0, all: true }, PAGE), layout, fetch).await
+    printer.paged(Pages { limit: 0, all: true }, PAGE, layout, fetch).await
 }
 
 fn cells(row: &Row) -> Vec<String> {

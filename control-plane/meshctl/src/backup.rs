@@ -14,13 +14,19 @@ use proto::control::{BackupHead, BackupPart, BackupRequest};
 use tonic::{Status, Streaming};
 
 use crate::connect::{Mesh, Unreached, worth_another_node};
-use crate::data::Making;
+use crate::data::{Making, sealing};
 use crate::refusal::{Refusal, describe};
 use crate::table::Printer;
 
 /// Into the new directory `to`.
-pub(crate) async fn run(to: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let making = Making::begin(to).await?;
+pub(crate) async fn run(
+    to: &str,
+    seal_with: Option<&Path>,
+    mesh: &Mesh,
+    printer: &Printer,
+) -> Result<()> {
+    let sealing = seal_with.map(|key| sealing(key, mesh.files().clone())).transpose()?;
+    let making = Making::begin(to, sealing).await?;
     let to = making.dir.clone();
     let mut failures = Vec::new();
     for (address, channel) in mesh.nodes() {
@@ -37,7 +43,7 @@ pub(crate) async fn run(to: &str, mesh: &Mesh, printer: &Printer) -> Result<()> 
         }
         match taken {
             Ok(head) => {
-                let manifest = rescue::seal(&beside, &to)?;
+                let manifest = rescue::finish(&beside, &to)?;
                 let same = (manifest.revision, manifest.applied) == (head.revision, head.index);
                 ensure!(same, "{} is not the backup that node {} sent", to.display(), head.node_id);
                 let said = making.end(&manifest).await?;
@@ -53,7 +59,6 @@ pub(crate) async fn run(to: &str, mesh: &Mesh, printer: &Printer) -> Result<()> 
     Err(Unreached::new(failures.join(", ")).into())
 }
 
-/// Who failed.
 enum Failed {
     Here(anyhow::Error),
     Node(Status),

@@ -21,7 +21,7 @@ use crate::refusal::{Refusal, describe, reason};
 const ATTEMPT: Duration = Duration::from_secs(7);
 /// A list of trunks or routes comes in one message.
 pub(crate) const LIST_BYTES_MAX: usize = 256 << 20;
-/// Between rounds.
+/// This much time passes between rounds.
 const PAUSE: Duration = Duration::from_millis(200);
 /// A POP that no node in reach hears for so long is not asked: it may be lost.
 const UNHEARD: Duration = Duration::from_secs(1);
@@ -38,7 +38,6 @@ impl Unreached {
     }
 }
 
-/// The control nodes.
 pub(crate) struct Mesh {
     nodes: Vec<(String, Channel)>,
     files: TlsFiles,
@@ -59,15 +58,7 @@ impl Mesh {
     /// Reads what is needed; connects when first used.
     pub(crate) fn open(given: &Connection) -> Result<Self> {
         let file = file(given)?;
-        let path = |flag: &Option<PathBuf>, name: &str, file: Option<PathBuf>, what: &str| {
-            let found = flag.clone().or_else(|| variable(name).map(PathBuf::from)).or(file);
-            found.with_context(|| format!("{what} is not given: use --{what}, {name} or --config"))
-        };
-        let files = TlsFiles {
-            ca: path(&given.ca, "VOXMESH_CA", file.ca, "ca")?,
-            cert: path(&given.cert, "VOXMESH_CERT", file.cert, "cert")?,
-            key: path(&given.key, "VOXMESH_KEY", file.key, "key")?,
-        };
+        let files = tls_files(given)?;
         let endpoints = chosen(given, file.endpoints)?;
         let credentials = Credentials::load(&files)?;
         credentials.check(SystemTime::now())?;
@@ -212,6 +203,27 @@ fn file(given: &Connection) -> Result<File> {
     let config = given.config.clone().or_else(|| variable("VOXMESH_CONFIG").map(Into::into));
     let config = config.or_else(|| default_config().filter(|path| path.exists()));
     config.map_or_else(|| Ok(File::default()), |path| read(&path))
+}
+
+/// The caller's certificate files, also for commands that ask no node.
+pub(crate) fn tls_files(given: &Connection) -> Result<TlsFiles> {
+    let file = file(given)?;
+    Ok(TlsFiles {
+        ca: path("ca", given.ca.clone(), file.ca)?,
+        cert: path("cert", given.cert.clone(), file.cert)?,
+        key: path("key", given.key.clone(), file.key)?,
+    })
+}
+
+/// The file of the mesh's authorities.
+pub(crate) fn ca_file(given: &Connection) -> Result<PathBuf> {
+    path("ca", given.ca.clone(), file(given)?.ca)
+}
+
+fn path(what: &str, flag: Option<PathBuf>, file: Option<PathBuf>) -> Result<PathBuf> {
+    let name = format!("VOXMESH_{}", what.to_uppercase());
+    let found = flag.or_else(|| variable(&name).map(PathBuf::from)).or(file);
+    found.with_context(|| format!("{what} is not given: use --{what}, {name} or --config"))
 }
 
 fn variable(name: &str) -> Option<String> {

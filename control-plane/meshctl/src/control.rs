@@ -16,7 +16,7 @@ use serde_json::json;
 use crate::backup;
 use crate::cli::{Read, Write};
 use crate::connect::{Mesh, options};
-use crate::data::{self, Data};
+use crate::data::Data;
 use crate::table::Printer;
 
 /// Between two looks at a learner that catches up.
@@ -111,10 +111,11 @@ pub(crate) async fn run(command: Control, mesh: &Mesh, printer: &Printer) -> Res
     match command {
         Control::Status => return crate::status::run(mesh, printer).await,
         Control::Members(command) => members(command, mesh, printer).await?,
-        Control::Data(Data::Backup { to, data_dir: None }) => {
-            backup::run(&to, mesh, printer).await?
+        Control::Data(Data::Backup { to, data_dir: None, seal_with }) => {
+            backup::run(&to, seal_with.as_deref(), mesh, printer).await?
         }
-        Control::Data(command) => data::run(&command, printer)?,
+        // Done before a connection is needed.
+        Control::Data(_) => {}
         Control::TransferLeader { id } => {
             let leader = transfer(id.unwrap_or(0), mesh).await?;
             let said = format!("node {leader} leads");
@@ -146,7 +147,7 @@ async fn members(command: Members, mesh: &Mesh, printer: &Printer) -> Result<()>
     let (said, kinds, write) = match command {
         Members::List(read) => return list(read, mesh, printer).await,
         Members::Replace { old, new, wait, write } => {
-            return replace((old, new), Duration::from_secs(wait), &write, mesh, printer).await;
+            return replace(old, new, Duration::from_secs(wait), &write, mesh, printer).await;
         }
         Members::Add(new) => {
             (format!("node {} learns", new.id), AddLearner(member(&new)), new.write)
@@ -173,7 +174,8 @@ fn member(new: &New) -> ClusterMember {
 
 /// The new one votes before the old one is gone.
 async fn replace(
-    (old, new): (u64, u64),
+    old: u64,
+    new: u64,
     wait: Duration,
     write: &Write,
     mesh: &Mesh,

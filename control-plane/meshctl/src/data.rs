@@ -7,12 +7,16 @@ use anyhow::{Result, anyhow};
 use clap::{Args, Subcommand};
 use control_plane::archive::store::Store;
 use control_plane::archive::{Target, fetch};
-use control_plane::config::Config;
-use control_plane::rescue;
+use control_plane::config::{Config, TlsFiles};
+use control_plane::rescue::{self, Opening, Sealing};
+use control_plane::signature::Trust;
 use control_plane::wal::Owner;
+use enroll::seal::{PrivateKey, PublicKey};
 use proto::id::NodeId;
 use serde_json::json;
 
+use crate::cli::Connection;
+use crate::connect;
 use crate::table::Printer;
 
 /// Where the shipped unit has the configuration of a node.
@@ -34,6 +38,14 @@ pub(crate) enum Data {
         /// A node's data_dir on this machine, instead of asking a node; the node may run
         #[arg(long, value_name = "DIR")]
         data_dir: Option<PathBuf>,
+        /// Encrypt it with this public key (see backup-key), and sign it with your certificate
+        #[arg(long, value_name = "FILE")]
+        seal_with: Option<PathBuf>,
+    },
+    /// Make the keys of sealed backups: FILE.pub seals them, and only FILE opens them
+    BackupKey {
+        /// A new file
+        file: PathBuf,
     },
     /// Make a data directory from a backup: a new cluster. Do it for each voter, then start them
     Restore(Restore),
@@ -65,6 +77,12 @@ pub(crate) struct Restore {
     /// All voters [default: those of the backup]
     #[arg(long, value_delimiter = ',', value_name = "ID,…")]
     voters: Vec<u64>,
+    /// The private key of a sealed backup; whatever is not sealed and signed is then refused
+    #[arg(long, value_name = "FILE")]
+    open_with: Option<PathBuf>,
+    /// Who took the sealed backup, such as operator/anna [default: any control node]
+    #[arg(long, value_name = "PRINCIPAL", requires = "open_with")]
+    signed_by: Option<String>,
 }
 
 #[derive(Args)]
@@ -95,45 +113,65 @@ fn target(flag: &str, text: &str) -> Result<Target> {
     }
 }
 
-/// A backup that is being made: where it goes, or here until all of it can go to a bucket.
+/// A backup that is being made: where it goes, or here until it can be sealed or go to a bucket.
 pub(crate) struct Making {
     pub(crate) dir: PathBuf,
     to: Target,
     store: Option<Store>,
+    sealing: Option<Sealing>,
+    /// Removed at the end.
+    scratch: Option<PathBuf>,
 }
 
 impl Making {
-    pub(crate) async fn begin(to: &str) -> Result<Self> {
+    pub(crate) async fn begin(to: &str, sealing: Option<Sealing>) -> Result<Self> {
         let to = target("--to", to)?;
-        let (dir, store) = match &to {
-            Target::Directory(dir) => (dir.clone(), None),
+        let store = match &to {
+            Target::Directory(dir) if sealing.is_none() => {
+                return Ok(Self { dir: dir.clone(), to, store: None, sealing, scratch: None });
+            }
+            Target::Directory(_) => None,
             Target::Bucket { bucket, prefix } => {
                 let store = Store::open(bucket, prefix)?;
                 fetch::check_free(&store).await?;
-                let name = format!("voxmesh-backup-{}", std::process::id());
-                (std::env::temp_dir().join(name), Some(store))
+                Some(store)
             }
         };
-        Ok(Self { dir, to, store })
+        let name = format!("voxmesh-backup-{}", std::process::id());
+        let scratch = rescue::begin(&std::env::temp_dir().join(name))?;
+        Ok(Self { dir: scratch.join("plain"), to, store, sealing, scratch: Some(scratch) })
     }
 
     /// It is whole: what was saved.
     pub(crate) async fn end(self, manifest: &rescue::Manifest) -> Result<String> {
+        let (mut ready, mut how) = (self.dir.clone(), "not sealed (see --seal-with)".to_owned());
+        if let Some(sealing) = &self.sealing {
+            ready = match &self.to {
+                Target::Directory(dir) => dir.clone(),
+                Target::Bucket { .. } => self.dir.with_file_name("sealed"),
+            };
+            sealing.backup(&self.dir, manifest, &ready)?;
+            how = format!("sealed with the key {}", sealing.key.id());
+        }
         if let Some(store) = &self.store {
-            fetch::put_backup(store, &self.dir).await?;
+            fetch::put_backup(store, &ready).await?;
         }
         let rescue::Manifest { rows, revision, hash, .. } = manifest;
-        Ok(format!("{}: {rows} rows at revision {revision}, hash {hash}", self.to))
+        Ok(format!("{}: {rows} rows at revision {revision}, hash {hash}, {how}", self.to))
     }
 }
 
 impl Drop for Making {
     fn drop(&mut self) {
-        if self.store.is_some() {
-            // Not there when nothing came.
-            let _ = std::fs::remove_dir_all(&self.dir);
+        if let Some(scratch) = &self.scratch {
+            // Only its owner can read what stays.
+            let _ = std::fs::remove_dir_all(scratch);
         }
     }
+}
+
+pub(crate) fn sealing(key: &Path, signer: TlsFiles) -> Result<Sealing> {
+    Ok(Sealing { key: PublicKey::read(key)?, signer })
 }
 
 fn wait<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
@@ -162,7 +200,7 @@ fn fetched(
     }
 }
 
-pub(crate) fn run(command: &Data, printer: &Printer) -> Result<()> {
+pub(crate) fn run(command: &Data, given: &Connection, printer: &Printer) -> Result<()> {
     match command {
         Data::Verify { data_dir } => {
             let report = rescue::verify(data_dir)?;
@@ -180,23 +218,35 @@ pub(crate) fn run(command: &Data, printer: &Printer) -> Result<()> {
             );
             printer.done(&report, &sentence)
         }
-        Data::Backup { data_dir, to } => {
+        Data::BackupKey { file } => {
+            let id = PrivateKey::create(file)?.public().id().to_string();
+            let public = PrivateKey::public_path(file);
+            let sentence = format!(
+                "key {id}: give {} to [backup] seal_with and --seal-with. Keep {} away from the \
+                 nodes, in two places: without it no backup opens",
+                public.display(),
+                file.display()
+            );
+            printer.done(&json!({ "id": id, "private": file, "public": public }), &sentence)
+        }
+        Data::Backup { data_dir, to, seal_with } => {
+            let sealing = seal_with.as_ref().map(|key| sealing(key, connect::tls_files(given)?));
             let Some(data_dir) = data_dir else { anyhow::bail!("--data-dir is not given") };
             let (manifest, said) = wait(async {
-                let making = Making::begin(to).await?;
+                let making = Making::begin(to, sealing.transpose()?).await?;
                 let manifest = rescue::backup(data_dir, &making.dir)?;
                 let said = making.end(&manifest).await?;
                 Ok((manifest, said))
             })?;
             printer.done(&manifest, &said)
         }
-        Data::Restore(restore) => run_restore(restore, printer),
+        Data::Restore(restore) => run_restore(restore, given, printer),
         Data::Recover(recover) => run_recover(recover, printer),
     }
 }
 
-fn run_restore(restore: &Restore, printer: &Printer) -> Result<()> {
-    let Restore { from, to_revision, node_config, data_dir, mesh, node, voters } = restore;
+fn run_restore(restore: &Restore, given: &Connection, printer: &Printer) -> Result<()> {
+    let Restore { from, to_revision, node_config, data_dir, mesh, node, voters, .. } = restore;
     let file = node_config.as_deref().unwrap_or(Path::new(INSTALLED));
     let (dir, owner, config) = if let (Some(dir), Some(mesh), Some(node)) = (data_dir, mesh, node) {
         // The installed file counts if it is that of this directory.
@@ -208,8 +258,21 @@ fn run_restore(restore: &Restore, printer: &Printer) -> Result<()> {
         (config.node.data_dir.clone(), owner, Some(config))
     };
     let wanted = rescue::Voters { ids: voters, config: config.as_ref().map(|read| (file, read)) };
+    let opening = restore.open_with.as_ref().map(|key| {
+        let ca = match &config {
+            Some(config) if given.ca.is_none() => config.tls.ca.clone(),
+            _ => connect::ca_file(given)?,
+        };
+        anyhow::Ok(Opening {
+            key: PrivateKey::read(key)?,
+            trust: Trust::read(&ca)?,
+            signed_by: restore.signed_by.clone(),
+            scratch: dir.with_extension("opened"),
+        })
+    });
+    let opening = opening.transpose()?;
     let (from, fetched) = fetched(from, *to_revision, &dir)?;
-    let restored = rescue::restore(&from, &dir, &owner, wanted, *to_revision);
+    let restored = rescue::restore(&from, &dir, &owner, wanted, *to_revision, opening.as_ref());
     if let Some(fetched) = fetched {
         std::fs::remove_dir_all(&fetched)?;
     }

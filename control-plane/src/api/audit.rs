@@ -2,7 +2,7 @@
 
 use control_core::replica::Replica;
 use proto::control::audit_server::Audit;
-use proto::control::{ListAuditRequest, ListAuditResponse};
+use proto::control::{EraseRequest, EraseResponse, ListAuditRequest, ListAuditResponse};
 use tonic::Request;
 
 use super::read::Reads as _;
@@ -15,6 +15,10 @@ const PAGE_MAX: usize = 5_000;
 
 #[tonic::async_trait]
 impl Audit for Api {
+    async fn erase(&self, request: Request<EraseRequest>) -> Answer<EraseResponse> {
+        answer("Audit.Erase", self.erase_at_pop(request)).await
+    }
+
     async fn list(&self, request: Request<ListAuditRequest>) -> Answer<ListAuditResponse> {
         answer("Audit.List", async {
             let (_, request) = authorise(request)?;

@@ -12,7 +12,7 @@ use proto::control::{
     PopQuestion, RegisterPopRequest, RegisterPopResponse, SteerPopRequest, SteerPopResponse,
 };
 use proto::id::TrunkId;
-use proto::identity::Kind;
+use proto::identity::{Kind, certified_name};
 use proto::raft::{SteerPop, command, outcome};
 use tokio::sync::mpsc;
 use tokio_stream::Stream;
@@ -65,7 +65,12 @@ impl Pops for Api {
                 return Err(Failure::denied(&caller));
             }
             let (answers, receiver) = mpsc::channel(4);
-            let stream = HeartStream { api: self.clone(), pop_id: caller.name.clone(), answers };
+            let stream = HeartStream {
+                api: self.clone(),
+                pop_id: caller.name.clone(),
+                is_child: false,
+                answers,
+            };
             tokio::spawn(stream.run(request.into_inner()));
             let stream: Beats = Box::pin(ReceiverStream::new(receiver));
             Ok(stream)
@@ -77,26 +82,31 @@ impl Pops for Api {
         answer("Pops.List", async {
             let (_, request) = authorise(request)?;
             let pops = |replica: &control_core::replica::Replica| {
-                (replica.state().pops().collect::<Vec<Pop>>(), replica.feature_level())
+                (
+                    replica.state().pops_and_app_nodes().collect::<Vec<Pop>>(),
+                    replica.feature_level(),
+                )
             };
             let ((pops, level), header) = self.0.cluster.read(request.freshness()?, pops).await?;
             let now = Instant::now();
-            let pops = pops.into_iter().map(|pop| self.entry(pop, level, now)).collect();
-            Ok(ListPopsResponse { header: Some(header), pops })
+            let entries = pops.into_iter().map(|pop| self.entry(pop, level, now));
+            let (app_nodes, pops) =
+                entries.partition(|entry| entry.pop.as_ref().is_some_and(|pop| pop.runs_apps));
+            Ok(ListPopsResponse { header: Some(header), pops, app_nodes })
         })
         .await
     }
 
     async fn cordon(&self, request: Request<SteerPopRequest>) -> Answer<SteerPopResponse> {
-        answer("Pops.Cordon", self.steer(request, (true, false))).await
+        answer("Pops.Cordon", self.steer(request, true, false)).await
     }
 
     async fn drain(&self, request: Request<SteerPopRequest>) -> Answer<SteerPopResponse> {
-        answer("Pops.Drain", self.steer(request, (true, true))).await
+        answer("Pops.Drain", self.steer(request, true, true)).await
     }
 
     async fn uncordon(&self, request: Request<SteerPopRequest>) -> Answer<SteerPopResponse> {
-        answer("Pops.Uncordon", self.steer(request, (false, false))).await
+        answer("Pops.Uncordon", self.steer(request, false, false)).await
     }
 
     async fn ask(&self, request: Request<AskPopRequest>) -> Answer<AskPopResponse> {
@@ -110,6 +120,9 @@ impl Pops for Api {
                 return Err(Failure::invalid(
                     "question.abort_takeover ends calls, so it is no question: call Pops.AbortTakeover",
                 ));
+            }
+            if matches!(about, About::Erasure(_)) {
+                return Err(Failure::invalid("question.erasure changes records: call Audit.Erase"));
             }
             if matches!(about, About::Route(_)) {
                 return Err(Failure::invalid(
@@ -151,7 +164,8 @@ impl Api {
     async fn steer(
         &self,
         request: Request<SteerPopRequest>,
-        (cordoned, draining): (bool, bool),
+        cordoned: bool,
+        draining: bool,
     ) -> Result<SteerPopResponse, Failure> {
         let (caller, SteerPopRequest { options, pop_id }) = authorise(request)?;
         let kind = command::Kind::SteerPop(SteerPop { pop_id, cordoned, draining });
@@ -230,14 +244,16 @@ enum StreamEnd {
 struct HeartStream {
     api: Api,
     pop_id: String,
+    /// They come from the application node that shows this POP's certificate.
+    is_child: bool,
     answers: mpsc::Sender<Result<HeartbeatResponse, Status>>,
 }
 
 impl HeartStream {
-    async fn run(self, beats: Streaming<HeartbeatRequest>) {
+    async fn run(mut self, beats: Streaming<HeartbeatRequest>) {
         // Only the process of the newest epoch is asked: its first beat says that it is.
         let (mut asked, mut begun) = (None, None);
-        let end = self.beats(beats, (&mut asked, &mut begun)).await;
+        let end = self.beats(beats, &mut asked, &mut begun).await;
         if let (Some(stream), StreamEnd::Broke) = (&begun, end) {
             self.api.0.liveness.broke(stream, Instant::now());
         }
@@ -247,12 +263,10 @@ impl HeartStream {
     }
 
     async fn beats(
-        &self,
+        &mut self,
         mut beats: Streaming<HeartbeatRequest>,
-        (asked, begun): (
-            &mut Option<(u64, mpsc::Receiver<PopQuestion>)>,
-            &mut Option<HeartStreamId>,
-        ),
+        asked: &mut Option<(u64, mpsc::Receiver<PopQuestion>)>,
+        begun: &mut Option<HeartStreamId>,
     ) -> StreamEnd {
         let mut stop = self.api.0.stop.clone();
         let mut revision = 0;
@@ -279,6 +293,12 @@ impl HeartStream {
                 Ok(None) => return StreamEnd::Goodbye,
                 Err(_) => return StreamEnd::Broke,
             };
+            if begun.is_none()
+                && beat.pop_id != self.pop_id
+                && certified_name(&beat.pop_id) == self.pop_id
+            {
+                (self.pop_id, self.is_child) = (beat.pop_id.clone(), true);
+            }
             let answers = std::mem::take(&mut beat.answers);
             let answer = self.heard(&beat).await;
             if let Ok(answer) = &answer {
@@ -311,6 +331,9 @@ impl HeartStream {
             (state.pop(&pop_id), state.revision())
         };
         let (named, revision) = cluster.driver().query(look).await?;
+        if self.is_child && named.as_ref().is_some_and(|pop| !pop.runs_apps) {
+            return Err(Failure::forbidden(format!("\"{}\" is a POP of its own", self.pop_id)));
+        }
         let epoch = named.as_ref().map_or(0, |pop| pop.epoch);
         if named.as_ref().is_some_and(|pop| pop.fenced) && beat.epoch == epoch {
             return Err(self.given_up(epoch));

@@ -1,10 +1,10 @@
-//! Reads of secrets and personal data, for the audit log.
+//! Audit rows for what changes no table: reads of secrets, renewals and denials.
 //!
-//! Gathered for a while and written in one command: reading must not cost a write each. Bounded:
-//! beyond that many readers and resources at once, the rest is counted as one.
+//! They are counted for a while and written in one command, so that none costs a write. Denials
+//! also have a ration of rows, because whoever is denied must not push history out of the state.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use proto::control::WriteOptions;
@@ -12,49 +12,124 @@ use proto::identity::Identity;
 use proto::raft::record_reads::Read;
 use proto::raft::{RecordReads, command};
 
-use super::Api;
+use super::{Api, Failure};
 
-/// Between two writes of what was read.
+/// Between two writes.
 const EVERY: Duration = Duration::from_secs(5);
-/// Readers and resources at once; the last place is everybody else's.
+/// Rows of reads, or of renewals, in one write.
 const PLACES: usize = 128;
-/// Who has no place of its own.
+/// Rows of denials in one write, and the most that their ration saves up.
+const DENIAL_PLACES: usize = 32;
+/// The ration grows by one row in so many turns: a minute.
+const TURNS_PER_DENIAL: usize = 12;
+/// Rows of one principal in one write, so that it hides nobody else.
+const PLACES_EACH: usize = 4;
+/// Stands for all that has no place of its own.
 const OTHERS: &str = "others";
 
-/// What was read since the last write.
-#[derive(Default, Clone)]
-pub(super) struct Reads(Arc<Mutex<BTreeMap<(String, String), u64>>>);
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Subject {
+    principal: String,
+    action: String,
+    resource: String,
+}
+
+/// Counts by subject. What finds no place loses its details, never its count.
+#[derive(Default)]
+struct Tally(BTreeMap<Subject, u64>);
+
+impl Tally {
+    fn add(&mut self, read: Read, places: usize) {
+        let Read { principal, action, resource, count, denied } = read;
+        let mut subject = Subject { principal, action, resource };
+        if !self.0.contains_key(&subject) {
+            let own = self.0.keys().filter(|other| other.principal == subject.principal).count();
+            let is_full = self.0.len() >= places - 1;
+            if is_full || own >= PLACES_EACH {
+                subject.resource = OTHERS.into();
+                if denied {
+                    subject.action = OTHERS.into();
+                }
+            }
+            if is_full && !self.0.contains_key(&subject) {
+                subject.principal = OTHERS.into();
+            }
+        }
+        let sum = self.0.entry(subject).or_default();
+        *sum = sum.saturating_add(count);
+    }
+
+    fn take(&mut self, denied: bool) -> Vec<Read> {
+        let row = |(Subject { principal, action, resource }, count)| Read {
+            principal,
+            resource,
+            count,
+            action,
+            denied,
+        };
+        std::mem::take(&mut self.0).into_iter().map(row).collect()
+    }
+}
+
+/// What happened since the last write.
+#[derive(Default)]
+pub(super) struct Reads(Mutex<Waiting>);
+
+#[derive(Default)]
+struct Waiting {
+    reads: Tally,
+    renewals: Tally,
+    denials: Tally,
+    /// Turns until the ration of denials is whole again.
+    owed: usize,
+}
 
 impl Reads {
-    /// Somebody read this.
+    fn lock(&self) -> MutexGuard<'_, Waiting> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) fn note(&self, reader: &Identity, resource: &str) {
-        let mut reads = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut place = (reader.principal(), resource.to_owned());
-        if !reads.contains_key(&place) && reads.len() >= PLACES - 1 {
-            place = (OTHERS.into(), OTHERS.into());
-        }
-        let count = reads.entry(place).or_default();
-        *count = count.saturating_add(1);
+        let (principal, resource) = (reader.principal(), resource.to_owned());
+        self.add(Read { principal, resource, count: 1, ..Read::default() });
     }
 
-    fn take(&self) -> Vec<Read> {
-        let mut reads = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let taken = std::mem::take(&mut *reads).into_iter();
-        taken.map(|((principal, resource), count)| Read { principal, resource, count }).collect()
+    pub(super) fn add(&self, mut read: Read) {
+        // Callers choose this text, and one that the state refuses would hold up all rows.
+        read.resource.retain(|c| c == ' ' || c.is_ascii_graphic());
+        read.resource.truncate(128);
+        let mut waiting = self.lock();
+        match (read.denied, read.action.is_empty()) {
+            (true, _) => waiting.denials.add(read, DENIAL_PLACES),
+            (false, true) => waiting.reads.add(read, PLACES),
+            (false, false) => waiting.renewals.add(read, PLACES),
+        }
     }
 
-    /// Nothing is lost when there is no leader for a while.
-    fn put_back(&self, taken: Vec<Read>) {
-        let mut reads = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        for read in taken {
-            let count = reads.entry((read.principal, read.resource)).or_default();
-            *count = count.saturating_add(read.count);
+    /// The writes of one turn. Reads go apart, because they need no new feature level.
+    fn take(&self, is_last: bool) -> [Vec<Read>; 2] {
+        let mut waiting = self.lock();
+        let mut others = waiting.renewals.take(false);
+        waiting.owed = waiting.owed.saturating_sub(1);
+        let owed = waiting.owed + waiting.denials.0.len() * TURNS_PER_DENIAL;
+        if is_last || owed <= DENIAL_PLACES * TURNS_PER_DENIAL {
+            waiting.owed = owed;
+            others.extend(waiting.denials.take(true));
         }
+        [waiting.reads.take(false), others]
+    }
+
+    /// Rows wait while there is no leader, or while a member is too old for them.
+    fn put_back(&self, rows: Vec<Read>) {
+        let refund = rows.iter().filter(|row| row.denied).count() * TURNS_PER_DENIAL;
+        rows.into_iter().for_each(|row| self.add(row));
+        let mut waiting = self.lock();
+        waiting.owed = waiting.owed.saturating_sub(refund);
     }
 }
 
 impl Api {
-    /// Writes what was read, from time to time, until told to stop.
+    /// Writes the rows that wait, from time to time, until told to stop.
     pub async fn audit_reads(self) {
         let mut stop = self.0.stop.clone();
         let mut number = 0u64;
@@ -63,10 +138,16 @@ impl Api {
                 () = tokio::time::sleep(EVERY) => false,
                 _ = stop.wait_for(|stop| *stop) => true,
             };
-            let taken = self.0.reads.take();
-            if !taken.is_empty() {
+            for rows in self.0.reads.take(stopping) {
                 number += 1;
-                self.write_reads(taken, number).await;
+                if !rows.is_empty()
+                    && let Err(failure) = self.write_rows(rows.clone(), &number.to_string()).await
+                {
+                    if failure.reason != "FEATURE_LEVEL" {
+                        tracing::warn!(why = failure.message, "rows are not in the audit log yet");
+                    }
+                    self.0.reads.put_back(rows);
+                }
             }
             if stopping {
                 return;
@@ -74,17 +155,15 @@ impl Api {
         }
     }
 
-    async fn write_reads(&self, taken: Vec<Read>, number: u64) {
+    /// `name` tells this write from others of the same moment.
+    pub(super) async fn write_rows(&self, reads: Vec<Read>, name: &str) -> Result<(), Failure> {
         let progress = self.0.cluster.driver().progress().borrow().clone();
         // Log time makes it unlike one of before a restart.
-        let request_id = format!("reads-{}-{}-{number}", progress.node, progress.log_time_ms);
+        let request_id = format!("reads-{}-{}-{name}", progress.node, progress.log_time_ms);
         let options = Some(WriteOptions { request_id, ..<_>::default() });
-        let kind = command::Kind::RecordReads(RecordReads { reads: taken.clone() });
+        let kind = command::Kind::RecordReads(RecordReads { reads });
         let principal = format!("control/{}", progress.node);
-        if let Err(failure) = self.0.cluster.write_as(principal, options, kind).await {
-            tracing::warn!(why = failure.message, "reads of secrets are not in the audit log yet");
-            self.0.reads.put_back(taken);
-        }
+        self.0.cluster.write_as(principal, options, kind).await.map(drop)
     }
 }
 
@@ -94,20 +173,48 @@ mod tests {
 
     use super::*;
 
+    fn sum(rows: &[Read]) -> u64 {
+        rows.iter().map(|row| row.count).sum()
+    }
+
     #[test]
-    fn readers_are_counted_and_bounded() {
+    fn readers_are_counted_and_bounded_also_while_nothing_can_be_written() {
         let reads = Reads::default();
         let reader =
             |n: usize| Identity::new("demo", "eu", Kind::Operator, &format!("o{n}")).unwrap();
-        reads.note(&reader(1), "trunks");
-        reads.note(&reader(1), "trunks");
-        (0..1_000).for_each(|n| reads.note(&reader(n), "trunks"));
-        let taken = reads.take();
-        assert_eq!(taken.len(), PLACES);
-        assert_eq!(taken.iter().map(|read| read.count).sum::<u64>(), 1_002);
-        assert!(taken.iter().any(|read| read.principal == OTHERS));
-        assert!(reads.take().is_empty());
+        (0..300).for_each(|n| reads.note(&reader(n), "trunks"));
+        let [taken, _] = reads.take(false);
+        (300..600).for_each(|n| reads.note(&reader(n), "trunks"));
         reads.put_back(taken);
-        assert_eq!(reads.take().len(), PLACES);
+        let [taken, _] = reads.take(false);
+        assert_eq!((taken.len(), sum(&taken)), (PLACES, 600));
+        assert!(reads.take(false).concat().is_empty());
+    }
+
+    #[test]
+    fn an_hour_of_denials_is_few_rows_and_hides_nobody() {
+        let (reads, mut rows) = (Reads::default(), Vec::new());
+        let deny = |who: &str, resource: String| {
+            reads.add(Read {
+                principal: who.into(),
+                action: "put".into(),
+                resource,
+                count: 1,
+                denied: true,
+            });
+        };
+        for turn in 1..=720 {
+            (0..40).for_each(|n| deny("service/loud", format!("ä\n{turn}/{n}")));
+            if turn == 400 {
+                deny("service/quiet", "t".repeat(500));
+            }
+            rows.extend(reads.take(turn == 720).concat());
+        }
+        assert!((60..100).contains(&rows.len()), "{}", rows.len());
+        assert_eq!(sum(&rows), 720 * 40 + 1);
+        assert!(
+            rows.iter().any(|row| row.principal == "service/quiet" && row.resource.len() == 128)
+        );
+        assert!(rows.iter().all(|row| !row.resource.contains('\n')));
     }
 }

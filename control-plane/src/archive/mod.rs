@@ -13,13 +13,15 @@ pub mod store;
 mod target;
 
 use std::fs::{self, File};
-use std::io::{Read as _, Write as _};
+use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use control_core::replica::LogEntry;
+
+use crate::rescue::Opening;
 
 const MAGIC: &[u8; 8] = b"VXMSHP01";
 /// No entry is longer: a length beyond is damage.
@@ -30,12 +32,16 @@ pub use target::Target;
 /// A part of the log.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Segment {
-    /// Its first entry.
     pub first: u64,
-    /// Its last one.
     pub last: u64,
-    /// Where.
     pub path: PathBuf,
+}
+
+impl Segment {
+    /// What it is sealed as, so that it cannot pass for another part or for one of another cluster.
+    fn label(&self, cluster: &str) -> String {
+        format!("log {cluster} {} {}", self.first, self.last)
+    }
 }
 
 /// What an archive holds, in order.
@@ -43,12 +49,10 @@ pub struct Segment {
 pub struct Contents {
     /// Log index and place of each backup.
     pub tables: Vec<(u64, PathBuf)>,
-    /// The log.
     pub segments: Vec<Segment>,
 }
 
 impl Contents {
-    /// Of this directory.
     pub fn of(dir: &Path) -> Result<Self> {
         let mut contents = Self::default();
         for entry in fs::read_dir(dir).with_context(|| dir.display().to_string())? {
@@ -112,9 +116,8 @@ fn encode(entries: &[LogEntry]) -> Result<Option<(Segment, Vec<u8>)>> {
     Ok(Some((Segment { first, last, path }, text)))
 }
 
-/// Writes entries that follow each other: the new segment.
-fn write_segment(dir: &Path, entries: &[LogEntry]) -> Result<Option<Segment>> {
-    let Some((segment, text)) = encode(entries)? else { return Ok(None) };
+/// Writes a segment, and returns it with its whole path.
+fn write_segment(dir: &Path, segment: &Segment, text: &[u8]) -> Result<Segment> {
     let path = dir.join(&segment.path);
     let beside = path.with_extension("new");
     let write = || {
@@ -122,13 +125,13 @@ fn write_segment(dir: &Path, entries: &[LogEntry]) -> Result<Option<Segment>> {
         let mut options = File::options();
         options.write(true).create(true).truncate(true).mode(0o600);
         let mut file = options.open(&beside)?;
-        file.write_all(&text)?;
+        file.write_all(text)?;
         file.sync_all()?;
         fs::rename(&beside, &path)?;
         File::open(dir)?.sync_all()
     };
     write().with_context(|| path.display().to_string())?;
-    Ok(Some(Segment { path, ..segment }))
+    Ok(Segment { path, ..*segment })
 }
 
 /// The entries of a segment, one by one, every byte checked. What is damaged ends it with an error;
@@ -142,10 +145,13 @@ struct Entries<'a> {
 }
 
 impl<'a> Entries<'a> {
-    fn of(segment: &'a Segment) -> Result<Self> {
+    fn of(segment: &'a Segment, cluster: &str, opening: Option<&Opening>) -> Result<Self> {
         let said = || segment.path.display().to_string();
         let mut bytes = Vec::new();
-        File::open(&segment.path).and_then(|mut f| f.read_to_end(&mut bytes)).with_context(said)?;
+        match opening {
+            Some(opening) => opening.open(&segment.path, &segment.label(cluster), &mut bytes)?,
+            None => bytes = fs::read(&segment.path).with_context(said)?,
+        }
         let Some(rest) = bytes.strip_prefix(MAGIC.as_slice()) else {
             bail!("{} is damaged: it does not begin as a part of the log does", said());
         };
@@ -205,8 +211,9 @@ mod tests {
         let entry =
             |index| LogEntry { index, term: 2, bytes: Bytes::from(format!("entry {index}")) };
         let entries: Vec<_> = (7..10).map(entry).collect();
-        let segment = write_segment(dir.path(), &entries).unwrap().unwrap();
-        let read = |segment| Entries::of(segment)?.collect::<Result<Vec<_>>>();
+        let (segment, text) = encode(&entries).unwrap().unwrap();
+        let segment = write_segment(dir.path(), &segment, &text).unwrap();
+        let read = |segment| Entries::of(segment, "", None)?.collect::<Result<Vec<_>>>();
         assert_eq!(read(&segment).unwrap(), entries);
         let contents = Contents::of(dir.path()).unwrap();
         assert_eq!(contents.segments.first(), Some(&segment));

@@ -9,34 +9,48 @@ use control_core::replica::LogEntry;
 
 use super::store::Store;
 use super::{Contents, Segment, Target, encode, tables_name, write_segment};
-use crate::rescue::{self, MANIFEST};
+use crate::rescue::{self, MANIFEST, Manifest, Sealing};
 use crate::wal::spool::{Spool, file_name};
 
-/// Where it is.
+/// The archive of one node.
 #[derive(Debug)]
-pub(super) enum Place {
+pub(super) struct Place {
+    site: Site,
+    cluster: String,
+    sealing: Option<Sealing>,
+}
+
+#[derive(Debug)]
+enum Site {
     Directory(PathBuf),
     Bucket(Store),
 }
 
 impl Place {
-    /// The archive of a node of a cluster.
-    pub(super) fn open(target: &Target, cluster: &str, node: u64) -> Result<Self> {
-        match target {
-            Target::Directory(dir) => {
-                Ok(Self::Directory(dir.join(cluster).join(format!("node-{node}"))))
-            }
+    /// Each key has an archive of its own, so that one key opens all of it.
+    pub(super) fn open(
+        target: &Target,
+        cluster: &str,
+        node: u64,
+        sealing: Option<Sealing>,
+    ) -> Result<Self> {
+        let name = match &sealing {
+            Some(sealing) => format!("node-{node}-{}", sealing.key.id()),
+            None => format!("node-{node}"),
+        };
+        let site = match target {
+            Target::Directory(dir) => Site::Directory(dir.join(cluster).join(name)),
             Target::Bucket { bucket, prefix } => {
-                let store = Store::open(bucket, prefix)?;
-                Ok(Self::Bucket(store.below(cluster).below(&format!("node-{node}"))))
+                Site::Bucket(Store::open(bucket, prefix)?.below(cluster).below(&name))
             }
-        }
+        };
+        Ok(Self { site, cluster: cluster.to_owned(), sealing })
     }
 
     /// What it holds, and when its newest tables were made. Takes long: a week is 120,000 names.
     pub(super) async fn contents(&self) -> Result<(Contents, Option<SystemTime>)> {
-        match self {
-            Self::Directory(dir) => {
+        match &self.site {
+            Site::Directory(dir) => {
                 let made = enroll::durable::create_dir(dir, 0o700);
                 made.with_context(|| dir.display().to_string())?;
                 let contents = Contents::of(dir)?;
@@ -45,7 +59,7 @@ impl Place {
                 let made = made.with_context(|| path.display().to_string())?;
                 Ok((contents, Some(made)))
             }
-            Self::Bucket(store) => {
+            Site::Bucket(store) => {
                 let (mut contents, mut newest) = (Contents::default(), None);
                 for object in store.objects().await? {
                     let whole = object.name.strip_suffix(MANIFEST);
@@ -64,9 +78,9 @@ impl Place {
     /// Whether the tables of this index are there, whole.
     pub(super) async fn has_tables(&self, index: u64) -> Result<bool> {
         let name = tables_name(index);
-        match self {
-            Self::Directory(dir) => Ok(dir.join(name).exists()),
-            Self::Bucket(store) => {
+        match &self.site {
+            Site::Directory(dir) => Ok(dir.join(name).exists()),
+            Site::Bucket(store) => {
                 // By a listing, so that a node needs no right to read what it saved.
                 let objects = store.objects_in(&name).await?;
                 Ok(objects.iter().any(|object| object.name.ends_with(MANIFEST)))
@@ -76,9 +90,9 @@ impl Place {
 
     /// Removes what interrupted writes and removals left.
     pub(super) async fn sweep(&self) -> Result<()> {
-        match self {
-            Self::Directory(dir) => sweep_dir(dir).with_context(|| dir.display().to_string()),
-            Self::Bucket(store) => {
+        match &self.site {
+            Site::Directory(dir) => sweep_dir(dir).with_context(|| dir.display().to_string()),
+            Site::Bucket(store) => {
                 // The names of the log sort before these.
                 let objects = store.objects_after("tables-").await?;
                 for object in objects.iter().filter(|object| object.name.starts_with("tables-")) {
@@ -95,30 +109,46 @@ impl Place {
 
     /// Adds entries that follow each other.
     pub(super) async fn put_log(&self, entries: &[LogEntry]) -> Result<Option<Segment>> {
-        match self {
-            Self::Directory(dir) => write_segment(dir, entries),
-            Self::Bucket(store) => {
-                let Some((segment, text)) = encode(entries)? else { return Ok(None) };
+        let Some((segment, mut text)) = encode(entries)? else { return Ok(None) };
+        if let Some(sealing) = &self.sealing {
+            text = sealing.seal(&segment.label(&self.cluster), &text)?;
+        }
+        match &self.site {
+            Site::Directory(dir) => write_segment(dir, &segment, &text).map(Some),
+            Site::Bucket(store) => {
                 store.put(&segment.path.to_string_lossy(), text).await?;
                 Ok(Some(segment))
             }
         }
     }
 
-    /// Adds all tables.
     pub(super) async fn put_tables(&self, spool: &Spool) -> Result<()> {
         let name = tables_name(spool.at.index);
-        match self {
-            Self::Directory(dir) => seal(spool, &dir.join(name)),
-            Self::Bucket(store) => {
-                let (manifest, file) =
-                    (rescue::describe_copy(spool.dir())?, file_name(spool.at.index));
-                store.put_file(&format!("{name}/{file}"), &spool.dir().join(file)).await?;
+        match &self.site {
+            Site::Directory(dir) => match &self.sealing {
+                Some(sealing) => {
+                    sealing.backup(spool.dir(), &self.describe(spool)?, &dir.join(name))
+                }
+                None => copy_tables(spool, &dir.join(name)),
+            },
+            Site::Bucket(store) => {
+                let (manifest, file) = (self.describe(spool)?, file_name(spool.at.index));
+                let mut from = spool.dir().join(&file);
+                if let Some(sealing) = &self.sealing {
+                    from.set_extension("sealed");
+                    sealing.seal_tables(spool.dir(), &manifest, &from)?;
+                }
+                store.put_file(&format!("{name}/{file}"), &from).await?;
                 // With it they are whole.
                 let manifest = serde_json::to_vec_pretty(&manifest)?;
                 store.put(&format!("{name}/{MANIFEST}"), manifest).await
             }
         }
+    }
+
+    /// The first tables may be older than the cluster's name, which opening the log needs.
+    fn describe(&self, spool: &Spool) -> Result<Manifest> {
+        Ok(Manifest { cluster_id: self.cluster.clone(), ..rescue::describe_copy(spool.dir())? })
     }
 
     /// Removes all but the newest backups, and the log before the oldest that stays.
@@ -132,24 +162,24 @@ impl Place {
         let old = contents.segments.iter().filter(|segment| segment.last <= oldest);
         let mut old = old.map(|segment| &segment.path);
         let said = |path: &PathBuf| path.display().to_string();
-        match self {
-            Self::Directory(_) => {
+        match &self.site {
+            Site::Directory(_) => {
                 old.try_for_each(|path| fs::remove_file(path).with_context(|| said(path)))
             }
-            Self::Bucket(store) => store.remove(old.map(said).collect()).await,
+            Site::Bucket(store) => store.remove(old.map(said).collect()).await,
         }
     }
 
     /// Whole as long as they have their name, or their manifest: a crash in between leaves no half
     /// backup.
     async fn remove_tables(&self, index: u64, path: &Path) -> Result<()> {
-        match self {
-            Self::Directory(_) => {
+        match &self.site {
+            Site::Directory(_) => {
                 let gone = path.with_extension("gone");
                 fs::rename(path, &gone).with_context(|| path.display().to_string())?;
                 fs::remove_dir_all(&gone).with_context(|| gone.display().to_string())
             }
-            Self::Bucket(store) => {
+            Site::Bucket(store) => {
                 let name = tables_name(index);
                 store.remove(vec![format!("{name}/{MANIFEST}")]).await?;
                 store.remove(vec![format!("{name}/{}", file_name(index))]).await
@@ -170,9 +200,9 @@ fn sweep_dir(dir: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-fn seal(spool: &Spool, to: &Path) -> Result<()> {
+fn copy_tables(spool: &Spool, to: &Path) -> Result<()> {
     let beside = rescue::begin(to)?;
     spool.copy_into(&beside)?;
-    rescue::seal(&beside, to)?;
+    rescue::finish(&beside, to)?;
     Ok(())
 }

@@ -9,32 +9,22 @@
 use std::fs::{File, OpenOptions};
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use control_core::replica::Replica;
 use control_core::state::audit::Verifier;
 use proto::control::AuditRow;
 
 use super::{ExportError, LineError, PREFIX, Row, SUFFIX, files, verify_file};
-use crate::driver::{Driver, Stopped};
-use crate::telemetry;
 
 /// A file that is larger is followed by another one, unless configured.
 pub const ROTATE_BYTES: u64 = 64 << 20;
-/// Between two looks.
-const EVERY: Duration = Duration::from_secs(1);
-/// After a failure.
-const AGAIN: Duration = Duration::from_secs(10);
-/// Rows at once.
-const ROWS: usize = 2_000;
 
-/// What is configured.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Export {
-    /// Where files go.
     pub dir: PathBuf,
     /// A larger file is followed by another one.
     pub rotate_bytes: u64,
+    /// Of directories that have to be made.
+    pub mode: u32,
 }
 
 /// The files, open where they end.
@@ -48,12 +38,13 @@ pub struct Files {
 impl Files {
     /// Opens the directory, made if need be, and verifies its last file.
     pub fn open(config: Export) -> Result<Self, ExportError> {
-        enroll::durable::create_dir(&config.dir, 0o777).map_err(ExportError::io(&config.dir))?;
+        enroll::durable::create_dir(&config.dir, config.mode)
+            .map_err(ExportError::io(&config.dir))?;
         let mut verifier = Verifier::default();
         let mut open = None;
         if let Some(path) = files(&config.dir)?.pop() {
             cut_torn_line(&path).map_err(ExportError::io(&path))?;
-            verify_file(&path, &mut verifier)?;
+            verify_file(&path, &mut verifier, &mut |_| {})?;
             let mut file =
                 OpenOptions::new().append(true).open(&path).map_err(ExportError::io(&path))?;
             let length = file.seek(SeekFrom::End(0)).map_err(ExportError::io(&path))?;
@@ -65,6 +56,11 @@ impl Files {
     /// Number of the last row written.
     pub fn last(&self) -> u64 {
         self.verifier.last().map_or(0, |(sequence, _)| sequence)
+    }
+
+    /// Whether this is the last row written.
+    pub(super) fn end_with(&self, row: &AuditRow) -> bool {
+        self.verifier.last() == Some((row.sequence, row.hash.as_slice()))
     }
 
     /// Appends rows, in order, durably: how many are missing before the first of them.
@@ -146,73 +142,15 @@ fn cut_torn_line(path: &Path) -> std::io::Result<()> {
     file.sync_all()
 }
 
-/// Keeps the files, where configured, from now on.
-pub fn start(config: Option<Export>, driver: &Driver) {
-    if let Some(config) = config {
-        tokio::spawn(run(config, driver.clone()));
-    }
-}
-
-/// Until this node stops. A failure is said, and tried again from what is on the disk.
-async fn run(config: Export, driver: Driver) {
-    loop {
-        match follow(&config, &driver).await {
-            Ok(Stopped) => return,
-            Err(error) => {
-                telemetry::audit_export_failed();
-                tracing::error!(%error, "the audit log is not exported: correct this");
-            }
-        }
-        tokio::time::sleep(AGAIN).await;
-    }
-}
-
-async fn follow(config: &Export, driver: &Driver) -> Result<Stopped, ExportError> {
-    let config = config.clone();
-    let mut files = blocking(move || Files::open(config)).await?;
-    loop {
-        let after = files.last();
-        let look = move |replica: &Replica| {
-            let state = replica.state();
-            (state.audit_rows(after).take(ROWS).collect::<Vec<_>>(), state.audit_head().0)
-        };
-        let Ok((rows, head)) = driver.query(look).await else { return Ok(Stopped) };
-        let full = rows.len() == ROWS;
-        let (back, missing) = blocking(move || {
-            let missing = files.append(rows)?;
-            Ok((files, missing))
-        })
-        .await?;
-        files = back;
-        if missing > 0 {
-            tracing::error!(missing, "audit rows left the state before they were exported");
-        }
-        telemetry::audit_exported(files.last(), head, missing);
-        if !full {
-            tokio::time::sleep(EVERY).await;
-        }
-    }
-}
-
-/// Off the threads that answer requests.
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, ExportError> + Send + 'static,
-) -> Result<T, ExportError> {
-    let failed = |error| ExportError::Io {
-        path: PathBuf::from("the export"),
-        error: std::io::Error::other(error),
-    };
-    tokio::task::spawn_blocking(work).await.map_err(failed)?
-}
-
 #[cfg(test)]
 mod tests {
     use control_core::state::State;
     use proto::control::Trunk;
     use proto::raft::{Command, command};
 
-    use super::super::verify;
+    use super::super::{head, verify};
     use super::*;
+    use crate::signature::{Trust, member};
 
     fn rows(count: u64) -> Vec<AuditRow> {
         let mut state = State::bootstrap(&[1]);
@@ -226,7 +164,7 @@ mod tests {
     }
 
     fn config(dir: &Path) -> Export {
-        Export { dir: dir.join("audit"), rotate_bytes: 1_000 }
+        Export { dir: dir.join("audit"), rotate_bytes: 1_000, mode: 0o700 }
     }
 
     fn last(dir: &Path) -> u64 {
@@ -251,6 +189,31 @@ mod tests {
         assert_eq!(files.append(rows.clone()).unwrap(), 0);
         assert_eq!(last(dir.path()), 40);
         assert!(super::files(&dir.path().join("audit")).unwrap().len() > 3, "it rotates");
+    }
+
+    #[test]
+    fn a_signed_head_shows_a_chain_that_was_cut_or_made_anew() {
+        let home = tempfile::tempdir().unwrap();
+        let (dir, rows) = (home.path().join("audit"), rows(10));
+        let node = member(home.path(), "control/1");
+        let trust = Trust::read(&node.ca).unwrap();
+        let refused = |why: &str| {
+            let said = format!("{:#}", head::verify(&dir, &trust).unwrap_err());
+            assert!(said.contains(why), "{said}");
+        };
+        Files::open(config(home.path())).unwrap().append(rows[..8].to_vec()).unwrap();
+        refused("no signed head");
+        head::write(&dir, &rows[6], &node).unwrap();
+        assert_eq!(head::verify(&dir, &trust).unwrap().rows, 1..=7);
+        let text = std::fs::read_to_string(dir.join("head.json")).unwrap();
+        std::fs::write(dir.join("head.json"), text.replace(":7,", ":6,")).unwrap();
+        refused("changed after it was signed");
+        for signed in [rows[9].clone(), AuditRow { hash: vec![7; 32], ..rows[7].clone() }] {
+            head::write(&dir, &signed, &node).unwrap();
+            refused("cut off or made anew");
+        }
+        head::write(&dir, &rows[7], &member(home.path(), "operator/anna")).unwrap();
+        refused("no control node");
     }
 
     #[test]

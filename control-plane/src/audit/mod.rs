@@ -5,6 +5,8 @@
 //! mesh.
 
 pub mod export;
+mod follow;
+pub mod head;
 mod row;
 
 use std::fs::File;
@@ -12,8 +14,11 @@ use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
 use control_core::state::audit::{Broken, Verifier};
+use proto::control::AuditRow;
 
-pub use row::{Row, hex};
+pub use crate::hex::hex;
+pub use follow::start;
+pub use row::Row;
 
 /// Files of an export are called so, with the number of their first row between.
 const PREFIX: &str = "audit-";
@@ -22,22 +27,14 @@ const SUFFIX: &str = ".ndjson";
 /// Why a file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ExportError {
-    /// The system refused.
     #[error("{path} cannot be used ({error})")]
-    Io {
-        /// Which.
-        path: PathBuf,
-        /// Why.
-        error: std::io::Error,
-    },
+    Io { path: PathBuf, error: std::io::Error },
     /// A line is no row, or does not follow the one before.
     #[error("{path} line {line}: {error}")]
     Line {
-        /// Which.
         path: PathBuf,
-        /// From 1.
+        /// Lines are counted from 1.
         line: usize,
-        /// Why.
         error: LineError,
     },
 }
@@ -65,18 +62,23 @@ pub fn verify(path: &Path) -> Result<Verifier, ExportError> {
     let mut verifier = Verifier::default();
     let files = if path.is_dir() { files(path)? } else { vec![path.to_owned()] };
     for file in files {
-        verify_file(&file, &mut verifier)?;
+        verify_file(&file, &mut verifier, &mut |_| {})?;
     }
     Ok(verifier)
 }
 
-fn verify_file(path: &Path, verifier: &mut Verifier) -> Result<(), ExportError> {
+fn verify_file(
+    path: &Path,
+    verifier: &mut Verifier,
+    see: &mut dyn FnMut(&AuditRow),
+) -> Result<(), ExportError> {
     let file = File::open(path).map_err(ExportError::io(path))?;
     for (at, line) in BufReader::new(file).lines().enumerate() {
         let line = line.map_err(ExportError::io(path))?;
         let wrong = |error| ExportError::Line { path: path.to_owned(), line: at + 1, error };
         let row = Row::read(&line).map_err(|e| wrong(LineError::Form(e)))?;
         verifier.row(&row).map_err(|broken| wrong(broken.into()))?;
+        see(&row);
     }
     Ok(())
 }

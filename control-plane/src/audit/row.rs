@@ -4,6 +4,8 @@ use proto::control::AuditRow;
 use proto::raft::Reason;
 use serde::{Deserialize, Serialize};
 
+use crate::hex::{hex, unhex};
+
 const ACCEPTED: &str = "accepted";
 
 /// A row in a file.
@@ -16,26 +18,20 @@ pub struct Row {
     pub revision: u64,
     /// Unix time, ms, by the log.
     pub log_time_ms: u64,
-    /// Who.
     pub principal: String,
-    /// What.
     pub action: String,
-    /// On what.
     pub resource: String,
-    /// Names the request.
     pub request_id: String,
     /// "accepted", or the reason of the refusal.
     pub outcome: String,
     /// Hash of what was changed, before.
     pub before: String,
-    /// And after.
     pub after: String,
     /// Of this row and the one before.
     pub hash: String,
 }
 
 impl Row {
-    /// Reads a line.
     pub fn read(line: &str) -> Result<AuditRow, String> {
         let row: Self = serde_json::from_str(line).map_err(|error| error.to_string())?;
         row.try_into()
@@ -98,30 +94,5 @@ impl TryFrom<Row> for AuditRow {
             after: unhex(&row.after)?,
             hash: unhex(&row.hash)?,
         })
-    }
-}
-
-/// Bytes as hexadecimal digits.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn unhex(text: &str) -> Result<Vec<u8>, String> {
-    let wrong = || format!("{text:?} is no hexadecimal text");
-    if !text.len().is_multiple_of(2) || !text.is_ascii() {
-        return Err(wrong());
-    }
-    let pairs = (0..text.len()).step_by(2).filter_map(|at| text.get(at..at + 2));
-    pairs.map(|pair| u8::from_str_radix(pair, 16).map_err(|_| wrong())).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn bytes_are_written_in_hexadecimal() {
-        assert_eq!(unhex(&hex(&[0, 1, 255])).unwrap(), [0, 1, 255]);
-        assert!(unhex("0").is_err() && unhex("xx").is_err() && unhex("ää").is_err());
     }
 }

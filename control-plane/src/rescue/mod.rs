@@ -6,6 +6,7 @@
 //! was there before is kept.
 
 mod recover;
+mod sealed;
 mod voters;
 
 use std::fs;
@@ -20,8 +21,10 @@ use proto::id::NodeId;
 use serde::{Deserialize, Serialize};
 
 pub use recover::{Plan, Uncertain, apply_plan, end_of, plan, save_plan};
+pub use sealed::{Opening, Sealing};
 pub use voters::{Voters, check_members, id_list};
 
+use crate::hex::hex;
 use crate::wal::Owner;
 use crate::wal::offline::{self, Inspected};
 
@@ -37,21 +40,16 @@ pub(crate) const MANIFEST: &str = "manifest.json";
 pub struct Report {
     /// Name of the mesh.
     pub mesh: String,
-    /// The node.
     pub node: u64,
     /// Name of the directory.
     pub incarnation: String,
     /// Name of the cluster.
     pub cluster_id: String,
-    /// Who votes.
     pub voters: Vec<u64>,
-    /// Of the tables.
     pub revision: u64,
     /// Log index the tables are right for.
     pub applied: u64,
-    /// Known committed.
     pub commit: u64,
-    /// Raft term.
     pub term: u64,
     /// End of the log.
     pub last_index: u64,
@@ -63,7 +61,6 @@ pub struct Report {
     pub entries: usize,
     /// Segments of the log.
     pub segments: usize,
-    /// Frames in them.
     pub frames: u64,
     /// Hash of the tables.
     pub hash: String,
@@ -113,19 +110,13 @@ fn report(inspected: &Inspected, examined: &Examined) -> Report {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
-    /// Of backups.
     pub format: u32,
-    /// Whose.
     pub cluster_id: String,
-    /// Who voted.
     pub voters: Vec<u64>,
-    /// Of the tables.
     pub revision: u64,
     /// Log index they are right for.
     pub applied: u64,
-    /// Log time of that.
     pub log_time_ms: u64,
-    /// Rows.
     pub rows: usize,
     /// Hash of the tables.
     pub hash: String,
@@ -135,7 +126,7 @@ pub struct Manifest {
 pub fn backup(dir: &Path, to: &Path) -> Result<Manifest> {
     let beside = begin(to)?;
     offline::copy_tables(dir, &beside)?;
-    seal(&beside, to)
+    finish(&beside, to)
 }
 
 /// A new directory for what becomes the backup `to`; readable by its owner only, for it holds the
@@ -159,7 +150,7 @@ pub fn beside(to: &Path) -> PathBuf {
 }
 
 /// Reads the file of tables in `beside`, writes down what it is, and gives it its name.
-pub fn seal(beside: &Path, to: &Path) -> Result<Manifest> {
+pub fn finish(beside: &Path, to: &Path) -> Result<Manifest> {
     let manifest = describe_copy(beside)?;
     write_json(&beside.join(MANIFEST), &manifest)?;
     rename(beside, to)?;
@@ -195,8 +186,17 @@ pub fn manifest(backup: &Path) -> Result<Manifest> {
 }
 
 /// The tables of a backup, every byte checked, and where they stand.
-pub fn load(backup: &Path, manifest: &Manifest) -> Result<(State, Position)> {
-    let (applied, rows) = offline::read_copy(backup)?;
+pub fn load(
+    backup: &Path,
+    manifest: &Manifest,
+    opening: Option<&Opening>,
+) -> Result<(State, Position)> {
+    let (applied, rows) = if let Some(opening) = opening {
+        offline::read_copy(&opening.open_tables(backup, manifest)?.0)?
+    } else {
+        sealed::refuse_sealed(backup, manifest)?;
+        offline::read_copy(backup)?
+    };
     let state = State::from_tables(rows)?;
     let same = hex(&state.hash()) == manifest.hash && applied.index == manifest.applied;
     ensure!(same, "the tables in {} are not those of its manifest", backup.display());
@@ -211,6 +211,7 @@ pub fn restore(
     owner: &Owner,
     voters: Voters<'_>,
     revision: Option<u64>,
+    opening: Option<&Opening>,
 ) -> Result<Manifest> {
     ensure!(!dir.exists(), "{} is there already: move it aside", dir.display());
     let (mut state, at) = if from.join(MANIFEST).exists() {
@@ -218,9 +219,9 @@ pub fn restore(
         let fits = revision.is_none_or(|revision| revision == manifest.revision);
         let is = manifest.revision;
         ensure!(fits, "{} is of revision {is}: name the archive it is in", from.display());
-        load(from, &manifest)?
+        load(from, &manifest, opening)?
     } else {
-        let found = crate::archive::restore::find(from, revision)?;
+        let found = crate::archive::restore::find(from, revision, opening)?;
         (found.state, found.at)
     };
     let manifest = describe(&state, at, state.entries().count());
@@ -275,10 +276,6 @@ fn new_name(cluster: &str, node: NodeId) -> String {
 
 fn rows_of(state: &State) -> Vec<(Vec<u8>, Bytes)> {
     state.entries().map(|(key, value)| (key.to_vec(), Bytes::copy_from_slice(value))).collect()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn write_json(path: &Path, value: &impl Serialize) -> Result<()> {

@@ -1,6 +1,5 @@
-use control_core::replica::{
-    LEVELS, PeerMisbehaved, Persist, Replica, ReplicaCommand, ReplicaConfig,
-};
+use control_core::level::LEVELS;
+use control_core::replica::{PeerMisbehaved, Persist, Replica, ReplicaCommand, ReplicaConfig};
 use proto::control::{ClusterMember, MemberChange, Trunk, member_change};
 use proto::raft::command::Kind;
 use proto::raft::{ChangeMembers, Command, FoundMembers};
@@ -115,7 +114,7 @@ fn a_backup_of_a_running_node_comes_back_as_another_cluster() {
     let mut names = Vec::new();
     for node in 1..=3 {
         let dir = home.path().join(format!("new-{node}"));
-        restore(&copy, &dir, &owner(node), Voters::named(&[1, 2, 3]), None).unwrap();
+        restore(&copy, &dir, &owner(node), Voters::named(&[1, 2, 3]), None, None).unwrap();
         let report = verify(&dir).unwrap();
         assert_eq!(report.voters, [1, 2, 3]);
         assert_eq!(report.revision, manifest.revision + REVISIONS_APART);
@@ -128,13 +127,13 @@ fn a_backup_of_a_running_node_comes_back_as_another_cluster() {
     assert_eq!(names.len(), 1, "all nodes begin the same");
     // Alone it goes on.
     let alone = home.path().join("alone");
-    restore(&copy, &alone, &owner(7), Voters::named(&[7]), None).unwrap();
+    restore(&copy, &alone, &owner(7), Voters::named(&[7]), None, None).unwrap();
     assert_eq!(write(&alone, 7, 100, 5), 20);
     // Damage is noticed.
     let manifest_file = copy.join(MANIFEST);
     let text = fs::read_to_string(&manifest_file).unwrap();
     fs::write(&manifest_file, text.replace(&manifest.hash, &hex(&[0; 32]))).unwrap();
-    let said = restore(&copy, &home.path().join("x"), &owner(1), Voters::named(&[1]), None)
+    let said = restore(&copy, &home.path().join("x"), &owner(1), Voters::named(&[1]), None, None)
         .unwrap_err()
         .to_string();
     assert!(said.contains("not those of its manifest"), "{said}");
@@ -253,7 +252,7 @@ fn nobody_is_a_member_of_what_begins_anew_but_its_voters() {
     };
     with_members(&path("data"), true);
     backup(&path("data"), &path("saved")).unwrap();
-    restore(&path("saved"), &path("restored"), &owner(3), Voters::named(&[3]), None).unwrap();
+    restore(&path("saved"), &path("restored"), &owner(3), Voters::named(&[3]), None, None).unwrap();
     anew(&path("restored"));
     for flushed in [true, false] {
         let (dir, file) = (path(&format!("lost-{flushed}")), path(&format!("plan-{flushed}")));

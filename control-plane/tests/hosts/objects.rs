@@ -153,11 +153,31 @@ async fn a_cluster_is_saved_in_a_bucket_and_comes_back() {
     cluster.ready().await;
     assert_eq!(count(&cluster).await, 2, "as it was at revision {between}");
 
+    sealed_ones_come_back_too(&mut cluster).await;
+
     // Without the server nodes go on, and who asks for a backup hears why there is none.
     drop(server);
     import(&cluster, 9).await;
     refused(&cluster, "s3://saves/two", "check the bucket, its rights, AWS_ENDPOINT_URL");
     cluster.stop().await;
+}
+
+async fn sealed_ones_come_back_too(cluster: &mut Cluster) {
+    let key = cluster.path().join("backup.key").display().to_string();
+    let public = format!("{key}.pub");
+    control(cluster, &["backup-key", &key]).unwrap();
+    control(cluster, &["backup", "--to", "s3://saves/taken", "--seal-with", &public]).unwrap();
+    let flags = ["--open-with", &key, "--signed-by", "operator/anna"];
+    restore(cluster, "s3://saves/taken", 1, &cluster.path().join("taken"), &flags).unwrap();
+    let text = std::fs::read_to_string(cluster.config(1)).unwrap();
+    let text = text.replace("saves/archive\"", &format!("saves/sealed\"\nseal_with = {public:?}"));
+    std::fs::write(cluster.config(1), text).unwrap();
+    cluster.kill(1);
+    cluster.spawn(1);
+    let (to, revision) = (cluster.path().join("sealed"), import(cluster, 8).await.to_string());
+    let flags = ["--open-with", &key, "--to-revision", &revision];
+    let restored = async || restore(cluster, "s3://saves/sealed", 1, &to, &flags).ok();
+    eventually("the sealed log is shipped", restored).await;
 }
 
 /// Starts node 1 again as the one that keeps an archive.

@@ -77,7 +77,7 @@ impl Courier {
         self.sink = Some(sink);
         let mut spool = queue.spool();
         // They go to the end of the queue, where they hold up no other. Their old place is freed for it.
-        spool.append(&refused.events, u64::MAX).context("cannot write the queue")?;
+        spool.requeue(&batch, &refused.events).context("cannot write the queue")?;
         self.delivered += (batch.events.len() - refused.events.len()) as u64;
         queue.count_dropped("damaged", batch.damaged);
         spool.acknowledge(batch.end).context("cannot write the queue")?;

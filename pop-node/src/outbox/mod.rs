@@ -86,6 +86,23 @@ impl Outbox {
         }
     }
 
+    /// Shows each file of each queue while its courier waits. Refused events move to newer files
+    /// only, so none slips past.
+    pub(crate) fn visit_segments(&self, visit: &mut dyn FnMut(&Path)) {
+        for queue in &self.queues {
+            let mut last = 0;
+            loop {
+                let spool = queue.spool();
+                let Some(next) = spool.segment_after(last) else { break };
+                visit(&spool.path(next));
+                last = next;
+                drop(spool);
+                // The lock is not fair, and new records must get their turn.
+                std::thread::sleep(Duration::from_millis(1));
+            }
+        }
+    }
+
     /// Gives the destinations that work a moment to take what waits. The rest leaves after the next start.
     pub async fn flush(&self) {
         let deadline = Instant::now() + FLUSH_LIMIT;

@@ -78,7 +78,11 @@ impl Spool {
         if segment == self.cursor.segment { self.cursor.offset } else { 0 }
     }
 
-    fn path(&self, segment: u64) -> PathBuf {
+    pub(super) fn segment_after(&self, segment: u64) -> Option<u64> {
+        self.segments.range(segment + 1..).next().map(|(number, _)| *number)
+    }
+
+    pub(super) fn path(&self, segment: u64) -> PathBuf {
         self.directory.join(format!("{segment:012}.jsonl"))
     }
 
@@ -111,6 +115,18 @@ impl Spool {
         *length += lines.len() as u64;
         self.file = (*length < SEGMENT_BYTES).then_some(file);
         Ok(taken)
+    }
+
+    /// Appends events of the oldest batch as they are on disk now: a number may have been erased
+    /// from them while they were under way.
+    pub(super) fn requeue(&mut self, batch: &Batch, refused: &[Event]) -> io::Result<()> {
+        if refused.is_empty() {
+            return Ok(());
+        }
+        let stored = self.peek(batch.events.len())?.map(|batch| batch.events).unwrap_or_default();
+        let fresh =
+            |event: &Event| stored.iter().find(|e| e.id == event.id).unwrap_or(event).clone();
+        self.append(&refused.iter().map(fresh).collect::<Vec<_>>(), u64::MAX).map(drop)
     }
 
     fn create_segment(&mut self) -> io::Result<File> {
@@ -215,6 +231,18 @@ mod tests {
         assert_eq!(drain(&mut open()), "c", "without a cursor events are repeated");
         open().append(&[event("d", 1)], u64::MAX).unwrap();
         assert_eq!(drain(&mut open()), "d", "the cursor of a removed segment hides nothing");
+    }
+
+    #[test]
+    fn a_refused_event_does_not_bring_back_what_was_erased_meanwhile() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut spool = Spool::open(directory.path().to_owned()).unwrap();
+        spool.append(&[event("a", 5)], u64::MAX).unwrap();
+        let batch = spool.peek(1).unwrap().unwrap();
+        let erased = fs::read_to_string(spool.path(1)).unwrap().replace("xxxxx", "-----");
+        fs::write(spool.path(1), &erased).unwrap();
+        spool.requeue(&batch, &batch.events).unwrap();
+        assert_eq!(fs::read_to_string(spool.path(1)).unwrap(), erased.repeat(2));
     }
 
     #[test]

@@ -2,16 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use control_core::replica::{LogEntry, Position, replay};
 use control_core::state::State;
 
 use super::{Contents, Entries, Segment};
-use crate::rescue::{self, Manifest};
+use crate::rescue::{self, Manifest, Opening};
 
 /// Tables and where they stand.
 pub struct Found {
-    /// The tables.
     pub state: State,
     /// Where they stand in the log.
     pub at: Position,
@@ -20,7 +19,7 @@ pub struct Found {
 }
 
 /// The tables at `revision`, or the newest there are.
-pub fn find(archive: &Path, revision: Option<u64>) -> Result<Found> {
+pub fn find(archive: &Path, revision: Option<u64>, opening: Option<&Opening>) -> Result<Found> {
     let dir = the_archive(archive)?;
     let contents = Contents::of(&dir)?;
     // Newest first; one that was damaged or half removed spoils none of the others.
@@ -41,10 +40,10 @@ pub fn find(archive: &Path, revision: Option<u64>) -> Result<Found> {
     // Twice the same way, for there is no way back from the first entry beyond the revision. One
     // part of the log is in memory at a time, and nothing behind the revision is looked at.
     let end = match revision {
-        Some(wanted) => end_of(Walk::begin(path, manifest.clone(), &contents)?, wanted)?,
+        Some(wanted) => end_of(Walk::begin(path, manifest.clone(), &contents, opening)?, wanted)?,
         None => u64::MAX,
     };
-    let mut walk = Walk::begin(path, manifest, &contents)?;
+    let mut walk = Walk::begin(path, manifest, &contents, opening)?;
     while walk.found.at.index < end && walk.step()? {}
     let reached = walk.found.state.revision().0;
     if let Some(wanted) = revision {
@@ -76,14 +75,20 @@ struct Walk<'a> {
     found: Found,
     segments: std::slice::Iter<'a, Segment>,
     entries: Option<Entries<'a>>,
+    opening: Option<&'a Opening>,
 }
 
 impl<'a> Walk<'a> {
     /// From the backup at `path`.
-    fn begin(path: &Path, manifest: Manifest, contents: &'a Contents) -> Result<Self> {
-        let (state, at) = rescue::load(path, &manifest)?;
+    fn begin(
+        path: &Path,
+        manifest: Manifest,
+        contents: &'a Contents,
+        opening: Option<&'a Opening>,
+    ) -> Result<Self> {
+        let (state, at) = rescue::load(path, &manifest, opening)?;
         let found = Found { state, at, manifest };
-        Ok(Self { found, segments: contents.segments.iter(), entries: None })
+        Ok(Self { found, segments: contents.segments.iter(), entries: None, opening })
     }
 
     /// Does what the next entry did; `false`: there is none.
@@ -108,9 +113,12 @@ impl<'a> Walk<'a> {
             }
             let segment = self.segments.find(|segment| segment.last > end)?;
             if segment.first > end + 1 {
-                return None; // The log after the gap belongs to a later backup.
+                // The log after a gap belongs to a later backup, which would have been chosen. In a
+                // sealed archive, removing a part must not undo all later changes unnoticed.
+                let path = segment.path.display();
+                return self.opening.map(|_| Err(anyhow!("the log before {path} is missing")));
             }
-            match Entries::of(segment) {
+            match Entries::of(segment, &self.found.manifest.cluster_id, self.opening) {
                 Ok(entries) => self.entries = Some(entries),
                 Err(error) => return Some(Err(error)),
             }

@@ -3,14 +3,18 @@
 use std::fs;
 
 use control_core::group::GroupId;
-use control_core::replica::{LEVELS, Replica, ReplicaCommand, ReplicaConfig, Restored};
+use control_core::level::LEVELS;
+use control_core::replica::{Replica, ReplicaCommand, ReplicaConfig, Restored};
+use enroll::seal::{self, PrivateKey};
 use proto::control::Trunk;
 use proto::id::NodeId;
 use proto::raft::Command;
 use proto::raft::command::Kind;
 
-use super::super::{tables_name, write_segment};
+use super::super::{encode, tables_name, write_segment};
 use super::*;
+use crate::rescue::Sealing;
+use crate::signature::{Trust, member};
 use crate::wal::Tables;
 
 /// Trunks of the archive, and entries of a part of its log.
@@ -70,11 +74,14 @@ fn archive(dir: &Path) -> (u64, u64) {
     let to = dir.join(tables_name(at.index));
     let beside = rescue::begin(&to).unwrap();
     Tables::of_rows(&beside, at, &rows);
-    let revision = rescue::seal(&beside, &to).unwrap().revision;
+    let revision = rescue::finish(&beside, &to).unwrap().revision;
     (1..=TRUNKS).for_each(|n| put(&mut replica, n));
     let log = replica.applied_after(at.index, usize::MAX).unwrap();
     assert_eq!(log.len() as u64, TRUNKS);
-    log.chunks(PART).for_each(|part| assert!(write_segment(dir, part).unwrap().is_some()));
+    for part in log.chunks(PART) {
+        let (segment, text) = encode(part).unwrap().unwrap();
+        write_segment(dir, &segment, &text).unwrap();
+    }
     (at.index, revision)
 }
 
@@ -92,7 +99,7 @@ fn damage(dir: &Path, n: u64) {
 }
 
 fn trunks(dir: &Path, revision: Option<u64>) -> usize {
-    find(dir, revision).unwrap().state.trunks().count()
+    find(dir, revision, None).unwrap().state.trunks().count()
 }
 
 #[test]
@@ -104,7 +111,7 @@ fn damage_behind_a_revision_is_not_in_its_way() {
     // In the part that holds trunks 5 to 8.
     damage(dir, 8);
     for wanted in 1..=7 {
-        let found = find(dir, Some(first + wanted)).unwrap();
+        let found = find(dir, Some(first + wanted), None).unwrap();
         assert_eq!((found.state.revision().0, found.at.index), (first + wanted, index + wanted));
         assert_eq!(found.state.trunks().count() as u64, wanted);
     }
@@ -113,8 +120,60 @@ fn damage_behind_a_revision_is_not_in_its_way() {
     fs::write(&contents.segments[2].path, "nothing").unwrap();
     assert_eq!(trunks(dir, Some(first + 7)), 7);
     for wanted in [Some(first + 8), None] {
-        let said = format!("{:#}", find(dir, wanted).err().unwrap());
+        let said = format!("{:#}", find(dir, wanted, None).err().unwrap());
         let way_out = format!("`--to-revision {}` restores what comes before", first + 7);
         assert!(said.contains("is damaged") && said.contains(&way_out), "{said}");
     }
+}
+
+#[test]
+fn a_sealed_archive_refuses_what_was_changed_forged_or_removed() {
+    let home = tempfile::tempdir().unwrap();
+    let path = |name: &str| home.path().join(name);
+    let (index, first) = archive(&path("plain"));
+    let key = PrivateKey::generate().unwrap();
+    let by = |mesh: &str, who: &str| Sealing {
+        key: key.public().clone(),
+        signer: member(&path(mesh), who),
+    };
+    let (node, dir) = (by("ours", "control/1"), path("sealed"));
+    let plain = Contents::of(&path("plain")).unwrap();
+    let manifest = rescue::manifest(&plain.tables[0].1).unwrap();
+    node.backup(&plain.tables[0].1, &manifest, &dir.join(tables_name(index))).unwrap();
+    let label = |n: usize| plain.segments[n].label(&manifest.cluster_id);
+    let text = |n: usize| fs::read(&plain.segments[n].path).unwrap();
+    let file = |n: usize| dir.join(plain.segments[n].path.file_name().unwrap());
+    (0..3).for_each(|n| fs::write(file(n), node.seal(&label(n), &text(n)).unwrap()).unwrap());
+
+    let trust = Trust::read(&node.signer.ca).unwrap();
+    let opening = Opening { key: key.clone(), trust, signed_by: None, scratch: path("scratch") };
+    let trunks = |revision| find(&dir, revision, Some(&opening)).unwrap().state.trunks().count();
+    let refused = |why: &str| {
+        let said = format!("{:#}", find(&dir, None, Some(&opening)).err().unwrap());
+        assert!(said.contains(why) && !path("scratch").exists(), "{why}: {said}");
+    };
+    assert_eq!(trunks(None), 12);
+    let mut flipped = fs::read(file(1)).unwrap();
+    let mut inside = seal::open(std::slice::from_ref(&key), label(1).as_bytes(), &flipped).unwrap();
+    *flipped.last_mut().unwrap() ^= 1;
+    *inside.last_mut().unwrap() ^= 1;
+    let anybody = |content: &[u8]| seal::seal(key.public(), label(1).as_bytes(), content).unwrap();
+    for (content, why) in [
+        (flipped, "changed or renamed"),
+        (node.seal(&plain.segments[1].label("another"), &text(1)).unwrap(), "changed or renamed"),
+        (text(1), "not a sealed file"),
+        (anybody(&text(1)), "not signed"),
+        (anybody(&inside), "changed after it was signed"),
+        (by("ours", "pop/fra1").seal(&label(1), &text(1)).unwrap(), "pop/fra1 signed it"),
+        (by("theirs", "control/1").seal(&label(1), &text(1)).unwrap(), "outside this mesh"),
+    ] {
+        fs::write(file(1), content).unwrap();
+        refused(why);
+    }
+    assert_eq!(trunks(Some(first + 4)), 4);
+    fs::remove_file(file(1)).unwrap();
+    refused("is missing");
+    let changed = serde_json::to_vec(&Manifest { voters: vec![7], ..manifest.clone() }).unwrap();
+    fs::write(dir.join(tables_name(index)).join(rescue::MANIFEST), changed).unwrap();
+    refused("changed or renamed");
 }

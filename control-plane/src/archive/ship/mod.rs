@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use super::place::Place;
 use crate::config::BackupConfig;
 use crate::driver::{Driver, Stopped};
+use crate::rescue::Sealing;
 use crate::telemetry;
 
 /// How much goes at once.
@@ -44,11 +45,18 @@ enum Shipped {
 }
 
 /// Ships until the node stops, on a thread of its own: disks may hang, the API must not.
-pub fn start(config: BackupConfig, driver: Driver) -> std::io::Result<()> {
+pub fn start(
+    config: BackupConfig,
+    sealing: Option<Sealing>,
+    driver: Driver,
+) -> std::io::Result<()> {
+    if sealing.is_none() {
+        tracing::warn!("the archive holds passwords and is not sealed: set backup.seal_with");
+    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (whole, seen) = watch::channel(Instant::now());
     tokio::spawn(tell_lag(seen, config.every.saturating_add(LATE)));
-    let ship = move || runtime.block_on(Shipper::new(config, driver, whole).run());
+    let ship = move || runtime.block_on(Shipper::new(config, driver, whole).run(sealing));
     std::thread::Builder::new().name("archive".into()).spawn(ship).map(|_| ())
 }
 
@@ -83,8 +91,8 @@ impl Shipper {
     }
 
     /// What fails is tried again at the next turn.
-    async fn run(self) {
-        let place = self.open().await;
+    async fn run(self, sealing: Option<Sealing>) {
+        let place = self.open(sealing).await;
         let (mut failing, mut more) = (false, false);
         loop {
             if !more {
@@ -115,12 +123,12 @@ impl Shipper {
     }
 
     /// Waits until the cluster has a name.
-    async fn open(&self) -> Result<Place> {
+    async fn open(&self, sealing: Option<Sealing>) -> Result<Place> {
         let mut progress = self.driver.progress();
         let named = progress.wait_for(|progress| !progress.cluster_id.is_empty()).await;
         let named = named.map(|progress| (progress.cluster_id.clone(), progress.node));
         let (cluster, node) = named.map_err(|_| Stopped)?;
-        Place::open(&self.config.target, &cluster, node.0)
+        Place::open(&self.config.target, &cluster, node.0, sealing)
     }
 
     /// Brings the archive towards what is applied here.

@@ -26,10 +26,10 @@ impl Node {
         let alone = Alone::start(log_entries).await;
         let target = Target::Directory(alone.home.path().join("archive"));
         let every = Duration::from_millis(100);
-        let config = BackupConfig { target, every, tables_every, keep: 2 };
+        let config = BackupConfig { target, every, tables_every, keep: 2, seal_with: None };
         let shipper =
             Shipper::new(config, alone.driver.clone(), watch::Sender::new(Instant::now()));
-        let place = shipper.open().await.unwrap();
+        let place = shipper.open(None).await.unwrap();
         Self { alone, shipper, place }
     }
 
@@ -67,7 +67,7 @@ async fn more_than_a_turn_takes_is_said_to_be_more() {
     };
     assert!(turns > 2, "{turns} turns");
     assert_eq!(end, node.applied().await);
-    let found = restore::find(&node.archive(), None).unwrap();
+    let found = restore::find(&node.archive(), None, None).unwrap();
     assert_eq!((found.at.index, found.state.trunks().count()), (end, 20));
     node.alone.stop().await;
 }
@@ -90,7 +90,7 @@ async fn after_a_gap_new_tables_come_before_it_is_said_to_be_whole() {
             Shipped::Gap(index) => assert!(index < before + 60, "{index}"),
             Shipped::All(index) => {
                 assert_eq!(index, node.applied().await);
-                let found = restore::find(&node.archive(), None).unwrap();
+                let found = restore::find(&node.archive(), None, None).unwrap();
                 assert_eq!((found.at.index, found.state.trunks().count()), (index, 60));
             }
             other => panic!("{other:?}"),
@@ -114,7 +114,7 @@ async fn an_idle_node_writes_no_tables_again() {
     node.settle().await;
     let failed = node.shipper.turn(&node.place, LIMITS).await.unwrap_err();
     assert!(format!("{failed:#}").contains("outgoing"), "{failed:#}");
-    let found = restore::find(&node.archive(), None).unwrap();
+    let found = restore::find(&node.archive(), None, None).unwrap();
     assert_eq!(found.state.trunks().count(), 1, "tables that fail do not hold up the log");
     fs::remove_file(&outgoing).unwrap();
     let half = node.archive().join("tables-0000000000000002.partial");
@@ -132,7 +132,7 @@ async fn an_archive_that_somebody_removed_begins_anew() {
     node.turn(LIMITS).await;
     fs::remove_dir_all(node.archive()).unwrap();
     node.turn(LIMITS).await;
-    assert_eq!(restore::find(&node.archive(), None).unwrap().state.trunks().count(), 3);
+    assert_eq!(restore::find(&node.archive(), None, None).unwrap().state.trunks().count(), 3);
     node.alone.stop().await;
 }
 
@@ -150,7 +150,7 @@ async fn an_archive_that_hangs_holds_nobody_up() {
     let pipe = node.archive().join(pipe);
     let mode = Mode::RUSR | Mode::WUSR;
     mknodat(CWD, &pipe, FileType::Fifo, mode, 0).unwrap();
-    start(node.shipper.config.clone(), node.driver.clone()).unwrap();
+    start(node.shipper.config.clone(), None, node.driver.clone()).unwrap();
     let (hangs, hanging) = oneshot::channel();
     let (go_on, told) = std::sync::mpsc::channel();
     let reader = std::thread::spawn(move || {

@@ -22,19 +22,17 @@ use super::{State, Store};
 
 /// Rows kept in the state. A test fills a smaller ring.
 pub const KEPT: u64 = if cfg!(test) { 1_024 } else { 65_536 };
-/// Who makes time pass.
+/// The audit log names this principal for what time alone does.
 const CLOCK: &str = "system/clock";
 
-/// Where the chain is.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Chain {
     /// Of the last row; 0: none yet.
     sequence: u64,
-    /// Of the last row.
+    /// This is the hash of the last row.
     hash: Vec<u8>,
 }
 
-/// A row's place in the ring.
 pub(super) fn key(sequence: u64) -> Vec<u8> {
     let mut key = vec![AUDIT_TABLE];
     key.extend_from_slice(&(sequence % KEPT).to_be_bytes());
@@ -57,23 +55,14 @@ pub fn follows(previous: &[u8], row: &AuditRow) -> bool {
     hash == row.hash
 }
 
-/// How a chain is broken.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Broken {
     /// A row was changed, or the one before it was.
     #[error("row {sequence} does not follow from the row before: one of the two was changed")]
-    Changed {
-        /// Which.
-        sequence: u64,
-    },
+    Changed { sequence: u64 },
     /// Rows are missing or not in order.
     #[error("row {found} comes where row {wanted} is due: rows are missing or moved")]
-    Order {
-        /// Due.
-        wanted: u64,
-        /// There.
-        found: u64,
-    },
+    Order { wanted: u64, found: u64 },
 }
 
 /// Follows a chain row by row; the first row is taken as it is, unless it is row 1.
@@ -83,7 +72,6 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    /// Takes the next row.
     pub fn row(&mut self, row: &AuditRow) -> Result<(), Broken> {
         let sequence = row.sequence;
         let follows = match &self.last {
@@ -121,7 +109,6 @@ impl<S: Store> State<S> {
         (from..=head).filter_map(|sequence| self.tables.plain(&key(sequence)))
     }
 
-    /// The row of a command.
     pub(super) fn audit(&mut self, command: &Command, outcome: &Outcome, digests: &Digests) {
         let Some(kind) = &command.kind else { return };
         let reason = match &outcome.kind {
@@ -149,7 +136,8 @@ impl<S: Store> State<S> {
             self.append(AuditRow {
                 revision: self.revision().0,
                 principal: read.principal.clone(),
-                action: "read".into(),
+                action: if read.action.is_empty() { "read".into() } else { read.action.clone() },
+                reason: if read.denied { Reason::Denied } else { Reason::Unspecified }.into(),
                 resource: format!("{} x{}", read.resource, read.count),
                 request_id: request_id.into(),
                 ..AuditRow::default()
@@ -273,7 +261,12 @@ mod tests {
     #[test]
     fn reads_of_secrets_have_rows_of_their_readers() {
         let mut s = State::bootstrap(&[1]);
-        let read = |who: &str| Read { principal: who.into(), resource: "trunks".into(), count: 3 };
+        let read = |who: &str| Read {
+            principal: who.into(),
+            resource: "trunks".into(),
+            count: 3,
+            ..Read::default()
+        };
         let reads = RecordReads { reads: vec![read("operator/anna"), read("service/portal")] };
         let kind = Some(Kind::RecordReads(reads));
         s.apply(1, &Command { request_id: "r".into(), principal: "control/1".into(), kind });

@@ -1,0 +1,164 @@
+//! `meshctl erase`: a person's number leaves all POPs, and a receipt says what was not reached.
+
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use clap::Args;
+use proto::control::audit_client::AuditClient;
+use proto::control::pops_client::PopsClient;
+use proto::control::{EraseRequest, Erasure, ListPopsRequest};
+use proto::e164::E164;
+use serde::{Deserialize, Serialize};
+
+use crate::connect::{LIST_BYTES_MAX, Mesh, new_request_id};
+use crate::table::Printer;
+use crate::{recording, survey};
+
+/// Between two questions to a POP that is still reading.
+const PAUSE: Duration = Duration::from_millis(200);
+/// What no erasure reaches.
+const OUT_OF_REACH: [&str; 5] = [
+    "calls in progress, and recordings that a recorder has not stored yet",
+    "what outboxes, programs and carriers have received",
+    "records that were moved out of a POP's data_dir, and disks of POPs that were removed",
+    "records that a POP wrote to its log because its disk failed",
+    "a number of your own inventory: in tables, audit log and backups",
+];
+
+#[derive(Args)]
+pub(crate) struct Erase {
+    /// The person's number, such as +4930123456
+    number: String,
+    /// Only say what holds the number
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// What a POP reports.
+#[derive(Default, Serialize, Deserialize)]
+struct Report {
+    #[serde(default)]
+    pop: String,
+    files: u64,
+    records: u64,
+    left: u64,
+    unread: Vec<String>,
+    #[serde(skip_serializing)]
+    calls: BTreeSet<String>,
+}
+
+#[derive(Default, Serialize)]
+struct Receipt {
+    dry_run: bool,
+    complete: bool,
+    salt: String,
+    fingerprint: String,
+    pops: Vec<Report>,
+    calls: BTreeSet<String>,
+    recordings: usize,
+    /// Why it is not complete.
+    problems: Vec<String>,
+    out_of_reach: [&'static str; 5],
+}
+
+pub(crate) async fn run(wanted: Erase, mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
+    let number = E164::parse_in(&wanted.number, None);
+    let number = number.map_err(|error| anyhow!("NUMBER {error}: write it like +4930123456"))?;
+    let erasure = Erasure {
+        erasure_id: new_request_id(),
+        e164: number.as_str().to_owned(),
+        validate_only: wanted.dry_run,
+        begin: true,
+    };
+    let pops = all_pops(mesh).await?;
+    // Recordings go first, because only the records say whose they are.
+    let mut receipt =
+        ask_all(mesh, &pops, &Erasure { validate_only: true, ..erasure.clone() }).await;
+    let mut recordings = erase_recordings(mesh, &receipt.calls, wanted.dry_run).await;
+    if !wanted.dry_run {
+        let mut calls = receipt.calls;
+        receipt = ask_all(mesh, &pops, &erasure).await;
+        receipt.calls.append(&mut calls);
+        // A call may have ended meanwhile.
+        let late = erase_recordings(mesh, &receipt.calls, false).await;
+        recordings = late.map(|late| late + recordings.unwrap_or_default());
+    }
+    match recordings {
+        Ok(count) => receipt.recordings = count,
+        Err(error) => receipt.problems.push(format!(
+            "recordings: {error:#}: remove by hand the files that are named after the calls {:?}",
+            receipt.calls
+        )),
+    }
+    receipt.complete = receipt.problems.is_empty();
+    printer.done(&receipt, &receipt.words())?;
+    Ok(if receipt.complete { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+async fn erase_recordings(mesh: &Mesh, calls: &BTreeSet<String>, dry_run: bool) -> Result<usize> {
+    if calls.is_empty() { Ok(0) } else { recording::erase(mesh, calls, dry_run).await }
+}
+
+/// POPs and app nodes, also those that are lost: their disks still hold records.
+async fn all_pops(mesh: &Mesh) -> Result<Vec<(String, String)>> {
+    let ask = async |channel, request| {
+        PopsClient::new(channel).max_decoding_message_size(LIST_BYTES_MAX).list(request).await
+    };
+    let listed = mesh.call(ListPopsRequest::default(), ask).await?;
+    let entries = listed.pops.into_iter().chain(listed.app_nodes);
+    Ok(entries.filter_map(|entry| entry.pop).map(|p| (p.pop_id, p.region)).collect())
+}
+
+async fn ask_all(mesh: &Mesh, pops: &[(String, String)], erasure: &Erasure) -> Receipt {
+    let (dry_run, salt) = (erasure.validate_only, erasure.erasure_id.clone());
+    let mut receipt = Receipt { dry_run, salt, out_of_reach: OUT_OF_REACH, ..Receipt::default() };
+    for (pop, said) in survey::each(pops, async |pop| ask(mesh, pop, erasure.clone()).await).await {
+        match said {
+            Ok((mut report, fingerprint)) => {
+                receipt.fingerprint = fingerprint;
+                receipt.calls.append(&mut report.calls);
+                receipt.problems.extend(report.unread.iter().map(|why| format!("{pop}: {why}")));
+                if report.left > 0 && !dry_run {
+                    receipt.problems.push(format!("{pop}: records are left: erase again"));
+                }
+                receipt.pops.push(Report { pop, ..report });
+            }
+            Err(error) => receipt.problems.push(format!("{pop}: {error:#}")),
+        }
+    }
+    receipt
+}
+
+/// Waits for the report of one POP, which comes with the fingerprint.
+async fn ask(mesh: &Mesh, pop: &str, mut erasure: Erasure) -> Result<(Report, String)> {
+    loop {
+        let request = EraseRequest { pop_id: pop.to_owned(), erasure: Some(erasure.clone()) };
+        let ask = async |channel, request| AuditClient::new(channel).erase(request).await;
+        let said = mesh.call(request, ask).await?;
+        if !said.report.is_empty() {
+            return Ok((serde_json::from_str(&said.report)?, said.fingerprint));
+        }
+        erasure.begin = false;
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+impl Receipt {
+    fn words(&self) -> String {
+        let done = if self.dry_run { "found" } else { "erased" };
+        let line = |Report { pop, files, records, left, .. }: &Report| {
+            format!("{pop}: {done} in {records} records; {files} files now hold {left}")
+        };
+        let mut lines: Vec<String> = self.pops.iter().map(line).collect();
+        lines.push(format!("{done} {} recordings of {} calls", self.recordings, self.calls.len()));
+        if !self.dry_run && !self.pops.is_empty() {
+            let Self { fingerprint, salt, .. } = self;
+            lines.push(format!("in the audit log as people/{fingerprint}; keep its salt, {salt}"));
+        }
+        lines.extend(OUT_OF_REACH.map(|what| format!("out of reach: {what}")));
+        lines.extend(self.problems.iter().map(|problem| format!("NOT COMPLETE: {problem}")));
+        lines.join("\n")
+    }
+}

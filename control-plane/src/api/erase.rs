@@ -1,0 +1,62 @@
+//! `Audit.Erase`: passes an erasure on to a POP, and keeps proof of it that does not name the person.
+
+use proto::control::pop_question::About;
+use proto::control::{EraseRequest, EraseResponse};
+use proto::e164::E164;
+use proto::id::PopId;
+use proto::raft::record_reads::Read;
+use serde::Deserialize;
+use sha2::{Digest as _, Sha256};
+use tonic::Request;
+
+use super::{Api, Failure, authorise};
+use crate::hex::hex;
+
+#[derive(Deserialize)]
+struct Report {
+    records: u64,
+    left: u64,
+    unread: Vec<String>,
+}
+
+impl Api {
+    pub(super) async fn erase_at_pop(
+        &self,
+        request: Request<EraseRequest>,
+    ) -> Result<EraseResponse, Failure> {
+        let (caller, EraseRequest { pop_id, erasure }) = authorise(request)?;
+        let erasure = erasure.unwrap_or_default();
+        PopId::new(&pop_id).map_err(|error| Failure::invalid(format!("pop_id {error}")))?;
+        E164::parse(&erasure.e164).map_err(|e| Failure::invalid(format!("erasure.e164 {e}")))?;
+        if !(32..=64).contains(&erasure.erasure_id.len()) {
+            return Err(Failure::invalid("erasure.erasure_id needs 32 to 64 random characters"));
+        }
+        let fingerprint = digest(&format!("{}{}", erasure.erasure_id, erasure.e164));
+        let resource = format!("people/{fingerprint} pops/{pop_id}");
+        let row = Read { principal: caller.principal(), resource, count: 1, ..Read::default() };
+        let changes = !erasure.validate_only;
+        if erasure.begin && changes {
+            // First, so that nothing is erased without a trace.
+            self.write_row(Read { action: "begin_erasure".into(), ..row.clone() }).await?;
+        } else if erasure.begin {
+            self.0.reads.note(&caller, "people/records");
+        }
+        let report = self.asked(pop_id, About::Erasure(erasure)).await?.document;
+        if changes && let Ok(Report { records, left, unread }) = serde_json::from_str(&report) {
+            let action = if left == 0 && unread.is_empty() { "erased" } else { "erased_in_part" };
+            self.write_row(Read { action: action.into(), count: records, ..row }).await?;
+        }
+        Ok(EraseResponse { report, fingerprint })
+    }
+
+    async fn write_row(&self, row: Read) -> Result<(), Failure> {
+        let name = digest(&format!("{row:?}"));
+        self.write_rows(vec![row], &name).await
+    }
+}
+
+fn digest(text: &str) -> String {
+    let mut digits = hex(&Sha256::digest(text));
+    digits.truncate(32);
+    digits
+}

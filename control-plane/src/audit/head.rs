@@ -1,0 +1,73 @@
+//! The signed head of an export. A chain alone shows nothing against somebody who can write the
+//! files, because hashes can be computed anew.
+
+use std::ops::RangeInclusive;
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use control_core::state::audit::Verifier;
+use proto::control::AuditRow;
+use proto::identity::Kind;
+use serde::{Deserialize, Serialize};
+
+use crate::config::TlsFiles;
+use crate::hex::hex;
+use crate::signature::{Signature, Trust};
+
+const FILE: &str = "head.json";
+
+#[derive(Serialize, Deserialize)]
+struct Head {
+    sequence: u64,
+    hash: String,
+    signature: Signature,
+}
+
+/// What a head vouches for.
+#[derive(Debug)]
+pub struct Signed {
+    /// The principal of the control node.
+    pub by: String,
+    /// The rows that cannot have been changed.
+    pub rows: RangeInclusive<u64>,
+    /// The whole chain, which may have grown since.
+    pub chain: Verifier,
+}
+
+fn statement(sequence: u64, hash: &str) -> String {
+    format!("audit head\n{sequence}:{hash}")
+}
+
+pub(super) fn write(dir: &Path, row: &AuditRow, signer: &TlsFiles) -> Result<()> {
+    let (sequence, hash) = (row.sequence, hex(&row.hash));
+    let signature = Signature::new(signer, &statement(sequence, &hash))?;
+    let (path, text) = (dir.join(FILE), serde_json::to_vec(&Head { sequence, hash, signature })?);
+    enroll::files::write(&path, &text, 0o644).with_context(|| path.display().to_string())
+}
+
+/// Verifies the export in `dir` against its head.
+pub fn verify(dir: &Path, trust: &Trust) -> Result<Signed> {
+    let path = dir.join(FILE);
+    let text = std::fs::read(&path).with_context(|| {
+        format!("{} has no signed head: name the directory of a node's export", dir.display())
+    })?;
+    let refused = || format!("{} is refused", path.display());
+    let Head { sequence, hash, signature } = serde_json::from_slice(&text).with_context(refused)?;
+    let signer = trust.verify(&signature, &statement(sequence, &hash)).with_context(refused)?;
+    let by = signer.principal();
+    ensure!(signer.kind == Kind::Control, "{by} signed the head, and is no control node");
+    let (mut chain, mut first, mut is_there) = (Verifier::default(), u64::MAX, false);
+    for file in super::files(dir)? {
+        super::verify_file(&file, &mut chain, &mut |row| {
+            first = first.min(row.sequence);
+            is_there |= row.sequence == sequence && hex(&row.hash) == hash;
+        })?;
+    }
+    ensure!(
+        is_there,
+        "row {sequence} is not as {by} signed it: the chain was cut off or made anew"
+    );
+    // A row cannot be checked without the hash of the one before it.
+    let first = if first == 1 { 1 } else { first.saturating_add(1) };
+    Ok(Signed { by, rows: first..=sequence, chain })
+}
