@@ -177,6 +177,14 @@ impl Links {
         moment.await.ok()
     }
 
+    /// The best connection with a POP in sight. One of 0.1.0, known by having no keys, keeps no copies.
+    pub(crate) fn connection_for_copies(&self, peer: &PopId) -> Option<quinn::Connection> {
+        let registry = &self.context.registry;
+        registry.relay_keys(peer).filter(|_| !self.known.unseen.borrow().contains(peer))?;
+        let connections = registry.watch(peer);
+        connections.borrow().preferred().map(|(_, connection)| connection.clone())
+    }
+
     /// Addresses at the other ends of paths, as they become known.
     pub fn remotes(&self) -> watch::Receiver<BTreeSet<IpAddr>> {
         self.known.remotes.clone()

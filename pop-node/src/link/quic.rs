@@ -83,8 +83,8 @@ fn transport(max_calls: u32) -> TransportConfig {
         .max_concurrent_bidi_streams(VarInt::from_u32(
             max_calls.saturating_mul(2).saturating_add(SPARE_STREAMS),
         ))
-        // The welcome.
-        .max_concurrent_uni_streams(VarInt::from_u32(1))
+        // These carry the greeting, and then batches of copied call records.
+        .max_concurrent_uni_streams(VarInt::from_u32(4))
         .stream_receive_window(VarInt::from_u32(MESSAGE_BYTES_MAX * 2))
         .datagram_send_buffer_size(DATAGRAM_SEND_BYTES)
         .datagram_receive_buffer_size(Some(DATAGRAM_RECEIVE_BYTES))

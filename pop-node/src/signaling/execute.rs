@@ -50,7 +50,11 @@ impl Signaling {
             PopCommand::Resolve { query, host, port, transport } => {
                 self.resolve(Query { number: query, host, port, transport });
             }
-            PopCommand::Cdr(cdr) => self.outputs.cdr.write(&cdr),
+            PopCommand::Cdr(cdr) => {
+                if let Some(billed) = self.outputs.cdr.write(&cdr) {
+                    self.outputs.copies.send(cdr.call_id, billed);
+                }
+            }
             PopCommand::Notice(notice) => super::notice::log(notice),
             PopCommand::Inherit(heritage) => self.inherit(&heritage),
             PopCommand::Disinherit(heritage) => {

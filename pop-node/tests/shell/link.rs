@@ -523,3 +523,52 @@ async fn what_a_third_pop_passes_on_must_be_signed_by_its_sender() {
         pause(&sin, deadline).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_are_copied_to_another_pop_but_not_out_of_a_region_of_residency() {
+    use pop_core::view::{View, ViewUpdate};
+    use pop_node::cdr::Copies;
+    use proto::control::{self, Resource, resource};
+    let (mesh, dir) = (Authority::new("demo"), tempfile::tempdir().unwrap());
+    let (fra, sin, connection) = pair(&mesh).await;
+    let resources = [("fra1", "eu"), ("sin1", "as")].map(|(id, region)| {
+        let pop = control::Pop { pop_id: id.into(), region: region.into(), ..<_>::default() };
+        Resource { kind: Some(resource::Kind::Pop(pop)) }
+    });
+    let (mut view, revision) = (View::default(), proto::id::Revision(1));
+    view.apply(ViewUpdate::Snapshot {
+        cluster_id: "c".into(),
+        revision,
+        resources: resources.into(),
+    })
+    .unwrap();
+    let start = |pop: &Pop, residency| {
+        let started = Copies::start(dir.path(), residency, &pop.links, &pop.drops);
+        started.0.follow(&view, &pop.id);
+        started
+    };
+    let (keeper, _) = start(&fra, false);
+    keeper.receive(sin.id.clone(), connection);
+    let stored = || {
+        let files = std::fs::read_dir(dir.path().join("copies/sin1")).into_iter().flatten();
+        let text: String =
+            files.map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap()).collect();
+        text.lines().map(str::to_owned).collect::<std::collections::BTreeSet<_>>().len()
+    };
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    for (residency, due) in [(true, 0), (false, 250)] {
+        let (copies, mut copied) = start(&sin, residency);
+        // These need more batches than a connection has streams at once.
+        for call in 0..250 {
+            copies.send(proto::id::CallId([call; 16]), format!("{{\"n\":{call:3000}}}\n"));
+        }
+        let mut named = 0;
+        while named < 250 {
+            named += tokio::time::timeout(PATIENCE, copied.recv()).await.unwrap().unwrap().len();
+        }
+        while stored() < due {
+            pause(&sin, deadline).await;
+        }
+        assert_eq!(stored(), due);
+    }
+}

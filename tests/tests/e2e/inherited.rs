@@ -36,8 +36,28 @@ fn sipp_hears_nothing_of_the_move() {
         let report = caller.report().await?;
         assert_eq!((&report.end, report.bye), (&End::Completed, Some(Bye::Sent(Some(200)))));
         println!("the caller heard nothing for {:?}", report.heard.longest_gap);
-        record(&scene, "ingress").await
+        record(&scene, "ingress").await?;
+        wait_for_copy(&scene).await
     });
+}
+
+/// The billed record of fra1 reaches the disk of the only other POP that lives.
+async fn wait_for_copy(scene: &Scene) -> Result<()> {
+    let (copies, records) = (scene.mesh.dir().join("data/sin1/copies/fra1"), scene.cdrs("fra1")?);
+    let has_it = |file: std::fs::DirEntry| {
+        let text = std::fs::read_to_string(file.path()).unwrap_or_default();
+        text.lines()
+            .flat_map(serde_json::from_str::<serde_json::Value>)
+            .any(|copy| records.contains(&copy))
+    };
+    let copied = async {
+        while !std::fs::read_dir(&copies).into_iter().flatten().flatten().any(has_it) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), copied)
+        .await
+        .context("sin1 has no copy of the record")
 }
 
 /// The heir has the caller's half already. baresip's BYE goes to the address of the dead POP.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::id::{Epoch, PopId, TrunkId};
+use proto::id::{CallId, Epoch, PopId, TrunkId};
 use proto::time::{Duration, Instant};
 
 use super::Pop;
@@ -82,5 +82,16 @@ impl Pop {
         self.settle(now);
         self.takeover().repace();
         aborted
+    }
+
+    /// From now on guardians keep a billed call that ends until [`Self::handle_records_copied`] names it.
+    pub fn expect_record_copies(&mut self) {
+        self.guard.expect_record_copies();
+    }
+
+    /// The records of these calls are on the disk of another POP, or no POP can take them now.
+    pub fn handle_records_copied(&mut self, calls: &[CallId], now: Instant) {
+        calls.iter().for_each(|call| self.guard.release_ended(*call));
+        self.settle(now);
     }
 }

@@ -138,6 +138,7 @@ impl Takeover<'_> {
             && self.resources.farewells.is_empty()
             && self.resources.records.is_empty()
             && self.guard.dirty.is_empty()
+            && self.guard.ended.is_empty()
             && self
                 .guard
                 .feeds

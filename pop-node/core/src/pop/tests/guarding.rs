@@ -344,6 +344,30 @@ fn an_emergency_call_does_not_wait_for_others_of_its_trunk() {
 }
 
 #[test]
+fn a_guardian_writes_the_record_of_a_pop_that_is_lost_before_it_has_a_copy() {
+    let fra1 = PopId::new("fra1").unwrap();
+    for (is_copied, wait_ms, written) in [(false, 500, 1), (true, 500, 0), (false, 4_000, 0)] {
+        let local = after("alice calls +4930901820 pcmu\nbob answers pcmu\nalice acks\nwait 1s\n");
+        for mut world in [talking(), local] {
+            world.pop(&fra1).expect_record_copies();
+            let (call, now) = (world.pop(&fra1).calls()[0].call_id, world.now);
+            act(&mut world, &["alice", "hangs", "up"]).unwrap();
+            if is_copied {
+                world.pop(&fra1).handle_records_copied(&[call], now);
+                world.drain();
+            }
+            world.wait(Duration::from_millis(wait_ms));
+            act(&mut world, &["dies", "fra1"]).unwrap();
+            act(&mut world, &["lost", "fra1"]).unwrap();
+            world.wait(Duration::from_secs(1));
+            let billed = world.cdrs.iter().filter(|cdr| cdr.role != crate::call::CdrRole::Egress);
+            let elsewhere = billed.filter(|cdr| cdr.call_id == call && cdr.pop != fra1);
+            assert_eq!(elsewhere.count(), written, "{}", world.trace);
+        }
+    }
+}
+
+#[test]
 fn operators_see_how_old_a_capsule_is() {
     let world = talking();
     let guardians = world.pops[&PopId::new("fra1").unwrap()].calls().remove(0).guard.guardians;

@@ -1,0 +1,206 @@
+//! A second copy of each billed record, on the disk of the nearest other POP.
+//!
+//! A batch has a one-way QUIC stream of its own: four bytes of length, then the lines. The receiver
+//! answers by stopping the stream with [`STORED`] once they are synced. Copies do not pass our own disk,
+//! so they go on when that fails.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::path::Path;
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Result, ensure};
+use pop_core::view::View;
+use proto::id::{CallId, PopId};
+use quinn::{Connection, RecvStream, VarInt};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{sleep, timeout};
+
+use super::store::Store;
+use crate::drops::{Drops, Reason};
+use crate::link::Links;
+
+const STORED: VarInt = VarInt::from_u32(1);
+/// A batch fits into the window of a stream, so it takes one round trip.
+const BATCH_BYTES_MAX: usize = 120 << 10;
+/// So many records may be queued, and as many may wait for a POP to take them.
+const WAITING_MAX: usize = 4_096;
+/// A record is given up after this, because erasure does not reach into memory.
+const AGE_MAX: Duration = Duration::from_secs(60);
+/// Records gather so long between two batches, which saves the receiver most syncs.
+const GATHER: Duration = Duration::from_millis(50);
+const PATIENCE: Duration = Duration::from_secs(2);
+/// A POP that failed to take a batch is not asked for so long.
+const SHUN: Duration = Duration::from_secs(5);
+
+/// The other POPs, and whether each is in our region.
+type Pops = BTreeMap<PopId, bool>;
+
+struct Waiting {
+    call: CallId,
+    line: String,
+    since: Instant,
+}
+
+/// Sends our copies, and keeps those of others.
+pub struct Copies {
+    queue: mpsc::Sender<Waiting>,
+    pops: watch::Sender<Pops>,
+    store: Store,
+    drops: Drops,
+}
+
+impl Copies {
+    /// The receiver names the calls whose records were copied, or cannot be for now. With `residency` no
+    /// copy leaves the region.
+    pub fn start(
+        data_dir: &Path,
+        residency: bool,
+        links: &Links,
+        drops: &Drops,
+    ) -> (Self, mpsc::Receiver<Vec<CallId>>) {
+        let (queue, records) = mpsc::channel(WAITING_MAX);
+        let (done, copied) = mpsc::channel(16);
+        let (pops, known) = watch::channel(Pops::new());
+        let sender = Sender {
+            links: links.clone(),
+            pops: known,
+            residency,
+            shunned: BTreeMap::new(),
+            waiting: VecDeque::new(),
+            drops: drops.clone(),
+        };
+        tokio::spawn(sender.run(records, done));
+        let store = Store::new(data_dir);
+        tokio::spawn(store.clone().expire_hourly());
+        (Self { queue, pops, store, drops: drops.clone() }, copied)
+    }
+
+    pub fn follow(&self, view: &View, own: &PopId) {
+        let region = view.pop(own).map(|pop| &pop.region);
+        let others = view.pops().filter(|(id, _)| *id != own);
+        self.pops.send_replace(
+            others.map(|(id, pop)| (id.clone(), Some(&pop.region) == region)).collect(),
+        );
+    }
+
+    pub fn send(&self, call: CallId, line: String) {
+        if line.len() > BATCH_BYTES_MAX
+            || self.queue.try_send(Waiting { call, line, since: Instant::now() }).is_err()
+        {
+            self.drops.count(Reason::CdrNotCopied);
+        }
+    }
+
+    /// Keeps what a POP of the view sends on this connection, for as long as that lasts.
+    pub fn receive(&self, peer: PopId, connection: Connection) {
+        let (store, pops, drops) = (self.store.clone(), self.pops.subscribe(), self.drops.clone());
+        tokio::spawn(async move {
+            while let Ok(stream) = connection.accept_uni().await {
+                let is_pop = pops.borrow().contains_key(&peer);
+                if !is_pop || keep_batch(stream, peer.clone(), store.clone()).await.is_err() {
+                    drops.count(Reason::CdrCopyRefused);
+                }
+            }
+        });
+    }
+}
+
+async fn keep_batch(mut stream: RecvStream, peer: PopId, store: Store) -> Result<()> {
+    let mut length = [0; 4];
+    stream.read_exact(&mut length).await?;
+    let length = usize::try_from(u32::from_be_bytes(length))?;
+    ensure!(length <= BATCH_BYTES_MAX, "the batch is too long");
+    let mut lines = vec![0; length];
+    stream.read_exact(&mut lines).await?;
+    tokio::task::spawn_blocking(move || store.append(&peer, &lines, SystemTime::now())).await??;
+    Ok(stream.stop(STORED)?)
+}
+
+async fn send_batch(connection: &Connection, lines: &str) -> Result<()> {
+    let mut stream = connection.open_uni().await?;
+    stream.write_all(&u32::try_from(lines.len())?.to_be_bytes()).await?;
+    stream.write_all(lines.as_bytes()).await?;
+    ensure!(stream.stopped().await? == Some(STORED), "it could not store them");
+    Ok(())
+}
+
+struct Sender {
+    links: Links,
+    pops: watch::Receiver<Pops>,
+    residency: bool,
+    shunned: BTreeMap<PopId, Instant>,
+    waiting: VecDeque<Waiting>,
+    drops: Drops,
+}
+
+impl Sender {
+    async fn run(mut self, mut records: mpsc::Receiver<Waiting>, done: mpsc::Sender<Vec<CallId>>) {
+        while !done.is_closed() {
+            let mut new = Vec::new();
+            if self.waiting.is_empty() || !records.is_empty() {
+                records.recv_many(&mut new, WAITING_MAX).await;
+            }
+            let mut calls: Vec<CallId> = new.iter().map(|record| record.call).collect();
+            self.waiting.extend(new);
+            self.give_up_oldest();
+            let taker = self.choose().filter(|_| !self.waiting.is_empty());
+            if let Some((pop, connection)) = &taker {
+                calls = self.copy(pop, connection).await;
+            }
+            if !calls.is_empty() {
+                // This fails only while the process ends.
+                drop(done.send(calls).await);
+            }
+            if taker.is_none() || self.waiting.is_empty() {
+                sleep(GATHER).await;
+            }
+        }
+    }
+
+    fn give_up_oldest(&mut self) {
+        if self.pops.borrow().is_empty() {
+            // A mesh of one POP has no copies to miss.
+            self.waiting.clear();
+        }
+        while self.waiting.len() > WAITING_MAX
+            || self.waiting.front().is_some_and(|oldest| oldest.since.elapsed() > AGE_MAX)
+        {
+            self.waiting.pop_front();
+            self.drops.count(Reason::CdrNotCopied);
+        }
+    }
+
+    /// Picks the nearest POP in sight, one of our region if there is any.
+    fn choose(&mut self) -> Option<(PopId, Connection)> {
+        self.shunned.retain(|_, since| since.elapsed() < SHUN);
+        let pops = self.pops.borrow();
+        let allowed = pops.iter().filter(|(pop, is_home)| {
+            (**is_home || !self.residency) && !self.shunned.contains_key(*pop)
+        });
+        let linked = allowed.filter_map(|(pop, is_home)| {
+            Some((pop, *is_home, self.links.connection_for_copies(pop)?))
+        });
+        let (pop, _, connection) =
+            linked.min_by_key(|(_, is_home, connection)| (!*is_home, connection.rtt()))?;
+        Some((pop.clone(), connection))
+    }
+
+    /// Sends the oldest records, and names their calls if they were stored.
+    async fn copy(&mut self, pop: &PopId, connection: &Connection) -> Vec<CallId> {
+        let (mut lines, mut count) = (String::new(), 0);
+        for record in &self.waiting {
+            if lines.len() + record.line.len() > BATCH_BYTES_MAX {
+                break;
+            }
+            lines.push_str(&record.line);
+            count += 1;
+        }
+        let sent = timeout(PATIENCE, send_batch(connection, &lines)).await;
+        if let Err(error) = sent.unwrap_or_else(|late| Err(late.into())) {
+            tracing::info!(%pop, %error, "a POP took no copies of call records");
+            self.shunned.insert(pop.clone(), Instant::now());
+            return Vec::new();
+        }
+        self.waiting.drain(..count).map(|record| record.call).collect()
+    }
+}
