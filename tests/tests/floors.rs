@@ -166,9 +166,9 @@ const CIPHERS: &[(&str, &str)] = &[
 
 /// Programs bring these formats.
 const PROGRAMS: &[(&str, &str)] = &[
-    ("hound", "WAV, read from and written to memory"),
     ("nanomp3", "MP3 prompts"),
     ("nanomp3-core", "nanomp3"),
+    ("wide", "nanomp3: SIMD"),
     ("bytemuck", "casts of plain data"),
     ("quick-xml", "documents of programs"),
     ("serde_json", "documents, messages of media streams"),

@@ -1,0 +1,197 @@
+//! A program's document: the verbs that its XML says, checked whole before the first one runs.
+//!
+//! What outlives its document (hooks, streams, recordings) is a protobuf message, for the state.
+
+mod read;
+#[cfg(test)]
+mod tests;
+mod xml;
+
+use std::collections::BTreeMap;
+
+use url::Url;
+
+use crate::job::{Fault, Prompt, Reason};
+use crate::sound::Tracks;
+
+pub const BYTES_MAX: usize = 16 << 10;
+pub const VERBS_MAX: usize = 100;
+
+#[derive(Debug, Default, PartialEq)]
+pub struct Document {
+    pub(crate) verbs: Vec<Verb>,
+    /// Attributes that mean nothing here and do no harm.
+    pub(crate) ignored: u32,
+}
+
+impl Document {
+    /// `url` is where the document came from, if it did.
+    pub fn parse(xml: &str, url: Option<&Url>) -> Result<Self, Fault> {
+        if xml.len() > BYTES_MAX {
+            return Err(Reason::TooLarge
+                .because("the document has more than 16 KiB: split it with <Redirect>"));
+        }
+        read::read(xml::parse(xml)?, url)
+    }
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Verb {
+    /// Say, Play or Pause.
+    Output(Output),
+    Gather(Gather),
+    Redirect(Hook),
+    Hangup,
+    Reject {
+        busy: bool,
+    },
+    Dial(Dial),
+    Connect {
+        stream: Stream,
+        action: Option<Hook>,
+    },
+    StartStream(Stream),
+    /// By name; an empty one stops all.
+    StopStream(String),
+    Record(Record),
+    StartRecording(Recording),
+    StopRecording(String),
+}
+
+impl Verb {
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::Output(Output::Prompt { prompt: Prompt::Say(_), .. }) => "Say",
+            Self::Output(Output::Pause { .. }) => "Pause",
+            Self::Output(_) => "Play",
+            Self::Gather(_) => "Gather",
+            Self::Redirect(_) => "Redirect",
+            Self::Hangup => "Hangup",
+            Self::Reject { .. } => "Reject",
+            Self::Dial(_) => "Dial",
+            Self::Connect { .. } => "Connect",
+            Self::StartStream(_) | Self::StartRecording(_) => "Start",
+            Self::StopStream(_) | Self::StopRecording(_) => "Stop",
+            Self::Record(_) => "Record",
+        }
+    }
+
+    /// None: this verb does something else than play.
+    pub(crate) fn outputs(&self) -> Option<&[Output]> {
+        match self {
+            Self::Output(output) => Some(std::slice::from_ref(output)),
+            Self::Gather(gather) => Some(&gather.outputs),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Output {
+    Prompt {
+        prompt: Prompt,
+        times: u32,
+    },
+    Pause {
+        frames: u32,
+    },
+    /// Keys, with `w` for half a second and `W` for a whole one.
+    Digits(String),
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Gather {
+    pub(crate) outputs: Vec<Output>,
+    pub(crate) takes_keys: bool,
+    pub(crate) takes_speech: bool,
+    pub(crate) digits: usize,
+    pub(crate) finish_keys: String,
+    pub(crate) timeout_frames: u32,
+    pub(crate) speech_timeout_frames: u32,
+    pub(crate) speech_s: u32,
+    pub(crate) barge_in: bool,
+    pub(crate) language: String,
+    pub(crate) hints: String,
+    pub(crate) action: Option<Hook>,
+    pub(crate) action_on_empty: bool,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Dial {
+    pub(crate) targets: Vec<Target>,
+    pub(crate) caller_id: Option<String>,
+    pub(crate) ring_s: u32,
+    pub(crate) limit_s: u32,
+    pub(crate) answer_on_bridge: bool,
+    pub(crate) recording: Option<Recording>,
+    pub(crate) records_ringing: bool,
+    pub(crate) action: Option<Hook>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Target {
+    /// Digits, with the plus if it was written; routed as the tenant's calls are.
+    Number(String),
+    /// `sip:USER@TRUNK`.
+    Sip { user: String, trunk: String },
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Record {
+    pub(crate) length_s: u32,
+    /// Of silence; 0: never.
+    pub(crate) timeout_s: u32,
+    pub(crate) finish_keys: String,
+    pub(crate) beep: bool,
+    pub(crate) recording: Recording,
+    pub(crate) send_to: Option<Hook>,
+    pub(crate) action: Option<Hook>,
+}
+
+/// A URL of the app, and how it is asked.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Hook {
+    #[prost(string, tag = "1")]
+    pub(crate) url: String,
+    #[prost(bool, tag = "2")]
+    pub(crate) get: bool,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Stream {
+    #[prost(string, tag = "1")]
+    pub(crate) url: String,
+    #[prost(string, tag = "2")]
+    pub(crate) name: String,
+    #[prost(enumeration = "Tracks", tag = "3")]
+    pub(crate) tracks: i32,
+    #[prost(btree_map = "string, string", tag = "4")]
+    pub(crate) parameters: BTreeMap<String, String>,
+    #[prost(message, optional, tag = "5")]
+    pub(crate) callback: Option<Hook>,
+    /// Given when it starts.
+    #[prost(string, tag = "6")]
+    pub(crate) sid: String,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Recording {
+    #[prost(string, tag = "1")]
+    pub(crate) name: String,
+    #[prost(enumeration = "Tracks", tag = "2")]
+    pub(crate) tracks: i32,
+    #[prost(message, optional, tag = "3")]
+    pub(crate) callback: Option<Hook>,
+    /// The callback also wants to know that it has begun.
+    #[prost(bool, tag = "4")]
+    pub(crate) tells_start: bool,
+    /// These are given as it runs.
+    #[prost(uint32, tag = "5")]
+    pub(crate) number: u32,
+    #[prost(string, tag = "6")]
+    pub(crate) sid: String,
+    #[prost(string, tag = "7")]
+    pub(crate) url: String,
+    #[prost(bool, tag = "8")]
+    pub(crate) stopped: bool,
+}

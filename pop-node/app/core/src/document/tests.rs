@@ -1,0 +1,96 @@
+use super::*;
+
+fn parse(xml: &str) -> Result<Document, Fault> {
+    Document::parse(xml, "https://app.example/ivr/start?a=1".parse().ok().as_ref())
+}
+
+fn verbs(xml: &str) -> Result<Document, Fault> {
+    parse(&format!("<Response>{xml}</Response>"))
+}
+
+#[test]
+fn what_tools_write_means_the_same_as_the_plain_form() {
+    for (written, plain) in [
+        (
+            "<Say>\r\n  A &amp;\n <![CDATA[<B>]]> &#252;&#xFC;<!-- c --></Say>",
+            "<Say>A &amp; &lt;B> üü</Say>",
+        ),
+        (
+            "<Say>Code<break time='1s'/><say-as interpret-as='digits'>42</say-as><sub alias='now'>n</sub></Say>",
+            "<Say>Code , 4 2 now</Say>",
+        ),
+        (
+            "<Gather method='get' actionOnEmptyResult='True' numDigits=''></Gather>",
+            "<Gather method='GET' actionOnEmptyResult='true' action='start?a=1'/>",
+        ),
+        ("<Gather input='speech, DTMF'/>", "<Gather input='dtmf speech'/>"),
+        (
+            "<Redirect> ../b?x=1&amp;y=2 </Redirect>",
+            "<Redirect>https://app.example/b?x=1&amp;y=2</Redirect>",
+        ),
+        ("<Redirect/>", "<Redirect>start?a=1</Redirect>"),
+        (
+            "<Dial hangupOnStar='false'> +1 (202) 555-0123 </Dial>",
+            "<Dial><Number>+12025550123</Number></Dial>",
+        ),
+        (
+            "<Dial><Sip>sip:+49301@pbx;transport=tls</Sip></Dial>",
+            "<Dial><Sip>sip:+49301@pbx</Sip></Dial>",
+        ),
+        (
+            "<Connect><Stream url='/ws'/></Connect>",
+            "<Connect><Stream url='wss://app.example/ws'/></Connect>",
+        ),
+        ("<Pause length='1.0'/><Say/>", "<Pause/><Pause length='0'/>"),
+    ] {
+        let dressed = format!(
+            "\u{feff}\n<?xml version=\"1.0\"?>\n<Response xmlns='urn:x'>\n{written}\n</Response>\n"
+        );
+        assert_eq!(parse(&dressed).unwrap().verbs, verbs(plain).unwrap().verbs, "{written}");
+    }
+    assert_eq!(verbs("<Gather enhanced='true' speechModel='phone_call'/>").unwrap().ignored, 2);
+}
+
+#[test]
+fn a_mistake_is_named_with_its_place() {
+    for (xml, expected) in [
+        (
+            "\n<Pause/>\n  <Enqueue>a</Enqueue>",
+            "bad_document: line 3, column 3: <Enqueue> is not supported",
+        ),
+        ("<Say>a", "bad_xml: line 1, column 17"),
+        ("<Say>&nbsp;</Say>", "XML has no &nbsp;"),
+        ("<Gather action='/a?b&c'/>", "<Gather> action: write & as &amp;"),
+        ("<Gather numdigits='1'/>", "the attribute numdigits"),
+        ("<Gather numDigits='0'/>", "from 1 to 128"),
+        ("<Gather timeout='NaN'/>", "write seconds"),
+        ("<Gather><Dial>1</Dial></Gather>", "<Dial> cannot stand in <Gather>"),
+        ("<Hangup><Say>a</Say></Hangup>", "<Say> cannot stand in <Hangup>"),
+        ("<Dial><Number sendDigits='1'>1</Number></Dial>", "the attribute sendDigits"),
+        ("<Dial><Conference>a</Conference></Dial>", "cannot be dialled"),
+        ("<Dial/>", "from 1 to 10"),
+        ("<Dial callerId='1&#13;&#10;X: y'>1</Dial>", "telephone number"),
+        ("<Play>file:../key</Play>", "below the directory"),
+        ("<Play>file:///key</Play>", "below the directory"),
+        ("<Play>FILE:///key</Play>", "begins with file:"),
+        ("<Redirect>menu:/</Redirect>", "begins with menu:"),
+        ("<Say language='--path'>a</Say>", "language must be a name"),
+        ("<Connect><Stream url='/' track='both_tracks'/></Connect>", "inbound_track only"),
+        ("Hello", "put it in <Say>"),
+        (&"<Pause/>".repeat(101), "too_large: the document has more than 100 verbs"),
+        (&" ".repeat(17 << 10), "too_large: the document has more than 16 KiB"),
+        (&"<Say>".repeat(3000), "nest too deeply"),
+    ] {
+        let said = verbs(xml).unwrap_err().to_string();
+        assert!(said.contains(expected), "{expected}: {said}");
+    }
+    for xml in [
+        "",
+        "{}",
+        "<Response>",
+        "<Response/><Response/>",
+        "<!DOCTYPE a [<!ENTITY b 'c'>]><Response/>",
+    ] {
+        assert_eq!(parse(xml).unwrap_err().reason, Reason::BadXml, "{xml}");
+    }
+}

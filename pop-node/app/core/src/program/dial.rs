@@ -1,0 +1,99 @@
+//! Dial: the owner rings and joins the two; the program plays the ringing tone and waits.
+
+use std::mem::replace;
+
+use super::{Dial, DialStatus, Effect, Program, Stage};
+use crate::document;
+use crate::job::Fault;
+use crate::sound::{FRAMES_A_SECOND, Frame, SILENCE, ringback};
+
+/// The owner ends the ringing. If it has not said so this much later, the program goes on anyway.
+const GRACE_S: u32 = 5;
+
+impl Program {
+    pub(super) fn dials(&self, attempt: u32) -> bool {
+        matches!(self.stage, Stage::Dialling(_)) && self.state.attempts == attempt
+    }
+
+    pub(super) fn talks(&self) -> bool {
+        self.state.bridged_unix_ms.is_some()
+    }
+
+    pub(super) fn begin_dial(&mut self, verb: document::Dial) -> Result<(), Fault> {
+        if !replace(&mut self.state.dialled, true) {
+            self.state.attempts += 1;
+        }
+        if verb.records_ringing && self.context.answered {
+            self.start_recording_of_verb(verb.recording.clone())?;
+        }
+        self.stage = Stage::Dialling(Box::new(verb));
+        self.order_dial();
+        Ok(())
+    }
+
+    pub(super) fn order_dial(&mut self) {
+        let Stage::Dialling(verb) = &self.stage else { return };
+        self.outbox.push(Effect::Dial(Dial {
+            attempt: self.state.attempts,
+            targets: verb.targets.clone(),
+            caller_id: verb.caller_id.clone(),
+            ring_s: verb.ring_s,
+            limit_s: verb.limit_s,
+        }));
+    }
+
+    /// The callee's answer answers the caller, too.
+    pub(super) fn bridge(&mut self) {
+        let Stage::Dialling(verb) = &self.stage else { return };
+        let (recording, now) = (verb.recording.clone(), self.unix_ms());
+        self.state.bridged_unix_ms.get_or_insert(now);
+        self.state.answered_unix_ms.get_or_insert(now);
+        (self.context.answered, self.unsaved) = (true, true);
+        if let Err(fault) = self.start_recording_of_verb(recording) {
+            self.note(fault);
+        }
+    }
+
+    pub(super) fn play_dial(&mut self) -> Frame {
+        let Stage::Dialling(verb) = &self.stage else { return SILENCE };
+        let over = match self.state.bridged_unix_ms {
+            Some(bridged) => {
+                self.unix_ms().saturating_sub(bridged) / 1000 >= u64::from(verb.limit_s)
+            }
+            None => self.frames / FRAMES_A_SECOND >= verb.ring_s + GRACE_S,
+        };
+        if over {
+            self.abandon_dial(DialStatus::NoAnswer);
+        }
+        if over || self.talks() { SILENCE } else { ringback(self.frames) }
+    }
+
+    /// `unanswered` is the status unless the two have talked.
+    pub(super) fn abandon_dial(&mut self, unanswered: DialStatus) {
+        self.outbox.push(Effect::CancelDial { attempt: self.state.attempts });
+        let status = if self.talks() { DialStatus::Completed } else { unanswered };
+        self.finish_dial(status, self.seconds_since(self.state.bridged_unix_ms));
+    }
+
+    pub(super) fn finish_dial(&mut self, status: DialStatus, seconds: u32) {
+        let Stage::Dialling(verb) = replace(&mut self.stage, Stage::Next) else { return };
+        self.state.callee_busy = status == DialStatus::Busy;
+        let (seconds, bridged) =
+            (seconds.to_string(), (status == DialStatus::Completed).to_string());
+        let status = match status {
+            DialStatus::Completed => "completed",
+            DialStatus::Busy => "busy",
+            DialStatus::NoAnswer => "no-answer",
+            DialStatus::Failed => "failed",
+            DialStatus::Canceled => "canceled",
+        };
+        let recording = self.stop_recording_of_verb();
+        let mut params = vec![
+            ("DialCallStatus", status),
+            ("DialCallDuration", seconds.as_str()),
+            ("DialBridged", bridged.as_str()),
+        ];
+        params.extend(recording.iter().flat_map(super::record::name));
+        self.proceed(verb.action, &params);
+    }
+}

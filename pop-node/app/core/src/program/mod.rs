@@ -1,0 +1,497 @@
+//! The interpreter: one call's way through its documents, and all that the caller hears of it.
+//!
+//! Another node can go on from any saved state: it begins that verb, or that request, again, with
+//! the same idempotency key, attempt and recording. Time is counted in ticks, so it stands still
+//! while the caller is away, and every wait for somebody else has a limit.
+//!
+//! Deliberately not here: packets, routes, sockets and what a tenant may do.
+
+mod dial;
+mod gather;
+mod player;
+mod record;
+mod requests;
+mod session;
+mod state;
+mod streams;
+#[cfg(test)]
+mod tests;
+mod words;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::mem::{replace, take};
+
+use prost::Message as _;
+use proto::time::{Duration, Instant};
+
+use self::gather::Gathering;
+use self::player::{Player, Prompts};
+use self::record::Message;
+use self::session::Session;
+use self::state::State;
+pub use self::words::{Context, Dial, DialStatus, Effect, Input, Source};
+pub use crate::document::Target;
+use crate::document::{Document, Verb};
+pub use crate::job::{Fault, Job, JobId, Method, Reason, Report};
+pub use crate::sound::{FRAME, Frame, Track, Tracks};
+use crate::sound::{FRAMES_A_SECOND, SILENCE, Timeline};
+
+/// A document of 16 KiB with its URLs, streams and recordings. Usual: 500 bytes.
+pub const STATE_BYTES_MAX: usize = 24 << 10;
+pub const TICK: Duration = Duration::from_millis(20);
+/// For a job. The shell gives up sooner, and knows better why.
+const PATIENCE_FRAMES: u32 = 30 * FRAMES_A_SECOND;
+/// How long a call that has ended waits to tell the app of its recordings.
+const LINGER_FRAMES: u32 = 120 * FRAMES_A_SECOND;
+const TYPED_AHEAD_MAX: usize = 32;
+
+#[derive(Debug)]
+pub struct Program {
+    context: Context,
+    state: State,
+    /// The state has changed since it was saved.
+    unsaved: bool,
+    document: Document,
+    stage: Stage,
+    /// Since the stage began.
+    frames: u32,
+    outbox: Outbox,
+    prompts: Prompts,
+    sessions: BTreeMap<JobId, Session>,
+    /// Only while somebody listens.
+    inbound: Option<Timeline>,
+    outbound: Option<Timeline>,
+    /// Keys pressed while the next document was on its way.
+    typed_ahead: VecDeque<char>,
+    /// Documents since the caller last heard or did something.
+    idle_documents: u32,
+    suspended: bool,
+    /// By the calls API.
+    recordings_paused: bool,
+    /// The last [`Effect::Listen`].
+    listening: bool,
+    began: Instant,
+    now: Instant,
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// What the state says is still to begin. No event leaves the program here.
+    Next,
+    Fetching(JobId),
+    Playing(Player),
+    Gathering(Box<Gathering>),
+    Dialling(Box<crate::document::Dial>),
+    Streaming(JobId),
+    Recording(Box<Message>),
+    /// Not even the apology could be spoken: three rising tones.
+    Failing,
+    Ended,
+}
+
+#[derive(Debug, Default)]
+struct Outbox {
+    effects: VecDeque<Effect>,
+    jobs: u32,
+}
+
+impl Outbox {
+    fn push(&mut self, effect: Effect) {
+        self.effects.push_back(effect);
+    }
+
+    fn start(&mut self, job: Job) -> JobId {
+        self.jobs += 1;
+        self.push(Effect::Job(JobId(self.jobs), job));
+        JobId(self.jobs)
+    }
+}
+
+impl Program {
+    pub fn start(context: Context, source: Source, now: Instant) -> Self {
+        let mut program = Self::new(context, now);
+        program.load(source);
+        program.settle();
+        program
+    }
+
+    /// Goes on where another node stood. A state that cannot be read plays the fallback.
+    pub fn resume(context: Context, state: &[u8], now: Instant) -> Self {
+        let mut program = Self::new(context, now);
+        if let Err(fault) = program.restore(state) {
+            program.fail(fault);
+        }
+        program.settle();
+        program
+    }
+
+    fn new(context: Context, now: Instant) -> Self {
+        Self {
+            state: State::new(&context),
+            context,
+            unsaved: true,
+            document: Document::default(),
+            stage: Stage::Next,
+            frames: 0,
+            outbox: Outbox::default(),
+            prompts: Prompts::default(),
+            sessions: BTreeMap::new(),
+            inbound: None,
+            outbound: None,
+            typed_ahead: VecDeque::new(),
+            idle_documents: 0,
+            suspended: false,
+            recordings_paused: false,
+            listening: false,
+            began: now,
+            now,
+        }
+    }
+
+    fn restore(&mut self, state: &[u8]) -> Result<(), Fault> {
+        self.state = State::read(state)?;
+        self.resume_recordings();
+        for stream in self.state.forks.clone() {
+            self.open_stream(stream, false)?;
+        }
+        if self.state.request.is_none() {
+            self.document = Document::parse(&self.state.xml, self.state.url.parse().ok().as_ref())?;
+        }
+        Ok(())
+    }
+
+    pub fn handle(&mut self, input: Input, now: Instant) {
+        self.now = now;
+        match input {
+            Input::Report(job, report) => self.take_report(job, report),
+            Input::RecordingStarted { number, sid, url } => self.name_recording(number, sid, url),
+            Input::RecordingStored { number, seconds } => self.close_recording(number, Ok(seconds)),
+            Input::RecordingFailed { number, why } => self.close_recording(number, Err(why)),
+            _ if self.has_ended() => {}
+            Input::RecordingsPaused(paused) => self.recordings_paused = paused,
+            Input::Digit(digit) => self.press(digit),
+            Input::DialAnswered { attempt } if self.dials(attempt) => self.bridge(),
+            Input::DialEnded { attempt, status, seconds } if self.dials(attempt) => {
+                self.finish_dial(status, seconds)
+            }
+            Input::DialForbidden { attempt, why } if self.dials(attempt) => {
+                self.fail(Reason::Forbidden.because(format_args!("<Dial>: {why}")));
+            }
+            Input::DialAnswered { .. } | Input::DialEnded { .. } | Input::DialForbidden { .. } => {}
+            Input::Update(source) => {
+                self.interrupt();
+                (self.state.failures, self.idle_documents) = (0, 0);
+                self.load(source);
+            }
+            Input::Suspended => self.suspended = true,
+            Input::Rejoined => self.rejoin(),
+            Input::Ended => self.end(if self.context.answered { "completed" } else { "canceled" }),
+        }
+        self.settle();
+    }
+
+    /// Each packet as it comes, at 8 kHz and of any length. `Outbound` comes only from a tap.
+    pub fn handle_audio(&mut self, track: Track, timestamp: u32, samples: &[i16], now: Instant) {
+        self.now = now;
+        if let Some(timeline) = self.timeline(track) {
+            timeline.push(timestamp, samples, now);
+            self.hear(track);
+            self.settle();
+        }
+    }
+
+    /// Whether [`Self::handle_audio`] would use anything.
+    pub fn wants_audio(&self) -> bool {
+        match &self.stage {
+            Stage::Gathering(gathering) if gathering.listens() => true,
+            Stage::Recording(_) => true,
+            _ => !self.sessions.is_empty(),
+        }
+    }
+
+    /// The only clock: due each [`TICK`], also before the answer and after the end. Returns what
+    /// the caller hears; nothing while unanswered, talking with a callee, suspended or ended.
+    pub fn tick(&mut self, now: Instant) -> Option<Frame> {
+        self.now = now;
+        let frame = if self.suspended { SILENCE } else { self.play() };
+        if !self.listening {
+            self.stream_frame(Track::Outbound, &frame);
+        }
+        for track in [Track::Inbound, Track::Outbound] {
+            if let Some(timeline) = self.timeline(track) {
+                timeline.tick(now);
+                self.hear(track);
+            }
+        }
+        self.settle();
+        let away = self.suspended || self.talks() || self.has_ended();
+        (self.context.answered && !away).then_some(frame)
+    }
+
+    pub fn poll_effect(&mut self) -> Option<Effect> {
+        self.outbox.effects.pop_front()
+    }
+
+    /// For operators. `Webhook` while a document is awaited.
+    pub fn verb(&self) -> &'static str {
+        match self.stage {
+            Stage::Fetching(_) => "Webhook",
+            Stage::Ended => "Hangup",
+            _ => self.current().map_or("Hangup", Verb::name),
+        }
+    }
+
+    /// The call has ended, and nothing is left to tell the app.
+    pub fn is_finished(&self) -> bool {
+        let awaits = self.state.recordings.iter().any(|recording| recording.callback.is_some());
+        self.has_ended()
+            && self.outbox.effects.is_empty()
+            && (!awaits || self.frames > LINGER_FRAMES)
+    }
+
+    fn has_ended(&self) -> bool {
+        matches!(self.stage, Stage::Ended)
+    }
+
+    fn current(&self) -> Option<&Verb> {
+        self.document.verbs.get(self.state.position as usize)
+    }
+
+    fn unix_ms(&self) -> u64 {
+        self.context.unix_ms + self.now.since(self.began).as_millis() as u64
+    }
+
+    /// Follows every event: runs verbs until one has to wait, and says what has changed.
+    fn settle(&mut self) {
+        while matches!(self.stage, Stage::Next) {
+            (self.frames, self.unsaved) = (0, true);
+            if let Err(fault) = self.begin_step() {
+                self.fail(fault);
+            }
+        }
+        if take(&mut self.unsaved) && !self.has_ended() {
+            self.prefetch();
+            // With secret digits in the request, the Gather's state stands: they are typed again.
+            if !(self.state.private && self.state.request.is_some()) {
+                let save =
+                    Effect::Save { state: self.state.encode_to_vec().into(), verb: self.verb() };
+                self.outbox.effects.retain(|effect| !matches!(effect, Effect::Save { .. }));
+                self.outbox.effects.push_front(save);
+            }
+        }
+        self.flush_streams();
+        let listening = self.talks() && !self.sessions.is_empty();
+        if replace(&mut self.listening, listening) != listening {
+            self.outbox.push(Effect::Listen(listening));
+            self.outbound = listening.then(|| Timeline::new(self.now));
+        }
+        if self.wants_audio() != self.inbound.is_some() {
+            self.inbound = self.wants_audio().then(|| Timeline::new(self.now));
+        }
+    }
+
+    fn begin_step(&mut self) -> Result<(), Fault> {
+        self.state.check_size(0)?;
+        if let Some(hook) = self.state.request.clone() {
+            return self.fetch(&hook);
+        }
+        let verb = self.current().cloned().unwrap_or(Verb::Hangup);
+        let answers = match &verb {
+            Verb::Redirect(_) | Verb::Reject { .. } => false,
+            Verb::Dial(dial) => !dial.answer_on_bridge,
+            Verb::Hangup => self.state.attempts == 0,
+            _ => true,
+        };
+        if answers {
+            self.answer();
+        }
+        // The pause outlasts its Gather until here, because the tone of the last key does.
+        let private = self.context.sensitive && matches!(verb, Verb::Gather(_));
+        if replace(&mut self.state.private, private) || private {
+            self.outbox.push(Effect::PauseRecordings(private));
+        }
+        if !matches!(verb, Verb::Gather(_) | Verb::Redirect(_)) {
+            self.typed_ahead.clear();
+        }
+        match verb {
+            Verb::Output(output) => self.stage = Stage::Playing(Player::new(vec![output], 0)),
+            Verb::Gather(gather) => self.begin_gather(gather),
+            Verb::Redirect(hook) => self.proceed(Some(hook), &[]),
+            Verb::Hangup => self.hang_up(self.state.callee_busy),
+            Verb::Reject { busy } => self.hang_up(busy),
+            Verb::Dial(dial) => self.begin_dial(dial)?,
+            Verb::Connect { stream, .. } => self.begin_connect(stream)?,
+            Verb::StartStream(stream) => self.start_fork(stream)?,
+            Verb::StopStream(name) => self.stop_forks(&name),
+            Verb::Record(record) => self.begin_record(record)?,
+            Verb::StartRecording(recording) => {
+                self.start_recording(recording)?;
+                self.advance();
+            }
+            Verb::StopRecording(name) => {
+                self.stop_recordings(|recording| {
+                    name.is_empty() || recording.name == name || recording.sid == name
+                });
+                self.advance();
+            }
+        }
+        Ok(())
+    }
+
+    /// On to the next verb.
+    fn advance(&mut self) {
+        self.state.step_to(self.state.position + 1);
+        self.stage = Stage::Next;
+    }
+
+    fn answer(&mut self) {
+        if !replace(&mut self.context.answered, true) {
+            self.state.answered_unix_ms = Some(self.unix_ms());
+            self.unsaved = true;
+            self.outbox.push(Effect::Answer);
+        }
+    }
+
+    fn play(&mut self) -> Frame {
+        self.frames += 1;
+        if self.frames == FRAMES_A_SECOND / 2 && !matches!(self.stage, Stage::Fetching(_)) {
+            self.idle_documents = 0;
+        }
+        let played = match &mut self.stage {
+            Stage::Fetching(_) => self.await_document(),
+            Stage::Playing(player) => {
+                player.play(&mut self.prompts, &mut self.outbox).map(|played| {
+                    if played.is_none() {
+                        self.advance();
+                    }
+                    played.unwrap_or(SILENCE)
+                })
+            }
+            Stage::Gathering(_) => self.play_gather(),
+            Stage::Dialling(_) => Ok(self.play_dial()),
+            Stage::Streaming(_) => Ok(self.play_bot()),
+            Stage::Recording(_) => Ok(self.play_record()),
+            Stage::Failing => Ok(self.play_failure()),
+            Stage::Next | Stage::Ended => Ok(SILENCE),
+        };
+        played.unwrap_or_else(|fault| {
+            self.fail(fault);
+            SILENCE
+        })
+    }
+
+    fn prefetch(&mut self) {
+        let verbs = self.document.verbs.iter().skip(self.state.position as usize);
+        let outputs = verbs.map_while(Verb::outputs).flatten().skip(self.state.output as usize);
+        self.prompts.keep_ready(outputs, &mut self.outbox);
+    }
+
+    fn timeline(&mut self, track: Track) -> Option<&mut Timeline> {
+        match track {
+            Track::Inbound => self.inbound.as_mut(),
+            Track::Outbound => self.outbound.as_mut(),
+        }
+    }
+
+    fn hear(&mut self, track: Track) {
+        while let Some(frame) = self.timeline(track).and_then(Timeline::pop) {
+            self.stream_frame(track, &frame);
+            match &mut self.stage {
+                _ if self.suspended || track == Track::Outbound => {}
+                Stage::Gathering(gathering) => gathering.hear(&frame, &mut self.outbox),
+                Stage::Recording(message) => {
+                    message.hear(if self.recordings_paused { &SILENCE } else { &frame })
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn press(&mut self, digit: char) {
+        self.idle_documents = 0;
+        match &self.stage {
+            Stage::Gathering(_) => self.gather_key(digit),
+            Stage::Recording(message) if message.ends_with(digit) => {
+                self.finish_record(&digit.to_string())
+            }
+            Stage::Streaming(job) if !self.recordings_paused => {
+                if let Some(session) = self.sessions.get_mut(job) {
+                    session.send_digit(digit);
+                }
+            }
+            Stage::Fetching(_) if self.typed_ahead.len() < TYPED_AHEAD_MAX => {
+                self.typed_ahead.push_back(digit)
+            }
+            _ => {}
+        }
+    }
+
+    fn take_report(&mut self, job: JobId, report: Report) {
+        let awaited = match &self.stage {
+            Stage::Fetching(awaited) => *awaited == job,
+            Stage::Gathering(gathering) => gathering.awaits(job),
+            _ => false,
+        };
+        match report {
+            report if self.sessions.contains_key(&job) => self.take_stream_report(job, report),
+            Report::Document { url, xml } if awaited => self.run(xml, Some(&url)),
+            Report::Transcript(text) if awaited => self.finish_gather(text.trim(), None),
+            Report::Failed(fault) if awaited => self.fail(fault),
+            Report::Sound(sound) => self.prompts.store(job, Ok(sound)),
+            Report::Failed(fault) if self.prompts.awaits(job) => {
+                self.prompts.store(job, Err(fault))
+            }
+            Report::Failed(fault) => self.note(fault),
+            _ => {}
+        }
+    }
+
+    fn rejoin(&mut self) {
+        (self.suspended, self.unsaved) = (false, true);
+        match &mut self.stage {
+            Stage::Playing(player) => player.rewind(),
+            Stage::Gathering(gathering) => gathering.rewind(),
+            Stage::Dialling(_) => self.order_dial(),
+            _ => {}
+        }
+    }
+
+    /// Ends what the running verb has begun; its action is not asked.
+    fn interrupt(&mut self) {
+        match replace(&mut self.stage, Stage::Next) {
+            Stage::Dialling(_) => {
+                self.outbox.push(Effect::CancelDial { attempt: self.state.attempts })
+            }
+            Stage::Streaming(job) => self.close_stream(job, None),
+            Stage::Recording(message) => self.deliver(*message),
+            _ => {}
+        }
+        self.stop_recording_of_verb();
+    }
+
+    fn hang_up(&mut self, busy: bool) {
+        let (status, effect) = match (self.context.answered, busy) {
+            (true, _) => ("completed", Effect::Hangup),
+            (false, true) => ("busy", Effect::Reject { busy }),
+            (false, false) => ("no-answer", Effect::Reject { busy }),
+        };
+        self.end(status);
+        self.outbox.push(effect);
+    }
+
+    fn end(&mut self, status: &str) {
+        status.clone_into(&mut self.state.ended_as);
+        // These verbs tell their action even so.
+        match self.stage {
+            Stage::Dialling(_) => self.abandon_dial(DialStatus::Canceled),
+            Stage::Streaming(_) => self.finish_connect(),
+            Stage::Recording(_) => self.finish_record("hangup"),
+            _ => {}
+        }
+        self.stop_forks("");
+        self.stop_recordings(|_| true);
+        self.tell_end();
+        self.prompts = Prompts::default();
+        (self.stage, self.frames, self.suspended) = (Stage::Ended, 0, false);
+    }
+}

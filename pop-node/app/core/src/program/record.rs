@@ -1,0 +1,207 @@
+//! Recordings, which recorders make and the program only orders, and the verb Record.
+
+use std::mem::replace;
+
+use super::{Effect, Program, Stage};
+use crate::document::{Record, Recording};
+use crate::job::{Fault, Job, Reason};
+use crate::sound::{FRAMES_A_SECOND, Frame, SILENCE, VoiceDetector, tone};
+
+const RUNNING_MAX: usize = 3;
+/// With those that have stopped and are not stored yet.
+const KNOWN_MAX: usize = 6;
+const BEEP_FRAMES: u32 = 15;
+
+/// What a caller says in a Record.
+#[derive(Debug)]
+pub(super) struct Message {
+    verb: Record,
+    beep_left: u32,
+    frames: u32,
+    voice: VoiceDetector,
+    /// Only for `sendTo`: a node cannot read what recorders have sealed.
+    sound: Vec<i16>,
+}
+
+impl Message {
+    pub(super) fn ends_with(&self, key: char) -> bool {
+        self.verb.finish_keys.contains(key)
+    }
+
+    pub(super) fn hear(&mut self, frame: &Frame) {
+        if self.beep_left == 0 && !self.is_over() {
+            self.frames += 1;
+            self.voice.hear(frame);
+            if self.verb.send_to.is_some() {
+                self.sound.extend(frame);
+            }
+        }
+    }
+
+    fn is_over(&self) -> bool {
+        let quiet_s = self.voice.quiet_frames / FRAMES_A_SECOND;
+        self.frames / FRAMES_A_SECOND >= self.verb.length_s
+            || (1..=quiet_s).contains(&self.verb.timeout_s)
+    }
+
+    fn seconds(&self) -> String {
+        self.frames.div_ceil(FRAMES_A_SECOND).to_string()
+    }
+}
+
+/// How requests name a recording.
+pub(super) fn name(recording: &Recording) -> [(&str, &str); 2] {
+    [("RecordingSid", &recording.sid), ("RecordingUrl", &recording.url)]
+}
+
+impl Program {
+    /// A node that goes on with it beeps again, since the sound for `sendTo` begins anew.
+    pub(super) fn begin_record(&mut self, verb: Record) -> Result<(), Fault> {
+        self.start_recording_of_verb(Some(verb.recording.clone()))?;
+        self.stage = Stage::Recording(Box::new(Message {
+            beep_left: if verb.beep { BEEP_FRAMES } else { 0 },
+            verb,
+            frames: 0,
+            voice: VoiceDetector::default(),
+            sound: Vec::new(),
+        }));
+        Ok(())
+    }
+
+    pub(super) fn play_record(&mut self) -> Frame {
+        let Stage::Recording(message) = &mut self.stage else { return SILENCE };
+        if message.beep_left > 0 {
+            message.beep_left -= 1;
+            return tone(1000, self.frames);
+        }
+        if message.is_over() {
+            self.finish_record("");
+        }
+        SILENCE
+    }
+
+    pub(super) fn finish_record(&mut self, digits: &str) {
+        let Stage::Recording(mut message) = replace(&mut self.stage, Stage::Next) else { return };
+        let action =
+            message.verb.action.take().filter(|_| message.voice.has_spoken || digits.len() == 1);
+        let (seconds, recording) = (message.seconds(), self.stop_recording_of_verb());
+        self.deliver(*message);
+        let mut params = vec![("RecordingDuration", seconds.as_str()), ("Digits", digits)];
+        params.extend(recording.iter().flat_map(name));
+        self.proceed(action, &params);
+    }
+
+    pub(super) fn deliver(&mut self, message: Message) {
+        let (seconds, key) = (message.seconds(), format!("{}-message", self.state.step));
+        let mut params = vec![("RecordingDuration", seconds.as_str())];
+        params.extend(self.recording_of_verb().into_iter().flat_map(name));
+        let hook = message.verb.send_to.filter(|_| message.voice.has_spoken);
+        if let Some(request) = hook.and_then(|hook| self.write_request(&hook, &key, &params)) {
+            self.outbox.start(Job::Deliver(request, message.sound.into()));
+        }
+    }
+
+    pub(super) fn start_recording(&mut self, recording: Recording) -> Result<u32, Fault> {
+        self.state.check_size(prost::Message::encoded_len(&recording))?;
+        let known = &mut self.state.recordings;
+        if known.iter().filter(|known| !known.stopped).count() >= RUNNING_MAX {
+            return Err(
+                Reason::Recording.because("a call may have 3 recordings at once: stop one first")
+            );
+        }
+        if known.len() >= KNOWN_MAX
+            && let Some(oldest) = known.iter().position(|known| known.stopped)
+        {
+            known.remove(oldest);
+        }
+        self.state.recordings_begun += 1;
+        let number = self.state.recordings_begun;
+        self.outbox.push(Effect::StartRecording { number, tracks: recording.tracks() });
+        known.push(Recording { number, ..recording });
+        Ok(number)
+    }
+
+    /// Starts it once, however often the verb begins.
+    pub(super) fn start_recording_of_verb(
+        &mut self,
+        recording: Option<Recording>,
+    ) -> Result<(), Fault> {
+        if let (Some(recording), None) = (recording, self.state.recording_of_verb) {
+            self.state.recording_of_verb = Some(self.start_recording(recording)?);
+        }
+        Ok(())
+    }
+
+    pub(super) fn resume_recordings(&mut self) {
+        for recording in self.state.recordings.iter().filter(|recording| !recording.stopped) {
+            self.outbox.push(Effect::StartRecording {
+                number: recording.number,
+                tracks: recording.tracks(),
+            });
+        }
+    }
+
+    fn recording_of_verb(&self) -> Option<&Recording> {
+        self.state
+            .recordings
+            .iter()
+            .find(|known| Some(known.number) == self.state.recording_of_verb)
+    }
+
+    pub(super) fn stop_recording_of_verb(&mut self) -> Option<Recording> {
+        let recording = self.recording_of_verb()?.clone();
+        self.stop_recordings(|known| known.number == recording.number);
+        Some(recording)
+    }
+
+    pub(super) fn stop_recordings(&mut self, chosen: impl Fn(&Recording) -> bool) {
+        for recording in &mut self.state.recordings {
+            if chosen(recording) && !replace(&mut recording.stopped, true) {
+                self.outbox.push(Effect::StopRecording { number: recording.number });
+            }
+        }
+    }
+
+    pub(super) fn name_recording(&mut self, number: u32, sid: String, url: String) {
+        let mut known = self.state.recordings.iter_mut();
+        let Some(recording) = known.find(|known| known.number == number && known.sid.is_empty())
+        else {
+            return;
+        };
+        (recording.sid, recording.url, self.unsaved) = (sid, url, true);
+        if recording.tells_start {
+            let recording = recording.clone();
+            self.tell_recording(&recording, "in-progress", 0);
+        }
+    }
+
+    pub(super) fn close_recording(&mut self, number: u32, seconds: Result<u32, String>) {
+        let Some(at) = self.state.recordings.iter().position(|known| known.number == number) else {
+            return;
+        };
+        let recording = self.state.recordings.remove(at);
+        self.unsaved = true;
+        let fault = match seconds {
+            Ok(seconds) => return self.tell_recording(&recording, "completed", seconds),
+            Err(why) => Reason::Recording.because(why),
+        };
+        self.tell_recording(&recording, "failed", 0);
+        match &self.stage {
+            // Calls go on without their recording, but nobody is left to speak a message to nothing.
+            Stage::Recording(message) if self.state.recording_of_verb == Some(number) => {
+                if message.verb.send_to.is_none() {
+                    self.fail(fault);
+                }
+            }
+            _ => self.note(fault),
+        }
+    }
+
+    fn tell_recording(&mut self, recording: &Recording, status: &str, seconds: u32) {
+        let (seconds, key) =
+            (seconds.to_string(), format!("recording-{}-{status}", recording.number));
+        let params =
+            [name(recording), [("RecordingStatus", status), ("RecordingDuration", &seconds)]];
+        self.notify(recording.callback.as_ref(), &key, params.as_flattened());
+    }
+}

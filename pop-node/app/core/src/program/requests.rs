@@ -1,0 +1,220 @@
+//! Asking the app for documents, telling it what happened, and the fallback when that fails.
+
+use url::Url;
+
+use super::{Effect, PATIENCE_FRAMES, Program, Source, Stage};
+use crate::document::{Document, Hook};
+use crate::job::{Fault, Job, Method, Reason, Request};
+use crate::sound::{FRAMES_A_SECOND, Frame, SILENCE, ringback, tone};
+
+/// Documents in a row of which the caller notices nothing.
+const IDLE_DOCUMENTS_MAX: u32 = 20;
+/// A caller who has waited so long for a document is answered and hears ringing: carriers and
+/// people give up on silence before the fallback's turn comes.
+const SLOW_FRAMES: u32 = 3 * FRAMES_A_SECOND;
+const APOLOGY: &str = "<Response><Say language=\"en\">Sorry, we cannot take your call at the \
+    moment. Please call again later.</Say></Response>";
+
+/// Names and values of a request, beside those that all have.
+pub(super) type Params<'a> = [(&'a str, &'a str)];
+
+fn post(url: &str) -> Option<Hook> {
+    (!url.is_empty()).then(|| Hook { url: url.to_owned(), get: false })
+}
+
+impl Program {
+    pub(super) fn load(&mut self, source: Source) {
+        self.state.menu.clear();
+        match source {
+            Source::Url { url, method } => {
+                self.proceed(Some(Hook { url, get: method == Method::Get }), &[])
+            }
+            Source::Xml(xml) => self.run(xml, None),
+            Source::Menu(menu) => {
+                self.state.menu = menu;
+                self.proceed(post("menu:/"), &[]);
+            }
+        }
+    }
+
+    /// A verb is over: on to the document of its action, or else to the next verb.
+    pub(super) fn proceed(&mut self, action: Option<Hook>, params: &Params<'_>) {
+        self.advance();
+        if !self.state.ended_as.is_empty() {
+            self.notify(action.as_ref(), &self.state.step.to_string(), params);
+        } else if action.is_some() {
+            self.state.request = action;
+            self.state.params =
+                params.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+            self.state.xml.clear();
+            self.document = Document::default();
+        }
+    }
+
+    pub(super) fn fetch(&mut self, hook: &Hook) -> Result<(), Fault> {
+        self.idle_documents += 1;
+        if self.idle_documents > IDLE_DOCUMENTS_MAX {
+            return Err(Reason::Loop
+                .because("20 documents in a row did nothing that the caller could hear"));
+        }
+        let request = self.write_request(hook, &self.state.step.to_string(), &[]);
+        let mut request =
+            request.ok_or_else(|| Reason::Unreachable.because("the app's URL is not valid"))?;
+        request.params.extend(self.state.params.clone());
+        if request.url.scheme() == "menu" {
+            let page = crate::menu::render(
+                &self.state.menu,
+                &request.url,
+                &request.params,
+                self.unix_ms() / 1000,
+            );
+            self.run(page.map_err(|why| Reason::BadDocument.because(why))?, Some(&request.url));
+        } else {
+            self.stage = Stage::Fetching(self.outbox.start(Job::Fetch(request)));
+        }
+        Ok(())
+    }
+
+    pub(super) fn await_document(&mut self) -> Result<Frame, Fault> {
+        if self.frames > PATIENCE_FRAMES {
+            return Err(Reason::Timeout.because("no document came within 30 s"));
+        }
+        match self.frames.checked_sub(SLOW_FRAMES) {
+            // Later in the call, ringing would sound like a transfer.
+            Some(frames) if self.state.step == 1 && !self.state.outbound => {
+                self.answer();
+                Ok(ringback(frames))
+            }
+            Some(_) => {
+                self.answer();
+                Ok(SILENCE)
+            }
+            None => Ok(SILENCE),
+        }
+    }
+
+    pub(super) fn run(&mut self, xml: String, url: Option<&Url>) {
+        self.state.url = url.map(Url::to_string).unwrap_or_default();
+        self.state.request = None;
+        self.state.params.clear();
+        match Document::parse(&xml, url) {
+            Ok(document) => {
+                if document.ignored > 0 {
+                    self.outbox.push(Effect::Ignored(document.ignored));
+                }
+                (self.document, self.state.xml, self.stage) = (document, xml, Stage::Next);
+                self.state.step_to(0);
+            }
+            Err(fault) => self.fail(fault),
+        }
+    }
+
+    /// The document cannot go on: the fallback, else a spoken apology, else tones.
+    pub(super) fn fail(&mut self, fault: Fault) {
+        self.note(fault);
+        self.interrupt();
+        self.state.menu.clear();
+        (self.state.failures, self.idle_documents) = (self.state.failures + 1, 0);
+        match (self.state.failures, post(&self.context.fallback_url)) {
+            (1, fallback @ Some(_)) => {
+                self.proceed(fallback, &[]);
+                self.state.params = self.state.error.clone();
+            }
+            (1 | 2, _) => {
+                self.state.failures = 2;
+                self.run(APOLOGY.to_owned(), None);
+            }
+            _ => {
+                self.run("<Response/>".to_owned(), None);
+                self.answer();
+                (self.stage, self.frames) = (Stage::Failing, 0);
+            }
+        }
+    }
+
+    /// The special information tone of ITU-T E.180, and the end.
+    pub(super) fn play_failure(&mut self) -> Frame {
+        let Some(hz) = [950, 1400, 1800].get(self.frames as usize / 17).copied() else {
+            self.hang_up(false);
+            return SILENCE;
+        };
+        tone(hz, self.frames)
+    }
+
+    /// Keeps a fault for the app and tells the node. What fails in the wake of another does not hide it.
+    pub(super) fn note(&mut self, fault: Fault) {
+        if self.state.failures == 0 {
+            let url = self.state.request.as_ref().map_or(&self.state.url, |hook| &hook.url);
+            let mut url = url.parse::<Url>().ok();
+            if let Some(url) = &mut url {
+                let _ = url.set_password(None);
+            }
+            let error = [
+                ("ErrorCode", fault.reason.code().to_string()),
+                ("ErrorReason", fault.reason.label().to_owned()),
+                ("ErrorMessage", fault.detail.clone()),
+                ("ErrorUrl", url.iter().flat_map(|url| url.as_str().chars()).take(300).collect()),
+            ];
+            self.state.error = error.map(|(name, value)| (name.to_owned(), value)).into();
+        }
+        self.outbox.push(Effect::Fault(fault));
+    }
+
+    pub(super) fn tell_end(&mut self) {
+        let seconds = self.seconds_since(self.state.answered_unix_ms).to_string();
+        let error = std::mem::take(&mut self.state.error);
+        let mut params = vec![("CallDuration", seconds.as_str())];
+        params.extend(error.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+        self.notify(post(&self.context.status_url).as_ref(), "ended", &params);
+    }
+
+    pub(super) fn seconds_since(&self, unix_ms: Option<u64>) -> u32 {
+        unix_ms.map_or(0, |then| self.unix_ms().saturating_sub(then).div_ceil(1000) as u32)
+    }
+
+    pub(super) fn notify(&mut self, hook: Option<&Hook>, key: &str, params: &Params<'_>) {
+        let request = hook.and_then(|hook| self.write_request(hook, key, params));
+        if let Some(request) = request.filter(|request| request.url.scheme() != "menu") {
+            self.outbox.start(Job::Notify(request));
+        }
+    }
+
+    pub(super) fn call_sid(&self) -> String {
+        format!("CA{:032x}", u128::from_be_bytes(self.context.call.0))
+    }
+
+    pub(super) fn write_request(
+        &self,
+        hook: &Hook,
+        key: &str,
+        params: &Params<'_>,
+    ) -> Option<Request> {
+        let sid = self.call_sid();
+        let status = match self.state.ended_as.as_str() {
+            "" if self.context.answered => "in-progress",
+            "" => "ringing",
+            ended_as => ended_as,
+        };
+        let common = [
+            ("CallSid", sid.as_str()),
+            ("AccountSid", self.context.account.as_str()),
+            ("ApiVersion", "2010-04-01"),
+            ("CallStatus", status),
+            ("Direction", if self.state.outbound { "outbound-api" } else { "inbound" }),
+            ("From", self.state.from.as_str()),
+            ("Caller", self.state.from.as_str()),
+            ("To", self.state.to.as_str()),
+            ("Called", self.state.to.as_str()),
+        ];
+        Some(Request {
+            url: hook.url.parse().ok()?,
+            method: if hook.get { Method::Get } else { Method::Post },
+            params: common
+                .iter()
+                .chain(params)
+                .map(|&(name, value)| (name.into(), value.into()))
+                .collect(),
+            key: format!("{sid}-{key}"),
+        })
+    }
+}

@@ -1,0 +1,180 @@
+//! Our end of a media stream: JSON messages with mu-law in base64, as bot frameworks speak it.
+//!
+//! Frameworks rely on more than the fields: `start` is the second message, numbers are strings,
+//! `timestamp` is media time and never jumps, and a mark returns only when its sound was heard.
+
+use std::collections::VecDeque;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use pop_core::codec::{ulaw_decode, ulaw_encode};
+use serde_json::{Value, json};
+
+use crate::document::Stream;
+use crate::job::Job;
+use crate::sound::{FRAME, Frame, RATE, SILENCE, Track};
+use crate::stream::{FromBot, PIECE, mark_cost};
+
+#[derive(Debug)]
+struct Mark {
+    name: String,
+    /// Due when so many samples are played.
+    after: usize,
+}
+
+/// Our end of one socket.
+#[derive(Debug)]
+pub(super) struct Session {
+    pub(super) stream: Stream,
+    /// The bot speaks, too.
+    pub(super) two_way: bool,
+    /// The bot has left. What it sent is still played.
+    pub(super) closed: bool,
+    /// Only the first unreadable message is told of.
+    pub(super) complained: bool,
+    /// For the socket; the program drains them after each event.
+    pub(super) jobs: Vec<Job>,
+    call: Value,
+    sequence: u64,
+    inbound_chunks: u64,
+    outbound_chunks: u64,
+    /// Both are bounded by [`crate::stream::HELD_MAX`].
+    sound: VecDeque<u8>,
+    marks: VecDeque<Mark>,
+    played: usize,
+    unreleased: usize,
+    /// Less than a frame was there at the last tick.
+    waited: bool,
+}
+
+impl Session {
+    pub(super) fn start(stream: Stream, two_way: bool, account: &str, call: &str) -> Self {
+        let tracks = [Track::Inbound, Track::Outbound]
+            .into_iter()
+            .filter(|track| stream.tracks().has(*track));
+        let start = json!({
+            "accountSid": account,
+            "callSid": call,
+            "streamSid": stream.sid,
+            "tracks": tracks.map(track_name).collect::<Vec<_>>(),
+            "customParameters": stream.parameters,
+            "mediaFormat": { "encoding": "audio/x-mulaw", "sampleRate": RATE, "channels": 1 },
+        });
+        let connected = r#"{"event":"connected","protocol":"Call","version":"1.0.0"}"#;
+        let mut session = Self {
+            stream,
+            two_way,
+            closed: false,
+            complained: false,
+            jobs: vec![Job::Send(connected.into())],
+            call: json!({ "accountSid": account, "callSid": call }),
+            sequence: 0,
+            inbound_chunks: 0,
+            outbound_chunks: 0,
+            sound: VecDeque::new(),
+            marks: VecDeque::new(),
+            played: 0,
+            unreleased: 0,
+            waited: false,
+        };
+        session.send("start", &start);
+        session
+    }
+
+    fn send(&mut self, event: &str, body: &dyn std::fmt::Display) {
+        if self.closed {
+            return;
+        }
+        self.sequence += 1;
+        let (number, sid) = (self.sequence, &self.stream.sid);
+        self.jobs.push(Job::Send(format!(
+            r#"{{"event":"{event}","sequenceNumber":"{number}","{event}":{body},"streamSid":"{sid}"}}"#
+        )));
+    }
+
+    pub(super) fn send_frame(&mut self, track: Track, frame: &Frame) {
+        if !self.stream.tracks().has(track) {
+            return;
+        }
+        let chunks = match track {
+            Track::Inbound => &mut self.inbound_chunks,
+            Track::Outbound => &mut self.outbound_chunks,
+        };
+        let (ms, chunk) = (*chunks * 20, *chunks + 1);
+        *chunks = chunk;
+        let (track, payload) = (track_name(track), STANDARD.encode(frame.map(ulaw_encode)));
+        self.send(
+            "media",
+            &format_args!(r#"{{"track":"{track}","chunk":"{chunk}","timestamp":"{ms}","payload":"{payload}"}}"#),
+        );
+    }
+
+    pub(super) fn send_digit(&mut self, digit: char) {
+        self.send("dtmf", &json!({ "track": "inbound_track", "digit": digit }));
+    }
+
+    pub(super) fn stop(&mut self) {
+        let call = self.call.take();
+        self.send("stop", &call);
+        self.jobs.push(Job::Close);
+    }
+
+    pub(super) fn receive(&mut self, message: FromBot) {
+        match message {
+            _ if !self.two_way => self.release(message.cost()),
+            FromBot::Media(sound) => self.sound.extend(sound),
+            FromBot::Mark(name) => {
+                self.marks.push_back(Mark { name, after: self.played + self.sound.len() })
+            }
+            FromBot::Clear => {
+                self.consume(self.sound.len());
+                self.return_marks();
+            }
+            FromBot::Unreadable(_) => {}
+        }
+    }
+
+    /// The next 20 ms of the bot.
+    pub(super) fn play(&mut self) -> Frame {
+        self.return_marks();
+        // Padding a piece whose rest is on its way would be heard as a click.
+        self.waited = !self.waited && (1..FRAME).contains(&self.sound.len());
+        if self.waited {
+            return SILENCE;
+        }
+        let frame = std::array::from_fn(|n| self.sound.get(n).map_or(0, |byte| ulaw_decode(*byte)));
+        self.consume(self.sound.len().min(FRAME));
+        frame
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        self.closed && self.sound.is_empty()
+    }
+
+    fn consume(&mut self, samples: usize) {
+        self.sound.drain(..samples);
+        self.played += samples;
+        self.release(samples);
+    }
+
+    fn return_marks(&mut self) {
+        while let Some(mark) = self.marks.pop_front_if(|mark| mark.after <= self.played) {
+            self.release(mark_cost(&mark.name));
+            self.send("mark", &json!({ "name": mark.name }));
+        }
+    }
+
+    fn release(&mut self, cost: usize) {
+        self.unreleased += cost;
+        if self.unreleased >= PIECE {
+            self.jobs.push(Job::Release(std::mem::take(&mut self.unreleased)));
+        }
+    }
+}
+
+fn track_name(track: Track) -> &'static str {
+    match track {
+        Track::Inbound => "inbound",
+        Track::Outbound => "outbound",
+    }
+}

@@ -1,0 +1,118 @@
+//! What another node needs to go on. The document is kept as its XML, which every version reads.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use super::{Context, STATE_BYTES_MAX};
+use crate::document::{Hook, Recording, Stream};
+use crate::job::{Fault, Reason};
+
+const VERSION: u32 = 1;
+/// For what a running verb adds: digits, the names of recordings, a fault.
+const RESERVE: usize = 4 << 10;
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct State {
+    #[prost(uint32, tag = "1")]
+    version: u32,
+    #[prost(string, tag = "2")]
+    pub(super) from: String,
+    #[prost(string, tag = "3")]
+    pub(super) to: String,
+    #[prost(bool, tag = "4")]
+    pub(super) outbound: bool,
+    #[prost(uint64, optional, tag = "5")]
+    pub(super) answered_unix_ms: Option<u64>,
+    /// The final `CallStatus`. Empty while the call lasts.
+    #[prost(string, tag = "6")]
+    pub(super) ended_as: String,
+    #[prost(bytes = "bytes", tag = "7")]
+    pub(super) menu: Bytes,
+    /// Counts verbs and requests: idempotency keys are made of it.
+    #[prost(uint32, tag = "8")]
+    pub(super) step: u32,
+
+    /// The request that is under way, with its own parameters. There is no document then.
+    #[prost(message, optional, tag = "9")]
+    pub(super) request: Option<Hook>,
+    #[prost(btree_map = "string, string", tag = "10")]
+    pub(super) params: BTreeMap<String, String>,
+    #[prost(string, tag = "11")]
+    pub(super) xml: String,
+    #[prost(string, tag = "12")]
+    pub(super) url: String,
+
+    /// The verb that runs, and how far it has come.
+    #[prost(uint32, tag = "13")]
+    pub(super) position: u32,
+    #[prost(uint32, tag = "14")]
+    pub(super) output: u32,
+    #[prost(string, tag = "15")]
+    pub(super) digits: String,
+    #[prost(bool, tag = "16")]
+    pub(super) dialled: bool,
+    #[prost(uint64, optional, tag = "17")]
+    pub(super) bridged_unix_ms: Option<u64>,
+    #[prost(uint32, optional, tag = "18")]
+    pub(super) recording_of_verb: Option<u32>,
+
+    #[prost(uint32, tag = "19")]
+    pub(super) attempts: u32,
+    #[prost(bool, tag = "20")]
+    pub(super) callee_busy: bool,
+    /// Streams that only listen, beside the verbs.
+    #[prost(message, repeated, tag = "21")]
+    pub(super) forks: Vec<Stream>,
+    #[prost(message, repeated, tag = "22")]
+    pub(super) recordings: Vec<Recording>,
+    #[prost(uint32, tag = "23")]
+    pub(super) recordings_begun: u32,
+    /// Secrets are being typed.
+    #[prost(bool, tag = "24")]
+    pub(super) private: bool,
+    /// Since the caller last chose something. 1: the fallback runs; 2: the apology.
+    #[prost(uint32, tag = "25")]
+    pub(super) failures: u32,
+    /// The latest fault, as parameters of a request.
+    #[prost(btree_map = "string, string", tag = "26")]
+    pub(super) error: BTreeMap<String, String>,
+}
+
+impl State {
+    pub(super) fn new(context: &Context) -> Self {
+        // The caller chooses these, and must not be able to fill the state.
+        let short = |name: &str| name.chars().take(128).collect();
+        Self {
+            version: VERSION,
+            from: short(&context.from),
+            to: short(&context.to),
+            outbound: context.outbound,
+            answered_unix_ms: context.answered.then_some(context.unix_ms),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn read(bytes: &[u8]) -> Result<Self, Fault> {
+        let state = Self::decode(bytes).ok().filter(|state| state.version == VERSION);
+        state.ok_or_else(|| {
+            Reason::BadDocument.because("the program was saved by a newer node: upgrade this one")
+        })
+    }
+
+    pub(super) fn step_to(&mut self, position: u32) {
+        (self.step, self.position, self.output) = (self.step + 1, position, 0);
+        (self.dialled, self.bridged_unix_ms, self.recording_of_verb) = (false, None, None);
+        self.digits.clear();
+    }
+
+    pub(super) fn check_size(&self, more: usize) -> Result<(), Fault> {
+        if self.encoded_len() + more + RESERVE > STATE_BYTES_MAX {
+            return Err(Reason::TooLarge.because(
+                "the document, streams and recordings of the call have more than 20 KiB together",
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,156 @@
+//! What a program is told, and what it asks of the node that runs it.
+
+use bytes::Bytes;
+use proto::id::CallId;
+
+use crate::document::Target;
+use crate::job::{Fault, Job, JobId, Method, Report};
+use crate::sound::Tracks;
+
+/// What the node knows of the call and its app.
+#[derive(Debug, Clone)]
+pub struct Context {
+    pub call: CallId,
+    /// `AccountSid` of requests and streams.
+    pub account: String,
+    /// `from`, `to` and `outbound` are kept in the state; a resumed program ignores these.
+    pub from: String,
+    pub to: String,
+    /// The call was placed through the calls API.
+    pub outbound: bool,
+    /// The call is answered already: it is outbound, or an earlier node answered it.
+    pub answered: bool,
+    /// Asked for a document when another one fails. Empty: there is none.
+    pub fallback_url: String,
+    /// Told when the call has ended. Empty: there is none.
+    pub status_url: String,
+    /// What is typed in a Gather reaches no recording, stream or state.
+    pub sensitive: bool,
+    /// The wall clock at the moment the program is made, for opening hours.
+    pub unix_ms: u64,
+}
+
+/// Where a program gets its first document.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Source {
+    Url {
+        url: String,
+        method: Method,
+    },
+    Xml(String),
+    /// An encoded menu. It travels in the state, so the call keeps its version.
+    Menu(Bytes),
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum Input {
+    /// One key, once: `0`-`9`, `*`, `#`, `A`-`D`.
+    Digit(char),
+    /// From the shell's jobs.
+    Report(JobId, Report),
+    /// A target of [`Effect::Dial`] answered and talks with the caller.
+    DialAnswered {
+        attempt: u32,
+    },
+    DialEnded {
+        attempt: u32,
+        status: DialStatus,
+        seconds: u32,
+    },
+    /// The tenant may not ring this target or show this caller id. The fallback is played.
+    DialForbidden {
+        attempt: u32,
+        why: String,
+    },
+    /// The answer to [`Effect::StartRecording`]: `RecordingSid` and `RecordingUrl`.
+    RecordingStarted {
+        number: u32,
+        sid: String,
+        url: String,
+    },
+    /// The recording can be fetched. May come after [`Input::Ended`].
+    RecordingStored {
+        number: u32,
+        seconds: u32,
+    },
+    RecordingFailed {
+        number: u32,
+        why: String,
+    },
+    /// The calls API pauses or resumes recording. Streams get neither sound nor keys meanwhile.
+    RecordingsPaused(bool),
+    /// The calls API replaces the document.
+    Update(Source),
+    /// The caller's POP is lost: sound and the caller's timeouts stand still, sockets stay.
+    Suspended,
+    /// Another POP has the caller: the prompt begins again, and the state is saved again.
+    Rejoined,
+    /// The call is over. Go on ticking until `is_finished`: the app is still being told.
+    Ended,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum Effect {
+    /// For the owner to keep. It precedes the effects of the step that it describes.
+    Save {
+        state: Bytes,
+        verb: &'static str,
+    },
+    /// Comes at most once, before the first sound.
+    Answer,
+    /// Refuses a call that was not answered: 486 if busy, else 603. Implies [`Input::Ended`].
+    Reject {
+        busy: bool,
+    },
+    /// Implies [`Input::Ended`].
+    Hangup,
+    /// Sends a key to the caller. The program leaves 200 ms for each.
+    SendDigit(char),
+    /// A resumed or rejoined program repeats it with the same attempt. The owner then rings nobody
+    /// anew and tells how that attempt stands.
+    Dial(Dial),
+    /// Ends the ringing or the talk of this attempt, and brings the caller back.
+    CancelDial {
+        attempt: u32,
+    },
+    /// Whether streams need both tracks from a tap, because the caller talks with somebody else.
+    Listen(bool),
+    /// A resumed program repeats it with the same number for each recording that runs.
+    StartRecording {
+        number: u32,
+        tracks: Tracks,
+    },
+    StopRecording {
+        number: u32,
+    },
+    /// A Gather of a sensitive app begins (true) or is over.
+    PauseRecordings(bool),
+    /// For the shell's jobs, unread.
+    Job(JobId, Job),
+    /// To log, count by `reason.label()` and show. The program tells the app itself.
+    Fault(Fault),
+    /// A document had so many harmless attributes that mean nothing here.
+    Ignored(u32),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Dial {
+    /// Grows with each Dial of the call, from 1.
+    pub attempt: u32,
+    /// All ring at once; the first answer wins.
+    pub targets: Vec<Target>,
+    /// None: the caller's own number.
+    pub caller_id: Option<String>,
+    pub ring_s: u32,
+    /// The program ends the talk after so long, by [`Effect::CancelDial`].
+    pub limit_s: u32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DialStatus {
+    Completed,
+    Busy,
+    NoAnswer,
+    Failed,
+    Canceled,
+}
