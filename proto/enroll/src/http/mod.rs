@@ -102,7 +102,8 @@ async fn connect(uri: &Uri) -> std::io::Result<Box<dyn Io>> {
     Ok(Box::new(tls))
 }
 
-fn tls() -> std::io::Result<ClientConfig> {
+/// TLS that trusts the authorities of this host.
+pub fn tls() -> std::io::Result<ClientConfig> {
     let file = std::env::var_os("SSL_CERT_FILE").unwrap_or_else(|| AUTHORITIES.into());
     let unreadable = |error: &dyn std::fmt::Display| {
         let file = file.display();

@@ -1,0 +1,144 @@
+//! The WebSocket of a media stream. The two directions do not wait for each other: the caller is
+//! still sent while a bot that is a minute ahead is not read.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use app_core::job::{Fault, Reason, Report};
+use app_core::stream::{FromBot, HELD_MAX};
+use futures_util::stream::{SplitSink, SplitStream};
+use futures_util::{SinkExt as _, StreamExt as _};
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{Notify, Semaphore, mpsc};
+use tokio::time::timeout;
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tokio_tungstenite::tungstenite::protocol::{CloseFrame, WebSocketConfig};
+use tokio_tungstenite::{WebSocketStream, client_async_with_config};
+use url::Url;
+
+use super::Task;
+use super::http::{Io, blame};
+use super::webhook::authenticate;
+
+/// To open the socket, and for the bot to take a message.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// For the bot's answer to our close: leaving with unread data would reset what it has not read.
+const FAREWELL: Duration = Duration::from_secs(2);
+/// A `clear` returns the marks of a whole minute at once.
+const QUEUED_MAX: usize = 8192;
+/// Six minutes of sound.
+const MESSAGE_BYTES_MAX: usize = 4 << 20;
+
+type Connection = WebSocketStream<Box<dyn Io>>;
+
+/// The loop's end. Dropping it closes the socket once all is sent.
+pub(super) struct Socket {
+    queue: mpsc::Sender<String>,
+    flow: Arc<Flow>,
+}
+
+/// The task's end.
+pub(super) struct Pump {
+    queue: mpsc::Receiver<String>,
+    flow: Arc<Flow>,
+}
+
+struct Flow {
+    /// How much more the program may be given to hold.
+    room: Semaphore,
+    overflowed: Notify,
+}
+
+impl Socket {
+    pub(super) fn new() -> (Self, Pump) {
+        let (sender, queue) = mpsc::channel(QUEUED_MAX);
+        let flow = Arc::new(Flow { room: Semaphore::new(HELD_MAX), overflowed: Notify::new() });
+        (Self { queue: sender, flow: flow.clone() }, Pump { queue, flow })
+    }
+
+    pub(super) fn send(&self, text: String) {
+        if let Err(TrySendError::Full(_)) = self.queue.try_send(text) {
+            self.flow.overflowed.notify_one();
+        }
+    }
+
+    pub(super) fn release(&self, cost: usize) {
+        self.flow.room.add_permits(cost);
+    }
+}
+
+fn broken(why: impl std::fmt::Display) -> Fault {
+    Reason::Stream.because(why)
+}
+
+impl Pump {
+    pub(super) async fn run(mut self, task: &Task, url: &Url) -> Result<(), Fault> {
+        let opened = timeout(PATIENCE, Box::pin(open(task, url))).await;
+        let opened =
+            opened.unwrap_or_else(|_| Err(Reason::Timeout.because("no WebSocket within 10 s")));
+        let (mut sink, mut stream) = opened.map_err(|fault| blame(url, &fault))?.split();
+        task.report(Report::Opened).await;
+        let ended = tokio::select! {
+            ended = read(&mut stream, &self.flow, task) => ended,
+            ended = write(&mut sink, &mut self.queue) => ended,
+            () = self.flow.overflowed.notified() => Err(broken("the bot reads too slowly")),
+        };
+        tokio::spawn(timeout(FAREWELL, async move {
+            let normal = CloseFrame { code: CloseCode::Normal, reason: "".into() };
+            let _ = sink.send(Message::Close(Some(normal))).await;
+            while let Some(Ok(_)) = stream.next().await {}
+        }));
+        ended.map_err(|fault| blame(url, &fault))
+    }
+}
+
+async fn open(task: &Task, url: &Url) -> Result<Connection, Fault> {
+    let mut request = url.as_str().into_client_request().map_err(broken)?;
+    for (name, value) in authenticate(&task.access, url, &[]) {
+        request
+            .headers_mut()
+            .insert(name, hyper::header::HeaderValue::try_from(value).map_err(broken)?);
+    }
+    let config = WebSocketConfig::default()
+        .read_buffer_size(8 << 10)
+        .max_frame_size(Some(MESSAGE_BYTES_MAX))
+        .max_message_size(Some(MESSAGE_BYTES_MAX));
+    let (io, _) = task.tools.client.connect(url, Some(&task.access)).await?;
+    Ok(client_async_with_config(request, io, Some(config)).await.map_err(broken)?.0)
+}
+
+async fn read(stream: &mut SplitStream<Connection>, flow: &Flow, task: &Task) -> Result<(), Fault> {
+    while let Some(message) = stream.next().await {
+        let data = match message.map_err(broken)? {
+            message @ (Message::Text(_) | Message::Binary(_)) => message.into_data(),
+            Message::Close(Some(close))
+                if !matches!(close.code, CloseCode::Normal | CloseCode::Away) =>
+            {
+                return Err(broken(format!("the bot closed with {} {}", close.code, close.reason)));
+            }
+            Message::Close(_) => break,
+            _ => continue,
+        };
+        for message in FromBot::parse(&data) {
+            flow.room.acquire_many(message.cost() as u32).await.map_err(broken)?.forget();
+            task.report(Report::Message(message)).await;
+        }
+    }
+    Ok(())
+}
+
+async fn write(
+    sink: &mut SplitSink<Connection, Message>,
+    queue: &mut mpsc::Receiver<String>,
+) -> Result<(), Fault> {
+    while let Some(text) = queue.recv().await {
+        let sent = timeout(PATIENCE, sink.send(Message::text(text))).await;
+        if sent.map_err(|_| broken("the bot has read nothing for 10 s"))?.is_err() {
+            // The bot has left. The reader will find out how, after its last words.
+            while queue.recv().await.is_some() {}
+        }
+    }
+    Ok(())
+}
