@@ -105,7 +105,7 @@ fn flags(pop: &str, host: IpAddr) -> Vec<String> {
 }
 
 /// A free address next to a carrier's.
-fn beside(carrier: IpAddr) -> IpAddr {
+pub(crate) fn beside(carrier: IpAddr) -> IpAddr {
     let IpAddr::V4(carrier) = carrier else { unreachable!("the lab has IPv4 addresses") };
     Ipv4Addr::from_bits(carrier.to_bits() + 1).into()
 }

@@ -1,0 +1,189 @@
+//! One POP with a child, set up by the commands of docs/programs.md, and Anna's phone.
+
+use std::net::IpAddr;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use chaos::lab::pki::Files;
+use chaos::lab::process::{Process, start_in};
+use chaos::lab::{Mesh, Node, Topology, bin_dir};
+use chaos::peers::{read_wav, tone, write_wav};
+use serde_json::Value;
+use tests::peers::baresip::{Baresip, Phone};
+use tests::peers::eventually;
+use tests::scene::FRA;
+
+use crate::machine::PATIENCE;
+
+pub(super) const NUMBER: &str = "+493055500100";
+/// The tones of Anna, and of what trials.py plays.
+pub(super) const ANNA: u16 = 400;
+pub(super) const PROMPT: u16 = 900;
+
+pub(super) struct Stage {
+    pub(super) mesh: Mesh,
+    /// Of programs and callees. The node trusts `certificate` for it.
+    pub(super) host: IpAddr,
+    pub(super) certificate: Files,
+    pub(super) anna: Baresip,
+    secret: String,
+}
+
+/// The first block of the page in this language.
+pub(super) fn page(language: &str, host: IpAddr) -> Result<String> {
+    let page = std::fs::read_to_string(tests::root().join("docs/programs.md"))?;
+    let block = page.split("```").find_map(|block| block.strip_prefix(&format!("{language}\n")));
+    Ok(block.context("the page has no such block")?.replace("127.0.0.1", &host.to_string()))
+}
+
+/// What tests/run has installed.
+pub(super) fn tool(path: &str) -> Result<String> {
+    Ok(bin_dir()?.with_file_name("tools").join(path).display().to_string())
+}
+
+pub(super) fn script(name: &str) -> String {
+    tests::root().join("tests/peers/programs").join(name).display().to_string()
+}
+
+impl Stage {
+    pub(super) async fn start() -> Result<Self> {
+        let mut topology = Topology::three_regions(&bin_dir()?);
+        topology.control.truncate(1);
+        topology.pops.truncate(1);
+        topology.apps.children = vec!["fra1".into()];
+        let mut mesh = Mesh::prepare(&topology)?;
+        let carrier = mesh.site("fra1")?.carrier;
+        let host = crate::interop::beside(carrier);
+        let certificate = mesh.carrier_certificate("app", &[&host.to_string()])?;
+        let trust = ("SSL_CERT_FILE".to_owned(), certificate.ca.display().to_string());
+        mesh.recipe_mut(&Node::pop("fra1"))?.env.push(trust);
+        mesh.launch()?;
+        mesh.ready(PATIENCE).await?;
+        mesh.client().import("berlin", &[NUMBER.to_owned()]).await?;
+        let anna = Phone { number: FRA, tone: Some(ANNA), ..Phone::new("anna", carrier, 40_000) };
+        let anna = anna.start(mesh.dir()).await?;
+        let mut stage = Self { mesh, host, certificate, anna, secret: String::new() };
+        // baresip sends its media from 127.0.0.1.
+        let sources = format!("--source {carrier} --source {host} --source 127.0.0.1");
+        stage.meshctl(&format!("trunks put carrier --pop fra1 --host {host} {sources}")).await?;
+        for line in page("sh", host)?.lines() {
+            let command = line.split_once("meshctl ").context("not a command")?.1;
+            // The last one prints it.
+            stage.secret = stage.meshctl(command.trim_end_matches(')')).await?.trim().to_owned();
+        }
+        stage.put("routes put us --prefix 1202 --to carrier").await?;
+        Ok(stage)
+    }
+
+    async fn meshctl(&self, line: &str) -> Result<String> {
+        self.mesh.meshctl(&line.split(' ').collect::<Vec<_>>()).await
+    }
+
+    /// Changes something, and waits until the nodes know.
+    pub(super) async fn put(&self, line: &str) -> Result<()> {
+        let said: Value =
+            serde_json::from_str(&self.meshctl(&format!("--output json {line}")).await?)?;
+        self.mesh.in_view(said["revision"].as_u64().context("no revision")?, PATIENCE).await
+    }
+
+    /// Starts a server. The command may begin with variables.
+    pub(super) async fn serve(&self, port: u16, command: &[&str]) -> Result<Process> {
+        let mut args = vec![format!("SECRET={}", self.secret)];
+        args.extend(command.iter().map(|word| (*word).to_owned()));
+        let mut process = start_in(self.mesh.dir(), &format!("app-{port}"), "env", args)?;
+        eventually("the app listens", 2 * PATIENCE, async || {
+            process.check()?;
+            Ok(tokio::net::TcpStream::connect((self.host, port)).await.ok())
+        })
+        .await?;
+        Ok(process)
+    }
+
+    pub(super) async fn serve_trials(&self) -> Result<Process> {
+        write_wav(&self.mesh.dir().join("tone.wav"), 16_000, tone(PROMPT, 16_000))?;
+        let url = format!("http://{}:8081", self.host);
+        self.put(&format!("apps put hello --tenant acme --url {url}/start --fallback-url {url}/fallback --status-url {url}/status")).await?;
+        self.serve(
+            8081,
+            &[&tool("twilio/bin/python")?, &script("trials.py"), &self.host.to_string()],
+        )
+        .await
+    }
+
+    pub(super) fn choose(&self, trial: &str) -> Result<()> {
+        Ok(std::fs::write(self.mesh.dir().join("trial"), trial)?)
+    }
+
+    pub(super) async fn call(&mut self) -> Result<()> {
+        self.anna.dial(&format!("sip:{NUMBER}@{}", self.mesh.site("fra1")?.sip)).await?;
+        self.anna.event("CALL_ESTABLISHED", PATIENCE).await.map(drop).with_context(|| self.log())
+    }
+
+    pub(super) fn log(&self) -> String {
+        self.mesh.process(&Node::pop("fra1")).map(|pop| pop.log_tail(25)).unwrap_or_default()
+    }
+
+    pub(super) async fn hear(&self, hz: u16) -> Result<()> {
+        tests::peers::tone::hear(&self.anna, hz, PATIENCE).await.with_context(|| self.log())
+    }
+
+    /// Waits until Anna has heard, from now on, a second of what espeak-ng makes of this text. The
+    /// two are compared by their loudness over time.
+    pub(super) async fn hear_words(&self, text: &str) -> Result<()> {
+        let heard = || std::fs::read(self.anna.heard().unwrap_or_default()).unwrap_or_default();
+        let (before, file) = (heard().len() / 2, self.mesh.dir().join("words.wav"));
+        let speak = "espeak-ng -v en --stdout \"$0\" | sox -V1 -t wav - -r 8000 \"$1\"";
+        ensure!(Command::new("sh").args(["-c", speak, text]).arg(&file).status()?.success());
+        let words = envelope(&read_wav(&file)?);
+        let second = &words[20..120];
+        eventually(&format!("'{text}' is heard"), PATIENCE, async || {
+            tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+            let samples: Vec<_> = heard()
+                .as_chunks()
+                .0
+                .iter()
+                .skip(before)
+                .map(|pair| i16::from_le_bytes(*pair))
+                .collect();
+            Ok(envelope(&samples)
+                .windows(second.len())
+                .any(|piece| correlate(piece, second) > 0.9)
+                .then_some(()))
+        })
+        .await
+        .with_context(|| self.log())
+    }
+}
+
+/// The level of 20 ms, each 10 ms.
+fn envelope(samples: &[i16]) -> Vec<f64> {
+    samples
+        .windows(160)
+        .step_by(80)
+        .map(|piece| piece.iter().map(|s| f64::from(*s).abs()).sum())
+        .collect()
+}
+
+fn correlate(a: &[f64], b: &[f64]) -> f64 {
+    let covariance = |a: &[f64], b: &[f64]| {
+        let products: f64 = a.iter().zip(b).map(|(a, b)| a * b).sum();
+        products - a.iter().sum::<f64>() * b.iter().sum::<f64>() / a.len() as f64
+    };
+    covariance(a, b) / (covariance(a, a) * covariance(b, b)).sqrt().max(1.0)
+}
+
+/// Waits until trials.py has had so many requests that fit.
+pub(super) async fn requests(
+    app: &Process,
+    count: usize,
+    fits: impl Fn(&Value) -> bool,
+) -> Result<Vec<Value>> {
+    eventually("the app is asked", PATIENCE, async || {
+        let log = app.log_tail(usize::MAX);
+        let found: Vec<Value> =
+            log.lines().filter_map(|line| serde_json::from_str(line).ok()).filter(&fits).collect();
+        Ok((found.len() >= count).then_some(found))
+    })
+    .await
+    .with_context(|| app.log_tail(12))
+}
