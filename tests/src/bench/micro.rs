@@ -9,8 +9,8 @@ use chaos::endpoint::tape;
 use chaos::speech::Voice;
 use pop_core::codec::{Codec, Decoder, Encoder, EncoderConfig, NoiseSuppressor, ulaw_decode};
 use pop_core::media::{
-    Direction, Far, Format, Lane, LegParams, Media, MediaCommand, MediaConfig, Received, Stream,
-    Verdict,
+    Age, Direction, Far, Format, Lane, LegParams, Media, MediaCommand, MediaConfig, Received,
+    Stream, Tap, Verdict,
 };
 use pop_core::rtp::Header;
 use pop_core::srtp::{Inbound, KeySource, Outbound, Profile, SrtpKeys, TRAILER_BYTES_MAX};
@@ -151,7 +151,7 @@ fn relay(table: &mut Table, name: &str, calls: u64, keys: Option<SrtpKeys>) -> R
 }
 
 /// Relaying to another POP: frames into datagrams.
-fn overlay(table: &mut Table, calls: u64) -> Result<()> {
+fn overlay(table: &mut Table, calls: u64, recorders: &[&str]) -> Result<()> {
     let mut media = media();
     for call in 0..calls {
         open(&mut media, call + 1, Codec::Pcmu, None);
@@ -167,9 +167,24 @@ fn overlay(table: &mut Table, calls: u64) -> Result<()> {
         };
         let (leg, to) = (LegId(call + 1), Far::Stream(stream));
         media.handle_command(&MediaCommand::Connect { leg, to }, Instant::ZERO);
+        let (mut taps, since) = (Vec::new(), Instant::ZERO);
+        for node in recorders {
+            let (node, age) = (PopId::new(node)?, Age { was: Duration::ZERO, then: since });
+            taps.push(Tap {
+                node,
+                stream: id,
+                inbound: true,
+                outbound: true,
+                is_live: false,
+                age,
+                since,
+            });
+            media.handle_command(&MediaCommand::Tap { leg, taps: taps.clone() }, since);
+        }
     }
     let (mut n, mut call, mut sent) = (0_u32, 0, 0_u64);
-    let name = format!("PCMU to another POP, {calls} calls: a packet");
+    let recorded = if recorders.is_empty() { "" } else { " recorded" };
+    let name = format!("PCMU to another POP, {calls}{recorded} calls: a packet");
     measure(table, &name, || {
         let leg = call + 1;
         let now = Instant::from_nanos(u64::from(n) * 20_000_000 + call * 20_000_000 / calls);
@@ -317,6 +332,8 @@ fn packets(table: &mut Table) -> Result<()> {
     let mut key = || source.next(Profile::AesCm128HmacSha1Tag80);
     let keys = SrtpKeys { send: key(), receive: key() };
     relay(table, "PCMU relayed to SRTP, 1,000 calls in turns: a packet", 1_000, Some(keys))?;
-    overlay(table, 1)?;
-    overlay(table, 1_000)
+    overlay(table, 1, &[])?;
+    overlay(table, 250, &[])?;
+    overlay(table, 250, &["rec1", "rec2"])?;
+    overlay(table, 1_000, &[])
 }

@@ -1,13 +1,7 @@
 //! G.711 (ITU-T G.711): µ-law and A-law, sample by sample.
 
-/// A µ-law byte to linear (G.711 table 2).
-pub const fn ulaw_decode(byte: u8) -> i16 {
-    let byte = !byte;
-    let magnitude = ((((byte & 0x0f) as i16) << 3) + 0x84) << ((byte & 0x70) >> 4);
-    if byte & 0x80 != 0 { 0x84 - magnitude } else { magnitude - 0x84 }
-}
+pub use proto::g711::{alaw_decode, ulaw_decode};
 
-/// A linear sample to µ-law.
 pub const fn ulaw_encode(sample: i16) -> u8 {
     let sign = if sample < 0 { 0x80 } else { 0 };
     let magnitude = {
@@ -20,18 +14,6 @@ pub const fn ulaw_encode(sample: i16) -> u8 {
     !(sign | segment << 4 | mantissa)
 }
 
-/// An A-law byte to linear (G.711 table 1).
-pub const fn alaw_decode(byte: u8) -> i16 {
-    let byte = byte ^ 0x55;
-    let mantissa = ((byte & 0x0f) as i16) << 4;
-    let magnitude = match (byte & 0x70) >> 4 {
-        0 => mantissa + 0x08,
-        segment => (mantissa + 0x108) << (segment - 1),
-    };
-    if byte & 0x80 != 0 { magnitude } else { -magnitude }
-}
-
-/// A linear sample to A-law.
 pub const fn alaw_encode(sample: i16) -> u8 {
     let mask = if sample >= 0 { 0xd5 } else { 0x55 };
     let magnitude = (if sample >= 0 { sample } else { !sample }) as u16 >> 3;

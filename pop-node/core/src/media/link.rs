@@ -67,6 +67,8 @@ pub(super) struct Link {
     flushed: Option<Instant>,
     busy: bool,
     due: Option<Instant>,
+    /// When frames that are in no hurry leave, unless others take them along before.
+    unhurried: Option<Instant>,
     sent: u64,
     received: BTreeMap<(PathId, u8), PathStats>,
     lanes: BTreeMap<u8, LaneWindow>,
@@ -97,6 +99,7 @@ impl Link {
             flushed: None,
             busy: false,
             due: None,
+            unhurried: None,
             sent: 0,
             received: BTreeMap::new(),
             lanes: BTreeMap::new(),
@@ -113,11 +116,24 @@ impl Link {
         Ok(due <= now || self.packing.full() >= BURST_MAX)
     }
 
+    /// Adds a frame that may wait until `latest` for company. [`Self::due`] says when it leaves.
+    pub(super) fn push_unhurried(
+        &mut self,
+        frame: &Frame<'_>,
+        latest: Instant,
+        now: Instant,
+    ) -> Result<(), DropReason> {
+        self.packing.push(frame)?;
+        let due = if self.packing.full() >= BURST_MAX { now } else { latest };
+        self.unhurried = earlier(self.unhurried, Some(due));
+        Ok(())
+    }
+
     /// All datagrams that wait, and those whose time to go again has come. Says how many frames are
     /// too long for the path by now.
     pub(super) fn burst(&mut self, now: Instant, leave: &mut Vec<(By, Bytes)>) -> u64 {
         self.repeat(now, leave);
-        self.due = None;
+        (self.due, self.unhurried) = (None, None);
         self.flushed = Some(now);
         self.busy = self.packing.full() >= BUSY;
         // What the second hop takes of what another POP passes on, only that POP knows.
@@ -193,7 +209,7 @@ impl Link {
     }
 
     pub(super) fn due(&self) -> Option<Instant> {
-        earlier(self.due, self.again.front().map(|(due, _)| *due))
+        earlier(earlier(self.due, self.unhurried), self.again.front().map(|(due, _)| *due))
     }
 
     pub(super) fn receive(&mut self, header: &Header, now: Instant) -> News {

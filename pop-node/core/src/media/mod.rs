@@ -34,7 +34,6 @@ mod packing;
 mod params;
 mod playout;
 mod probe;
-pub mod quality;
 mod redundancy;
 mod relay;
 mod report;
@@ -42,6 +41,7 @@ mod retime;
 mod secure;
 mod shared;
 mod spread;
+mod tap;
 #[cfg(test)]
 pub(crate) mod tests;
 mod timeline;
@@ -66,6 +66,7 @@ pub use overlay::PathCounts;
 pub use params::{Direction, Far, Format, Lane, LegParams, Stream, TelephoneEvent};
 pub use probe::Heard;
 pub use spread::Measured;
+pub use tap::{Age, Tap, Tapped, Track};
 pub use timeline::Timeline;
 pub use types::{MediaCommand, MediaConfig, MediaEvent, MediaTransmit, Received, Verdict};
 
@@ -101,13 +102,12 @@ impl Events {
 /// Which way a transcoder of a leg works.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Side {
-    /// From the leg to its far side.
+    /// Media goes from the leg to its far side.
     Inward,
-    /// From the overlay to the leg.
+    /// Media goes from the overlay to the leg.
     Outward,
 }
 
-/// What a deadline is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
     Keys,
@@ -130,8 +130,9 @@ pub struct Media {
     legs: Map<LegId, Box<Leg>>,
     /// Which leg a stream from another POP belongs to.
     streams: Map<StreamId, LegId>,
-    /// Of the legs of test calls.
+    /// Only the legs of test calls have probes.
     probes: BTreeMap<LegId, probe::Probe>,
+    taps: tap::Taps,
     demux: Demux,
     shares_port: bool,
     /// Routes of each peer, and what comes from it.
@@ -151,7 +152,6 @@ pub struct Media {
 }
 
 impl Media {
-    /// An empty machine.
     pub fn new(config: MediaConfig, _now: Instant) -> Self {
         let config = MediaConfig { flush_delay: config.flush_delay.min(FLUSH_DELAY_MAX), ..config };
         Self {
@@ -160,6 +160,7 @@ impl Media {
             legs: Map::new(config.seed),
             streams: Map::new(config.seed),
             probes: BTreeMap::new(),
+            taps: tap::Taps::new(config.seed),
             demux: Demux::new(config.seed),
             shares_port: false,
             config,
@@ -203,6 +204,7 @@ impl Media {
             }
             MediaCommand::PlayKey { leg, key } => self.play_key(*leg, *key, now),
             MediaCommand::Probe { leg } => self.begin_probe(*leg, now),
+            MediaCommand::Tap { leg, taps } => self.set_taps(*leg, taps),
             MediaCommand::Disconnect { leg } => self.disconnect(*leg),
             MediaCommand::CloseLeg { leg } => self.close(*leg, now),
         }
@@ -316,6 +318,7 @@ impl Media {
 
     fn close(&mut self, id: LegId, now: Instant) {
         self.end_probe(id);
+        self.taps.forget(id);
         let report = self.end_point(id, now).unwrap_or_default();
         self.disconnect(id);
         self.send_rtcp(id, true, now);
@@ -332,7 +335,6 @@ impl Media {
         }
     }
 
-    /// Time has come.
     pub fn handle_timeout(&mut self, now: Instant) {
         let is_due = |link: &Link| link.due().is_some_and(|due| due <= now);
         let due = self.lanes.iter().filter(|(_, link)| is_due(link)).map(|(key, _)| key);
@@ -384,13 +386,11 @@ impl Media {
         self.complexity.now()
     }
 
-    /// When to call `handle_timeout`.
     pub fn poll_timeout(&self) -> Option<Instant> {
         let flush = self.lanes.values().filter_map(Link::due).min();
         earlier(flush, self.timers.first().map(|&(due, ..)| due))
     }
 
-    /// The next thing to send.
     pub fn poll_transmit(&mut self) -> Option<MediaTransmit> {
         self.transmits.pop_front()
     }
@@ -408,12 +408,10 @@ impl Media {
         self.events.0.pop_front()
     }
 
-    /// Totals.
     pub fn counters(&self) -> &Counters {
         &self.counters
     }
 
-    /// Open legs.
     pub fn legs(&self) -> usize {
         self.legs.len()
     }

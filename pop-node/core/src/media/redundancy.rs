@@ -2,14 +2,14 @@
 //! and what goes on is a packet as any other. What leaves, where the trunk asks for it: each packet
 //! with a copy of the one before.
 
-use std::ops::Range;
-
 use proto::id::LegId;
 use proto::time::Instant;
 
 use super::leg::FarEnd;
-use super::relay::{Arrival, depart};
-use super::{DropReason, LegParams, Media, Received, Verdict};
+use super::outgoing::Feed;
+use super::relay::{Arrival, InPlace, depart};
+use super::tap::Passing;
+use super::{DropReason, LegParams, Media, Verdict};
 use crate::codec::Codec;
 use crate::rtp::Header;
 use crate::rtp::red::{self, Block, Blocks};
@@ -23,7 +23,7 @@ const COPIED_BITRATE_MAX: usize = 16_000;
 pub(super) struct Before {
     sequence: u16,
     timestamp: u32,
-    /// Empty: there is none.
+    /// The payload is empty if there is none.
     payload: Vec<u8>,
     /// A payload with its copy, to be sent.
     joined: Vec<u8>,
@@ -67,7 +67,7 @@ impl Media {
         id: LegId,
         arrival: Arrival,
         missing: u16,
-        (mut received, payload): (Received<'_>, Range<usize>),
+        InPlace { mut received, payload }: InPlace<'_>,
         now: Instant,
     ) -> Result<Verdict, DropReason> {
         let bytes = received.packet().get(payload.clone()).unwrap_or_default();
@@ -95,9 +95,10 @@ impl Media {
                     is_copy: true,
                     ..arrival
                 };
+                self.tap_block(id, arrival, audio, now);
                 // The newest is heard all the same.
                 match self.recover(id, arrival, audio, now) {
-                    Ok(()) => self.repaired(id),
+                    Ok(()) => self.count_repair(id),
                     Err(reason) => self.counters.drop(reason),
                 }
             }
@@ -105,6 +106,7 @@ impl Media {
         if newest.range.is_empty() {
             return Ok(Verdict::Consumed);
         }
+        self.tap_block(id, arrival, bytes.get(newest.range.clone()).unwrap_or_default(), now);
         let part = payload.start + newest.range.start..payload.start + newest.range.end;
         let payload = payload.start..payload.start + part.len();
         received.keep(payload.start, part);
@@ -115,7 +117,7 @@ impl Media {
                 self.hear_probe(id, arrival, audio, now)
             }
             Some(FarEnd::Leg(to)) => {
-                self.relay_to_leg((id, *to), arrival, (received, payload), now)
+                self.relay_to_leg(id, *to, arrival, InPlace { received, payload }, now)
             }
             Some(FarEnd::Stream(_)) => {
                 let audio = received.packet().get(payload).unwrap_or_default();
@@ -125,7 +127,14 @@ impl Media {
         }
     }
 
-    fn repaired(&mut self, id: LegId) {
+    fn tap_block(&mut self, id: LegId, arrival: Arrival, audio: &[u8], now: Instant) {
+        if let Arrival { feed: Feed::Rtp(_, ssrc), marker, sequence, timestamp, .. } = arrival {
+            let header = Header { marker, payload_type: 0, sequence, timestamp, ssrc };
+            self.tap(Passing::inbound(id, header, arrival.codec, audio), now);
+        }
+    }
+
+    fn count_repair(&mut self, id: LegId) {
         self.counters.repaired += 1;
         if let Some(leg) = self.legs.get_mut(&id) {
             leg.monitor.frames.recovered += 1;
@@ -159,6 +168,7 @@ impl Media {
             timestamp: departure.placed.timestamp,
             ssrc: outgoing.ssrc,
         };
+        self.tap(Passing::outbound(to, header, arrival.codec, audio), now);
         self.send_rtp(to, dst, header, audio)
     }
 }

@@ -9,6 +9,7 @@ use proto::time::Instant;
 use super::leg::{Bridge, FarEnd, Kind, Leg};
 use super::outgoing::{Feed, Outgoing, Placed};
 use super::retime::Timed;
+use super::tap::Passing;
 use super::transcode::{Effort, Encoded, Transcoder};
 use super::{
     ARENA_BYTES, DropReason, Format, LegParams, Media, MediaTransmit, Received, Side, Timer,
@@ -25,7 +26,6 @@ pub(super) const PACKET_BYTES_MAX: usize = 1_452;
 /// Of so many relayed packets the level of one is read.
 const METERED: u16 = 64;
 
-/// A received packet or frame, checked.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Arrival {
     pub(super) feed: Feed,
@@ -33,11 +33,10 @@ pub(super) struct Arrival {
     pub(super) sequence: u16,
     pub(super) timestamp: u32,
     pub(super) marker: bool,
-    /// Codec of its stream.
     pub(super) codec: Codec,
     /// Later packets of its stream may bring it again.
     pub(super) has_copies: bool,
-    /// It was brought so.
+    /// A later packet brought it as a copy.
     pub(super) is_copy: bool,
     /// Its noise is to be suppressed: it is not relayed as it is.
     pub(super) is_noisy: bool,
@@ -50,7 +49,12 @@ impl Arrival {
     }
 }
 
-/// How it leaves.
+/// A packet is rewritten in the buffer that it came in; `payload` indexes that buffer.
+pub(super) struct InPlace<'a> {
+    pub(super) received: Received<'a>,
+    pub(super) payload: std::ops::Range<usize>,
+}
+
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Departure {
     pub(super) placed: Placed,
@@ -127,7 +131,17 @@ impl Media {
         if let Kind::Redundant(missing) = kind {
             let arrival = Arrival { kind: Kind::Audio, ..arrival };
             let payload = parsed.payload_range(packet);
-            return self.receive_redundant(id, arrival, missing, (received, payload), now);
+            return self.receive_redundant(
+                id,
+                arrival,
+                missing,
+                InPlace { received, payload },
+                now,
+            );
+        }
+        if self.taps.are_used() && kind == Kind::Audio {
+            let passing = Passing::inbound(id, header, arrival.codec, parsed.payload);
+            self.taps.copy(passing, &mut self.lanes, &mut self.counters, now);
         }
         if header.sequence % METERED == 0 && kind == Kind::Audio && leg.inward.transcoder.is_none()
         {
@@ -137,7 +151,7 @@ impl Media {
             None => self.hear_probe(id, arrival, parsed.payload, now),
             Some(FarEnd::Leg(to)) => {
                 let (to, payload) = (*to, parsed.payload_range(packet));
-                self.relay_to_leg((id, to), arrival, (received, payload), now)
+                self.relay_to_leg(id, to, arrival, InPlace { received, payload }, now)
             }
             Some(FarEnd::Stream(_)) => {
                 self.relay_to_stream(id, arrival, parsed.payload, now)?;
@@ -149,9 +163,10 @@ impl Media {
     /// From a leg to another leg: in place if relayed.
     pub(super) fn relay_to_leg(
         &mut self,
-        (from, to): (LegId, LegId),
+        from: LegId,
+        to: LegId,
         arrival: Arrival,
-        (mut received, payload): (Received<'_>, std::ops::Range<usize>),
+        InPlace { mut received, payload }: InPlace<'_>,
         now: Instant,
     ) -> Result<Verdict, DropReason> {
         if let Some(event) = arrival.event()
@@ -176,6 +191,11 @@ impl Media {
             timestamp: departure.placed.timestamp,
             ssrc: outgoing.ssrc,
         };
+        if self.taps.are_used() && audio {
+            let bytes = received.packet().get(payload.clone()).unwrap_or_default();
+            let passing = Passing::outbound(to, header, arrival.codec, bytes);
+            self.taps.copy(passing, &mut self.lanes, &mut self.counters, now);
+        }
         if audio && params.sent_redundant().is_some() {
             // It grows: not in place.
             let bytes = received.packet().get(payload).unwrap_or_default();
@@ -194,7 +214,7 @@ impl Media {
             length = far.protect(received.buffer, length)?;
             self.counters.srtp_protected += 1;
         }
-        far.outgoing.sent(payload_bytes);
+        far.outgoing.count_sent(payload_bytes);
         if audio {
             self.drop_bridge(from, Side::Inward);
         }
@@ -202,7 +222,6 @@ impl Media {
         Ok(Verdict::Forward { leg: to, dst, length })
     }
 
-    /// From a leg to its stream.
     pub(super) fn relay_to_stream(
         &mut self,
         id: LegId,
@@ -216,7 +235,7 @@ impl Media {
         if arrival.kind.is_bridged() && !same_codec {
             let mut bridge = leg.inward.transcoder.take();
             let effort = self.complexity.into();
-            let pushed = bridge_push(&mut bridge, arrival, (&end.format, effort), payload, now);
+            let pushed = bridge_push(&mut bridge, arrival, &end.format, effort, payload, now);
             if let Some(transcoder) = &mut bridge {
                 transcoder.expect_loss(end.expected_loss);
             }
@@ -257,7 +276,9 @@ impl Media {
         frame: &Frame<'_>,
         now: Instant,
     ) -> Result<(), DropReason> {
-        let id = *self.streams.get(&frame.stream).ok_or(DropReason::UnknownStream)?;
+        let Some(&id) = self.streams.get(&frame.stream) else {
+            return self.taps.receive(peer, frame);
+        };
         let mut leg = self.legs.get_mut(&id).ok_or(DropReason::UnknownStream)?;
         let Some(FarEnd::Stream(end)) = &mut leg.far else {
             return Err(DropReason::UnknownStream);
@@ -303,7 +324,7 @@ impl Media {
             let params = leg.params.as_ref().ok_or(DropReason::NotConnected)?;
             let effort = self.complexity.into();
             let pushed =
-                bridge_push(&mut bridge, arrival, (&params.codec, effort), frame.payload, now);
+                bridge_push(&mut bridge, arrival, &params.codec, effort, frame.payload, now);
             if let Some(FarEnd::Stream(end)) = &mut leg.far {
                 end.monitor.late += too_late(pushed, arrival);
             }
@@ -321,6 +342,7 @@ impl Media {
         };
         self.send_rtp(id, dst, header, payload)?;
         if arrival.kind == Kind::Audio {
+            self.tap(Passing::outbound(id, header, codec, payload), now);
             self.drop_bridge(id, Side::Outward);
         }
         Ok(())
@@ -352,7 +374,7 @@ impl Media {
             protected?;
             self.counters.srtp_protected += 1;
         }
-        sender.outgoing.sent(octets);
+        sender.outgoing.count_sent(octets);
         self.counters.rtp_sent += 1;
         self.transmit(MediaTransmit::Rtp { leg, dst, bytes: packet.freeze() });
         Ok(())
@@ -370,9 +392,7 @@ impl Media {
         let params = self.legs.get(&to).and_then(|leg| leg.params.as_ref());
         let effort = self.complexity.into();
         let pushed = match params {
-            Some(params) => {
-                bridge_push(&mut bridge, arrival, (&params.codec, effort), payload, now)
-            }
+            Some(params) => bridge_push(&mut bridge, arrival, &params.codec, effort, payload, now),
             None => Err(DropReason::NotConnected),
         };
         if let Some(leg) = self.legs.get_mut(&from) {
@@ -406,7 +426,6 @@ impl Media {
         }
     }
 
-    /// A transcoder's time has come.
     pub(super) fn run_bridge(&mut self, id: LegId, side: Side, now: Instant) {
         let Some(leg) = self.legs.get_mut(&id) else { return };
         let bridge = side_of(leg, side);
@@ -435,10 +454,10 @@ impl Media {
         }
         let leg = self.legs.get_mut(&id);
         match (side, leg) {
-            (Side::Inward, Some(leg)) => leg.monitor.transcoded(&stats, now),
+            (Side::Inward, Some(leg)) => leg.monitor.note_transcoding(&stats, now),
             (Side::Outward, Some(leg)) => {
                 if let Some(FarEnd::Stream(end)) = &mut leg.far {
-                    end.monitor.transcoded(&stats, now);
+                    end.monitor.note_transcoding(&stats, now);
                 }
             }
             (_, None) => {}
@@ -489,9 +508,9 @@ impl Media {
     ) -> Result<(), DropReason> {
         let leg = self.legs.get_mut(&id).ok_or(DropReason::NotConnected)?;
         let (params, outgoing, dst) = leg.sending()?;
-        let payload_type = params.codec.payload_type;
+        let Format { payload_type, codec, .. } = params.codec;
         // What was relayed before may have had another clock.
-        outgoing.set_clock_rate(params.codec.codec.clock_rate());
+        outgoing.set_clock_rate(codec.clock_rate());
         let placed = outgoing.generate(encoded.units, encoded.first, now);
         let header = Header {
             marker: placed.fresh,
@@ -500,6 +519,7 @@ impl Media {
             timestamp: placed.timestamp,
             ssrc: outgoing.ssrc,
         };
+        self.tap(Passing::outbound(id, header, codec, encoded.payload), now);
         self.send_rtp(id, dst, header, encoded.payload)
     }
 }
@@ -563,7 +583,8 @@ fn place(
 fn bridge_push(
     bridge: &mut Option<Box<Transcoder>>,
     arrival: Arrival,
-    (to, effort): (&Format, Effort),
+    to: &Format,
+    effort: Effort,
     payload: &[u8],
     now: Instant,
 ) -> Result<(), DropReason> {
@@ -581,7 +602,7 @@ fn bridge_push(
             if arrival.has_copies {
                 transcoder.expect_copies();
             }
-            transcoder.push((arrival.timestamp, arrival.is_copy), payload, now)
+            transcoder.push(arrival.timestamp, arrival.is_copy, payload, now)
         }
         None => Err(DropReason::CodecFailed),
     }

@@ -8,13 +8,12 @@ use proto::overlay::{PathId, PopTag};
 use proto::time::{Duration, Instant};
 
 use super::measure::SilenceCause;
-use super::{DropReason, Far, Heard, LegParams, QualityReport};
+use super::{DropReason, Far, Heard, LegParams, QualityReport, Tap};
 use crate::rtp::telephone_event::Key;
 
 /// What the machine needs to know once.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MediaConfig {
-    /// This POP.
     pub own: PopTag,
     /// Seed of SSRCs, first sequence numbers and RTCP intervals (RFC 3550 §5.1 wants them random).
     pub seed: u64,
@@ -32,60 +31,27 @@ pub struct MediaConfig {
 #[derive(Debug, Clone, PartialEq)]
 pub enum MediaCommand {
     /// A leg begins, or moves to other ports: bind RTP at `local` and RTCP at the next port.
-    OpenLeg {
-        /// The leg.
-        leg: LegId,
-        /// Where RTP is received.
-        local: SocketAddr,
-    },
+    OpenLeg { leg: LegId, local: SocketAddr },
     /// What offer and answer agreed on; again after each re-INVITE.
-    SetLeg {
-        /// The leg.
-        leg: LegId,
-        /// The agreement.
-        params: LegParams,
-    },
+    SetLeg { leg: LegId, params: LegParams },
     /// Joins a leg with its far side. With `Far::Leg` both legs are joined, so one command is
     /// enough (a second, mirrored one changes nothing).
-    Connect {
-        /// The leg.
-        leg: LegId,
-        /// Its far side.
-        to: Far,
-    },
+    Connect { leg: LegId, to: Far },
     /// So much of what we encode for the leg's far side is lost on its way to the far peer's ear.
-    ExpectLoss {
-        /// The leg.
-        leg: LegId,
-        /// Of all packets.
-        percent: u8,
-    },
+    ExpectLoss { leg: LegId, percent: u8 },
     /// Plays a key to the peer of a leg as a telephone event.
-    PlayKey {
-        /// The leg.
-        leg: LegId,
-        /// The key.
-        key: Key,
-    },
+    PlayKey { leg: LegId, key: Key },
     /// Plays beeps to the peer of a leg that is set and joined to nothing, and listens to it.
-    Probe {
-        /// The leg.
-        leg: LegId,
-    },
+    Probe { leg: LegId },
+    /// From now on the audio of a leg is copied to these taps and no others.
+    Tap { leg: LegId, taps: Vec<Tap> },
     /// Undoes `Connect`, for both sides.
-    Disconnect {
-        /// The leg.
-        leg: LegId,
-    },
+    Disconnect { leg: LegId },
     /// A leg ends: a last quality report, an RTCP BYE, the sockets closed.
-    CloseLeg {
-        /// The leg.
-        leg: LegId,
-    },
+    CloseLeg { leg: LegId },
 }
 
 impl MediaCommand {
-    /// The leg it is about.
     pub const fn leg(&self) -> LegId {
         match self {
             Self::OpenLeg { leg, .. }
@@ -94,6 +60,7 @@ impl MediaCommand {
             | Self::ExpectLoss { leg, .. }
             | Self::PlayKey { leg, .. }
             | Self::Probe { leg }
+            | Self::Tap { leg, .. }
             | Self::Disconnect { leg }
             | Self::CloseLeg { leg } => *leg,
         }
@@ -153,117 +120,72 @@ impl<'a> From<&'a mut Vec<u8>> for Received<'a> {
 pub enum Verdict {
     /// Send the packet, rewritten in place, from `leg`'s RTP socket to `dst`.
     Forward {
-        /// The leg it leaves by.
         leg: LegId,
-        /// Where to.
         dst: SocketAddr,
-        /// How long it is now.
         length: usize,
     },
     /// Taken: anything to send comes out of `poll_transmit`.
     Consumed,
-    /// Dropped and counted.
     Drop(DropReason),
 }
 
-/// Something to send.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MediaTransmit {
-    /// From a leg's RTP socket.
     Rtp {
-        /// The leg.
         leg: LegId,
-        /// Where to.
         dst: SocketAddr,
-        /// The packet.
         bytes: Bytes,
     },
     /// RTCP of a leg: from its RTCP socket, or from its RTP socket when `mux`.
     Rtcp {
-        /// The leg.
         leg: LegId,
-        /// Where to.
         dst: SocketAddr,
         /// Sent from the RTP port (RFC 5761).
         mux: bool,
-        /// The compound packet.
         bytes: Bytes,
     },
     /// A datagram on a connection to a POP.
     Datagram {
-        /// The POP.
         peer: PopId,
-        /// The path that the connection is.
         path: PathId,
-        /// The datagram.
         bytes: Bytes,
     },
 }
 
-/// Something worth telling the call.
 #[derive(Debug, Clone, PartialEq)]
 pub enum MediaEvent {
     /// The sockets of a leg are open.
-    Opened {
-        /// The leg.
-        leg: LegId,
-    },
+    Opened { leg: LegId },
     /// The shell could not open the sockets of a leg: another program has a port.
-    PortTaken {
-        /// The leg.
-        leg: LegId,
-    },
+    PortTaken { leg: LegId },
     /// The first RTP packet of a leg arrived.
-    FirstPacket {
-        /// The leg.
-        leg: LegId,
-    },
+    FirstPacket { leg: LegId },
     /// A telephone event for a leg with `keys_by_info` is over.
     Key {
         /// The leg whose peer is to hear of it.
         leg: LegId,
-        /// The key.
         key: Key,
     },
     /// The peer's address moved from what SDP said (symmetric RTP, RFC 4961).
-    Latched {
-        /// The leg.
-        leg: LegId,
-        /// Where RTP goes now.
-        remote: SocketAddr,
-    },
+    Latched { leg: LegId, remote: SocketAddr },
     /// What was heard since `Probe`; told right before the last `LegQuality`.
-    Probed {
-        /// The leg.
-        leg: LegId,
-        /// Of its peer.
-        heard: Box<Heard>,
-    },
+    Probed { leg: LegId, heard: Box<Heard> },
     /// Every 5 s and once more at `CloseLeg` (with `last`).
     LegQuality {
-        /// The leg.
         leg: LegId,
-        /// Totals so far.
         report: Box<QualityReport>,
         /// The leg is closed.
         last: bool,
     },
     /// What is lost between the POP whose stream we send on to the leg's peer, and its ear, has
     /// changed; at most once per report of the leg.
-    Lossy {
-        /// The leg.
-        leg: LegId,
-        /// Of all packets, 0 to 100.
-        percent: u8,
-    },
+    Lossy { leg: LegId, percent: u8 },
     /// Nothing was heard for 10 s though the peer may send, or of another POP though the peer
     /// should hear it; told once per silence and cause.
     Silent {
-        /// The leg.
         leg: LegId,
         /// When the last packet came, the leg could first receive, or the audio fell silent.
         since: Instant,
-        /// Why.
         cause: SilenceCause,
     },
 }

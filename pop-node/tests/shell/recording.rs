@@ -1,0 +1,184 @@
+//! Pieces of recordings on their way through a node's disk to a store, and out of it again.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use app_core::recording::{Piece, Subject};
+use enroll::recordings::{Listed, Opened, SOUND, Store};
+use enroll::seal::{Broken, PrivateKey};
+use pop_node::app::recording::Spool;
+use proto::id::CallId;
+use proto::recording::{Cause, Encoding, Format, Gap, Mark, RecordingId};
+
+const FORMAT: Format = Format { encoding: Encoding::Ulaw, channels: 2 };
+const TENANT: &str = "../Müller & Co";
+const SECOND: [u8; 16_000] = [0x42; 16_000];
+const GAP: Gap = Gap { from_ms: 200, to_ms: 300, channel: 0, cause: Cause::Unheard };
+
+struct Site {
+    dir: tempfile::TempDir,
+    keys: [PrivateKey; 1],
+    subject: Arc<Subject>,
+}
+
+fn make_key(path: &Path) -> PrivateKey {
+    let mut openssl = Command::new("openssl");
+    assert!(
+        openssl
+            .args(["genpkey", "-algorithm", "RSA", "-out"])
+            .arg(path)
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+    PrivateKey::read(path).unwrap()
+}
+
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
+async fn until(holds: &dyn Fn() -> bool) {
+    let begin = Instant::now();
+    while !holds() {
+        assert!(begin.elapsed() < Duration::from_secs(60));
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+impl Site {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let (key, call) = (make_key(&dir.path().join("key")), CallId([7; 16]));
+        let subject = Subject {
+            id: RecordingId::new(call, 1, 1_800_000_000),
+            call,
+            tenant: TENANT.into(),
+            store: dir.path().join("store").display().to_string(),
+            public_key: key.public().to_pem(),
+        };
+        Self { dir, keys: [key], subject: Arc::new(subject) }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    /// Starts a node that hears these seconds of a recording of four.
+    fn record(&self, node: &str, seconds: &[u32]) -> Spool {
+        let spool = Spool::start(self.path(node), node.parse().unwrap()).unwrap();
+        for &second in seconds {
+            let marks = match second {
+                0 => vec![Mark::Gap(GAP)],
+                3 => vec![Mark::End { length_ms: 4_000 }],
+                _ => Vec::new(),
+            };
+            let (subject, sound) = (Arc::clone(&self.subject), SECOND.to_vec());
+            let (from_ms, is_last) = (second * 1_000, second == 3);
+            spool.write(Piece { subject, format: FORMAT, from_ms, sound, marks, is_last });
+        }
+        spool
+    }
+
+    fn store(&self) -> Store {
+        Store::open(&self.subject.store).unwrap()
+    }
+
+    async fn listed(&self) -> Listed {
+        self.store().find(TENANT, self.subject.id).await.unwrap().unwrap()
+    }
+
+    async fn read(&self) -> Opened {
+        self.store().read(&self.listed().await, &self.keys).await.unwrap()
+    }
+
+    async fn await_upload(&self, node: &str) {
+        let is_empty = || fs::read_dir(self.path(node)).unwrap().next().is_none();
+        until(&|| self.path("store").is_dir() && is_empty()).await;
+    }
+
+    fn open_with_tink(&self, key: &str, object: &Path) -> Output {
+        let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap();
+        let mut python = Command::new(target.join("tools/tink/bin/python"));
+        python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/open-recording.py"));
+        python.arg(self.path(key)).arg(object).output().expect("`tests/run tink` installs Tink")
+    }
+}
+
+#[tokio::test]
+async fn tink_opens_a_recording_only_with_its_key_and_a_flipped_bit_is_found() {
+    let site = Site::new();
+    let _spool = site.record("n1", &[0, 1, 2, 3]);
+    assert_eq!(site.store().wait_for(TENANT, site.subject.id).await.unwrap(), 4_000);
+    let listed = site.listed().await;
+    assert_eq!(listed.tenant, TENANT);
+    let object = site.path(&format!("store/{}{SOUND}", listed.parts[0].name));
+    let opened = site.open_with_tink("key", &object);
+    assert!(opened.status.success(), "{}", String::from_utf8_lossy(&opened.stderr));
+    fs::write(site.path("part.wav"), opened.stdout).unwrap();
+    let mut sox = Command::new("sox");
+    let played =
+        sox.arg(site.path("part.wav")).args(["-t", "ul", "-r8000", "-c2", "-"]).output().unwrap();
+    assert!(played.stdout == SECOND.repeat(4), "{}", String::from_utf8_lossy(&played.stderr));
+
+    let other = [make_key(&site.path("other"))];
+    assert!(site.open_with_tink("other", &object).stdout.is_empty());
+    let refusal = site.store().read(&listed, &other).await.unwrap_err().to_string();
+    assert!(refusal.contains(&site.keys[0].public().id().to_string()), "{refusal}");
+
+    let mut bytes = fs::read(&object).unwrap();
+    bytes[30_000] ^= 1;
+    fs::write(&object, &bytes).unwrap();
+    assert!(!site.open_with_tink("key", &object).status.success());
+    let Opened { merged, faults } = site.read().await;
+    assert_eq!((faults[0], merged.gaps[1].to_ms), (Some(Broken::Changed), 4_000));
+    // Shortened by whole segments, it does not pass for the work of a recorder that died.
+    fs::write(&object, &bytes[..18 + 256 + 2 * 4_096]).unwrap();
+    assert_eq!(site.read().await.faults, [Some(Broken::Changed)]);
+
+    site.store().delete(&listed).await.unwrap();
+    assert!(files(&site.path("store")).is_empty());
+}
+
+#[tokio::test]
+async fn a_recording_outlasts_failed_uploads_and_a_dropped_piece_shifts_nothing() {
+    let site = Site::new();
+    fs::write(site.path("store"), "no directory").unwrap();
+    site.record("n1", &[0, 1, 3]).stop().await;
+    let parts = || fs::read_dir(site.path("n1")).unwrap().map(|entry| entry.unwrap().path());
+    until(&|| parts().filter(|part| part.extension().is_none()).count() == 2).await;
+    fs::remove_file(site.path("store")).unwrap();
+    let _spool = site.record("n1", &[]);
+    site.await_upload("n1").await;
+    let Opened { merged, faults } = site.read().await;
+    let lost = |channel| Gap { from_ms: 2_000, to_ms: 3_000, channel, cause: Cause::Lost };
+    assert_eq!(merged.gaps, [GAP, lost(0), lost(1)]);
+    assert!(merged.has_end && merged.length_ms == 4_000 && faults == [None, None]);
+}
+
+#[tokio::test]
+async fn what_a_dying_node_leaves_on_its_disk_is_sealed_and_is_uploaded_at_its_next_start() {
+    let site = Site::new();
+    let _living = site.record("n1", &[0, 1]);
+    let is_written = |file: &PathBuf| file.metadata().unwrap().len() > 7 * 4_096;
+    until(&|| files(&site.path("n1")).iter().any(is_written)).await;
+    // The disk as it would be after a crash in the middle of the next write.
+    fs::create_dir_all(site.path("n2/part.open")).unwrap();
+    fs::create_dir_all(site.path("n2/unbegun.open")).unwrap();
+    for file in files(&site.path("n1")) {
+        let mut bytes = fs::read(&file).unwrap();
+        assert!(!bytes.windows(8).any(|bytes| bytes == &SECOND[..8] || bytes == b"unheard "));
+        bytes.extend(is_written(&file).then_some(0));
+        fs::write(site.path("n2/part.open").join(file.file_name().unwrap()), bytes).unwrap();
+    }
+    let _spool = site.record("n2", &[]);
+    site.await_upload("n2").await;
+    let Opened { merged, faults } = site.read().await;
+    assert_eq!((faults, merged.gaps), (vec![Some(Broken::Cut)], vec![GAP]));
+    assert!(!merged.has_end && merged.length_ms > 1_700);
+}
