@@ -20,7 +20,6 @@ use crate::telemetry;
 
 /// More POPs than any mesh has; certificates bound them before this does.
 const POPS_MAX: usize = 10_000;
-/// Between two looks.
 const EVERY: Duration = Duration::from_millis(100);
 /// Between two looks at all POPs of the state.
 const ROSTER_EVERY: Duration = Duration::from_secs(5);
@@ -30,18 +29,14 @@ const ROSTER_SOON: Duration = Duration::from_secs(2);
 /// The last heartbeat of a POP.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Beat {
-    /// When it came.
     pub at: Instant,
-    /// Epoch it claimed.
     pub epoch: u64,
-    /// Calls it carries.
     pub calls: u32,
     /// Revision of the view it works with.
     pub view_revision: u64,
 }
 
 impl Beat {
-    /// How long ago.
     pub fn silent(&self, now: Instant) -> Duration {
         now.saturating_duration_since(self.at)
     }
@@ -65,9 +60,7 @@ struct Inner {
 /// A heartbeat stream of a POP, numbered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HeartStreamId {
-    /// Whose.
     pub pop_id: String,
-    /// Which process.
     pub epoch: u64,
     number: u64,
 }
@@ -134,7 +127,6 @@ impl Liveness {
         self.lock().beats.get(pop_id).cloned()
     }
 
-    /// POPs heard lately.
     pub fn alive(&self, now: Instant) -> usize {
         let now = self.time(now);
         self.lock().core.heard(now)
@@ -154,7 +146,6 @@ impl Liveness {
         self.lock().core.answer(asked, now)
     }
 
-    /// Another node answered.
     pub fn answered(&self, from: NodeId, sightings: &[PopSighting]) {
         let now = self.time(Instant::now());
         self.lock().core.handle_answer(from.0, sightings, now);
@@ -241,7 +232,7 @@ fn say(record: &RecordPops) {
 
 /// The POPs of the state, and who decides.
 fn roster(replica: &Replica) -> (Vec<Pop>, Vec<u64>) {
-    (replica.state().pops().collect(), replica.voters())
+    (replica.state().pops_and_app_nodes().collect(), replica.voters())
 }
 
 #[cfg(test)]

@@ -65,10 +65,8 @@ impl Scene {
 
     /// Routes a prefix to the carriers of these POPs, in order.
     pub async fn route(&self, prefix: &str, pops: &[&str]) -> Result<u64> {
-        let candidate = |(priority, pop): (u32, &&str)| RouteCandidate {
-            trunk_id: format!("carrier-{pop}"),
-            priority,
-            weight: 1,
+        let candidate = |(priority, pop): (u32, &&str)| {
+            RouteCandidate::new(&format!("carrier-{pop}"), priority, 1)
         };
         let candidates = (0..).zip(pops).map(candidate).collect();
         let route = Route {
@@ -90,7 +88,6 @@ impl Scene {
         Ok(self.mesh.site(pop)?.carrier)
     }
 
-    /// A POP's `/status`.
     pub async fn status(&self, pop: &str) -> Result<Value> {
         let address = self.mesh.admin(&Node::pop(pop))?;
         let text = admin::get(address, "/status").await?;

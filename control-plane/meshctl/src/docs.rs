@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::trunks::ProfileDoc;
 
-/// A trunk.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TrunkDoc {
@@ -56,7 +55,6 @@ fn accepted() -> String {
     "accepted".into()
 }
 
-/// Digest credentials.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AuthDoc {
@@ -176,7 +174,6 @@ impl TryFrom<TrunkDoc> for Trunk {
     }
 }
 
-/// A route.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RouteDoc {
@@ -188,7 +185,6 @@ pub(crate) struct RouteDoc {
     pub(crate) policy: Option<crate::route_policy::PolicyDoc>,
 }
 
-/// One way out.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CandidateDoc {
@@ -204,7 +200,7 @@ fn one() -> u32 {
 }
 
 impl CandidateDoc {
-    /// From `TRUNK[:PRIORITY[:WEIGHT]]`.
+    /// Reads `TRUNK[:PRIORITY[:WEIGHT]]`.
     pub(crate) fn parse(text: &str) -> Result<Self> {
         let mut parts = text.split(':');
         let trunk = parts.next().filter(|trunk| !trunk.is_empty());
@@ -224,7 +220,7 @@ pub(crate) fn candidates(texts: &[String]) -> Result<Vec<RouteCandidate>> {
     texts.iter().map(|text| Ok(CandidateDoc::parse(text)?.into())).collect()
 }
 
-/// "telco:0:10 backup:1:1"
+/// Gives a text such as "telco:0:10 backup:1:1".
 pub(crate) fn describe(candidates: &[CandidateDoc]) -> String {
     let all = candidates.iter().map(|c| format!("{}:{}:{}", c.trunk, c.priority, c.weight));
     all.collect::<Vec<_>>().join(" ")
@@ -232,15 +228,15 @@ pub(crate) fn describe(candidates: &[CandidateDoc]) -> String {
 
 impl From<RouteCandidate> for CandidateDoc {
     fn from(candidate: RouteCandidate) -> Self {
-        let RouteCandidate { trunk_id, priority, weight } = candidate;
-        Self { trunk: trunk_id, priority, weight }
+        let RouteCandidate { priority, weight, .. } = candidate;
+        Self { trunk: candidate.target().into_owned(), priority, weight }
     }
 }
 
 impl From<CandidateDoc> for RouteCandidate {
     fn from(candidate: CandidateDoc) -> Self {
         let CandidateDoc { trunk, priority, weight } = candidate;
-        Self { trunk_id: trunk, priority, weight }
+        Self::new(&trunk, priority, weight)
     }
 }
 

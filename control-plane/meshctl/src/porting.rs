@@ -66,7 +66,7 @@ pub(crate) struct In {
     pub(crate) from: String,
     #[command(flatten)]
     pub(crate) shelf: Filter,
-    /// Trunks their calls leave through
+    /// Trunks their calls leave through, or app/NAME
     #[arg(long, value_delimiter = ',', value_name = "TRUNK[:PRIORITY[:WEIGHT]],…")]
     pub(crate) to: Vec<String>,
     #[command(flatten)]

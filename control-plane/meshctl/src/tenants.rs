@@ -5,19 +5,20 @@ use clap::{Args, Subcommand};
 use proto::control::tenants_client::TenantsClient;
 use proto::control::{
     DeleteTenantRequest, EndUserType, GetTenantRequest, ListTenantsRequest, PutTenantRequest, Tag,
-    Tenant,
+    Tenant, TenantGrants,
 };
 use serde_json::json;
 
 use crate::cli::Write;
 use crate::connect::{Mesh, options};
 use crate::numbers::tag_map;
+use crate::refusal::Refusal;
 use crate::table::{Layout, Printer, or_dash};
 use crate::values::{EndUser, Expected, Pages, Read, tag, tags};
 
 #[derive(Subcommand)]
 pub(crate) enum Tenants {
-    /// Enter or change one; what is not given gets its default
+    /// Enter or change one; what is not given gets its default, but trunks and destinations stay
     Put(Put),
     /// Show one
     Get {
@@ -59,6 +60,12 @@ pub(crate) struct Put {
     /// Whom the requirements of countries are about
     #[arg(long, value_enum)]
     pub(crate) end_user: Option<EndUser>,
+    /// Trunks that its service and its programs may use; "" for none
+    #[arg(long, value_delimiter = ',', value_name = "TRUNK,…")]
+    pub(crate) trunks: Option<Vec<String>>,
+    /// What its programs may ring beside its own numbers: +49, or + for all; "" for nothing
+    #[arg(long, value_delimiter = ',', value_name = "PREFIX,…")]
+    pub(crate) destinations: Option<Vec<String>>,
     /// Its tags
     #[arg(long, value_delimiter = ',', value_name = "KEY=VALUE,…", value_parser = tag)]
     pub(crate) tag: Vec<Tag>,
@@ -71,7 +78,10 @@ pub(crate) struct Put {
 pub(crate) async fn run(command: Tenants, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let tenant = match command {
         Tenants::Put(put) => {
+            let grants = amend_grants(&put, mesh).await?;
+            let gives = grants.iter().any(|g| g.trunk_ids.len() + g.destinations.len() > 0);
             let tenant = Tenant {
+                grants,
                 tenant: put.tenant,
                 end_user_type: EndUser::of(put.end_user),
                 max_numbers: put.max_numbers,
@@ -82,13 +92,14 @@ pub(crate) async fn run(command: Tenants, mesh: &Mesh, printer: &Printer) -> Res
             let (options, expect) = (options(&put.write), put.expected.expect());
             let request = PutTenantRequest { options, tenant: Some(tenant), expect };
             let ask = async |channel, request| TenantsClient::new(channel).put(request).await;
-            mesh.call(request, ask).await?.tenant
+            let stored = mesh.call(request, ask).await?.tenant;
+            anyhow::ensure!(
+                !gives || stored.iter().any(|tenant| tenant.grants.is_some()),
+                "the tenant was stored without trunks and destinations: upgrade all control nodes"
+            );
+            stored
         }
-        Tenants::Get { tenant, read } => {
-            let request = GetTenantRequest { read: read.options(), tenant, consistency: 0 };
-            let ask = async |channel, request| TenantsClient::new(channel).get(request).await;
-            mesh.call(request, ask).await?.tenant
-        }
+        Tenants::Get { tenant, read } => get(tenant, read, mesh).await?,
         Tenants::List { pages, read } => return list(pages, read, mesh, printer).await,
         Tenants::Delete { tenant, expected, write } => {
             let (options, expect) = (options(&write), expected.expect());
@@ -103,6 +114,32 @@ pub(crate) async fn run(command: Tenants, mesh: &Mesh, printer: &Printer) -> Res
     printer.list(&document(&tenant), &HEAD, &[row(&tenant)])
 }
 
+async fn get(tenant: String, read: Read, mesh: &Mesh) -> Result<Option<Tenant>> {
+    let request = GetTenantRequest { read: read.options(), tenant, consistency: 0 };
+    let ask = async |channel, request| TenantsClient::new(channel).get(request).await;
+    Ok(mesh.call(request, ask).await?.tenant)
+}
+
+/// The stored grants with what was given; none if they are to stay.
+async fn amend_grants(put: &Put, mesh: &Mesh) -> Result<Option<TenantGrants>> {
+    if put.trunks.is_none() && put.destinations.is_none() {
+        return Ok(None);
+    }
+    let stored = match get(put.tenant.clone(), Read::default(), mesh).await {
+        Err(error) if error.downcast_ref().is_some_and(|r: &Refusal| r.has_reason("NOT_FOUND")) => {
+            None
+        }
+        found => found?.and_then(|tenant| tenant.grants),
+    };
+    let TenantGrants { trunk_ids, destinations, .. } = stored.unwrap_or_default();
+    let named = |list: Vec<String>| list.into_iter().filter(|entry| !entry.is_empty()).collect();
+    Ok(Some(TenantGrants {
+        tenant: String::new(),
+        trunk_ids: named(put.trunks.clone().unwrap_or(trunk_ids)),
+        destinations: named(put.destinations.clone().unwrap_or(destinations)),
+    }))
+}
+
 async fn list(pages: Pages, read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let fetch = async |page_size: u32, page_token: String| {
         let read = read.options();
@@ -114,29 +151,33 @@ async fn list(pages: Pages, read: Read, mesh: &Mesh, printer: &Printer) -> Resul
     printer.paged(pages, 1_000, Layout { head: &HEAD, row, document }, fetch).await
 }
 
-const HEAD: [&str; 5] = ["TENANT", "NUMBERS", "RESERVED", "END USER", "TAGS"];
+const HEAD: [&str; 6] = ["TENANT", "NUMBERS", "RESERVED", "END USER", "TAGS", "GIVEN"];
 
 fn row(tenant: &Tenant) -> Vec<String> {
     let of = |used: u64, most: u64| match most {
         0 => used.to_string(),
         most => format!("{used} of {most}"),
     };
+    let grants = tenant.grants.clone().unwrap_or_default();
     vec![
         tenant.tenant.clone(),
         of(tenant.numbers, tenant.max_numbers),
         of(tenant.reserved, tenant.max_reserved),
         EndUser::word(tenant.end_user_type).into(),
         or_dash(tags(&tenant.tags)),
+        or_dash([grants.trunk_ids, grants.destinations].concat().join(" ")),
     ]
 }
 
 fn document(tenant: &Tenant) -> serde_json::Value {
     let end_user = EndUserType::try_from(tenant.end_user_type).ok();
     let end_user = end_user.filter(|one| *one != EndUserType::Unspecified);
+    let grants = tenant.grants.clone().unwrap_or_default();
     json!({
         "tenant": tenant.tenant, "numbers": tenant.numbers, "max_numbers": tenant.max_numbers,
         "reserved": tenant.reserved, "max_reserved": tenant.max_reserved,
         "end_user": end_user.map(|_| EndUser::word(tenant.end_user_type)),
         "tags": tag_map(tenant.tags.clone()), "etag": tenant.etag,
+        "trunks": grants.trunk_ids, "destinations": grants.destinations,
     })
 }

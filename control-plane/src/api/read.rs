@@ -8,11 +8,12 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use proto::control::{
-    GetComplianceRecordRequest, GetNumberRequest, GetPortOrderRequest, GetReservationRequest,
-    GetTenantRequest, ListAccessRequest, ListAuditRequest, ListAvailableRequest, ListBlocksRequest,
-    ListComplianceRecordsRequest, ListComplianceRequest, ListMembersRequest, ListNumbersRequest,
-    ListPoolsRequest, ListPopsRequest, ListPortOrdersRequest, ListRequest, ListReservationsRequest,
-    ListTenantsRequest, ListTokensRequest, ReadConsistency, ReadOptions, SelectCallerIdRequest,
+    GetAppRequest, GetComplianceRecordRequest, GetNumberRequest, GetPortOrderRequest,
+    GetReservationRequest, GetTenantRequest, ListAccessRequest, ListAuditRequest,
+    ListAvailableRequest, ListBlocksRequest, ListComplianceRecordsRequest, ListComplianceRequest,
+    ListMembersRequest, ListNumbersRequest, ListPoolsRequest, ListPopsRequest,
+    ListPortOrdersRequest, ListRequest, ListReservationsRequest, ListTenantsRequest,
+    ListTokensRequest, ReadConsistency, ReadOptions, SelectCallerIdRequest,
 };
 use proto::id::Revision;
 
@@ -35,7 +36,6 @@ pub(super) enum Freshness {
 
 /// A request that reads.
 pub(super) trait Reads {
-    /// As asked for.
     fn freshness(&self) -> Result<Freshness, Failure>;
 }
 
@@ -50,7 +50,7 @@ macro_rules! reads {
 }
 
 reads! {
-    GetComplianceRecordRequest, GetNumberRequest, GetPortOrderRequest, GetReservationRequest,
+    GetAppRequest, GetComplianceRecordRequest, GetNumberRequest, GetPortOrderRequest, GetReservationRequest,
     GetTenantRequest, ListAccessRequest, ListAuditRequest, ListAvailableRequest, ListBlocksRequest,
     ListComplianceRecordsRequest, ListComplianceRequest, ListMembersRequest, ListNumbersRequest,
     ListPoolsRequest, ListPopsRequest,

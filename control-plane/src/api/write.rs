@@ -15,9 +15,10 @@ impl Api {
         &self,
         caller: &Identity,
         options: Option<WriteOptions>,
-        kind: command::Kind,
+        mut kind: command::Kind,
         take: impl FnOnce(outcome::Kind) -> Option<T>,
     ) -> Result<(ResponseHeader, T), Failure> {
+        self.confine(caller, &mut kind).await?;
         let (outcome, header) = self.0.cluster.write(caller, options, kind).await?;
         let taken = take(outcome);
         let taken = taken.ok_or_else(|| Failure::internal("a write came to something else"))?;
@@ -35,7 +36,6 @@ impl Api {
         Ok(WriteResponse { header: Some(header) })
     }
 
-    /// A write of one number.
     pub(super) async fn write_number(
         &self,
         caller: &Identity,
@@ -65,7 +65,6 @@ impl Api {
         self.write_for(caller, options, kind, take).await
     }
 
-    /// A write of a range.
     pub(super) async fn write_range(
         &self,
         caller: &Identity,
@@ -80,7 +79,6 @@ impl Api {
         Ok(NumbersChangedResponse { header: Some(header), changed })
     }
 
-    /// An import.
     pub(super) async fn write_import(
         &self,
         caller: &Identity,
@@ -94,7 +92,6 @@ impl Api {
         self.write_for(caller, options, kind, take).await
     }
 
-    /// A write of a reservation.
     pub(super) async fn write_reservation(
         &self,
         caller: &Identity,
@@ -109,7 +106,6 @@ impl Api {
         Ok(ReservationResponse { header: Some(header), reservation: Some(reservation) })
     }
 
-    /// A write of a port order.
     pub(super) async fn write_port_order(
         &self,
         caller: &Identity,
@@ -124,7 +120,6 @@ impl Api {
         Ok(PortOrderResponse { header: Some(header), order: Some(order) })
     }
 
-    /// A write of a tenant.
     pub(super) async fn write_tenant(
         &self,
         caller: &Identity,

@@ -44,8 +44,8 @@ const GONE: State = Err((Code::NotFound, "NOT_FOUND"));
 const STREAMS: [&str; 2] = ["Pops/Heartbeat", "Watch/Watch"];
 
 /// RPCs whose rows stand beside what they do: who may call them is asked of all of them here.
-const ELSEWHERE: [&str; 7] =
-    ["Access/", "Admin/", "Audit/", "Cluster/", "Enrol", "Storage/", "Tokens/"];
+const ELSEWHERE: [&str; 8] =
+    ["Access/", "Admin/", "Apps/", "Audit/", "Cluster/", "Enrol", "Storage/", "Tokens/"];
 
 /// Of an id that begins so, a rehearsal.
 const DRY: &str = "dry-";
@@ -103,7 +103,7 @@ fn trunk(pop: &str) -> Option<c::Trunk> {
 }
 
 fn route(trunk_id: &str, prefix: &str) -> Option<c::Route> {
-    let candidates = vec![c::RouteCandidate { trunk_id: trunk_id.into(), priority: 0, weight: 1 }];
+    let candidates = vec![c::RouteCandidate::new(trunk_id, 0, 1)];
     Some(c::Route { route_id: "de".into(), prefix: prefix.into(), candidates, policy: None })
 }
 

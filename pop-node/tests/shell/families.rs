@@ -84,12 +84,7 @@ fn view(anna: SocketAddr, ben: SocketAddr) -> View {
             ..Trunk::default()
         })
     };
-    let candidates = vec![RouteCandidate {
-        trunk_id: "ben".to_owned(),
-        priority: 0,
-        weight: 1,
-        ..<_>::default()
-    }];
+    let candidates = vec![RouteCandidate::new("ben", 0, 1)];
     let route =
         Route { route_id: "pl".to_owned(), prefix: "48".to_owned(), candidates, policy: None };
     let kinds = [trunk("anna", anna), trunk("ben", ben), Kind::Route(route)];

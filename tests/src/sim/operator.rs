@@ -38,7 +38,6 @@ pub fn trunk_id(region: usize) -> String {
     format!("carrier-{}", POPS.get(region).copied().unwrap_or_default())
 }
 
-/// The operator.
 pub struct Operator {
     /// Not before, and what.
     queue: VecDeque<(Instant, Command)>,
@@ -209,7 +208,7 @@ fn provisioning() -> Vec<Command> {
         })));
     }
     for (region, prefix) in PREFIXES.into_iter().enumerate() {
-        let candidate = RouteCandidate { trunk_id: trunk_id(region), priority: 1, weight: 1 };
+        let candidate = RouteCandidate::new(&trunk_id(region), 1, 1);
         commands.push(operator(Kind::PutRoute(Route {
             route_id: format!("to-{prefix}"),
             prefix: prefix.into(),

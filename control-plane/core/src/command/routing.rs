@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use proto::control::{DigestCredentials, MediaEncryption, Route, RouteCandidate, Transport, Trunk};
 use proto::id::{PopId, RouteId, TrunkId};
 
-use super::{Check, bounded, host, unique};
+use super::{Check, bounded, host, label, unique};
 
 /// Codecs a trunk may name (SDP encoding names).
 const CODECS: [&str; 9] = ["opus", "G722", "PCMU", "PCMA", "G729", "iLBC", "AMR", "AMR-WB", "EVS"];
@@ -102,12 +102,17 @@ pub(super) fn check_route(route: &Route) -> Check {
 
 pub(super) fn check_candidates(candidates: &[RouteCandidate]) -> Check {
     bounded("candidates", candidates.len())?;
-    unique("candidates", candidates.iter().map(|c| &c.trunk_id))?;
-    candidates.iter().try_for_each(|c| check_trunk_id(&c.trunk_id))
+    let targets: Vec<String> = candidates.iter().map(|c| c.target().into_owned()).collect();
+    unique("candidates", targets.iter())?;
+    candidates.iter().try_for_each(|c| match (c.trunk_id.as_str(), c.app_id.as_str()) {
+        (trunk_id, "") => check_trunk_id(trunk_id),
+        ("", app_id) => label("app_id", app_id),
+        _ => Err("candidates has one with both trunk_id and app_id: make two of it".into()),
+    })
 }
 
 /// An address or a block of addresses.
-fn cidr(value: &str) -> Check {
+pub(super) fn cidr(value: &str) -> Check {
     let wrong =
         || format!("source {value:?} is neither an IP address nor a block like 192.0.2.0/24");
     let (address, length) = match value.split_once('/') {

@@ -53,6 +53,7 @@ fn country(name: &str, value: &str) -> Check {
 fn check_tenant(tenant: &Tenant) -> Check {
     label("tenant", &tenant.tenant)?;
     known::<EndUserType>("end_user_type", tenant.end_user_type)?;
+    tenant.grants.iter().try_for_each(super::apps::check_grants)?;
     check_tags(&tenant.tags)
 }
 

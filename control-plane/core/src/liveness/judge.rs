@@ -9,19 +9,17 @@ use proto::time::Instant;
 
 use super::{FRESH, Known, Liveness, Peer};
 
-/// Most of one command.
+/// One command records at most this many POPs.
 const FOUND_MAX: usize = 1_000;
 /// A finding that did not come into the state meanwhile is found again.
 const AGAIN: Duration = Duration::from_secs(2);
-/// Expiries within this are one storm,
+/// Expiries within this time may be one storm.
 const STORM: Duration = Duration::from_secs(5);
-/// when they are more than one POP and more than this share of the living, in percent.
+/// A storm takes more than one POP and more than this share of the living, in percent.
 pub(super) const STORM_PERCENT: usize = 30;
 
-/// What to record, and what not.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Judgment {
-    /// For the log.
     pub record: RecordPops,
     /// POPs that a majority does not hear, held because many went at once and some node hears them.
     pub held: usize,
@@ -29,22 +27,21 @@ pub struct Judgment {
 
 /// A POP that nobody of a majority hears.
 struct Going {
-    /// Some node does.
+    /// Some node hears the POP.
     heard: bool,
     /// Other POPs do not see it either: this epoch is over.
     over: bool,
 }
 
-/// What all say of one POP.
 struct Verdict {
     own: PopHearing,
-    /// Voters with evidence.
+    /// This many voters have evidence.
     witnesses: usize,
     silent: usize,
     steady: usize,
     /// Voters that could have been asked, this one included.
     reached: usize,
-    /// Somebody hears it.
+    /// Some node hears the POP.
     heard: bool,
 }
 
@@ -84,7 +81,7 @@ impl Liveness {
             if expired && !pending && !is_doomed && verdict.is_back() {
                 back.push(id.clone());
             } else if verdict.is_silent() {
-                let over = !is_doomed && witnesses.miss(id);
+                let over = !known.runs_apps && !is_doomed && witnesses.miss(id);
                 if over || (!expired && !pending) {
                     going.insert(id.clone(), Going { heard: verdict.heard, over });
                 }
@@ -126,10 +123,12 @@ impl Liveness {
     /// Many go at once and somebody hears them: not they are gone, but the way to them. How many
     /// are held.
     fn brake(&self, going: &mut BTreeMap<String, Going>) -> usize {
-        let gone: BTreeSet<&String> = self.recent.keys().chain(going.keys()).collect();
+        let is_pop = |id: &&String| self.pops.get(*id).is_none_or(|known| !known.runs_apps);
+        let gone: BTreeSet<&String> =
+            self.recent.keys().chain(going.keys()).filter(is_pop).collect();
         let lives =
             |(id, known): &(&String, &Known)| known.expired == Some(false) || gone.contains(id);
-        let all = self.pops.iter().filter(lives).count();
+        let all = self.pops.iter().filter(lives).filter(|(_, known)| !known.runs_apps).count();
         if gone.len() <= 1 || gone.len() * 100 <= all * STORM_PERCENT {
             return 0;
         }

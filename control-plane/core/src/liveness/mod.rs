@@ -54,26 +54,27 @@ const UNSEEN_MAX: usize = 256;
 /// More POPs than any mesh has; certificates bound them before this does.
 const POPS_MAX: usize = 10_000;
 
-/// What is known of one POP.
 #[derive(Debug, Clone)]
 struct Known {
     epoch: u64,
-    /// Since when this node could have heard this epoch.
+    /// This node could have heard this epoch since then.
     noticed: Instant,
     beat: Option<Instant>,
-    /// First beat after the last silence.
+    /// The first beat after the last silence came then.
     steady: Instant,
     /// What the state says; `None`: it does not name it, as far as is known here.
     expired: Option<bool>,
     /// The state says that this epoch is over.
     fenced: bool,
+    /// An application node only expires: it has nothing that others would take over.
+    runs_apps: bool,
     /// Found to be expired or not, and on its way into the log until then.
     found: Option<(bool, Instant)>,
-    /// Likewise found to be over.
+    /// The POP was found to be over then.
     doomed: Option<Instant>,
     /// Its heartbeat stream broke then, and no beat came since.
     broken: Option<Instant>,
-    /// POPs it does not see.
+    /// The POP says that it does not see these POPs.
     unseen: BTreeSet<String>,
     /// A newer epoch that beats, and that the state does not name: a process that has just
     /// registered and this node lags, or one that nobody registered.
@@ -89,6 +90,7 @@ impl Known {
             steady: now,
             expired: None,
             fenced: false,
+            runs_apps: false,
             found: None,
             doomed: None,
             broken: None,
@@ -117,11 +119,11 @@ impl Known {
         self.ahead = Some(ahead);
     }
 
-    /// What the state says of it.
     fn name(&mut self, pop: &Pop, now: Instant) {
         self.claim(pop.epoch, now);
         self.expired = Some(pop.expired);
         self.fenced = pop.fenced;
+        self.runs_apps = pop.runs_apps;
     }
 
     /// The state names this epoch: whatever beats with another one, it is this that is judged.
@@ -140,10 +142,9 @@ impl Known {
     }
 }
 
-/// What another node said.
 #[derive(Debug, Default)]
 struct Peer {
-    /// It answered last.
+    /// The node last answered then.
     heard: Instant,
     sightings: BTreeMap<String, (u64, PopHearing, Instant)>,
 }
@@ -156,12 +157,12 @@ pub struct Liveness {
     patience: Duration,
     pops: BTreeMap<String, Known>,
     peers: BTreeMap<u64, Peer>,
-    /// Awake without a pause since.
+    /// This node has run without a pause since then.
     awake: Instant,
     ticked: Instant,
     /// The last question ended here.
     asked: String,
-    /// POPs found expired or over lately.
+    /// These POPs were lately found expired or over.
     recent: BTreeMap<String, Instant>,
 }
 
@@ -191,7 +192,7 @@ impl Liveness {
         self.patience = patience;
     }
 
-    /// Time passes; at least each [`TICK_MAX`].
+    /// The shell must call this at least every [`TICK_MAX`].
     pub fn handle_tick(&mut self, now: Instant) {
         if now - self.ticked > TICK_MAX {
             self.awake = now;
@@ -299,9 +300,9 @@ impl Liveness {
         asked.iter().take(QUESTION_MAX).map(sighting).collect()
     }
 
-    /// POPs heard lately.
+    /// Counts the POPs that were heard lately.
     pub fn heard(&self, now: Instant) -> usize {
-        self.pops.values().filter(|known| self.is_heard(known, now)).count()
+        self.pops.values().filter(|known| !known.runs_apps && self.is_heard(known, now)).count()
     }
 
     fn is_heard(&self, known: &Known, now: Instant) -> bool {

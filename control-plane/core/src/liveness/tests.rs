@@ -3,7 +3,7 @@ use super::*;
 const VOTERS: [u64; 3] = [1, 2, 3];
 
 fn named(pop: &str, epoch: u64, expired: bool) -> Pop {
-    Pop { pop_id: pop.into(), epoch, expired, ..Pop::default() }
+    Pop { pop_id: pop.into(), epoch, expired, runs_apps: pop.starts_with("app"), ..Pop::default() }
 }
 
 /// Three nodes that ask each other at every step.
@@ -441,4 +441,30 @@ fn a_storm_that_some_node_hears_gives_nobody_up() {
     // When node 0 is gone from sight, nobody hears them.
     nodes.up[0] = false;
     assert!(nodes.until_fenced(1, "fra1").is_some());
+}
+
+#[test]
+fn application_nodes_are_no_witnesses_and_are_never_given_up() {
+    let mut nodes = Nodes::new(&["app1", "app2", "app3", "fra1", "sin1"]);
+    nodes.steps(0, 30);
+    nodes.kill("fra1");
+    nodes.blame(&["app1", "app2", "app3"], "fra1");
+    assert_eq!(nodes.until_fenced(0, "fra1"), None);
+    nodes.unseen.clear();
+    nodes.blame(&["sin1"], "fra1");
+    assert!(nodes.until_fenced(0, "fra1").is_some());
+    nodes.kill("app1");
+    nodes.blame(&["sin1"], "app1");
+    assert_eq!((nodes.until_fenced(0, "app1"), nodes.expired["app1"]), (None, true));
+}
+
+#[test]
+fn application_nodes_neither_pull_the_brake_nor_loosen_it() {
+    for (lost, held) in [(&["fra1", "app1", "app2"][..], 0), (&["fra1", "iad1"][..], 2)] {
+        let mut nodes = Nodes::new(&["app1", "app2", "app3", "app4", "fra1", "iad1", "sin1"]);
+        nodes.steps(0, 30);
+        lost.iter().for_each(|pop| nodes.silence(&[0, 1], pop));
+        nodes.steps(0, 30);
+        assert_eq!((nodes.held, nodes.expired["fra1"]), (held, held == 0), "{lost:?}");
+    }
 }

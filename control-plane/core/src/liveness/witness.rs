@@ -40,7 +40,10 @@ impl Liveness {
     /// POPs that live as far as is known here, and were heard a moment ago.
     pub(super) fn witnesses(&self, now: Instant) -> Witnesses<'_> {
         let lives = |known: &Known| {
-            known.expired == Some(false) && !known.fenced && self.is_heard(known, now)
+            !known.runs_apps
+                && known.expired == Some(false)
+                && !known.fenced
+                && self.is_heard(known, now)
         };
         let living = self.pops.iter().filter(|(_, known)| lives(known));
         let living: Vec<(&str, &Known)> = living.map(|(id, known)| (id.as_str(), known)).collect();

@@ -10,7 +10,7 @@ use super::numbers::allocate::sorted;
 use super::tables::Row;
 use super::{Answer, State, Step, Store, refuse, rejected};
 
-/// Most tenants, ever.
+/// The limit counts every tenant that was ever made.
 pub(crate) const TENANTS_MAX: usize = 1_000_000;
 
 /// A tenant, by name. Stays for ever: number records hold its id.
@@ -42,7 +42,6 @@ impl<S: Store> State<S> {
         (!tenant.etag.is_empty() || tenant.numbers > 0 || tenant.reserved > 0).then_some(tenant)
     }
 
-    /// Tenants by name, after `after`.
     pub fn tenants(&self, after: Option<&str>) -> impl Iterator<Item = Tenant> + '_ {
         let from = after
             .map_or(std::ops::Bound::Unbounded, |name| std::ops::Bound::Excluded(name.as_bytes()));
@@ -61,6 +60,7 @@ impl<S: Store> State<S> {
             numbers: usage.numbers,
             reserved: usage.reserved,
             etag: record.etag,
+            grants: self.tables.get(name),
         }
     }
 
@@ -69,7 +69,7 @@ impl<S: Store> State<S> {
         self.tables.get::<TenantRecord>(name).map_or(0, |record| record.id)
     }
 
-    /// Empty for 0.
+    /// Id 0 has the empty name.
     pub(super) fn tenant_name(&self, id: u32) -> String {
         self.index.numbers.tenants.get(&id).cloned().unwrap_or_default()
     }
@@ -128,6 +128,9 @@ impl<S: Store> State<S> {
         let id = self.tenant_slot(&tenant.tenant)?;
         let old = self.tables.get::<TenantRecord>(&tenant.tenant);
         self.must_match_etag(put.expect.as_ref(), old.as_ref().map(|old| old.etag.as_str()))?;
+        if let Some(grants) = &tenant.grants {
+            self.put_grants(&tenant.tenant, grants, step)?;
+        }
         self.enter_tenant(&tenant.tenant, id);
         let record = TenantRecord {
             id,
@@ -159,12 +162,19 @@ impl<S: Store> State<S> {
             );
             return refuse(Reason::InUse, message);
         }
+        if let Some(app) = self.apps(None).find(|app| app.tenant == *name) {
+            return refuse(
+                Reason::InUse,
+                format!("tenant {name} has app {}: delete it first", app.app_id),
+            );
+        }
+        self.put_grants(name, &<_>::default(), step)?;
         self.tables.put_at(name, &TenantRecord { id: record.id, ..TenantRecord::default() });
         step.unseen();
         Ok(outcome::Kind::Done(Done {}))
     }
 
-    /// Of what is written by this command.
+    /// What this command writes gets this etag.
     pub(super) fn next_etag(&self) -> String {
         self.revision().0.saturating_add(1).to_string()
     }

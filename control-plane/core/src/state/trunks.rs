@@ -2,16 +2,14 @@
 
 use prost::Message as _;
 use proto::control::{
-    Resource, RouteCandidate, Transport, Trunk, TrunkProfile, resource, resource_key,
+    App, Resource, RouteCandidate, Transport, Trunk, TrunkProfile, resource, resource_key,
 };
 use proto::raft::{Done, Reason, Rejected, UpdateTrunk, outcome};
 
 use super::{Answer, State, Step, Store, refuse, rejected};
 
-/// Most trunks of a mesh.
 pub(crate) const TRUNKS_MAX: usize = 100_000;
 
-/// Empties the passwords of a trunk.
 pub fn hide_passwords(trunk: &mut Trunk) {
     for auth in [&mut trunk.outbound_auth, &mut trunk.inbound_auth].into_iter().flatten() {
         auth.password.clear();
@@ -91,36 +89,43 @@ impl<S: Store> State<S> {
         self.index.trunks = self.index.trunks.saturating_sub(1);
         self.index.rivals.remove_trunk(&old);
         self.price_lists_of(trunk_id).iter().for_each(|list| self.remove_prices(list, step));
+        self.withdraw_trunk(trunk_id, step);
         self.tables.delete::<Trunk>(trunk_id);
         step.delete(resource_key::Kind::TrunkId(trunk_id.into()));
         Ok(outcome::Kind::Done(Done {}))
     }
 
-    /// All trunks of these candidates exist.
+    /// All trunks and apps of these candidates exist.
     pub(super) fn check_candidates(&self, candidates: &[RouteCandidate]) -> Result<(), Rejected> {
-        match candidates.iter().find(|c| !self.tables.contains::<Trunk>(&c.trunk_id)) {
-            None => Ok(()),
-            Some(c) => Err(rejected(
-                Reason::NotFound,
-                format!("there is no trunk {}: create it first", c.trunk_id),
-            )),
+        for RouteCandidate { trunk_id, app_id, .. } in candidates {
+            let (kind, id, exists) = match app_id.is_empty() {
+                true => ("trunk", trunk_id, self.tables.contains::<Trunk>(trunk_id)),
+                false => ("app", app_id, self.tables.contains::<App>(app_id)),
+            };
+            if !exists {
+                return Err(rejected(
+                    Reason::NotFound,
+                    format!("there is no {kind} {id}: create it first"),
+                ));
+            }
         }
+        Ok(())
     }
 }
 
 impl super::Index {
     pub(super) fn use_trunks(&mut self, candidates: &[RouteCandidate]) {
         for candidate in candidates {
-            *self.trunk_uses.entry(candidate.trunk_id.clone()).or_default() += 1;
+            *self.trunk_uses.entry(candidate.target().into_owned()).or_default() += 1;
         }
     }
 
     pub(super) fn unuse_trunks(&mut self, candidates: &[RouteCandidate]) {
         for candidate in candidates {
-            if let Some(uses) = self.trunk_uses.get_mut(&candidate.trunk_id) {
+            if let Some(uses) = self.trunk_uses.get_mut(&*candidate.target()) {
                 *uses = uses.saturating_sub(1);
                 if *uses == 0 {
-                    self.trunk_uses.remove(&candidate.trunk_id);
+                    self.trunk_uses.remove(&*candidate.target());
                 }
             }
         }

@@ -43,7 +43,7 @@ pub(crate) enum Numbers {
         /// Its last owner
         #[arg(long)]
         tenant: String,
-        /// Trunks its calls leave through
+        /// Trunks its calls leave through, or app/NAME
         #[arg(long, value_delimiter = ',', value_name = "TRUNK[:PRIORITY[:WEIGHT]],…")]
         to: Vec<String>,
         #[command(flatten)]
@@ -120,7 +120,7 @@ pub(crate) enum Numbers {
         /// Its owner
         #[arg(long)]
         tenant: String,
-        /// Trunks its calls leave through, instead of those it has
+        /// Trunks its calls leave through, or app/NAME, instead of those it has
         #[arg(long, value_delimiter = ',', value_name = "TRUNK[:PRIORITY[:WEIGHT]],…")]
         to: Option<Vec<String>>,
         /// Tags, instead of those it has
@@ -319,7 +319,7 @@ pub(crate) struct Allocate {
     /// The new owner
     #[arg(long)]
     pub(crate) tenant: String,
-    /// Trunks their calls leave through
+    /// Trunks their calls leave through, or app/NAME
     #[arg(long, value_delimiter = ',', value_name = "TRUNK[:PRIORITY[:WEIGHT]],…")]
     pub(crate) to: Vec<String>,
     /// Their tags

@@ -119,7 +119,8 @@ fn of_prices<S: Store>(route: &Route, state: &State<S>) -> Vec<Warning> {
     let Some(policy) = route.policy.as_ref().filter(|policy| policy.least_cost) else {
         return found;
     };
-    for id in route.candidates.iter().take(ENTRIES_MAX).map(|candidate| &candidate.trunk_id) {
+    let trunks = route.candidates.iter().filter(|candidate| candidate.app_id.is_empty());
+    for id in trunks.take(ENTRIES_MAX).map(|candidate| &candidate.trunk_id) {
         let lists = state.price_lists_of(id);
         if lists.is_empty() {
             let message = format!("trunk {id} has no prices: it comes last in its priority");

@@ -14,6 +14,7 @@ use super::requests::REQUEST_KEPT_MS;
 use super::*;
 
 mod amend;
+mod apps;
 mod model;
 mod reads;
 mod reference;
@@ -295,7 +296,12 @@ fn arbitrary_command() -> impl Strategy<Value = (u64, Command)> {
     let text = prop_oneof![Just(String::new()), "[a-c]", "\\PC{0,8}"];
     let small = text.clone();
     let candidates = proptest::collection::vec(
-        small.prop_map(|trunk_id| RouteCandidate { trunk_id, priority: 0, weight: u32::MAX }),
+        small.prop_map(|trunk_id| RouteCandidate {
+            trunk_id,
+            priority: 0,
+            weight: u32::MAX,
+            ..<_>::default()
+        }),
         0..3,
     );
     let kind =

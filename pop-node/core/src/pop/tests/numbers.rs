@@ -81,6 +81,7 @@ fn route(prefix: &str, trunks: &[&str]) -> Kind {
         trunk_id: (*trunk_id).to_owned(),
         priority,
         weight: 1,
+        ..<_>::default()
     });
     let route_id = format!("r{prefix}");
     Kind::Route(Route {

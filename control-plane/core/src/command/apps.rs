@@ -1,0 +1,77 @@
+//! Form of apps, their tokens, domains, and what tenants are given.
+
+use proto::control::{App, AppToken, Domain, TenantGrants};
+
+use super::menu::check_menu;
+use super::routing::cidr;
+use super::{Check, bounded, host, label, text, web_address};
+
+const DESTINATIONS_MAX: usize = 1_000;
+
+pub(super) fn check_app(app: &App) -> Check {
+    label("app_id", &app.app_id)?;
+    let ids = [("tenant", &app.tenant), ("domain_id", &app.domain_id)];
+    ids.iter().filter(|(_, id)| !id.is_empty()).try_for_each(|(name, id)| label(name, id))?;
+    if app.url.is_empty() == app.menu.is_none() {
+        return Err("url or menu is needed, and only one of them".into());
+    }
+    let urls =
+        [("url", &app.url), ("fallback_url", &app.fallback_url), ("status_url", &app.status_url)];
+    urls.iter()
+        .filter(|(_, url)| !url.is_empty())
+        .try_for_each(|(name, url)| web_address(name, url))?;
+    let is_secret = |secret: &String| {
+        (16..=128).contains(&secret.len()) && secret.bytes().all(|b| b.is_ascii_graphic())
+    };
+    if app.secrets.len() > 2 || !app.secrets.iter().all(is_secret) {
+        return Err(
+            "secrets takes two at most, each of 16 to 128 printable ASCII characters".into()
+        );
+    }
+    bounded("reach", app.reach.len())?;
+    for entry in &app.reach {
+        let name = entry.strip_prefix("*.").unwrap_or(entry);
+        cidr(entry).or_else(|_| host("reach", name)).map_err(|_| {
+            format!("reach has {entry:?}: write a host, *.example.com or a block like 10.0.0.0/24")
+        })?;
+    }
+    app.menu.iter().try_for_each(check_menu)
+}
+
+pub(super) fn check_token(token: &AppToken) -> Check {
+    label("app_id", &token.app_id)?;
+    let name = token.principal.strip_prefix("service/");
+    label("principal", name.ok_or("principal must be service/NAME")?)?;
+    if token.secret_sha256.len() != 32 {
+        return Err("secret_sha256 needs 32 bytes".into());
+    }
+    Ok(())
+}
+
+/// Whether the key is one is the shell's knowledge.
+pub(super) fn check_domain(domain: &Domain) -> Check {
+    label("domain_id", &domain.domain_id)?;
+    bounded("regions", domain.regions.len())?;
+    domain.regions.iter().try_for_each(|region| label("region", region))?;
+    text("place", &domain.place, 512)?;
+    match domain.place.strip_prefix("s3://") {
+        Some(path) => host("place: bucket", path.split('/').next().unwrap_or_default()),
+        None if domain.place.starts_with('/') => Ok(()),
+        None => Err("place must be s3://BUCKET/PREFIX or a directory that begins with /".into()),
+    }
+}
+
+pub(super) fn check_grants(grants: &TenantGrants) -> Check {
+    bounded("trunk_ids", grants.trunk_ids.len())?;
+    grants.trunk_ids.iter().try_for_each(|id| label("trunk_id", id))?;
+    let is_digits = |digits: &str| {
+        digits.len() <= 15 && !digits.starts_with('0') && digits.bytes().all(|b| b.is_ascii_digit())
+    };
+    let is_prefix = |prefix: &String| prefix.strip_prefix('+').is_some_and(is_digits);
+    if grants.destinations.len() > DESTINATIONS_MAX || !grants.destinations.iter().all(is_prefix) {
+        return Err(format!(
+            "destinations takes up to {DESTINATIONS_MAX} prefixes such as +49, or + for all"
+        ));
+    }
+    Ok(())
+}

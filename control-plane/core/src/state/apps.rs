@@ -1,0 +1,184 @@
+//! Apps, their tokens, and the domains of their recordings.
+//!
+//! The tables are small and rarely written, so they are scanned and have no index. The rights of a
+//! token are never stored: they follow from built-in roles, which may differ between versions.
+
+use proto::apps::{APP_PREFIX, token_id};
+use proto::control::resource::Kind;
+use proto::control::resource_key::Kind as Key;
+use proto::control::{App, AppToken, Domain, Resource};
+use proto::raft::{Done, Reason, Rejected, outcome};
+
+use super::tables::Record;
+use super::{Answer, State, Step, Store, refuse, rejected};
+use crate::access::Policy;
+
+const APPS_MAX: usize = 10_000;
+const TOKENS_MAX: usize = 10_000;
+const DOMAINS_MAX: usize = 1_000;
+
+impl Record for App {
+    const TABLE: u8 = b'a';
+    fn name(&self) -> String {
+        self.app_id.clone()
+    }
+}
+
+impl Record for AppToken {
+    const TABLE: u8 = b'k';
+    fn name(&self) -> String {
+        self.token_id.clone()
+    }
+}
+
+impl Record for Domain {
+    const TABLE: u8 = b'D';
+    fn name(&self) -> String {
+        self.domain_id.clone()
+    }
+}
+
+fn with_rights(token: AppToken, policy: &Policy) -> AppToken {
+    // Only a pattern for all tenants matches the operator's own calls.
+    let calls = format!("calls/{}", if token.tenant.is_empty() { "*" } else { &token.tenant });
+    let [may_read, may_write] =
+        ["read", "write"].map(|verb| policy.check(&token.principal, verb, &calls).is_some());
+    AppToken { may_read, may_write, ..token }
+}
+
+impl<S: Store> State<S> {
+    /// An app, with its secrets.
+    pub fn app(&self, app_id: &str) -> Option<App> {
+        self.tables.get(app_id)
+    }
+
+    /// Apps by id, after `after`.
+    pub fn apps<'a>(&'a self, after: Option<&str>) -> impl Iterator<Item = App> + use<'a, S> {
+        self.tables.scan(after.map(str::as_bytes))
+    }
+
+    /// All tokens of apps, with what the roles allow them now.
+    pub fn app_tokens(&self) -> impl Iterator<Item = AppToken> + '_ {
+        self.tables.scan(None).map(|token| with_rights(token, self.policy()))
+    }
+
+    /// All domains, by id.
+    pub fn domains(&self) -> impl Iterator<Item = Domain> + '_ {
+        self.tables.scan(None)
+    }
+
+    pub(super) fn program_resources(&self) -> impl Iterator<Item = Kind> + '_ {
+        let apps = self.apps(None).map(Kind::App).chain(self.app_tokens().map(Kind::AppToken));
+        apps.chain(self.domains().map(Kind::Domain)).chain(self.tables.scan(None).map(Kind::Grants))
+    }
+
+    fn check_table_size<R: Record>(
+        &self,
+        record: &R,
+        most: usize,
+        what: &str,
+    ) -> Result<(), Rejected> {
+        if self.tables.contains::<R>(record.name()) || self.tables.raw::<R>().count() < most {
+            return Ok(());
+        }
+        Err(rejected(Reason::Limit, format!("there are {most} {what} already")))
+    }
+
+    pub(super) fn put_app(&mut self, app: &App, step: &mut Step) -> Answer {
+        let old = self.app(&app.app_id);
+        if !app.etag.is_empty() && app.etag != old.as_ref().map_or("0", |old| &old.etag) {
+            return refuse(Reason::Conflict, "the app changed since it was read: read it again");
+        }
+        if old.as_ref().is_some_and(|old| old.tenant != app.tenant) {
+            return refuse(Reason::Invalid, "tenant cannot be changed: make another app");
+        }
+        if !app.domain_id.is_empty() && !self.tables.contains::<Domain>(&app.domain_id) {
+            return refuse(
+                Reason::NotFound,
+                format!("there is no domain {}: create it first", app.domain_id),
+            );
+        }
+        self.check_table_size(app, APPS_MAX, "apps")?;
+        let mut app = App { etag: self.next_etag(), ..app.clone() };
+        if app.secrets.is_empty() {
+            let missing = || rejected(Reason::Invalid, "secrets is empty: a new app needs one");
+            app.secrets = old.ok_or_else(missing)?.secrets;
+        }
+        self.tables.put(&app);
+        step.put(Resource { kind: Some(Kind::App(app)) });
+        Ok(outcome::Kind::Done(Done {}))
+    }
+
+    pub(super) fn delete_app(&mut self, app_id: &str, step: &mut Step) -> Answer {
+        if !self.tables.contains::<App>(app_id) {
+            return refuse(Reason::NotFound, format!("there is no app {app_id}"));
+        }
+        if let Some(uses) = self.index.trunk_uses.get(&format!("{APP_PREFIX}{app_id}")) {
+            return refuse(
+                Reason::InUse,
+                format!("{uses} routes and numbers lead to app {app_id}: change them first"),
+            );
+        }
+        let tokens = self.tables.scan::<AppToken>(None).filter(|token| token.app_id == app_id);
+        for token in tokens.collect::<Vec<_>>() {
+            self.revoke_app_token(&token.token_id, step)?;
+        }
+        self.tables.delete::<App>(app_id);
+        step.delete(Key::AppId(app_id.into()));
+        Ok(outcome::Kind::Done(Done {}))
+    }
+
+    pub(super) fn create_app_token(&mut self, token: &AppToken, step: &mut Step) -> Answer {
+        let Some(App { tenant, .. }) = self.app(&token.app_id) else {
+            return refuse(Reason::NotFound, format!("there is no app {}", token.app_id));
+        };
+        let token_id = token_id(&token.secret_sha256);
+        if self.tables.contains::<AppToken>(&token_id) {
+            return refuse(Reason::AlreadyExists, "a token has this secret: make another one");
+        }
+        let token =
+            AppToken { token_id, tenant, may_read: false, may_write: false, ..token.clone() };
+        self.check_table_size(&token, TOKENS_MAX, "tokens of apps")?;
+        self.tables.put(&token);
+        step.put(Resource { kind: Some(Kind::AppToken(with_rights(token, self.policy()))) });
+        Ok(outcome::Kind::Done(Done {}))
+    }
+
+    pub(super) fn revoke_app_token(&mut self, token_id: &str, step: &mut Step) -> Answer {
+        if !self.tables.contains::<AppToken>(token_id) {
+            return refuse(Reason::NotFound, format!("no app has a token {token_id}"));
+        }
+        self.tables.delete::<AppToken>(token_id);
+        step.delete(Key::AppTokenId(token_id.into()));
+        Ok(outcome::Kind::Done(Done {}))
+    }
+
+    /// Shows watchers the tokens whose rights were others under the roles of before.
+    pub(super) fn show_changed_rights(&self, before: &Policy, step: &mut Step) {
+        for token in self.app_tokens().filter(|now| *now != with_rights(now.clone(), before)) {
+            step.put(Resource { kind: Some(Kind::AppToken(token)) });
+        }
+    }
+
+    pub(super) fn put_domain(&mut self, domain: &Domain, step: &mut Step) -> Answer {
+        self.check_table_size(domain, DOMAINS_MAX, "domains")?;
+        self.tables.put(domain);
+        step.put(Resource { kind: Some(Kind::Domain(domain.clone())) });
+        Ok(outcome::Kind::Done(Done {}))
+    }
+
+    pub(super) fn delete_domain(&mut self, domain_id: &str, step: &mut Step) -> Answer {
+        if !self.tables.contains::<Domain>(domain_id) {
+            return refuse(Reason::NotFound, format!("there is no domain {domain_id}"));
+        }
+        if let Some(App { app_id, .. }) = self.apps(None).find(|app| app.domain_id == domain_id) {
+            return refuse(
+                Reason::InUse,
+                format!("app {app_id} records in domain {domain_id}: change it first"),
+            );
+        }
+        self.tables.delete::<Domain>(domain_id);
+        step.delete(Key::DomainId(domain_id.into()));
+        Ok(outcome::Kind::Done(Done {}))
+    }
+}

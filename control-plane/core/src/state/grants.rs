@@ -1,0 +1,61 @@
+//! What tenants were given: trunks, and destinations for their programs.
+
+use proto::control::{Resource, RouteCandidate, TenantGrants, Trunk, resource, resource_key};
+use proto::raft::{Reason, Rejected};
+
+use super::tables::Record;
+use super::{State, Step, Store, rejected};
+
+impl Record for TenantGrants {
+    const TABLE: u8 = b'g';
+    fn name(&self) -> String {
+        self.tenant.clone()
+    }
+}
+
+impl<S: Store> State<S> {
+    /// Whether this is an app of the tenant, or a trunk that it was given.
+    pub fn is_given(&self, tenant: &str, candidate: &RouteCandidate) -> bool {
+        if !candidate.app_id.is_empty() {
+            return self.app(&candidate.app_id).is_some_and(|app| app.tenant == tenant);
+        }
+        let grants = self.tables.get::<TenantGrants>(tenant);
+        grants.is_some_and(|grants| grants.trunk_ids.contains(&candidate.trunk_id))
+    }
+
+    pub(super) fn put_grants(
+        &mut self,
+        tenant: &str,
+        grants: &TenantGrants,
+        step: &mut Step,
+    ) -> Result<(), Rejected> {
+        if let Some(id) = grants.trunk_ids.iter().find(|id| !self.tables.contains::<Trunk>(id)) {
+            return Err(rejected(
+                Reason::NotFound,
+                format!("there is no trunk {id}: create it first"),
+            ));
+        }
+        self.write_grants(TenantGrants { tenant: tenant.to_owned(), ..grants.clone() }, step);
+        Ok(())
+    }
+
+    /// A later trunk of the same name may be somebody else's.
+    pub(super) fn withdraw_trunk(&mut self, trunk_id: &str, step: &mut Step) {
+        let has_it = |grants: &TenantGrants| grants.trunk_ids.iter().any(|id| id == trunk_id);
+        for mut grants in self.tables.scan::<TenantGrants>(None).filter(has_it).collect::<Vec<_>>()
+        {
+            grants.trunk_ids.retain(|id| id != trunk_id);
+            self.write_grants(grants, step);
+        }
+    }
+
+    fn write_grants(&mut self, grants: TenantGrants, step: &mut Step) {
+        if !grants.trunk_ids.is_empty() || !grants.destinations.is_empty() {
+            self.tables.put(&grants);
+            step.put(Resource { kind: Some(resource::Kind::Grants(grants)) });
+        } else if self.tables.contains::<TenantGrants>(&grants.tenant) {
+            self.tables.delete::<TenantGrants>(&grants.tenant);
+            step.delete(resource_key::Kind::GrantsOf(grants.tenant));
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! A menu as people write it.
+
+use std::collections::BTreeMap;
+
+use proto::control::{Menu, MenuKey, MenuPrompt, MenuStep};
+use serde::{Deserialize, Serialize};
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct MenuFile {
+    languages: Vec<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    time_zone: String,
+    steps: BTreeMap<String, Step>,
+}
+
+#[derive(Serialize, Deserialize, Default)]
+#[serde(default, deny_unknown_fields)]
+struct Step {
+    #[serde(skip_serializing_if = "is_default")]
+    language: String,
+    #[serde(skip_serializing_if = "is_default")]
+    hours: String,
+    #[serde(skip_serializing_if = "is_default")]
+    holidays: Vec<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    closed: String,
+    #[serde(skip_serializing_if = "is_default")]
+    say: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "is_default")]
+    play: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "is_default")]
+    all_languages: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    keys: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "is_default")]
+    tries: u32,
+    #[serde(skip_serializing_if = "is_default")]
+    dial: Vec<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    voicemail: String,
+    #[serde(skip_serializing_if = "is_default")]
+    seconds: u32,
+    #[serde(skip_serializing_if = "is_default")]
+    next: String,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+impl From<MenuFile> for Menu {
+    fn from(file: MenuFile) -> Self {
+        let steps = file.steps.into_iter().map(|(name, step)| MenuStep { name, ..step.into() });
+        Self { languages: file.languages, time_zone: file.time_zone, steps: steps.collect() }
+    }
+}
+
+impl From<Menu> for MenuFile {
+    fn from(menu: Menu) -> Self {
+        let steps = menu.steps.into_iter().map(|step| (step.name.clone(), step.into()));
+        Self { languages: menu.languages, time_zone: menu.time_zone, steps: steps.collect() }
+    }
+}
+
+impl From<Step> for MenuStep {
+    fn from(step: Step) -> Self {
+        let said = step.say.into_iter().map(|(language, say)| MenuPrompt {
+            language,
+            say,
+            ..<_>::default()
+        });
+        let played = step.play.into_iter().map(|(language, play)| MenuPrompt {
+            language,
+            play,
+            ..<_>::default()
+        });
+        Self {
+            name: String::new(),
+            prompts: said.chain(played).collect(),
+            keys: step.keys.into_iter().map(|(digits, step)| MenuKey { digits, step }).collect(),
+            language: step.language,
+            hours: step.hours,
+            holidays: step.holidays,
+            closed: step.closed,
+            all_languages: step.all_languages,
+            tries: step.tries,
+            dial: step.dial,
+            voicemail: step.voicemail,
+            seconds: step.seconds,
+            next: step.next,
+        }
+    }
+}
+
+impl From<MenuStep> for Step {
+    fn from(step: MenuStep) -> Self {
+        let (said, played): (Vec<_>, Vec<_>) =
+            step.prompts.into_iter().partition(|prompt| prompt.play.is_empty());
+        Self {
+            say: said.into_iter().map(|prompt| (prompt.language, prompt.say)).collect(),
+            play: played.into_iter().map(|prompt| (prompt.language, prompt.play)).collect(),
+            keys: step.keys.into_iter().map(|key| (key.digits, key.step)).collect(),
+            language: step.language,
+            hours: step.hours,
+            holidays: step.holidays,
+            closed: step.closed,
+            all_languages: step.all_languages,
+            tries: step.tries,
+            dial: step.dial,
+            voicemail: step.voicemail,
+            seconds: step.seconds,
+            next: step.next,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use control_core::command::check_menu;
+
+    use super::*;
+
+    fn example() -> &'static str {
+        let manual = include_str!("../../../../docs/menus.md");
+        manual.split("```").find_map(|block| block.strip_prefix("toml")).unwrap()
+    }
+
+    fn read(text: &str) -> Menu {
+        toml::from_str::<MenuFile>(text).unwrap().into()
+    }
+
+    #[test]
+    fn the_menu_of_the_manual_is_valid_and_is_printed_as_it_is_read() {
+        let menu = read(example());
+        assert_eq!(check_menu(&menu), Ok(()));
+        assert_eq!(read(&toml::to_string(&MenuFile::from(menu.clone())).unwrap()), menu);
+    }
+
+    #[test]
+    fn each_mistake_is_named_with_its_step() {
+        for (right, wrong, words) in [
+            ("1 = \"sales\"", "1 = \"sale\"", "step main: key 1 leads to \"sale\""),
+            ("1 = \"sales\"", "1 = \"\"", "step main: key 1 leads to \"\""),
+            ("1 = \"sales\",", "", "step sales: nothing leads to it"),
+            ("1 = \"sales\"", "21 = \"sales\"", "key 21 is never reached"),
+            ("1 = \"sales\"", "x = \"sales\"", "key \"x\" is on no phone"),
+            ("say.de = \"Bitte", "# ", "step message: it has no prompt in de"),
+            ("say.de = \"Bitte", "say.fr = \"", "step message: it has a prompt in \"fr\""),
+            ("say.de = \"Bitte", "play.de = \"file:../", "step message: play must name a file"),
+            ("language = \"de\"", "language = \"fr\"", "step german: language \"fr\""),
+            ("steps.start", "steps.first", "there is no step start"),
+            ("Europe/Berlin", "Berlin", "time_zone \"Berlin\""),
+            ("mon-fri", "weekdays", "step main: hours"),
+            ("12-25", "25-12", "step main: holidays has \"25-12\""),
+            ("closed = \"message\"", "", "step main: closed names"),
+            ("closed = \"message\"", "closed = \"main\"", "step main: it leads back to itself"),
+            ("\"+49", "\"0", "step sales: dial:"),
+            ("https://", "ftp://", "step message: voicemail must be"),
+            ("seconds = 20", "keys.1 = \"main\"", "step sales: it has more than one"),
+            ("Welcome", &"x".repeat(13 << 10), "more than 12 KiB"),
+        ] {
+            let said = check_menu(&read(&example().replace(right, wrong))).expect_err(words);
+            assert!(said.contains(words), "{said}");
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! `meshctl menus`
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, anyhow};
+use clap::Subcommand;
+use proto::control::{App, Menu};
+use serde_json::json;
+
+use super::menu_file::MenuFile;
+use super::store::{self, Settings};
+use crate::cli::{Pages, Read, Write};
+use crate::connect::Mesh;
+use crate::table::Printer;
+
+#[derive(Subcommand)]
+pub(crate) enum Menus {
+    /// Check and store one; calls in progress keep the version that they began with
+    #[command(after_help = "Example:
+  meshctl menus put reception reception.toml --tenant acme")]
+    Put {
+        #[command(flatten)]
+        settings: Box<Settings>,
+        /// The menu, in TOML or JSON
+        file: PathBuf,
+    },
+    /// Check a file without asking the mesh
+    Check {
+        /// The menu, in TOML or JSON
+        file: PathBuf,
+    },
+    /// Print one as a file that put takes
+    Get {
+        /// Its name
+        name: String,
+    },
+    /// List
+    List {
+        #[command(flatten)]
+        pages: Pages,
+        #[command(flatten)]
+        read: Read,
+    },
+    /// Delete one that no number or route leads to
+    Delete {
+        /// Its name
+        name: String,
+        #[command(flatten)]
+        write: Write,
+    },
+}
+
+pub(crate) async fn run(command: Menus, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    match command {
+        Menus::Put { settings, file } => {
+            let menu = Some(read(&file)?);
+            let app = App { menu, url: String::new(), ..settings.amend(mesh).await? };
+            settings.store(app, mesh, printer).await
+        }
+        Menus::Check { file } => check(&file, printer),
+        Menus::Get { name } => {
+            let file = MenuFile::from(fetch(&name, mesh).await?);
+            printer.done(&file, toml::to_string(&file)?.trim_end())
+        }
+        Menus::List { pages, read } => {
+            store::list(|app| app.menu.is_some(), pages, read, mesh, printer).await
+        }
+        Menus::Delete { name, write } => {
+            fetch(&name, mesh).await?;
+            store::delete(&name, &write, mesh, printer).await
+        }
+    }
+}
+
+pub(crate) fn check(file: &Path, printer: &Printer) -> Result<()> {
+    let Menu { steps, languages, .. } = read(file)?;
+    let sentence =
+        format!("{} is valid: {} steps in {}", file.display(), steps.len(), languages.join(", "));
+    printer.done(&json!({ "steps": steps.len(), "languages": languages }), &sentence)
+}
+
+fn read(file: &Path) -> Result<Menu> {
+    let menu = Menu::from(crate::docs::read::<MenuFile>(file)?);
+    control_core::command::check_menu(&menu).map_err(|why| anyhow!("{}: {why}", file.display()))?;
+    Ok(menu)
+}
+
+async fn fetch(name: &str, mesh: &Mesh) -> Result<Menu> {
+    let app = store::fetch(name, false, mesh).await?.app.unwrap_or_default();
+    app.menu.with_context(|| format!("app {name} is no menu: see `meshctl apps get {name}`"))
+}

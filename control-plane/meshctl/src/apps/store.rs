@@ -1,0 +1,161 @@
+//! Reading and writing an app, as its commands and those of menus do.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use clap::Args;
+use proto::control::apps_client::AppsClient;
+use proto::control::{
+    App, DeleteAppRequest, GetAppRequest, GetAppResponse, ListRequest, PutAppRequest, WriteResponse,
+};
+use serde_json::{Value, json};
+
+use crate::cli::{Pages, Read, Write};
+use crate::connect::{LIST_BYTES_MAX, Mesh, options};
+use crate::refusal::Refusal;
+use crate::table::{Layout, Printer, or_dash};
+
+#[derive(Args)]
+pub(crate) struct Settings {
+    /// Its name; numbers and routes lead to it with --to app/NAME
+    name: String,
+    /// Whose it is, for good [default: the operator's, which may ring anywhere]
+    #[arg(long)]
+    tenant: Option<String>,
+    /// Asked when a request or a document has failed
+    #[arg(long, value_name = "URL")]
+    fallback_url: Option<String>,
+    /// Told how calls go
+    #[arg(long, value_name = "URL")]
+    status_url: Option<String>,
+    /// Where requests may go beside its own URLs: hosts, *.example.com, 10.0.0.0/24
+    #[arg(long, value_delimiter = ',', value_name = "HOST,…")]
+    reach: Option<Vec<String>>,
+    /// Keys are secret: recordings pause while they are gathered
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    sensitive: Option<bool>,
+    /// Where its recordings are kept, see `meshctl domains`
+    #[arg(long)]
+    domain: Option<String>,
+    /// Has the secret that signs its requests [default: a new app gets a random one]
+    #[arg(long, value_name = "FILE")]
+    secret_file: Option<PathBuf>,
+    #[command(flatten)]
+    write: Write,
+}
+
+impl Settings {
+    /// The stored app, or a new one, with what was given.
+    pub(super) async fn amend(&self, mesh: &Mesh) -> Result<App> {
+        let mut app = match fetch(&self.name, false, mesh).await {
+            Err(error)
+                if error.downcast_ref().is_some_and(|r: &Refusal| r.has_reason("NOT_FOUND")) =>
+            {
+                App {
+                    app_id: self.name.clone(),
+                    secrets: vec![make_secret()?],
+                    etag: "0".into(),
+                    ..App::default()
+                }
+            }
+            found => found?.app.unwrap_or_default(),
+        };
+        app.tenant = self.tenant.clone().unwrap_or(app.tenant);
+        app.fallback_url = self.fallback_url.clone().unwrap_or(app.fallback_url);
+        app.status_url = self.status_url.clone().unwrap_or(app.status_url);
+        app.domain_id = self.domain.clone().unwrap_or(app.domain_id);
+        app.sensitive = self.sensitive.unwrap_or(app.sensitive);
+        app.reach = self.reach.clone().unwrap_or(app.reach);
+        app.reach.retain(|entry| !entry.is_empty());
+        if let Some(file) = &self.secret_file {
+            app.secrets = vec![crate::text::read(file)?.trim().to_owned()];
+        }
+        // A repetition must be the same request, and the first one has changed the etag.
+        if self.write.request_id.is_some() {
+            app.etag.clear();
+        }
+        Ok(app)
+    }
+
+    pub(super) async fn store(&self, app: App, mesh: &Mesh, printer: &Printer) -> Result<()> {
+        let (name, document) = (&self.name, document(&app));
+        let is_new_program = app.etag == "0" && app.menu.is_none();
+        let revision = put(app, &self.write, mesh).await?;
+        if is_new_program {
+            printer.aside(&format!("`meshctl apps secret {name}` prints what signs its requests"));
+        }
+        let sentence = format!("app/{name} stored at revision {revision}");
+        printer.done(&json!({ "app": document, "revision": revision }), &sentence)
+    }
+}
+
+pub(super) fn make_secret() -> Result<String> {
+    Ok(crate::tokens::random()?.map(|byte| format!("{byte:02x}")).concat())
+}
+
+pub(super) async fn fetch(name: &str, reveal: bool, mesh: &Mesh) -> Result<GetAppResponse> {
+    let request = GetAppRequest { app_id: name.to_owned(), reveal, ..<_>::default() };
+    mesh.call(request, async |channel, request| AppsClient::new(channel).get(request).await).await
+}
+
+pub(super) async fn put(app: App, write: &Write, mesh: &Mesh) -> Result<u64> {
+    let request = PutAppRequest { options: options(write), app: Some(app) };
+    let ask = async |channel, request| AppsClient::new(channel).put(request).await;
+    Ok(mesh.call(request, ask).await?.header.unwrap_or_default().revision)
+}
+
+pub(super) async fn delete(
+    name: &str,
+    write: &Write,
+    mesh: &Mesh,
+    printer: &Printer,
+) -> Result<()> {
+    let request = DeleteAppRequest { options: options(write), app_id: name.to_owned() };
+    let ask = async |channel, request| AppsClient::new(channel).delete(request).await;
+    print_deleted("app", name, mesh.call(request, ask).await?, printer)
+}
+
+pub(super) fn print_deleted(
+    kind: &str,
+    name: &str,
+    answer: WriteResponse,
+    printer: &Printer,
+) -> Result<()> {
+    let revision = answer.header.unwrap_or_default().revision;
+    let sentence = format!("{kind} {name} deleted at revision {revision}");
+    printer.done(&json!({ "deleted": name, "revision": revision }), &sentence)
+}
+
+pub(super) async fn list(
+    wanted: fn(&App) -> bool,
+    pages: Pages,
+    read: Read,
+    mesh: &Mesh,
+    printer: &Printer,
+) -> Result<()> {
+    let fetch = async |page_size: u32, page_token: String| {
+        let request = ListRequest { read: read.options(), page_size, page_token, consistency: 0 };
+        let ask = async |channel, request| {
+            AppsClient::new(channel).max_decoding_message_size(LIST_BYTES_MAX).list(request).await
+        };
+        let mut answer = mesh.call(request, ask).await?;
+        answer.apps.retain(wanted);
+        anyhow::Ok((answer.apps, answer.next_page_token))
+    };
+    let head = &["APP", "TENANT", "ANSWERS WITH", "DOMAIN"];
+    printer.paged(pages, 1_000, Layout { head, row, document }, fetch).await
+}
+
+fn row(app: &App) -> Vec<String> {
+    let menu = app.menu.as_ref().map(|menu| format!("a menu in {}", menu.languages.join(", ")));
+    let answers = menu.unwrap_or_else(|| app.url.clone());
+    vec![app.app_id.clone(), or_dash(&app.tenant), answers, or_dash(&app.domain_id)]
+}
+
+pub(super) fn document(app: &App) -> Value {
+    json!({
+        "id": app.app_id, "tenant": app.tenant, "url": app.url, "menu": app.menu.is_some(),
+        "fallback_url": app.fallback_url, "status_url": app.status_url, "reach": app.reach,
+        "sensitive": app.sensitive, "domain": app.domain_id,
+    })
+}

@@ -1,0 +1,118 @@
+//! `meshctl apps token`
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use proto::control::access_client::AccessClient;
+use proto::control::apps_client::AppsClient;
+use proto::control::{
+    AppToken, BindRequest, Binding, CreateAppTokenRequest, RevokeAppTokenRequest,
+};
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+
+use super::store::{fetch, make_secret, print_deleted};
+use crate::cli::Write;
+use crate::connect::{Mesh, new_request_id, options, options_of};
+use crate::table::{Printer, note};
+
+#[derive(Subcommand)]
+pub(crate) enum Tokens {
+    /// Make one and print it, this once; it may do what the roles of its principal allow
+    Create(Create),
+    /// List those of an app, and what they may do
+    List {
+        /// Which app
+        app: String,
+    },
+    /// End one
+    Revoke {
+        /// Its id, as listed
+        id: String,
+        #[command(flatten)]
+        write: Write,
+    },
+}
+
+#[derive(Args)]
+#[command(after_help = "Example:
+  meshctl apps token create support --role tenant-service")]
+pub(crate) struct Create {
+    /// For the calls of this app's tenant
+    app: String,
+    /// Whom it stands for [default: service/app-APP]
+    #[arg(long, value_name = "service/NAME")]
+    principal: Option<String>,
+    /// Also bind the principal to this role, for the app's tenant
+    #[arg(long)]
+    role: Option<String>,
+    #[command(flatten)]
+    write: Write,
+}
+
+pub(super) async fn run(command: Tokens, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    match command {
+        Tokens::Create(asked) => create(asked, mesh, printer).await,
+        Tokens::List { app } => {
+            let tokens = fetch(&app, false, mesh).await?.tokens;
+            let documents: Vec<_> = tokens.iter().map(document).collect();
+            let rows: Vec<_> = tokens.into_iter().map(row).collect();
+            printer.list(&documents, &["TOKEN", "PRINCIPAL", "READS CALLS", "WRITES CALLS"], &rows)
+        }
+        Tokens::Revoke { id, write } => {
+            let request = RevokeAppTokenRequest { options: options(&write), token_id: id.clone() };
+            let ask = async |channel, request| AppsClient::new(channel).revoke_token(request).await;
+            print_deleted("token", &id, mesh.call(request, ask).await?, printer)
+        }
+    }
+}
+
+async fn create(asked: Create, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let Create { app, principal, role, write } = asked;
+    let principal = principal.unwrap_or_else(|| format!("service/app-{app}"));
+    anyhow::ensure!(
+        principal.starts_with("service/") && !principal.contains('*'),
+        "--principal must be service/NAME"
+    );
+    if let Some(role_id) = role {
+        let tenant = fetch(&app, false, mesh).await?.app.unwrap_or_default().tenant;
+        let binding =
+            Some(Binding { principal: principal.clone(), role_id, tenant, ..<_>::default() });
+        let request = BindRequest { options: Some(options_of(&write, new_request_id())), binding };
+        mesh.call(request, async |channel, request| AccessClient::new(channel).bind(request).await)
+            .await?;
+    }
+    let text = format!("vxa1-{}", make_secret()?);
+    let secret_sha256 = Sha256::digest(&text).to_vec();
+    let id = proto::apps::token_id(&secret_sha256);
+    let token = Some(AppToken { app_id: app.clone(), principal, secret_sha256, ..<_>::default() });
+    let request = CreateAppTokenRequest { options: options(&write), token };
+    let ask = async |channel, request| AppsClient::new(channel).create_token(request).await;
+    let revision = mesh.call(request, ask).await?.header.unwrap_or_default().revision;
+    printer.done(&json!({ "token": text, "id": id, "revision": revision }), &text)?;
+    let mut stored = fetch(&app, false, mesh).await.unwrap_or_default().tokens.into_iter();
+    if let Some(token) =
+        stored.find(|token| token.token_id == id && !token.may_read && !token.may_write)
+    {
+        let role = match token.tenant.as_str() {
+            "" => "operator".to_owned(),
+            tenant => format!("tenant-service --tenant {tenant}"),
+        };
+        note(&format!(
+            "no role allows this token anything yet: meshctl roles bind {} {role}",
+            token.principal
+        ));
+    }
+    Ok(())
+}
+
+fn row(token: AppToken) -> Vec<String> {
+    let word = |may: bool| if may { "yes" } else { "no" }.to_owned();
+    vec![token.token_id, token.principal, word(token.may_read), word(token.may_write)]
+}
+
+fn document(token: &AppToken) -> Value {
+    json!({
+        "id": token.token_id, "principal": token.principal, "tenant": token.tenant,
+        "may_read": token.may_read, "may_write": token.may_write,
+    })
+}

@@ -1,0 +1,144 @@
+//! What the view knows of programs: apps, the nodes that run them, and what their tenants may do.
+//!
+//! The empty tenant is the operator.
+
+use std::collections::BTreeMap;
+
+use proto::control::resource::Kind;
+use proto::control::{App, AppToken, Domain, Pop, TenantGrants};
+use proto::id::PopId;
+use sha2::{Digest as _, Sha256};
+
+use super::View;
+
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(super) struct Programs {
+    pub(super) nodes: BTreeMap<PopId, Pop>,
+    pub(super) apps: BTreeMap<String, App>,
+    pub(super) tokens: BTreeMap<String, AppToken>,
+    pub(super) domains: BTreeMap<String, Domain>,
+    pub(super) grants: BTreeMap<String, TenantGrants>,
+}
+
+impl Programs {
+    pub(super) fn resources(&self) -> impl Iterator<Item = Kind> {
+        let nodes = self.nodes.values().cloned().map(Kind::AppNode);
+        let apps = self.apps.values().cloned().map(Kind::App);
+        let tokens = self.tokens.values().cloned().map(Kind::AppToken);
+        let domains = self.domains.values().cloned().map(Kind::Domain);
+        let grants = self.grants.values().cloned().map(Kind::Grants);
+        nodes.chain(apps).chain(tokens).chain(domains).chain(grants)
+    }
+}
+
+impl View {
+    /// An application node. [`View::pop`] knows none of them.
+    pub fn app_node(&self, id: &PopId) -> Option<&Pop> {
+        self.programs.nodes.get(id)
+    }
+
+    /// All application nodes by id, expired and cordoned ones too.
+    pub fn app_nodes(&self) -> impl Iterator<Item = (&PopId, &Pop)> {
+        self.programs.nodes.iter()
+    }
+
+    /// A POP or an application node.
+    pub fn member(&self, id: &PopId) -> Option<&Pop> {
+        self.pop(id).or_else(|| self.app_node(id))
+    }
+
+    /// All POPs, then all application nodes.
+    pub fn members(&self) -> impl Iterator<Item = (&PopId, &Pop)> {
+        self.pops().chain(self.app_nodes())
+    }
+
+    /// An app or a menu.
+    pub fn app(&self, app_id: &str) -> Option<&App> {
+        self.programs.apps.get(app_id)
+    }
+
+    /// A domain of recordings.
+    pub fn domain(&self, domain_id: &str) -> Option<&Domain> {
+        self.programs.domains.get(domain_id)
+    }
+
+    /// The token of the calls API that has this text.
+    pub fn app_token(&self, text: &str) -> Option<&AppToken> {
+        let hash = Sha256::digest(text);
+        let token = self.programs.tokens.get(&proto::apps::token_id(hash.as_slice()))?;
+        (token.secret_sha256 == hash.as_slice()).then_some(token)
+    }
+
+    /// Whether a program of this tenant may show this number as the caller's.
+    pub fn may_show(&self, tenant: &str, e164: &str) -> bool {
+        self.number(e164).is_some_and(|number| tenant.is_empty() || number.tenant == tenant)
+    }
+
+    /// Whether a program of this tenant may ring this number by its routes.
+    pub fn may_ring(&self, tenant: &str, e164: &str) -> bool {
+        let mut given = self.programs.grants.get(tenant).into_iter().flat_map(|g| &g.destinations);
+        tenant.is_empty()
+            || self.may_show(tenant, e164)
+            || given.any(|prefix| e164.starts_with(prefix))
+    }
+
+    /// Whether a program of this tenant may ring anybody through this trunk by naming it.
+    pub fn may_use_trunk(&self, tenant: &str, trunk_id: &str) -> bool {
+        let mut given = self.programs.grants.get(tenant).into_iter().flat_map(|g| &g.trunk_ids);
+        tenant.is_empty() || given.any(|id| id == trunk_id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::control::{Number, Resource};
+    use proto::id::Revision;
+
+    use super::*;
+    use crate::view::ViewUpdate;
+
+    /// As a node has it that started from its disk.
+    fn view_of(kinds: Vec<Kind>) -> View {
+        let resources = kinds.into_iter().map(|kind| Resource { kind: Some(kind) }).collect();
+        let (mut view, cluster_id) = (View::default(), "c".to_owned());
+        view.apply(ViewUpdate::Snapshot { cluster_id, revision: Revision(1), resources }).unwrap();
+        View::decode(&view.encode()).unwrap()
+    }
+
+    #[test]
+    fn a_program_rings_where_its_tenant_may_and_shows_its_numbers() {
+        let number = |e164: &str, tenant: &str| {
+            Kind::Number(Number { e164: e164.into(), tenant: tenant.into(), ..Number::default() })
+        };
+        let (trunk_ids, destinations) = (vec!["pbx".into()], vec!["+49".into()]);
+        let grants = Kind::Grants(TenantGrants { tenant: "acme".into(), trunk_ids, destinations });
+        let view = view_of(vec![number("+331", "acme"), number("+332", "other"), grants]);
+        let rights = |tenant| {
+            let numbers = ["+331", "+332", "+4930"];
+            let trunks = ["pbx", "telco"].map(|id| view.may_use_trunk(tenant, id));
+            (
+                numbers.map(|n| view.may_show(tenant, n)),
+                numbers.map(|n| view.may_ring(tenant, n)),
+                trunks,
+            )
+        };
+        assert_eq!(rights("acme"), ([true, false, false], [true, false, true], [true, false]));
+        assert_eq!(rights("other"), ([false, true, false], [false, true, false], [false; 2]));
+        assert_eq!(rights(""), ([true, true, false], [true; 3], [true; 2]));
+    }
+
+    #[test]
+    fn the_disk_copy_has_programs_and_a_node_is_no_pop() {
+        let secret_sha256 = Sha256::digest("secret").to_vec();
+        let token_id = proto::apps::token_id(&secret_sha256);
+        let view = view_of(vec![
+            Kind::AppNode(Pop { pop_id: "n1".into(), ..Pop::default() }),
+            Kind::App(App { app_id: "support".into(), ..App::default() }),
+            Kind::Domain(Domain { domain_id: "eu".into(), ..Domain::default() }),
+            Kind::AppToken(AppToken { token_id, secret_sha256, ..AppToken::default() }),
+        ]);
+        assert_eq!((view.pops().count(), view.app_nodes().count()), (0, 1));
+        assert!(view.app("support").is_some() && view.domain("eu").is_some());
+        assert!(view.app_token("secret").is_some() && view.app_token("guess").is_none());
+    }
+}
