@@ -47,7 +47,7 @@ pub struct Options {
     /// Keep configurations, certificates, data and logs in this (new or empty) directory
     #[arg(long, value_name = "DIR")]
     pub keep_dir: Option<PathBuf>,
-    /// Where control-plane and pop-node are [default: beside this program]
+    /// Where control-plane, pop-node and meshctl are [default: beside this program]
     #[arg(long, value_name = "DIR")]
     pub bin_dir: Option<PathBuf>,
 }
@@ -66,6 +66,7 @@ impl Options {
         };
         Ok(Topology {
             wan: Some(profile),
+            apps: lab::Apps { children: vec!["fra1".into()], ..<_>::default() },
             seed: self.seed,
             keep_dir: self.keep_dir.clone(),
             ..Topology::three_regions(&bin_dir)

@@ -30,11 +30,20 @@ pub(super) fn call_in(mesh: &Mesh) -> Vec<String> {
     if let Some(site) = sites.first() {
         let number = plan::called(plan::numbers(1).owned, Codec::Opus);
         let ip = site.sip.ip();
+        lines.push(format!(
+            "    sip:{}@{ip}   answered by a menu, which needs espeak-ng to speak",
+            plan::MENU_NUMBER
+        ));
         lines.push(String::new());
         lines.push(format!("    baresip -e '/dial sip:{number}@{ip}'     for example"));
         lines.push(format!("    curl http://{}/metrics        what this POP counts", site.admin));
     }
     lines.push(format!("    {} status", meshctl(mesh)));
+    lines.push(format!(
+        "    {} menus put welcome {}/menu.toml",
+        meshctl(mesh),
+        mesh.dir().display()
+    ));
     lines.push(format!("    less {}/log/*.log", mesh.dir().display()));
     lines
 }

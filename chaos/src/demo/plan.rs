@@ -34,6 +34,8 @@ const NUMBERS: [Numbers; 3] = [
 pub(super) const POOL: &str = "demo";
 /// Who owns the numbers that calls go to.
 pub(super) const TENANT: &str = "demo";
+/// Answers with a menu.
+pub(super) const MENU_NUMBER: &str = "+493023125099";
 /// The trunk of softphones on this machine.
 pub(super) const SOFTPHONE: &str = "softphone";
 
@@ -112,7 +114,7 @@ pub(super) fn routes(sites: &[Site]) -> Vec<Route> {
 
 /// The way out to a site's carrier.
 pub(super) fn candidate(site: &Site) -> RouteCandidate {
-    RouteCandidate { trunk_id: trunk_id(site), priority: 1, weight: 1 }
+    RouteCandidate::new(&trunk_id(site), 1, 1)
 }
 
 /// A hundred numbers per region.

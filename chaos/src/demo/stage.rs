@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use proto::control::RouteCandidate;
 use proto::control::allocate_number_request::Which;
 use tokio::task::JoinHandle;
 
@@ -375,7 +376,12 @@ async fn provision(mesh: &Mesh) -> Result<()> {
         client.put_route(route).await?;
     }
     client.import(POOL, &plan::inventory(sites)).await?;
-    let mut revision = 0;
+    let menu = mesh.dir().join("menu.toml");
+    std::fs::write(&menu, include_str!("menu.toml"))?;
+    mesh.meshctl(&["menus", "put", "welcome", &menu.to_string_lossy(), "--tenant", TENANT]).await?;
+    let to_menu = vec![RouteCandidate::new("app/welcome", 0, 1)];
+    let (_, mut revision) =
+        client.allocate(TENANT, Which::E164(plan::MENU_NUMBER.into()), to_menu).await?;
     for (index, site) in sites.iter().enumerate() {
         for number in plan::owned(index) {
             let candidates = vec![plan::candidate(site)];

@@ -20,7 +20,7 @@ use crate::quality;
 use crate::wan::Profile;
 
 /// Seconds drawn from before the fault.
-const BEFORE: u32 = 3;
+pub(super) const BEFORE: u32 = 3;
 
 /// All that was seen of a run.
 #[derive(Clone, Copy)]
@@ -139,7 +139,7 @@ fn on_hold(ear: &Ear, other: &Ear, hold: Option<Hold>) -> Ear {
     all
 }
 
-fn mos(codec: Codec, loss: f64, profile: &Profile) -> f64 {
+pub(super) fn mos(codec: Codec, loss: f64, profile: &Profile) -> f64 {
     if loss >= 1.0 { 1.0 } else { quality::mos(codec, loss, Duration::ZERO, profile) }
 }
 

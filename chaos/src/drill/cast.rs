@@ -97,7 +97,6 @@ impl Cast {
         self.agents.get(self.position(pop)?).context("no agent")
     }
 
-    /// The numbers of a call: calling, called.
     pub(super) fn numbers(&self, flow: &Flow, call: u32) -> Result<(String, String)> {
         let (from, to) = (self.position(&flow.from)?, self.position(&flow.to)?);
         Ok((numbered(CALLING, from, call), numbered(CALLED, to, call)))
@@ -210,11 +209,11 @@ pub(crate) async fn provision(mesh: &Mesh, carriers: &Carriers) -> Result<()> {
             ..settings.clone()
         };
         client.put_trunk(trunk(&id, near, vec![site.carrier.to_string()])).await?;
-        let mut candidates = vec![RouteCandidate { trunk_id: id, priority: 1, weight: 1 }];
+        let mut candidates = vec![RouteCandidate::new(&id, 1, 1)];
         if !far.is_empty() {
             // Calls from this carrier are the other trunk's.
             client.put_trunk(trunk(&over, far, Vec::new())).await?;
-            candidates.push(RouteCandidate { trunk_id: over, priority: 2, weight: 1 });
+            candidates.push(RouteCandidate::new(&over, 2, 1));
         }
         let prefix = format!("{}{position}", CALLED.trim_start_matches('+'));
         let route = Route { route_id: format!("to-{}", site.id), prefix, candidates, policy: None };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 
-use super::file::{Flow, Regions};
+use super::file::{Flow, MENU, Regions};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
@@ -43,6 +43,8 @@ pub enum Verb {
 pub enum Target {
     /// All nodes.
     All,
+    /// An application node.
+    App(String),
     /// All control nodes.
     ControlPlane,
     /// The control node that leads when the time comes.
@@ -95,6 +97,11 @@ impl Target {
         };
         Ok(match words.as_slice() {
             ["all", "nodes"] => Self::All,
+            ["app", name] => {
+                let mut nodes = mesh.regions.iter().flat_map(|region| &region.apps);
+                ensure!(nodes.any(|node| node == name), "no region has {name:?} in its apps");
+                Self::App((*name).to_owned())
+            }
             ["control", "plane"] => Self::ControlPlane,
             ["control", "leader"] => Self::Leader,
             ["pop", name] => Self::Pop(pop(name)?),
@@ -115,7 +122,7 @@ impl Target {
                 Self::Upstream(pop(name)?, number)
             }
             _ => bail!(
-                "{text:?} is nothing; write pop NAME, region NAME, region of leader, \
+                "{text:?} is nothing; write pop NAME, app NAME, region NAME, region of leader, \
                  control plane, control leader, upstream NAME/0 or all nodes"
             ),
         })
@@ -126,6 +133,7 @@ impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::All => f.write_str("all nodes"),
+            Self::App(node) => write!(f, "app {node}"),
             Self::ControlPlane => f.write_str("control plane"),
             Self::Leader => f.write_str("control leader"),
             Self::Pop(pop) => write!(f, "pop {pop}"),
@@ -178,6 +186,7 @@ impl Fault {
         };
         match &self.target {
             Target::All | Target::ControlPlane | Target::Leader => true,
+            Target::App(_) => flow.to == MENU,
             Target::Pop(pop) => ends.contains(&pop),
             Target::Upstream(pop, _) => ends.contains(&pop) && flow.from != flow.to,
             Target::Region(region) => in_region(region),
@@ -196,6 +205,7 @@ mod tests {
             name: name.into(),
             pops: vec![pop.into()],
             control: 1,
+            apps: Vec::new(),
         };
         Regions {
             regions: vec![region("eu", "fra1"), region("us", "iad1"), region("ap", "sin1")],

@@ -20,6 +20,8 @@ const POPS_MAX: usize = 9;
 const CALLS_MAX: u32 = 1_500;
 /// Calls to sipp, and to baresip: each is a process.
 const GUESTS_MAX: u8 = 20;
+/// Stands in a flow for the menu that the drill itself serves.
+pub const MENU: &str = "app/menu";
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Drill {
@@ -62,6 +64,8 @@ pub struct Region {
     pub pops: Vec<String>,
     /// Control nodes in it.
     pub control: u8,
+    /// Its application nodes.
+    pub apps: Vec<String>,
 }
 
 /// The load of a drill.
@@ -240,6 +244,8 @@ struct RawRegion {
     name: String,
     pops: Vec<String>,
     control: Option<u8>,
+    #[serde(default)]
+    apps: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -313,9 +319,35 @@ impl Drill {
             let raw: RawDrill = toml::from_str(text).map_err(|why| {
                 anyhow::anyhow!("{}", why.to_string().trim_end().replace('\n', "\n  "))
             })?;
-            raw.checked(name)
+            let drill = raw.checked(name)?;
+            if drill.has_menu() {
+                drill.check_menu().with_context(|| format!("with a flow to {MENU}"))?;
+            }
+            Ok(drill)
         };
         read().with_context(|| format!("the drill {name} cannot be read"))
+    }
+
+    /// Whether its callers are in a menu, and not talking to each other.
+    pub fn has_menu(&self) -> bool {
+        self.load.flows.iter().any(|flow| flow.to == MENU)
+    }
+
+    fn check_menu(&self) -> Result<()> {
+        let Load { codec, flows, shares, sipp, baresip, new, .. } = &self.load;
+        let is_plain = *shares == Shares::default() && sipp + baresip == 0 && new.is_none();
+        ensure!(is_plain && flows.len() == 1, "[load]: no other flows or kinds of calls");
+        ensure!(*codec == crate::endpoint::prompts::CODEC, "[load]: write codec = \"PCMA\"");
+        ensure!(!self.mesh.carriers.need_tls(), "[mesh]: no carrier with TLS");
+        ensure!(self.mesh.regions.iter().any(|r| !r.apps.is_empty()), "[mesh]: give a region apps");
+        for Fault { verb, target, lasts, .. } in &self.faults {
+            let is_node = matches!(target, Target::App(_) | Target::Pop(_));
+            ensure!(
+                *verb == Verb::Kill && is_node && lasts.is_none(),
+                "[[fault]]: only kill of a pop or an app, without for"
+            );
+        }
+        Ok(())
     }
 
     /// When the first fault begins, after the load is up.
@@ -363,7 +395,7 @@ impl RawMesh {
                 ensure!(pops.insert(pop.clone()), "region {}: POP {pop} stands twice", raw.name);
             }
             let control = raw.control.unwrap_or(1);
-            regions.push(Region { name: raw.name, pops: raw.pops, control });
+            regions.push(Region { name: raw.name, pops: raw.pops, control, apps: raw.apps });
         }
         ensure!(pops.len() >= 2, "region: a mesh needs two POPs or more, here are {}", pops.len());
         ensure!(
@@ -371,6 +403,10 @@ impl RawMesh {
             "region: the lab holds {POPS_MAX} POPs, here are {}",
             pops.len()
         );
+        let mut names = pops.clone();
+        for node in regions.iter().flat_map(|region| &region.apps) {
+            ensure!(names.insert(node.clone()), "region: apps: {node} stands twice");
+        }
         let control: u8 = regions.iter().map(|r| r.control).sum();
         ensure!(
             control % 2 == 1,
@@ -400,7 +436,7 @@ impl RawLoad {
             let (from, to) = text
                 .split_once('>')
                 .with_context(|| format!("flows: {text:?} is none; write \"fra1 > sin1\""))?;
-            for pop in [from.trim(), to.trim()] {
+            for pop in [from.trim()].into_iter().chain(Some(to.trim()).filter(|to| *to != MENU)) {
                 let all = pops.iter().copied().collect::<Vec<_>>().join(", ");
                 ensure!(pops.contains(pop), "flows: no POP {pop:?} in {text:?}; there are {all}");
             }

@@ -232,7 +232,7 @@ async fn provision(mesh: &Mesh, id: &str, host: IpAddr, flow: &Flow, to: &str) -
         ..Trunk::default()
     };
     mesh.client().put_trunk(trunk).await?;
-    let candidates = vec![RouteCandidate { trunk_id: id.to_owned(), priority: 1, weight: 1, ..<_>::default() }];
+    let candidates = vec![RouteCandidate::new(id, 1, 1)];
     let prefix = to.trim_start_matches('+').to_owned();
     let revision = mesh
         .client()

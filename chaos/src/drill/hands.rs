@@ -36,7 +36,7 @@ impl Hands {
                 mesh.nodes().filter(control).cloned().collect()
             }
             Target::Leader => leader(mesh).await.map(Node::Control).into_iter().collect(),
-            Target::Pop(pop) => vec![Node::pop(pop)],
+            Target::App(id) | Target::Pop(id) => vec![Node::pop(id)],
             Target::Region(region) => self.in_region(mesh, region),
             Target::RegionOfLeader => led.map(|r| self.in_region(mesh, r)).unwrap_or_default(),
             Target::Upstream(..) => Vec::new(),

@@ -2,6 +2,7 @@
 //!
 //! - [`file`] reads a drill, [`fault`] is what can be done to a mesh;
 //! - `stage` builds the mesh in the lab, places the calls, does it, and watches;
+//! - `menus` does the same for callers who are in a menu;
 //! - [`figures`] turns what ears heard into silences and percentiles, [`verdict`] compares them with
 //!   the targets; both are pure;
 //! - `report` writes a page and JSON.
@@ -21,6 +22,7 @@ pub mod figures;
 pub mod file;
 mod guests;
 mod hands;
+mod menus;
 mod records;
 mod report;
 mod restart;
@@ -50,7 +52,10 @@ use crate::wan::Profile;
 use verdict::{Row, Run};
 
 /// The drills that are compiled in: name, text.
-const BUILT_IN: [(&str, &str); 13] = [
+const BUILT_IN: [(&str, &str); 16] = [
+    ("app-host-kill", include_str!("../../drills/app-host-kill.toml")),
+    ("app-kill", include_str!("../../drills/app-kill.toml")),
+    ("app-pop-kill", include_str!("../../drills/app-pop-kill.toml")),
     ("carriers", include_str!("../../drills/carriers.toml")),
     ("control-plane-gone", include_str!("../../drills/control-plane-gone.toml")),
     ("drain", include_str!("../../drills/drain.toml")),
@@ -228,7 +233,10 @@ pub async fn perform(drill: Drill, settings: &Settings, screen: &mut Screen) -> 
     };
     runs.sort_by_key(|(number, _)| *number);
     let runs: Vec<Run> = runs.into_iter().map(|(_, run)| run).collect();
-    let rows = verdict::rows(&runs, &drill.verdict);
+    let mut rows = verdict::rows(&runs, &drill.verdict);
+    if drill.has_menu() {
+        rows.extend(menus::judge::rows(&runs));
+    }
     Ok(Outcome { drill, runs, rows })
 }
 
@@ -275,7 +283,12 @@ async fn lane(
             stage::Surroundings { topology: &topology, seed, bin_dir: &settings.bin_dir, label };
         let limit = drill.abort.longer_than + AROUND;
         let turn = turn::Turn::wait(gate).await;
-        let run = tokio::time::timeout(limit, stage::run(drill, &around, turn, screen));
+        let run = tokio::time::timeout(limit, async {
+            match drill.has_menu() {
+                true => Box::pin(menus::run(drill, &around, screen)).await,
+                false => stage::run(drill, &around, turn, screen).await,
+            }
+        });
         let run = run.await.with_context(|| format!("not over after {limit:?}"))??;
         runs.push((number, run));
     }
@@ -304,8 +317,10 @@ pub(crate) fn topology(
         let name = region.name.clone();
         region.pops.clone().into_iter().map(move |pop| (pop, name.clone()))
     };
+    let hosts = regions.iter().flat_map(|r| r.apps.iter().map(|id| (id.clone(), r.name.clone())));
     Topology {
         mesh: "drill".into(),
+        apps: lab::Apps { hosts: hosts.collect(), ..<_>::default() },
         control,
         pops: regions.iter().flat_map(pop).collect(),
         wan: Some(wan),
@@ -341,7 +356,7 @@ mod tests {
     }
 
     fn complaint(from: &str, to: &str) -> String {
-        let (name, text) = BUILT_IN[3];
+        let (name, text) = BUILT_IN.into_iter().find(|(name, _)| *name == "pop-kill").unwrap();
         assert!(text.contains(from), "{from}");
         format!("{:#}", Drill::parse(name, &text.replace(from, to)).unwrap_err())
     }

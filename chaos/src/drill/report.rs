@@ -52,6 +52,7 @@ pub(super) fn words(outcome: &Outcome) -> Vec<String> {
             let at = brief.placed_ms as f64 / 1e3;
             brief.wrong.as_ref().map(|why| format!("new call {} at {at:.1} s: {why}", brief.flow))
         });
+        let wrong = wrong.chain(run.flaws.iter().map(|flaw| flaw.words.clone()));
         run.records.iter().cloned().chain(run.twice.iter().cloned()).chain(farewells).chain(wrong)
     });
     let complaints: Vec<String> = complaints.collect();
@@ -111,6 +112,7 @@ pub(super) fn json(outcome: &Outcome) -> Value {
                 "calls": run.calls.iter().map(call).collect::<Vec<_>>(), "new_calls": briefs,
                 "records": run.records, "twice": run.twice, "crashed": run.crashed,
                 "seconds": seconds, "events": events,
+                "flaws": run.flaws.iter().map(|flaw| &flaw.words).collect::<Vec<_>>(),
             })
         })
         .collect();
@@ -172,7 +174,8 @@ fn page(outcome: &Outcome) -> String {
          repetitions and other calls do not count as heard. Transcoded calls, in which no packet \
          arrives as it was said, are compared by waveform, and by loudness in pauses. Of calls to sipp \
          and baresip the caller's ear counts for both sides: sipp says back what it hears, and what \
-         baresip heard last must be the caller. Lost calls stay in all percentiles, with \
+         baresip heard last must be the caller. In a menu only the prompt that the caller chose \
+         counts, or any packet for one who is typing. Lost calls stay in all percentiles, with \
          their silence until the end. The ways between POPs and control nodes have no delay in this \
          lab; a silent host is a stopped process that nothing reaches by the overlay.</p></main></html>\n",
     );
@@ -283,6 +286,7 @@ fn lost(html: &mut String, outcome: &Outcome) {
             });
             let records = run.records.iter().map(|line| format!("record of {line}"));
             let twice = run.twice.iter().map(|line| format!("held twice: {line}"));
+            let wrong = wrong.chain(run.flaws.iter().map(|flaw| flaw.words.clone()));
             records.chain(twice).chain(run.crashed.iter().cloned()).chain(wrong)
         })
         .collect();

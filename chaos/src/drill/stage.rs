@@ -106,7 +106,7 @@ pub(super) async fn run(
         stage.perform(&step, screen).await?;
     }
     let end = stage.watch(screen, &flows, &mut turn).await?;
-    let twice = stage.twice().await;
+    let twice = held_twice(&stage.mesh).await;
     let briefs = match new {
         None => Vec::new(),
         Some((stop, task)) => {
@@ -401,34 +401,6 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// Calls that more than one POP holds in the same part.
-    async fn twice(&self) -> Vec<String> {
-        let mut holders: BTreeMap<(String, bool), Vec<String>> = BTreeMap::new();
-        for site in self.mesh.sites() {
-            if !self.mesh.is_running(&Node::pop(&site.id)) {
-                continue;
-            }
-            // A silent host answers nobody: what it holds, nobody hears.
-            let Ok(text) = admin::get(site.admin, "/status").await else { continue };
-            let Ok(status) = serde_json::from_str::<Value>(&text) else { continue };
-            let calls = status.get("calls").and_then(Value::as_array).cloned().unwrap_or_default();
-            for call in &calls {
-                let field = |name: &str| call.get(name).and_then(Value::as_str).unwrap_or_default();
-                let parts: &[bool] = match field("role") {
-                    "ingress" => &[true],
-                    "egress" => &[false],
-                    _ => &[true, false],
-                };
-                for part in parts {
-                    let holder = holders.entry((field("call_id").to_owned(), *part)).or_default();
-                    holder.push(site.id.clone());
-                }
-            }
-        }
-        let twice = holders.into_iter().filter(|(_, pops)| pops.len() > 1);
-        twice.map(|((call, _), pops)| format!("{call} at {}", pops.join(", "))).collect()
-    }
-
     /// Every other call is ended by its caller, the rest by their callees.
     async fn farewell(&self, flows: &[Flow]) -> Result<()> {
         self.notes.add("drill", "hangs up");
@@ -514,4 +486,32 @@ fn hearing(live: &BTreeMap<String, [Option<Live>; 2]>) -> usize {
         side.as_ref().is_some_and(|live| live.holding || heard(live))
     };
     live.iter().filter(|(to, sides)| is_standing(to) && sides.iter().all(hears)).count()
+}
+
+/// Calls that more than one POP holds in the same part.
+pub(super) async fn held_twice(mesh: &Mesh) -> Vec<String> {
+    let mut holders: BTreeMap<(String, bool), Vec<String>> = BTreeMap::new();
+    for site in mesh.sites() {
+        if !mesh.is_running(&Node::pop(&site.id)) {
+            continue;
+        }
+        // A silent host answers nobody: what it holds, nobody hears.
+        let Ok(text) = admin::get(site.admin, "/status").await else { continue };
+        let Ok(status) = serde_json::from_str::<Value>(&text) else { continue };
+        let calls = status.get("calls").and_then(Value::as_array).cloned().unwrap_or_default();
+        for call in &calls {
+            let field = |name: &str| call.get(name).and_then(Value::as_str).unwrap_or_default();
+            let parts: &[bool] = match field("role") {
+                "ingress" => &[true],
+                "egress" => &[false],
+                _ => &[true, false],
+            };
+            for part in parts {
+                let holder = holders.entry((field("call_id").to_owned(), *part)).or_default();
+                holder.push(site.id.clone());
+            }
+        }
+    }
+    let twice = holders.into_iter().filter(|(_, pops)| pops.len() > 1);
+    twice.map(|((call, _), pops)| format!("{call} at {}", pops.join(", "))).collect()
 }

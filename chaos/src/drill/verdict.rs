@@ -57,6 +57,14 @@ pub struct Event {
     pub what: String,
 }
 
+/// Something that went wrong for a caller in a menu.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Flaw {
+    /// The name of the row that counts it.
+    pub row: &'static str,
+    pub words: String,
+}
+
 /// All that is known of one run.
 #[derive(Debug, Clone, Default)]
 pub struct Run {
@@ -68,6 +76,8 @@ pub struct Run {
     pub records: Vec<String>,
     /// Calls that two POPs held at once at the end.
     pub twice: Vec<String>,
+    /// What went wrong for callers in a menu.
+    pub flaws: Vec<Flaw>,
     /// Processes that ended although nobody ended them.
     pub crashed: Vec<String>,
     /// Second by second, the calls that the fault touches.
@@ -212,7 +222,7 @@ pub fn reasons(runs: &[Run]) -> BTreeMap<(Lost, Kind), usize> {
     found
 }
 
-fn none(name: &str, ours: usize) -> Row {
+pub(super) fn none(name: &str, ours: usize) -> Row {
     Row { name: name.into(), ours: ours as f64, unit: "", target: Some(Bound::AtMost(0.0)) }
 }
 

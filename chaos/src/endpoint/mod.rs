@@ -13,6 +13,7 @@ pub mod diary;
 mod listener;
 #[cfg(test)]
 mod moved_tests;
+pub mod prompts;
 mod report;
 mod secure;
 mod session;

@@ -11,14 +11,15 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, bail};
 use proto::control::admin_client::AdminClient;
 use proto::control::allocate_number_request::Which;
+use proto::control::apps_client::AppsClient;
 use proto::control::numbers_client::NumbersClient;
 use proto::control::pops_client::PopsClient;
 use proto::control::routing_client::RoutingClient;
 use proto::control::{
-    AllocateNumberRequest, GetNumberRequest, ImportNumbersRequest, ListNumbersRequest,
-    ListNumbersResponse, ListPopsRequest, ListPopsResponse, Number, PutRouteRequest,
-    PutTrunkRequest, ReadConsistency, ReleaseNumberRequest, Route, RouteCandidate, StatusRequest,
-    StatusResponse, Trunk, WriteOptions,
+    AllocateNumberRequest, App, Domain, GetNumberRequest, ImportNumbersRequest, ListNumbersRequest,
+    ListNumbersResponse, ListPopsRequest, ListPopsResponse, Number, PutAppRequest,
+    PutDomainRequest, PutRouteRequest, PutTrunkRequest, ReadConsistency, ReleaseNumberRequest,
+    Route, RouteCandidate, StatusRequest, StatusResponse, Trunk, WriteOptions,
 };
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, Status};
@@ -102,6 +103,30 @@ impl Client {
             .retry("PutRoute", |c| {
                 let request = request.clone();
                 async move { RoutingClient::new(c).put_route(request).await }
+            })
+            .await?;
+        Ok(answer.header.unwrap_or_default().revision)
+    }
+
+    /// Stores an app; a new one needs a secret of 16 characters or more.
+    pub async fn put_app(&self, app: App) -> Result<u64> {
+        let request = PutAppRequest { options: self.options(), app: Some(app) };
+        let answer = self
+            .retry("PutApp", |c| {
+                let request = request.clone();
+                async move { AppsClient::new(c).put(request).await }
+            })
+            .await?;
+        Ok(answer.header.unwrap_or_default().revision)
+    }
+
+    /// Stores a domain of recordings.
+    pub async fn put_domain(&self, domain: Domain) -> Result<u64> {
+        let request = PutDomainRequest { options: self.options(), domain: Some(domain) };
+        let answer = self
+            .retry("PutDomain", |c| {
+                let request = request.clone();
+                async move { AppsClient::new(c).put_domain(request).await }
             })
             .await?;
         Ok(answer.header.unwrap_or_default().revision)

@@ -176,3 +176,31 @@ fn calls_that_nobody_can_save_are_not_called_saved() {
         Ok(())
     });
 }
+
+/// How soon they hear their prompt again is for the full drill; a busy machine is slow.
+fn keeps_callers_in_menus(name: &'static str) {
+    run(async move {
+        let mut drill = small(name)?;
+        drill.verdict.audio_back = Limits::default();
+        let outcome = drill::perform(drill, &once()?, &mut Screen::stdout()).await?;
+        assert_eq!(outcome.runs[0].flaws, []);
+        assert_holds(&outcome);
+        assert!(outcome.runs[0].calls.iter().all(|call| call.touched));
+        Ok(())
+    });
+}
+
+#[test]
+fn callers_in_menus_outlive_their_pop_and_their_node_at_once() {
+    keeps_callers_in_menus("app-host-kill");
+}
+
+#[test]
+fn callers_in_menus_outlive_their_node() {
+    keeps_callers_in_menus("app-kill");
+}
+
+#[test]
+fn callers_in_menus_outlive_their_pop() {
+    keeps_callers_in_menus("app-pop-kill");
+}

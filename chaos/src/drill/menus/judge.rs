@@ -1,0 +1,135 @@
+//! What a caller heard, what the program was asked and what was recorded, against his script. Pure.
+
+use std::time::Duration;
+
+use proto::recording::Merged;
+
+use super::program::{GREETING, Script, THANKS};
+use crate::drill::verdict::{Flaw, Row, Run, none};
+use crate::lab::web::Request;
+
+const PROMPT: &str = "callers who heard a wrong prompt, or missed one";
+const KEYS: &str = "callers whose keys did not arrive as pressed";
+const STEPS: &str = "calls in which a step was done twice";
+const RECORDING: &str = "recordings neither whole nor with a marked gap";
+
+/// Longer than a key, during which the caller's voice pauses, and than any pause on his tape.
+const HOLE_MS: u32 = 400;
+/// The beginning of a recording is a few trips between POP and node after the answer.
+const MARGIN: Duration = Duration::from_secs(1);
+
+pub(in crate::drill) fn rows(runs: &[Run]) -> [Row; 4] {
+    let flaws = || runs.iter().flat_map(|run| &run.flaws);
+    [PROMPT, KEYS, STEPS, RECORDING]
+        .map(|row| none(row, flaws().filter(|flaw| flaw.row == row).count()))
+}
+
+/// All that is known of one call.
+pub(super) struct Evidence<'a> {
+    pub(super) script: Script,
+    pub(super) prompts: Vec<usize>,
+    pub(super) requests: &'a [Request],
+    pub(super) recordings: Vec<Merged>,
+    pub(super) talked: Duration,
+    /// How long he heard nothing, if his POP was lost. Else the recording must be whole.
+    pub(super) outage: Option<Duration>,
+}
+
+impl Evidence<'_> {
+    pub(super) fn find_flaws(&self) -> Vec<Flaw> {
+        let Self { script, prompts, requests, .. } = self;
+        let asked: Vec<_> =
+            requests.iter().map(|one| format!("{} {}", one.path, one.field("Digits"))).collect();
+        let has_code = asked.contains(&format!("/code {}", script.code().concat()));
+        let is_repeated =
+            |one: &Request| requests.iter().filter(|other| other.path == one.path).count() > 1;
+        let found = [
+            (
+                PROMPT,
+                (*prompts != [GREETING, script.choice(), THANKS])
+                    .then(|| format!("heard the prompts {prompts:?}")),
+            ),
+            (
+                KEYS,
+                (!has_code)
+                    .then(|| format!("typed {:?}, but the program got {asked:?}", script.code())),
+            ),
+            (STEPS, requests.iter().any(is_repeated).then(|| format!("the program got {asked:?}"))),
+            (RECORDING, self.check_recording().err()),
+        ];
+        let from = script.calling_number();
+        found
+            .into_iter()
+            .filter_map(|(row, words)| Some(Flaw { row, words: format!("{from}: {}", words?) }))
+            .collect()
+    }
+
+    fn check_recording(&self) -> Result<(), String> {
+        let [recording] = self.recordings.as_slice() else {
+            return Err(format!("{} recordings", self.recordings.len()));
+        };
+        let length = Duration::from_millis(recording.length_ms.into());
+        if !recording.has_end || length.abs_diff(self.talked) > MARGIN {
+            return Err(format!("a recording of {length:?} for a call of {:?}", self.talked));
+        }
+        // What he says is never interrupted, unlike what he hears.
+        let gaps: Vec<_> = recording.gaps.iter().filter(|gap| gap.channel == 0).collect();
+        let lengths = gaps.iter().map(|gap| gap.to_ms.saturating_sub(gap.from_ms));
+        let marked = Duration::from_millis(lengths.filter(|ms| *ms > HOLE_MS).map(u64::from).sum());
+        if marked > self.outage.map_or(Duration::ZERO, |outage| outage + MARGIN) {
+            return Err(format!("the recording lacks more than the fault explains: {gaps:?}"));
+        }
+        let mut hole_ms = 0;
+        // A millisecond is eight samples of each of two channels, and silence in A-law is 8 or -8.
+        for (ms, samples) in (0..).zip(recording.samples.chunks(16)) {
+            let is_silent = samples.iter().step_by(2).all(|sample| sample.unsigned_abs() <= 8);
+            let is_marked = gaps.iter().any(|gap| (gap.from_ms..gap.to_ms).contains(&ms));
+            hole_ms = if is_silent && !is_marked { hole_ms + 1 } else { 0 };
+            if hole_ms > HOLE_MS {
+                return Err(format!("the recording has a hole at {ms} ms that is not marked"));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::recording::{Cause, Encoding, Format, Gap};
+
+    use super::*;
+
+    /// The rows that a call of 10 s fails, which lost its POP for 2 s, after `change`.
+    fn failed(asked: &[(&str, &str)], change: fn(&mut Evidence<'_>)) -> Vec<&'static str> {
+        let mut samples = vec![1_000; 160_000];
+        samples[64_000..96_000].fill(0);
+        let gaps = vec![Gap { from_ms: 4_000, to_ms: 6_000, channel: 0, cause: Cause::Unheard }];
+        let format = Format { encoding: Encoding::Narrow, channels: 2 };
+        let requests = asked.iter().map(|&(path, keys)| Request {
+            path: path.into(),
+            body: format!("Digits={keys}").into(),
+        });
+        let mut evidence = Evidence {
+            script: Script(3),
+            prompts: vec![GREETING, 1, THANKS],
+            requests: &requests.collect::<Vec<_>>(),
+            recordings: vec![Merged { format, samples, length_ms: 10_000, gaps, has_end: true }],
+            talked: Duration::from_secs(10),
+            outage: Some(Duration::from_secs(2)),
+        };
+        change(&mut evidence);
+        evidence.find_flaws().iter().map(|flaw| flaw.row).collect()
+    }
+
+    #[test]
+    fn each_way_to_fail_a_caller_is_found() {
+        let right = [("/start", ""), ("/choice", "1"), ("/code", "1237")];
+        assert!(failed(&right, |_| ()).is_empty());
+        assert_eq!(failed(&[right[0], right[1], ("/code", "1212")], |_| ()), [KEYS]);
+        assert_eq!(failed(&[right[0], right[1], right[1], right[2]], |_| ()), [STEPS]);
+        assert_eq!(failed(&right, |call| call.prompts.insert(2, GREETING)), [PROMPT]);
+        assert_eq!(failed(&right, |call| call.recordings[0].gaps.clear()), [RECORDING]);
+        assert_eq!(failed(&right, |call| call.recordings[0].length_ms = 8_000), [RECORDING]);
+        assert_eq!(failed(&right, |call| call.outage = None), [RECORDING]);
+    }
+}

@@ -1,0 +1,338 @@
+//! One run of a drill whose callers are in a menu, and on record, when the fault comes.
+
+pub(super) mod judge;
+mod program;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context as _, Result, ensure};
+use enroll::recordings::{Listed, Store};
+use enroll::seal::PrivateKey;
+use proto::control::{App, Domain, Route, RouteCandidate};
+use proto::time::Instant;
+use serde_json::Value;
+use tokio::time::sleep;
+
+use self::judge::Evidence;
+use self::program::{NUMBER, Script, THANKS};
+use super::fault::Target;
+use super::figures::{self, Ear, Watch};
+use super::file::{Drill, Flow, Kind, MENU};
+use super::hands::Hands;
+use super::stage::{Surroundings, held_twice};
+use super::verdict::{Account, Event, Run};
+use super::{account, briefs, cast, records, timeline};
+use crate::endpoint::prompts::{CODEC, Prompts};
+use crate::endpoint::{self, Agent, Bye, Config, Dial, Report};
+use crate::lab::web::{Request, WebServer};
+use crate::lab::{Mesh, SIP_PORT};
+use crate::screen::Screen;
+use crate::wan::Profile;
+
+const TICK: Duration = Duration::from_millis(100);
+/// For each thing that all callers do.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// What was under way has arrived after this.
+const IN_FLIGHT: Duration = Duration::from_millis(500);
+/// Two keys take this long to press.
+const TYPING: Duration = Duration::from_millis(1_300);
+
+struct Caller {
+    script: Script,
+    /// Of the call at the agent.
+    number: u64,
+}
+
+struct Stage<'a> {
+    drill: &'a Drill,
+    flow: &'a Flow,
+    // Dropped in this order: the endpoint goes before the mesh that it calls through.
+    agent: Agent,
+    mesh: Mesh,
+    web: WebServer,
+    prompts: Prompts,
+    store: Store,
+    keys: [PrivateKey; 1],
+    callers: Vec<Caller>,
+    /// Ids of the calls whose programs ran on a node that was lost.
+    displaced: BTreeSet<String>,
+    run: Run,
+}
+
+/// Runs it once. Dropping the future ends and cleans everything.
+pub(super) async fn run(
+    drill: &Drill,
+    around: &Surroundings<'_>,
+    screen: &mut Screen,
+) -> Result<Run> {
+    let mut stage = Stage::open(drill, around).await?;
+    stage.enter_menu().await?;
+    screen.line(&format!("  {}{} callers are in the menu", around.label, stage.callers.len()));
+    sleep(drill.first_fault()).await;
+    stage.find_displaced().await?;
+    let (fault, wall) = (endpoint::now(), SystemTime::now());
+    stage.strike(around, fault, screen).await?;
+    stage.await_prompts(drill.abort.silent_for, |script| !script.is_typing()).await;
+    sleep(drill.verdict.two_way + IN_FLIGHT * 2).await;
+    let watch = Watch { fault, end: endpoint::now(), two_way: drill.verdict.two_way };
+    stage.run.twice = held_twice(&stage.mesh).await;
+    stage.leave_menu().await;
+    stage.judge(watch).await?;
+    let Stage { mut mesh, mut run, .. } = stage;
+    run.crashed.extend(mesh.check().err().map(|why| why.to_string()));
+    run.logs = timeline::logged(&mesh.dir().join("log"), wall);
+    tokio::task::spawn_blocking(move || mesh.stop_all(Duration::from_secs(2))).await?;
+    Ok(run)
+}
+
+/// Whether it came true in time.
+async fn until(patience: Duration, is_true: impl Fn() -> bool) -> bool {
+    let deadline = endpoint::now() + patience;
+    while !is_true() && endpoint::now() < deadline {
+        sleep(TICK).await;
+    }
+    is_true()
+}
+
+impl<'a> Stage<'a> {
+    async fn open(drill: &'a Drill, around: &Surroundings<'_>) -> Result<Self> {
+        let flow = drill.load.flows.first().context("no flow")?;
+        let (prompts, key) = (Prompts::cut(THANKS + 1)?, PrivateKey::generate()?);
+        let mesh = Mesh::start(around.topology).await?;
+        let (carrier, served) = (mesh.site(&flow.from)?.carrier, prompts.clone());
+        let web = WebServer::start(
+            carrier,
+            Box::new(move |request| program::write_page(&served, request)),
+        )
+        .await?;
+        let place = std::path::absolute(mesh.dir().join("recordings"))?.display().to_string();
+        std::fs::create_dir(&place)?;
+        let store = Store::open(&place)?;
+        let (client, name) = (mesh.client(), || "menu".to_owned());
+        let public_key_pem = key.public().to_pem();
+        client
+            .put_domain(Domain { domain_id: name(), place, public_key_pem, regions: Vec::new() })
+            .await?;
+        let (url, secrets) = (format!("{}/start", web.url), vec!["no-secret-in-a-drill".into()]);
+        client
+            .put_app(App { app_id: name(), domain_id: name(), url, secrets, ..App::default() })
+            .await?;
+        let (prefix, candidates) = (NUMBER.replace('+', ""), vec![RouteCandidate::new(MENU, 0, 1)]);
+        client.put_route(Route { route_id: name(), prefix, candidates, policy: None }).await?;
+        cast::provision(&mesh, &drill.mesh.carriers).await?;
+        let config = Config::new(SocketAddr::new(carrier, SIP_PORT));
+        let agent = Agent::start(Config { seed: around.seed, diary: true, ..config })?;
+        let (callers, displaced, run) = Default::default();
+        Ok(Self {
+            drill,
+            flow,
+            agent,
+            mesh,
+            web,
+            prompts,
+            store,
+            keys: [key],
+            callers,
+            displaced,
+            run,
+        })
+    }
+
+    async fn enter_menu(&mut self) -> Result<()> {
+        let proxy = self.mesh.site(&self.flow.from)?.sip;
+        for script in (0..self.drill.load.calls).map(Script) {
+            let (from, to, codecs) = (script.calling_number(), NUMBER.to_owned(), vec![CODEC]);
+            let dial =
+                Dial { proxy, from, to, codecs, talk: None, digits: String::new(), srtp: false };
+            self.callers.push(Caller { script, number: self.agent.dial(dial) });
+            sleep(Duration::from_secs(1) / self.drill.load.per_second).await;
+        }
+        self.require_step("/start").await?;
+        for caller in &self.callers {
+            self.agent.press(caller.number, &caller.script.choice().to_string());
+        }
+        self.require_step("/choice").await?;
+        for caller in &self.callers {
+            self.agent.press(caller.number, &caller.script.code()[0]);
+        }
+        sleep(TYPING).await;
+        Ok(())
+    }
+
+    async fn require_step(&self, path: &str) -> Result<()> {
+        let reached = self.await_step(path).await;
+        let ends: Vec<_> =
+            self.agent.reports()?.into_iter().take(3).map(|report| report.end).collect();
+        ensure!(
+            reached && ends.is_empty(),
+            "not all callers hear the prompt of {path} before the fault; ended: {ends:?}"
+        );
+        Ok(())
+    }
+
+    /// Until all who are still there have come to this page and hear its prompt.
+    async fn await_step(&self, path: &str) -> bool {
+        let count = || self.web.posts().iter().filter(|post| post.path == path).count() as u64;
+        until(PATIENCE, || count() >= self.agent.open()).await
+            && self.await_prompts(PATIENCE, |_| true).await
+    }
+
+    /// Until each of these callers who is still there has heard a prompt that was sent from now on.
+    async fn await_prompts(&self, patience: Duration, listens: fn(Script) -> bool) -> bool {
+        let since = Some(endpoint::now() + IN_FLIGHT);
+        let listeners = self.callers.iter().filter(|caller| listens(caller.script));
+        let listeners: BTreeSet<u64> = listeners.map(|caller| caller.number).collect();
+        let is_served =
+            |call: &endpoint::Live| !listeners.contains(&call.number) || call.last_voice > since;
+        until(patience, || self.agent.live().iter().all(is_served)).await
+    }
+
+    async fn find_displaced(&mut self) -> Result<()> {
+        for fault in &self.drill.faults {
+            let Target::App(node) = &fault.target else { continue };
+            let status = self.mesh.app(node)?.status().await?;
+            let programs = status.get("programs").and_then(Value::as_array).into_iter().flatten();
+            self.displaced
+                .extend(programs.filter_map(|one| Some(one.get("call_id")?.as_str()?.to_owned())));
+            ensure!(
+                !self.displaced.is_empty(),
+                "{node} runs no program, so its loss shows nothing"
+            );
+        }
+        Ok(())
+    }
+
+    async fn strike(
+        &mut self,
+        around: &Surroundings<'_>,
+        first: Instant,
+        screen: &mut Screen,
+    ) -> Result<()> {
+        let mut hands = Hands::new(around.topology);
+        for fault in &self.drill.faults {
+            let due = fault.at.saturating_sub(self.drill.first_fault());
+            sleep(due.saturating_sub(endpoint::now() - first)).await;
+            let at_ms = briefs::since(endpoint::now(), first);
+            let nodes = hands.nodes(&self.mesh, &fault.target, None).await;
+            hands.strike(&mut self.mesh, fault.verb, &fault.target, &nodes, false)?;
+            self.run.events.push(Event { at_ms, who: "drill".into(), what: fault.to_string() });
+            screen.line(&format!("  {}{fault}", around.label));
+        }
+        Ok(())
+    }
+
+    /// Who does not get through is named by the verdict.
+    async fn leave_menu(&self) {
+        for caller in &self.callers {
+            self.agent.press(caller.number, &caller.script.code()[1]);
+        }
+        self.await_step("/code").await;
+        self.agent.hang_up_all();
+        until(PATIENCE, || self.agent.open() == 0).await;
+        self.agent.give_up();
+        until(PATIENCE, || self.agent.open() == 0).await;
+    }
+
+    /// The recordings, once they and the call records are all stored, or nobody waits any more.
+    async fn await_stored(&mut self) -> Result<Vec<Listed>> {
+        let pops: Vec<_> = self.mesh.sites().iter().map(|site| site.id.clone()).collect();
+        let numbers: Vec<_> =
+            self.callers.iter().map(|caller| caller.script.calling_number()).collect();
+        let (deadline, mut parts) = (endpoint::now() + PATIENCE, 0);
+        loop {
+            let book = records::read(&self.mesh.dir().join("data"), &pops)?;
+            self.run.records =
+                records::complaints(&book, numbers.iter().map(|from| (from.as_str(), 1)));
+            let listed = self.store.list(None).await?;
+            let ended = listed.iter().filter(|one| one.length_ms.is_some()).count();
+            // The second recorder may be slower than the first.
+            let before = std::mem::replace(
+                &mut parts,
+                listed.iter().map(|one| one.parts.len()).sum::<usize>(),
+            );
+            if (ended >= numbers.len() && parts == before && self.run.records.is_empty())
+                || endpoint::now() >= deadline
+            {
+                return Ok(listed);
+            }
+            sleep(IN_FLIGHT * 2).await;
+        }
+    }
+
+    async fn judge(&mut self, watch: Watch) -> Result<()> {
+        let (stored, reports) = (self.await_stored().await?, self.agent.reports()?);
+        let mut posts: BTreeMap<String, Vec<Request>> = BTreeMap::new();
+        self.web
+            .posts()
+            .into_iter()
+            .for_each(|post| posts.entry(post.field("From")).or_default().push(post));
+        let lost_pop = self
+            .drill
+            .faults
+            .iter()
+            .any(|fault| fault.target == Target::Pop(self.flow.from.clone()));
+        let mut ears = Vec::new();
+        for &Caller { script, number } in &self.callers {
+            let report = reports
+                .iter()
+                .find(|report| report.number == number)
+                .context("a call did not end")?;
+            let diary = report.diary.as_ref().context("a call has no diary")?;
+            let requests = posts.remove(&report.from).unwrap_or_default();
+            let call = requests
+                .first()
+                .map(|first| first.field("CallSid").replace("CA", ""))
+                .unwrap_or_default();
+            // Who is typing hears the program's silence; for all others only their own prompt counts.
+            let counted = diary.heard.iter().filter(|entry| {
+                script.is_typing() || self.prompts.identify(entry) == Some(script.choice())
+            });
+            let ear: Ear = counted.map(|entry| entry.at).collect();
+            let account =
+                self.write_account(report, &ear, lost_pop || self.displaced.contains(&call), watch);
+            let mut recordings = Vec::new();
+            for listed in stored.iter().filter(|listed| listed.call.to_string() == call) {
+                recordings.extend(
+                    self.store.read(listed, &self.keys).await.ok().map(|opened| opened.merged),
+                );
+            }
+            let (prompts, outage) =
+                (self.prompts.heard(diary), lost_pop.then_some(account.fate.silent));
+            let evidence = Evidence {
+                script,
+                prompts,
+                requests: &requests,
+                recordings,
+                talked: report.talked,
+                outage,
+            };
+            self.run.flaws.extend(evidence.find_flaws());
+            ears.extend(account.touched.then_some(ear));
+            self.run.calls.push(account);
+        }
+        let ears: Vec<_> = ears.iter().map(|ear| [ear; 2]).collect();
+        let profile = Profile::delayed(self.drill.mesh.rtt / 2);
+        self.run.seconds = figures::seconds(&ears, watch, account::BEFORE, |loss| {
+            account::mos(CODEC, loss, &profile)
+        });
+        Ok(())
+    }
+
+    fn write_account(&self, report: &Report, ear: &Ear, touched: bool, watch: Watch) -> Account {
+        let is_clean = matches!(report.bye, Some(Bye::Sent(Some(200..300))));
+        Account {
+            from: report.from.clone(),
+            to: report.to.clone(),
+            flow: format!("{} > {MENU}", self.flow.from),
+            kind: Kind::Plain,
+            touched,
+            fate: figures::fate([ear; 2], report.ended < watch.end, watch),
+            farewell: (!is_clean).then(|| format!("{:?}, BYE {:?}", report.end, report.bye)),
+            moves: report.moves.iter().filter(|one| one.answer == 200).count(),
+            ends: Vec::new(),
+            stale: report.stale.len(),
+        }
+    }
+}
