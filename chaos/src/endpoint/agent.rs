@@ -86,7 +86,7 @@ impl Shell {
         let mut rng = Rng::split(config.seed, &config.address.to_string());
         let endpoint = sip::Endpoint::new(
             sip::Config {
-                seed: rng.next_u64(),
+                secret: rng.next_u64().into(),
                 user_agent: "Voxmesh lab".into(),
                 ..sip::Config::default()
             },

@@ -7,11 +7,15 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use pop_core::sip::{Flow, MAX_MESSAGE_BYTES};
+use pop_core::view::View;
+use proto::id::Revision;
+use proto::time::{Duration, Instant};
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
 use super::SipEvent;
+use super::gate::Gate;
 use crate::drops::{Drops, Reason};
 
 /// Received messages are cut from blocks of this size; only their own bytes stay in use.
@@ -19,12 +23,19 @@ const BLOCK_BYTES: usize = 4 * MAX_MESSAGE_BYTES;
 /// Some 200 ms of a thousand calls a second, which is less than a peer waits before it repeats itself.
 /// The system grants `net.core.rmem_max` at most.
 const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
+/// While fewer messages wait, the call machine judges each source: it may know one that the gate
+/// does not know yet.
+const STRANGERS_MAX: usize = 16;
+/// A view may change thousands of times a second, and its trunks are copied no more often than this.
+const COPY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// All UDP sockets, by local address.
 pub struct Udp {
     sockets: BTreeMap<SocketAddr, (Arc<UdpSocket>, AbortHandle)>,
     events: mpsc::Sender<SipEvent>,
     drops: Drops,
+    gate: Gate,
+    copied: Option<(Revision, Instant)>,
 }
 
 impl Udp {
@@ -34,7 +45,13 @@ impl Udp {
         events: &mpsc::Sender<SipEvent>,
         drops: Drops,
     ) -> io::Result<Self> {
-        let mut udp = Self { sockets: BTreeMap::new(), events: events.clone(), drops };
+        let mut udp = Self {
+            sockets: BTreeMap::new(),
+            events: events.clone(),
+            drops,
+            gate: Gate::default(),
+            copied: None,
+        };
         sockets.into_iter().try_for_each(|socket| udp.open(socket))?;
         Ok(udp)
     }
@@ -47,9 +64,20 @@ impl Udp {
         }
         let socket = Arc::new(UdpSocket::from_std(socket)?);
         let local = socket.local_addr()?;
-        let reader = tokio::spawn(read(socket.clone(), local, self.events.clone()));
+        let (events, gate, drops) = (self.events.clone(), self.gate.clone(), self.drops.clone());
+        let reader = tokio::spawn(read(socket.clone(), local, events, gate, drops));
         self.sockets.insert(local, (socket, reader.abort_handle()));
         Ok(())
+    }
+
+    pub(super) fn follow_view(&mut self, view: &View, now: Instant) {
+        let is_old = |(revision, at): (Revision, Instant)| {
+            revision != view.revision() && now - at >= COPY_INTERVAL
+        };
+        if self.copied.is_none_or(is_old) {
+            self.copied = Some((view.revision(), now));
+            self.gate.set_trunks(view.acl().clone());
+        }
     }
 
     pub(super) fn close(&mut self, local: SocketAddr) {
@@ -62,6 +90,7 @@ impl Udp {
     /// other on the way: SIP sends again.
     pub(super) fn send(&self, flow: Flow, bytes: &[u8]) -> bool {
         let Some((socket, _)) = self.sockets.get(&flow.local) else { return false };
+        self.gate.add_peer(flow.remote.ip());
         match socket.try_send_to(bytes, flow.remote) {
             Ok(_) => true,
             Err(error) => {
@@ -72,13 +101,24 @@ impl Udp {
     }
 }
 
-async fn read(socket: Arc<UdpSocket>, local: SocketAddr, events: mpsc::Sender<SipEvent>) {
+async fn read(
+    socket: Arc<UdpSocket>,
+    local: SocketAddr,
+    events: mpsc::Sender<SipEvent>,
+    gate: Gate,
+    drops: Drops,
+) {
+    let is_busy = || events.max_capacity() - events.capacity() >= STRANGERS_MAX;
     let mut block = BytesMut::new();
     loop {
         if block.capacity() < MAX_MESSAGE_BYTES {
             block.reserve(BLOCK_BYTES);
         }
         match socket.recv_buf_from(&mut block).await {
+            Ok((_, remote)) if is_busy() && !gate.knows(remote.ip()) => {
+                block.clear();
+                drops.count(Reason::UdpUnknownSource);
+            }
             Ok((_, remote)) => {
                 let flow = Flow::udp(local, remote);
                 let event = SipEvent::Message { flow, bytes: block.split().freeze() };
@@ -89,5 +129,34 @@ async fn read(socket: Arc<UdpSocket>, local: SocketAddr, events: mpsc::Sender<Si
             // An ICMP error of something sent before: the socket is fine.
             Err(error) => tracing::debug!(%local, %error, "receiving SIP"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stranger_cannot_fill_the_queue_of_carriers() {
+        let bind = |ip| std::net::UdpSocket::bind((ip, 0)).unwrap();
+        let (own, carrier, stranger) = (bind("127.0.0.1"), bind("127.0.0.2"), bind("127.0.0.3"));
+        own.set_nonblocking(true).unwrap();
+        let (local, drops) = (own.local_addr().unwrap(), Drops::default());
+        let (events, mut queue) = mpsc::channel(STRANGERS_MAX + 1);
+        let udp = Udp::start(vec![own], &events, drops.clone()).unwrap();
+        udp.send(Flow::udp(local, carrier.local_addr().unwrap()), b"OPTIONS");
+        for _ in 0..STRANGERS_MAX + 40 {
+            stranger.send_to(b"junk", local).unwrap();
+        }
+        carrier.send_to(b"INVITE", local).unwrap();
+        let fill = async {
+            while events.capacity() > 0 {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(20), fill).await.unwrap();
+        let last = std::iter::from_fn(|| queue.try_recv().ok()).last();
+        assert!(matches!(last, Some(SipEvent::Message { bytes, .. }) if bytes == "INVITE"));
+        assert_eq!(drops.get(Reason::UdpUnknownSource), 40);
     }
 }

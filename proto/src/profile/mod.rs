@@ -66,3 +66,13 @@ pub fn check(trunk: &Trunk) -> Result<(), Invalid> {
     profile.health.iter().try_for_each(health::check)?;
     profile.media.iter().try_for_each(media::check)
 }
+
+/// What `check` and `trunks test` say of a trunk for which [`trusts_address_alone`] holds.
+pub const ADDRESS_ALONE: &str = "known by the source address alone, which can be forged over UDP; \
+    require a password with --inbound-auth, or TLS with --transport tls";
+
+/// A trunk that is called over TCP may call over UDP all the same.
+pub fn trusts_address_alone(trunk: &Trunk) -> bool {
+    let has_tls = trunk.transport() == crate::control::Transport::Tls || tls::is_mutual(trunk);
+    !trunk.sources.is_empty() && trunk.inbound_auth.is_none() && !has_tls
+}

@@ -54,7 +54,10 @@ impl Carrier {
         }
         Self {
             region,
-            endpoint: Endpoint::new(Config { seed, ..Config::default() }, Instant::ZERO),
+            endpoint: Endpoint::new(
+                Config { secret: seed.into(), ..Config::default() },
+                Instant::ZERO,
+            ),
             phones,
             clients: BTreeMap::new(),
             servers: BTreeMap::new(),

@@ -11,7 +11,7 @@ use rcgen::{CertificateParams, KeyPair};
 use crate::run;
 
 /// Exit code and standard error of `PROGRAM check --config FILE`.
-fn check(program: &str, config: &Path) -> Result<(bool, String)> {
+pub(crate) fn check(program: &str, config: &Path) -> Result<(bool, String)> {
     let program = bin_dir()?.join(program);
     let output = Command::new(program).arg("check").arg("--config").arg(config).output()?;
     let mut said = String::from_utf8_lossy(&output.stderr).into_owned();

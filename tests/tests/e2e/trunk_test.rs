@@ -120,8 +120,22 @@ fn the_operator_sees_health_and_certificates() {
         let roots = format!("tls.roots={}", scene.mesh.sip_roots()?);
         scene.mesh.meshctl(&["trunks", "set", "own", &roots]).await?;
         assert_eq!(check(&scene, "own", "tls").await?, ["refused", "ok"]);
-        Ok(())
+        a_trunk_known_by_its_address_is_told_so(&scene).await
     });
+}
+
+async fn a_trunk_known_by_its_address_is_told_so(scene: &Scene) -> Result<()> {
+    let put = "trunks put --pop fra1 --host carrier.invalid. --source";
+    meshctl(scene, &format!("{put} 127.9.9.1 closed --inbound-auth anna:secret")).await?;
+    meshctl(scene, &format!("{put} 127.9.9.2 open")).await?;
+    assert_eq!(check(scene, "open", "auth").await?[1], "warning");
+    assert_eq!(check(scene, "closed", "auth").await?[1], Value::Null);
+    let config = scene.mesh.config(&Node::pop("fra1"));
+    eventually("check names the open trunk", SOON, async || {
+        let (_, said) = crate::check::check("pop-node", &config)?;
+        Ok(said.contains("trunk open are known by the source address alone").then_some(()))
+    })
+    .await
 }
 
 /// Tests a trunk: the verdict, and the grade of one check.

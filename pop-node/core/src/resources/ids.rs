@@ -20,6 +20,8 @@ pub(crate) struct Ids {
     seed: u64,
     random: u64,
     keys: KeySource,
+    /// All that peers get to see is drawn from here, since one value of `random` tells the next.
+    names: KeySource,
     /// Everything of ours that needs a number counts on from here, so none is reused.
     next: u64,
     guard_streams: u64,
@@ -28,9 +30,20 @@ pub(crate) struct Ids {
 impl Ids {
     pub(super) fn new(config: &PopConfig) -> Self {
         let (seed, keys) = (config.seed, KeySource::new(config.secret.0));
-        Self { seed, random: splitmix(seed), keys, next: 0, guard_streams: 0 }
+        // The pad keeps ids apart from the keys, which come from the same secret.
+        let names = KeySource::new(config.secret.0.map(|byte| byte ^ b'I'));
+        Self { seed, random: splitmix(seed), keys, names, next: 0, guard_streams: 0 }
     }
 
+    /// Draws from the cryptographic source.
+    pub(crate) fn unguessable<const N: usize>(&mut self) -> [u8; N] {
+        const { assert!(N <= 32) };
+        let mut bytes = [0; N];
+        bytes.iter_mut().zip(self.names.secret()).for_each(|(to, from)| *to = from);
+        bytes
+    }
+
+    /// This serves for weights and delays, and never for a name.
     pub(crate) fn random(&mut self) -> u64 {
         self.random = splitmix(self.random);
         self.random
@@ -69,10 +82,7 @@ impl Ids {
     }
 
     pub(crate) fn new_call_id(&mut self) -> CallId {
-        let (a, b) = (self.random().to_be_bytes(), self.random().to_be_bytes());
-        let mut id = [0; 16];
-        id.iter_mut().zip(a.into_iter().chain(b)).for_each(|(to, from)| *to = from);
-        CallId(id)
+        CallId(self.unguessable())
     }
 
     pub(super) fn new_guard_stream(&mut self) -> u64 {

@@ -45,6 +45,8 @@ reasons! {
     NotSip = "not_sip";
     /// There are too many transactions; the answer is 503.
     Overload = "overload";
+    /// A response came from somebody whom the request did not go to.
+    ResponseFromElsewhere = "response_from_elsewhere";
     /// A response to no transaction of ours: dropped.
     ResponseUnmatched = "response_unmatched";
     /// Answered 413 (the body) or 513 (the rest).

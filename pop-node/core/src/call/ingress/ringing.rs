@@ -36,7 +36,9 @@ impl Hunt {
         let wants_prack =
             if is_late { far.is_some() } else { turn.half.leg.sip.options.reliable_ringing };
         if wants_prack && self.request.headers.has_token(&HeaderName::Supported, "100rel") {
-            self.reliable.get_or_insert_with(|| Reliable::new(turn.resources.ids.random()));
+            self.reliable.get_or_insert_with(|| {
+                Reliable::new(u64::from_be_bytes(turn.resources.ids.unguessable()))
+            });
         }
         let mut body = None;
         if let (Some(far), Some(callee)) = (far, callee) {

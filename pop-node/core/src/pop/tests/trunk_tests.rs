@@ -132,6 +132,7 @@ fn each_address_of_a_name_is_checked() {
         "options warning: 10.9.9.9:5060 does not respond",
         "codecs ok: of PCMU, PCMA, G722, opus it takes PCMA, and keys",
         "nat ok",
+        "auth warning",
     ];
     assert_checks(&tested(&mut World::new(), "grace", story), &expected);
 }
@@ -155,6 +156,7 @@ fn routers_on_both_sides_are_told_with_their_fixes() {
         "nat warning: the POP says 127.0.1.1, but the peer sees 192.0.2.7: set advertise",
         "nat warning: the peer is at 10.0.0.2, its Contact says 192.168.1.2",
         "nat warning: its audio comes from 10.0.0.2:61000, not 10.0.0.2:4000",
+        "auth warning: its calls are known by the source address alone",
     ];
     assert_checks(&tested(&mut world, "bob", ""), &expected);
 }

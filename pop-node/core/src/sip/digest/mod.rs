@@ -1,18 +1,17 @@
 //! HTTP digest for SIP (RFC 3261 §22, RFC 7616, RFC 8760): MD5 and SHA-256, qop=auth.
 //!
-//! Invariant: the verifier keeps nothing per nonce; a nonce proves by a keyed hash who made it and
-//! when. Deliberately not here: auth-int, the -sess variants, SHA-512-256, and a memory of nonce
-//! counts: within its lifetime a captured answer can be replayed for the same method and user part
-//! of the URI by whoever reads the signaling.
+//! Deliberately not here: auth-int, the -sess variants and SHA-512-256.
 
 mod client;
+mod nonces;
 
 use md5::{Digest, Md5};
-use proto::time::{Duration, Instant};
+use proto::time::Instant;
 use sha2::Sha256;
 
 pub(super) use self::client::CREDENTIALS;
 pub use self::client::{RETRIES_MAX, authorize, reuse};
+pub use self::nonces::Nonces;
 use super::header::HeaderName;
 use super::lex;
 use super::message::{Request, Response};
@@ -22,7 +21,7 @@ use super::uri::Uri;
 pub enum Verdict {
     /// There are none for our realm, so the request is challenged.
     Missing,
-    /// Right user and password, but the nonce is too old or of a former life: challenge with
+    /// Right user and password, but the nonce is old, used or of a former life: challenge with
     /// stale=true.
     Stale,
     Valid {
@@ -76,19 +75,17 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 /// The UAS side: writes challenges and checks answers.
-#[derive(Clone, Debug)]
-pub struct Verifier {
-    realm: String,
-    seed: u64,
-    lifetime: Duration,
+#[derive(Debug)]
+pub struct Verifier<'a> {
+    realm: &'a str,
+    nonces: &'a mut Nonces,
     algorithms: Vec<Algorithm>,
 }
 
-impl Verifier {
-    /// For one realm; nonces live for `lifetime` (30 s is usual). `seed` is secret.
-    pub fn new(realm: &str, seed: u64, lifetime: Duration) -> Self {
+impl<'a> Verifier<'a> {
+    pub fn new(realm: &'a str, nonces: &'a mut Nonces) -> Self {
         let algorithms = vec![Algorithm::Sha256, Algorithm::Md5];
-        Self { realm: realm.to_owned(), seed, lifetime, algorithms }
+        Self { realm, nonces, algorithms }
     }
 
     /// With these hashes instead of SHA-256 and MD5; an empty list changes nothing.
@@ -101,14 +98,14 @@ impl Verifier {
     }
 
     /// 401 to `request` with a WWW-Authenticate for each hash, best first (RFC 8760 §2.4).
-    pub fn challenge(&self, request: &Request, stale: bool, now: Instant) -> Response {
+    pub fn challenge(&mut self, request: &Request, stale: bool, now: Instant) -> Response {
         let mut response = Response::to_request(request, 401);
-        let nonce = self.nonce(now.as_millis());
+        let nonce = self.nonces.issue(now);
         let stale = if stale { ", stale=true" } else { "" };
         for algorithm in &self.algorithms {
             let value = format!(
                 "Digest realm={}, nonce=\"{nonce}\", algorithm={}, qop=\"auth\"{stale}",
-                quote(&self.realm),
+                quote(self.realm),
                 algorithm.as_str(),
             );
             response.headers.push(HeaderName::WwwAuthenticate, value);
@@ -118,7 +115,7 @@ impl Verifier {
 
     /// Checks Authorization of `request`; `password` looks a user up.
     pub fn verify(
-        &self,
+        &mut self,
         request: &Request,
         password: impl Fn(&str) -> Option<String>,
         now: Instant,
@@ -126,14 +123,17 @@ impl Verifier {
         let answers = request.headers.get_all(&HeaderName::Authorization);
         let ours = answers
             .filter_map(|value| AuthParams::parse(value))
-            .find(|params| params.get("realm").as_deref() == Some(self.realm.as_str()));
+            .find(|params| params.get("realm").as_deref() == Some(self.realm));
         let Some(params) = ours else { return Verdict::Missing };
         let Some(username) = params.get("username") else { return Verdict::Wrong };
         let Some(password) = password(&username) else { return Verdict::Wrong };
         if !self.is_right(request, &params, &username, &password) {
             return Verdict::Wrong;
         }
-        if self.is_fresh(&params.get("nonce").unwrap_or_default(), now) {
+        // Without qop the hash does not cover the count, and the nonce is good once.
+        let count = params.get("qop").and(params.get("nc"));
+        let count = count.and_then(|count| u32::from_str_radix(&count, 16).ok()).unwrap_or(0);
+        if self.nonces.redeem(&params.get("nonce").unwrap_or_default(), count, now) {
             Verdict::Valid { username }
         } else {
             Verdict::Stale
@@ -171,7 +171,7 @@ impl Verifier {
         let expected = Answer {
             algorithm,
             username,
-            realm: &self.realm,
+            realm: self.realm,
             password,
             method: request.method.as_str(),
             uri: &uri,
@@ -181,24 +181,6 @@ impl Verifier {
         .compute();
         let given = params.get("response").unwrap_or_default().to_ascii_lowercase();
         equal_in_constant_time(expected.as_bytes(), given.as_bytes())
-    }
-
-    fn nonce(&self, made_ms: u64) -> String {
-        let proof = Sha256::new()
-            .chain_update(self.seed.to_be_bytes())
-            .chain_update(made_ms.to_be_bytes())
-            .chain_update(self.realm.as_bytes())
-            .finalize();
-        let proof = proof.get(..16).unwrap_or_default();
-        format!("{made_ms:016x}{}", hex(proof))
-    }
-
-    fn is_fresh(&self, nonce: &str, now: Instant) -> bool {
-        let made = nonce.get(..16).and_then(|made| u64::from_str_radix(made, 16).ok());
-        let Some(made_ms) = made else { return false };
-        let age = now - Instant::from_millis(made_ms);
-        equal_in_constant_time(self.nonce(made_ms).as_bytes(), nonce.as_bytes())
-            && age <= self.lifetime
     }
 }
 
@@ -323,6 +305,8 @@ fn unquote(value: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use proto::time::Duration;
+
     use super::*;
     use crate::sip::{Method, Uri};
 
@@ -331,8 +315,13 @@ mod tests {
         Request::new(method, uri)
     }
 
-    fn verifier() -> Verifier {
-        Verifier::new("vox \"mesh\"", 7, Duration::from_secs(30))
+    fn verifier_with(secret: u8) -> Verifier<'static> {
+        let nonces = Box::new(Nonces::new([secret; 16], Duration::from_secs(30)));
+        Verifier::new("vox \"mesh\"", Box::leak(nonces))
+    }
+
+    fn verifier() -> Verifier<'static> {
+        verifier_with(7)
     }
 
     fn password(user: &str) -> Option<String> {
@@ -408,7 +397,7 @@ mod tests {
     #[test]
     fn tells_missing_wrong_and_stale_apart() {
         let now = Instant::from_millis(5_000);
-        let verifier = verifier();
+        let mut verifier = verifier();
         let bare = request(Method::Invite);
         assert_eq!(verifier.verify(&bare, password, now), Verdict::Missing);
         let challenge = verifier.challenge(&bare, false, now);
@@ -428,7 +417,7 @@ mod tests {
         by_proxy.uri = "sip:+4930123@10.0.0.1:5070;lr".parse().expect("uri");
         let valid = Verdict::Valid { username: "an\"na".to_owned() };
         assert_eq!(verifier.verify(&by_proxy, password, now), valid);
-        let after_restart = Verifier::new("vox \"mesh\"", 8, Duration::from_secs(30));
+        let mut after_restart = verifier_with(8);
         assert_eq!(after_restart.verify(&right, password, now), Verdict::Stale);
     }
 

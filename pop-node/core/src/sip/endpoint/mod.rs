@@ -112,6 +112,8 @@ pub struct Endpoint {
     server_keys: BTreeMap<ServerKey, ServerTx>,
     merges: BTreeMap<MergeKey, ServerTx>,
     acks: BTreeMap<AckKey, ServerTx>,
+    /// These set-ups were answered, and their ACK is overdue from this address.
+    pub(crate) unacknowledged: BTreeMap<ServerTx, std::net::IpAddr>,
     /// The next deadline of every transaction that has one.
     deadlines: BTreeSet<(Instant, Owner)>,
     events: VecDeque<Event>,
@@ -130,7 +132,7 @@ impl Endpoint {
             max_transactions: config.max_transactions,
             user_agent: config.user_agent,
             supported: config.supported,
-            tokens: Tokens::new(config.seed),
+            tokens: Tokens::new(config.secret),
             numbered: 0,
             clients: BTreeMap::new(),
             client_keys: BTreeMap::new(),
@@ -138,6 +140,7 @@ impl Endpoint {
             server_keys: BTreeMap::new(),
             merges: BTreeMap::new(),
             acks: BTreeMap::new(),
+            unacknowledged: BTreeMap::new(),
             deadlines: BTreeSet::new(),
             events: VecDeque::new(),
             out: Outbox { values, transmits: VecDeque::new(), counters: Counters::default() },

@@ -21,16 +21,18 @@ const RETRY_AFTER_S: u32 = 5;
 impl Endpoint {
     /// Takes one received message: a datagram, or what [`crate::sip::framing::Stream`] cut out.
     pub fn handle_message(&mut self, flow: Flow, bytes: &[u8], now: Instant) {
-        self.receive(flow, bytes, &|| false, now);
+        self.receive(flow, bytes, &|| false, &|_| true, now);
     }
 
     /// The same for a sender that may be behind NAT, and is then answered at its source port whatever its Via
-    /// says. `is_hidden` is asked only where that makes a difference.
+    /// says. `is_hidden` is asked only where that makes a difference. `speaks_for` says whether the
+    /// sender may respond to a request that went to another address, on the given flow.
     pub(crate) fn receive(
         &mut self,
         flow: Flow,
         bytes: &[u8],
         is_hidden: &dyn Fn() -> bool,
+        speaks_for: &dyn Fn(&Flow) -> bool,
         now: Instant,
     ) {
         if bytes.iter().all(|byte| matches!(byte, b'\r' | b'\n' | 0)) {
@@ -38,7 +40,9 @@ impl Endpoint {
         }
         match parse(&Bytes::copy_from_slice(bytes), flow.transport) {
             Ok(Message::Request(request)) => self.handle_request(flow, request, is_hidden, now),
-            Ok(Message::Response(response)) => self.handle_response(response, now),
+            Ok(Message::Response(response)) => {
+                self.handle_response(flow, response, speaks_for, now);
+            }
             Err(error) => self.handle_malformed(flow, error, is_hidden, now),
         }
     }
@@ -70,7 +74,13 @@ impl Endpoint {
         self.send_stateless(path, response, now);
     }
 
-    fn handle_response(&mut self, response: Response, now: Instant) {
+    fn handle_response(
+        &mut self,
+        flow: Flow,
+        response: Response,
+        speaks_for: &dyn Fn(&Flow) -> bool,
+        now: Instant,
+    ) {
         if response.headers.get_all(&HeaderName::Via).count() != 1 {
             return self.out.counters.count(Reason::ViaCount);
         }
@@ -79,8 +89,18 @@ impl Endpoint {
         let Some(tx) = key.and_then(|key| self.client_keys.get(&key).copied()) else {
             return self.out.counters.count(Reason::ResponseUnmatched);
         };
-        self.large.waiting.remove(&tx);
         let Some(entry) = self.clients.get_mut(&tx) else { return };
+        let asked = match &entry.machine {
+            Client::Invite(invite) => invite.flow(),
+            Client::Other(other) => other.flow(),
+        };
+        // Ports are not compared: many servers send from another one than they listen on.
+        let is_same = asked.remote.ip().to_canonical() == flow.remote.ip().to_canonical();
+        let is_weaker = asked.transport == Transport::Tls && flow.transport != Transport::Tls;
+        if is_weaker || !(is_same || speaks_for(&asked)) {
+            return self.out.counters.count(Reason::ResponseFromElsewhere);
+        }
+        self.large.waiting.remove(&tx);
         let ctx = &mut self.out.context(now);
         let (heard, visible) = match entry {
             ClientEntry { machine: Client::Invite(invite), .. } => {
@@ -141,6 +161,11 @@ impl Endpoint {
         let Server::Invite(invite) = &mut entry.machine else { return };
         // RFC 2543 clients reuse the INVITE's branch for the ACK to a 2xx too.
         if invite.is_first_ack() {
+            // Our tag proves that the sender has seen the answer. The branch is its own choice.
+            if known.is_some() && entry.ack.is_some() && entry.ack != AckKey::of_ack(&ack) {
+                return self.out.counters.count(Reason::AckUnmatched);
+            }
+            self.unacknowledged.remove(&tx);
             invite.handle_success_ack();
             self.events.push_back(Event::Ack { tx, flow, request: ack });
         } else {

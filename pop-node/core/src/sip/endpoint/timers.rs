@@ -75,6 +75,12 @@ impl Endpoint {
                     Some(Missing::Prack) => self.events.push_back(Event::PrackMissing { tx }),
                     None => {}
                 }
+                // Only a request outside of a dialog has a key for merging.
+                if let Some(peer) = invite.owes_ack(&self.out.values)
+                    && entry.merge.is_some()
+                {
+                    self.unacknowledged.insert(tx, peer);
+                }
             }
             Server::Other(other) => {
                 if let Some(timer) = other.take_due(now) {
@@ -117,6 +123,7 @@ impl Endpoint {
         rearm(&mut self.deadlines, Owner::Server(tx), before, next);
         if ended && let Some(entry) = self.servers.remove(&tx) {
             self.server_keys.remove(&entry.key);
+            self.unacknowledged.remove(&tx);
             if let Some(merge) = entry.merge {
                 self.merges.remove(&merge);
             }

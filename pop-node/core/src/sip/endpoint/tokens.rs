@@ -1,4 +1,4 @@
-//! Unguessable names from a secret seed: branches, tags, Call-IDs.
+//! Unguessable names from a secret: branches, tags, Call-IDs.
 
 use sha2::{Digest, Sha256};
 
@@ -7,13 +7,13 @@ use crate::sip::text::Text;
 /// A counter run through SHA-256 with a secret: unique, and not to be foretold by who sees some.
 #[derive(Debug)]
 pub(super) struct Tokens {
-    seed: u64,
+    secret: u128,
     drawn: u64,
 }
 
 impl Tokens {
-    pub(super) const fn new(seed: u64) -> Self {
-        Self { seed, drawn: 0 }
+    pub(super) const fn new(secret: u128) -> Self {
+        Self { secret, drawn: 0 }
     }
 
     /// A token has 16 hex digits.
@@ -22,11 +22,11 @@ impl Tokens {
         self.derive(&[b"draw", &self.drawn.to_be_bytes()])
     }
 
-    /// 16 hex digits that depend on nothing but the seed and `parts`: the same answer to the same
+    /// 16 hex digits that depend on nothing but the secret and `parts`: the same answer to the same
     /// request, without remembering it.
     pub(super) fn derive(&self, parts: &[&[u8]]) -> String {
         let mut hash = Sha256::new();
-        hash.update(self.seed.to_be_bytes());
+        hash.update(self.secret.to_be_bytes());
         for part in parts {
             hash.update(part.len().to_be_bytes());
             hash.update(part);

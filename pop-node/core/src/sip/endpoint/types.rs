@@ -20,8 +20,8 @@ pub struct ServerTx(pub(super) u64);
 #[derive(Clone, Debug)]
 pub struct Config {
     pub timers: TimerValues,
-    /// Seed of branches, tags and tokens; secret, different at each start.
-    pub seed: u64,
+    /// Branches, tags and Call-IDs follow from it. It must be new at each start.
+    pub secret: u128,
     /// Most transactions alive at once; above it new requests get 503. Each costs about 3 KiB.
     pub max_transactions: usize,
     /// User-Agent and Server header; none if empty.
@@ -34,7 +34,7 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             timers: TimerValues::default(),
-            seed: 0,
+            secret: 0,
             max_transactions: 50_000,
             user_agent: Text::default(),
             supported: Vec::new(),

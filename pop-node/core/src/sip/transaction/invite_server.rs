@@ -175,6 +175,13 @@ impl InviteServer {
         matches!(self.state, State::Accepted { acked: false, .. })
     }
 
+    /// Returns the peer if a 2xx over UDP has been repeated in vain until its interval reached T2.
+    pub(in crate::sip) fn owes_ack(&self, values: &super::TimerValues) -> Option<std::net::IpAddr> {
+        let State::Accepted { acked: false, interval, .. } = self.state else { return None };
+        let flow = self.path.flow;
+        (interval >= values.t2 && !flow.transport.is_reliable()).then(|| flow.remote.ip())
+    }
+
     /// Stops the 2xx.
     pub(in crate::sip) fn handle_success_ack(&mut self) {
         if let State::Accepted { response, acked, .. } = &mut self.state {

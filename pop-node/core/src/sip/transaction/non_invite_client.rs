@@ -29,6 +29,10 @@ pub(in crate::sip) struct NonInviteClient {
 }
 
 impl NonInviteClient {
+    pub(in crate::sip) const fn flow(&self) -> Flow {
+        self.flow
+    }
+
     /// Sends a request, complete with our Via.
     pub(in crate::sip) fn new(bytes: Bytes, flow: Flow, ctx: &mut Context<'_>) -> Self {
         ctx.send(flow, &bytes);

@@ -19,7 +19,8 @@ fn counts(request: &Request) -> [u32; 2] {
             let value = request.headers.get_str(&name).unwrap();
             let mut alone = request.clone();
             alone.headers.set(HeaderName::Authorization, value);
-            let verifier = Verifier::new(realm, 0, Duration::ZERO);
+            let mut nonces = crate::sip::digest::Nonces::new([0; 16], Duration::ZERO);
+            let mut verifier = Verifier::new(realm, &mut nonces);
             // The nonce is not of this verifier: all else is right if it is called stale.
             let verdict =
                 verifier.verify(&alone, |_| Some("frank-secret".to_owned()), Instant::ZERO);

@@ -1,6 +1,7 @@
 //! Dialogs with peers that differ from the plain phone of the scripts.
 
 mod challenges;
+mod forgery;
 mod nat;
 mod profiles;
 mod ringing;

@@ -1,0 +1,36 @@
+//! What is believed of a source address, which anybody can write into a datagram.
+
+use std::net::IpAddr;
+
+use proto::control::Trunk;
+use proto::id::TrunkId;
+
+use crate::resources::Resources;
+use crate::sip::{Flow, TrunkTag};
+use crate::view::View;
+
+/// So many answered set-ups of a trunk may owe their ACK. Each is ended after 32 s.
+pub(crate) const UNACKNOWLEDGED_MAX: usize = 32;
+
+fn calls_from(view: &View, trunk: &TrunkId, source: IpAddr) -> bool {
+    view.acl().trunks(source).any(|trunks| trunks.contains(trunk))
+}
+
+/// A carrier's cluster may respond from any of the sources of the trunk that was asked.
+pub(crate) fn speaks_for(view: &View, source: IpAddr, asked: &Flow) -> bool {
+    let is_asked = |trunk: &TrunkId| {
+        TrunkTag::of(trunk) == asked.trunk || calls_from(view, trunk, asked.remote.ip())
+    };
+    view.acl().trunks(source).flatten().any(is_asked)
+}
+
+/// Who forges a trunk's address can place calls, but sees no answer and so acknowledges none. A
+/// connection or a password proves more, and lets the real carrier call in the meantime.
+pub(super) fn is_suspect(resources: &Resources, id: &TrunkId, trunk: &Trunk, flow: &Flow) -> bool {
+    let owing = &resources.endpoint.unacknowledged;
+    let mut of_trunk = owing.values().filter(|peer| calls_from(&resources.view, id, **peer));
+    owing.len() >= UNACKNOWLEDGED_MAX
+        && !flow.transport.is_reliable()
+        && trunk.inbound_auth.is_none()
+        && of_trunk.nth(UNACKNOWLEDGED_MAX - 1).is_some()
+}
