@@ -7,6 +7,7 @@ use clap::Args;
 use control_plane::tls::Credentials;
 use proto::control::access_client::AccessClient;
 use proto::control::{ListAccessRequest, RemovePopRequest, Revocation, RevokeRequest};
+use proto::identity::CHILD_SUFFIX;
 use serde_json::json;
 
 use crate::cli::{Read, Write};
@@ -37,9 +38,13 @@ pub(crate) async fn run(revoke: Revoke, mesh: &Mesh, printer: &Printer) -> Resul
     let request = RevokeRequest { options: options(&write), principal: principal.clone(), reason };
     let ask = async |channel, request| AccessClient::new(channel).revoke(request).await;
     let revision = mesh.call(request, ask).await?.header.unwrap_or_default().revision;
+    let parent = principal.strip_suffix(CHILD_SUFFIX).filter(|name| name.starts_with("pop/"));
+    let warning = parent.map_or_else(String::new, |parent| {
+        format!("\nThis does not stop a POP's child, which uses its certificate: revoke {parent}")
+    });
     let sentence = format!(
         "all certificates that {principal} has are revoked as of revision {revision}; one that is \
-         issued from now on has the same roles"
+         issued from now on has the same roles{warning}"
     );
     printer.done(&json!({ "revoked": principal, "revision": revision }), &sentence)
 }

@@ -200,11 +200,13 @@ impl Api {
             let look = move |replica: &Replica| replica.state().trunk(&id).unwrap_or_default();
             let (stored, _) = self.0.cluster.read(Freshness::Linearizable, look).await?;
             previous.iter_mut().for_each(|previous| secrets::keep_values(previous, &stored));
+            // An update takes effect only if `previous` is what is stored then. Values come from it
+            // too, or a write in between could make true a `previous` that leaves them out.
+            let old = previous.as_ref().unwrap_or(&stored);
             if !may_reveal {
-                // An update takes effect only if `previous` is what is stored then.
-                check_not_redirected(&trunk, previous.as_ref().unwrap_or(&stored))?;
+                check_not_redirected(&trunk, old)?;
             }
-            secrets::keep_values(&mut trunk, &stored);
+            secrets::keep_values(&mut trunk, old);
             if secrets::has_hidden_values(&trunk) {
                 let why =
                     "headers.rules has a hidden value, and none is stored for it: give the value";
