@@ -50,7 +50,20 @@ pub(super) async fn fetch(task: &Task, request: &Request) -> Result<Report, Faul
         // The default of older servers is Latin-1.
         Err(error) => error.into_bytes().into_iter().map(char::from).collect(),
     };
-    Ok(Report::Document { url: redirected_to.unwrap_or_else(|| request.url.clone()), xml })
+    let url = redirected_to.map_or_else(|| request.url.clone(), remove_input);
+    Ok(Report::Document { url, xml })
+}
+
+/// A redirect may repeat the query of a GET. A document's URL is saved in capsules and asked again
+/// by the next Gather, so it must not keep what the caller typed or said.
+fn remove_input(mut url: Url) -> Url {
+    let is_input = |pair: &str| {
+        ["Digits=", "FinishedOnKey=", "SpeechResult="].into_iter().any(|key| pair.starts_with(key))
+    };
+    let pairs = url.query().unwrap_or_default().split('&');
+    let query = pairs.filter(|pair| !is_input(pair)).collect::<Vec<_>>().join("&");
+    url.set_query((!query.is_empty()).then_some(query.as_str()));
+    url
 }
 
 pub(super) async fn notify(

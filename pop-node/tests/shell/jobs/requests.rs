@@ -51,6 +51,15 @@ async fn neither_a_redirect_nor_a_name_nor_a_kept_connection_leads_out_of_reach(
 }
 
 #[tokio::test]
+async fn the_url_of_a_redirected_document_keeps_no_digits() {
+    let moved = answer("308 X\r\nlocation: /pay/?order=7&Digits=4111", "");
+    let app = Server::start(vec![moved, answer("200 OK", "x")]).await;
+    let url = app.url.join("/pay/?order=7").unwrap();
+    let fetched = Node::plain(&app.url).work(Job::Fetch(request(&app.url))).await;
+    assert_eq!(fetched, Ok(Report::Document { url, xml: "x".into() }));
+}
+
+#[tokio::test]
 async fn endless_redirects_and_endless_answers_end() {
     let app = Server::start(vec![answer("302 X\r\nlocation: /", ""); 9]).await;
     let fault = Node::plain(&app.url).work(Job::Fetch(request(&app.url))).await.unwrap_err();

@@ -422,7 +422,10 @@ fn flatten(element: &mut Element) -> String {
         let words = match child.name.as_str() {
             "sub" => child.take("alias").unwrap_or(inner),
             "break" | "p" | "s" => inner + ",",
-            _ if spelled => inner.chars().flat_map(|c| [c, ' ']).collect(),
+            // If spaces were spelled too, each level of nesting would double the text.
+            _ if spelled => {
+                inner.chars().filter(|c| !c.is_whitespace()).flat_map(|c| [c, ' ']).collect()
+            }
             _ => inner,
         };
         text.extend([" ", &words, " ", &child.tail]);

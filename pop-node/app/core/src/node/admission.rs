@@ -69,6 +69,7 @@ impl Node {
             _ if kept.is_some() => App {
                 app_id: program.app_id.clone(),
                 tenant: program.tenant_id.clone(),
+                sensitive: kept.as_ref().is_some_and(|kept| kept.is_secret),
                 ..App::default()
             },
             _ => return Err("unknown_app"),

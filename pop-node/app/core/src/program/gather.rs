@@ -106,6 +106,11 @@ impl Program {
         if !gathering.verb.takes_keys {
             return;
         }
+        // What is typed in a pause of the recording is a secret, and no capsule may have it.
+        if self.recordings_paused && !replace(&mut self.state.private, true) {
+            self.state.digits.clear();
+            self.unsaved = true;
+        }
         if gathering.verb.finish_keys.contains(key) {
             return self.finish_gather("", Some(key));
         }

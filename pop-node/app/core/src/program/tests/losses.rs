@@ -20,6 +20,16 @@ fn another_node_goes_on_at_the_same_prompt_with_the_digits_and_the_key() {
 }
 
 #[test]
+fn keys_typed_while_a_recording_is_paused_are_not_saved() {
+    let mut call = Call::with("<Gather action='/a'/>");
+    call.tell(Input::RecordingsPaused(true));
+    call.press("4111111#");
+    assert_eq!(call.told("/a", "Digits"), "4111111");
+    call.reply("<Pause/>");
+    assert!(call.states().iter().all(|state| !String::from_utf8_lossy(state).contains("411")));
+}
+
+#[test]
 fn time_stands_still_while_the_pop_is_lost() {
     let mut call = Call::with("<Gather><Say>1</Say></Gather>");
     call.listen(60);
