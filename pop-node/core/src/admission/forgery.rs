@@ -16,12 +16,14 @@ fn calls_from(view: &View, trunk: &TrunkId, source: IpAddr) -> bool {
     view.acl().trunks(source).any(|trunks| trunks.contains(trunk))
 }
 
-/// A carrier's cluster may respond from any of the sources of the trunk that was asked.
+/// A carrier's cluster may respond from any address of the trunk that was asked. Its host counts too,
+/// because a request inside a call goes to the Contact, which may be another address of that machine.
 pub(crate) fn speaks_for(view: &View, source: IpAddr, asked: &Flow) -> bool {
     let is_asked = |trunk: &TrunkId| {
         TrunkTag::of(trunk) == asked.trunk || calls_from(view, trunk, asked.remote.ip())
     };
-    view.acl().trunks(source).flatten().any(is_asked)
+    let host = view.tagged(asked.trunk).and_then(|trunk| trunk.host.parse::<IpAddr>().ok());
+    host == Some(source.to_canonical()) || view.acl().trunks(source).flatten().any(is_asked)
 }
 
 /// Who forges a trunk's address can place calls, but sees no answer and so acknowledges none. A
