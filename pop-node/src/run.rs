@@ -165,12 +165,20 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
     };
     // Everything a call needs ends with the loop; call records are on disk when it is dropped.
     Signaling::new(pop, clock, inputs, outputs).run().await;
+    leave_mesh(&links, control).await;
+    stop_media(&media, media_threads).await;
+    finish(&outbox, child).await;
+    Ok(())
+}
+
+async fn leave_mesh(links: &link::Links, control: control::Client) {
     links.shutdown().await;
     control.shutdown().await;
-    stop_media(&media, media_threads).await;
+}
+
+async fn finish(outbox: &Outbox, child: Option<Supervisor>) {
     tokio::join!(outbox.flush(), OptionFuture::from(child.map(Supervisor::shutdown)));
     tracing::info!("stopped");
-    Ok(())
 }
 
 pub(crate) fn start_outbox(config: &Config) -> Result<Outbox, Problem> {

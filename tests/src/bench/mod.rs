@@ -1,6 +1,7 @@
 //! Benchmarks: measured figures beside a peer's or a bound, in the same run.
 
 mod control;
+mod earlier;
 mod edge;
 mod feed;
 mod guarding;
@@ -32,7 +33,7 @@ pub const BENCHES: [(&str, &str); 9] = [
     ),
     (
         "edge",
-        "set-ups of one POP on one core beside Asterisk and Kamailio, memory over 100,000 calls, OPTIONS to 1,000 trunks (under 5 min; [--quick] [cost load options])",
+        "set-ups of one POP on one core beside Asterisk and Kamailio, memory over 100,000 calls, OPTIONS to 1,000 trunks (under 5 min; [--quick] [cost earlier load options])",
     ),
     (
         "media",

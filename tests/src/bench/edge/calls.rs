@@ -1,10 +1,11 @@
 //! Whole calls from sipp to sipp: INVITE, 180, 200, ACK, and BYE half a second later. No RTP is sent.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use chaos::lab::{Node, SIP_PORT};
+use chaos::lab::{Node, SIP_PORT, bin_dir};
 use proto::control::{Transport, Trunk};
 
 use super::{PATIENCE, PEER, POP, cpu_time, figure, isolate, pop, start_mesh};
@@ -40,7 +41,7 @@ struct Carried {
 /// CPU time for a call, at a rate that Asterisk carries on one core.
 pub(super) async fn compare_cost(table: &mut Table, quick: bool) -> Result<()> {
     let load = Load { calls: if quick { 100 } else { 600 }, rate: 50 };
-    let ours = through_pop(&start_pop().await?, load).await?;
+    let ours = through_pop(&start_pop(&bin_dir()?).await?, load).await?;
     let peers = [
         ("Asterisk", through_asterisk(load).await?, Some(0.5)),
         ("Kamailio, no media", through_kamailio(load).await?, None),
@@ -55,11 +56,21 @@ pub(super) async fn compare_cost(table: &mut Table, quick: bool) -> Result<()> {
     Ok(())
 }
 
+pub(super) async fn compare_with_earlier(table: &mut Table) -> Result<()> {
+    let weigh = async |programs: &Path| {
+        let carried =
+            through_pop(&start_pop(programs).await?, Load { calls: 900, rate: 300 }).await?;
+        ensure!(carried.failed == 0.0, "{} calls failed", carried.failed);
+        Ok(carried.cpu_us_per_call)
+    };
+    crate::bench::earlier::compare(table, "CPU for a call at 300 a second", weigh).await
+}
+
 /// The rate that lasts, and what its calls leave behind.
 pub(super) async fn sustain_load(table: &mut Table, quick: bool) -> Result<()> {
     let load = Load { calls: if quick { 5_000 } else { 100_000 }, rate: 1_100 };
     let peer = through_kamailio(Load { calls: load.calls.min(15_000), ..load }).await?;
-    let scene = start_pop().await?;
+    let scene = start_pop(&bin_dir()?).await?;
     let memory = || anyhow::Ok(pop(&scene)?.rss_bytes()? as f64 / f64::from(1 << 20));
     let idle = memory()?;
     let halfway = async {
@@ -100,8 +111,8 @@ pub(super) async fn sustain_load(table: &mut Table, quick: bool) -> Result<()> {
     Ok(())
 }
 
-async fn start_pop() -> Result<Scene> {
-    let scene = start_mesh(3).await?;
+async fn start_pop(programs: &Path) -> Result<Scene> {
+    let scene = start_mesh(programs, 3).await?;
     let trunk = Trunk {
         trunk_id: format!("carrier-{POP}"),
         pop_ids: vec![POP.into()],

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use chaos::lab::process::Process;
-use chaos::lab::{Mesh, Node, Topology, bin_dir};
+use chaos::lab::{Mesh, Node, Topology};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::media::cpu;
 use super::{Figure, Table, Target};
 use crate::scene::Scene;
 
-const GROUPS: [&str; 3] = ["cost", "load", "options"];
+const GROUPS: [&str; 4] = ["cost", "earlier", "load", "options"];
 const POP: &str = "fra1";
 /// Where Asterisk and Kamailio listen.
 const PEER: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 1, 0, 1));
@@ -41,6 +41,7 @@ pub(super) async fn run(arguments: &[String]) -> Result<Table> {
     for group in GROUPS.into_iter().filter(|group| wanted.is_empty() || wanted.contains(group)) {
         let measured = match group {
             "cost" => calls::compare_cost(&mut table, quick).await,
+            "earlier" => calls::compare_with_earlier(&mut table).await,
             "load" => calls::sustain_load(&mut table, quick).await,
             _ => options::watch_trunks(&mut table, quick).await,
         };
@@ -70,8 +71,8 @@ fn cpu_time(pids: &[u32]) -> Result<Duration> {
 }
 
 /// A mesh of so many POPs, the first of them on the measured core.
-async fn start_mesh(pops: usize) -> Result<Scene> {
-    let mut plan = Topology::three_regions(&bin_dir()?);
+async fn start_mesh(programs: &std::path::Path, pops: usize) -> Result<Scene> {
+    let mut plan = Topology::three_regions(programs);
     plan.control.truncate(1);
     plan.pops.truncate(pops);
     plan.max_calls = 4_000;

@@ -30,7 +30,7 @@ struct Asked {
 pub(super) async fn watch_trunks(table: &mut Table, quick: bool) -> Result<()> {
     // Both make 33 OPTIONS a second.
     let (trunks, seconds): (u32, u32) = if quick { (200, 6) } else { (1_000, 30) };
-    let scene = start_mesh(1).await?;
+    let scene = start_mesh(&chaos::lab::bin_dir()?, 1).await?;
     let ours = [pop(&scene)?.pid()];
     let idle = measure_share(&ours, Duration::from_secs(5)).await?;
 

@@ -4,7 +4,7 @@ mod bot;
 mod crowd;
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -269,19 +269,8 @@ async fn recorded(table: &mut Table, calls: usize) -> Result<()> {
     Ok(())
 }
 
-/// Beside the programs in `$VOXMESH_PREVIOUS`, which must be optimised too.
 async fn relay(table: &mut Table, calls: usize) -> Result<()> {
-    let previous = std::env::var_os("VOXMESH_PREVIOUS").map(PathBuf::from);
-    let (mut ours, mut peer) = (f64::INFINITY, None);
-    for _ in 0..2 {
-        ours = ours.min(Stage::start(&bin_dir()?, 0).await?.weigh_packet(IAD, calls).await?);
-        if let Some(previous) = &previous {
-            let cost = Stage::start(previous, 0).await?.weigh_packet(IAD, calls).await?;
-            peer = Some(cost.min(peer.unwrap_or(cost)));
-        }
-    }
-    let name = format!("CPU of the POP a packet, {calls} plain calls (peer: $VOXMESH_PREVIOUS)");
-    let target = peer.map_or(Target::Told, |before| Target::AtMost(before * 1.03));
-    table.add(Figure { name, peer, ours, target, unit: "µs" });
-    Ok(())
+    let name = format!("CPU of the POP a packet, {calls} plain calls");
+    let weigh = async |dir: &Path| Stage::start(dir, 0).await?.weigh_packet(IAD, calls).await;
+    super::earlier::compare(table, &name, weigh).await
 }
