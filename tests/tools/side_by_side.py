@@ -99,6 +99,9 @@ def find_jobs(messages):
     """Yields stage and job of everything that cargo's messages name."""
     built = map(json.loads, messages.read_text().splitlines())
     programs = {m["executable"]: m for m in built if m.get("executable") and m["profile"]["test"]}
+    sources = {message["target"]["src_path"] for message in programs.values()}
+    if len(sources) < len(programs):
+        sys.exit("tests were compiled twice: the two builds in tests/run do not share their crates")
     for program, message in programs.items():
         name = message["target"]["name"]
         directory = Path(message["manifest_path"]).parent
