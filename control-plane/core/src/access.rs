@@ -4,8 +4,8 @@
 //! binding grants is denied. The decision depends on the replicated tables and its arguments
 //! alone, so that every node comes to the same one at the same revision.
 //!
-//! Deliberately not here: which request needs what (the API's table), and any "deny" rule: rights
-//! only add up, so an order of rules never matters.
+//! This module deliberately leaves out which request needs what (the API's table), and any "deny" rule:
+//! rights only add up, so an order of rules never matters.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,7 +13,6 @@ use std::fmt;
 use proto::control::{Binding, Grant, Role};
 use proto::revoked::Revoked;
 
-/// What can be done to a resource.
 pub const VERBS: &[(&str, &str)] = &[
     ("allocate", "reserve numbers and give them to a tenant"),
     ("delete", "take something out"),
@@ -29,10 +28,10 @@ pub const VERBS: &[(&str, &str)] = &[
     ("write", "create or change"),
 ];
 
-/// May do everything; the last binding to it stays.
+/// This role may do everything, and the last binding to it cannot be removed.
 pub const ADMIN: &str = "admin";
 
-/// Roles that come with the software: id, what for, (verbs, resources).
+/// A role that comes with the software has an id, a purpose and pairs of verbs and resources.
 type BuiltIn =
     (&'static str, &'static str, &'static [(&'static [&'static str], &'static [&'static str])]);
 
@@ -99,12 +98,11 @@ const BUILT_IN: &[BuiltIn] = &[
     ),
 ];
 
-/// Bindings that are there until somebody removes them: whoever holds the mesh's authority can
-/// make the first operator.
+/// These bindings exist until somebody removes them: whoever holds the mesh's authority can make the first
+/// operator.
 pub(crate) const BOOTSTRAP: &[(&str, &str)] =
     &[("control/*", "control"), ("operator/*", ADMIN), ("pop/*", "pop")];
 
-/// Names of the roles that come with the software.
 pub fn is_built_in(role_id: &str) -> bool {
     BUILT_IN.iter().any(|(id, ..)| *id == role_id)
 }
@@ -127,7 +125,7 @@ fn built_in_roles() -> impl Iterator<Item = Role> {
     })
 }
 
-/// Key of a binding: principal, role, tenant.
+/// A binding is keyed by principal, role and tenant.
 type Key = (String, String, String);
 
 fn key(binding: &Binding) -> Key {
@@ -137,7 +135,7 @@ fn key(binding: &Binding) -> Key {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Policy {
     roles: BTreeMap<String, GrantList>,
-    /// By principal pattern, so that a caller's own ones are found without looking at all.
+    /// Bindings sort by principal pattern, so that a caller's own are found without looking at all.
     bindings: BTreeMap<Key, bool>,
     pub(crate) revoked: Revoked,
 }
@@ -187,7 +185,7 @@ impl fmt::Display for Allowed<'_> {
 }
 
 impl Policy {
-    /// The certificates that have no rights, whatever their names are bound to.
+    /// Returns the certificates that have no rights, whatever their names are bound to.
     pub fn revoked(&self) -> &Revoked {
         &self.revoked
     }
@@ -252,12 +250,12 @@ impl Policy {
         })
     }
 
-    /// Whether every resource is open to this verb of this principal: no need to name any then.
+    /// Tells whether every resource is open to this verb of this principal, so that none need be named.
     pub fn is_unlimited(&self, principal: &str, verb: &str) -> bool {
         self.granted(principal, verb).any(|(_, _, pattern, _)| pattern == "*")
     }
 
-    /// Whether the principal has this verb on behalf of some tenants, and not of all.
+    /// Tells whether the principal has this verb on behalf of some tenants, and not of all.
     pub fn is_confined(&self, principal: &str, verb: &str) -> bool {
         let names_one =
             |pattern: &str, tenant: &str| !tenant.is_empty() || pattern.starts_with("tenants/");
@@ -273,7 +271,7 @@ impl Policy {
         found.map(|(principal, role_id, pattern, _)| Allowed { principal, role_id, pattern })
     }
 
-    /// (principal pattern, role, resource pattern, tenant) of all grants of this verb.
+    /// Yields (principal pattern, role, resource pattern, tenant) for each grant of this verb.
     fn granted<'a>(
         &'a self,
         principal: &str,
@@ -300,7 +298,7 @@ impl Policy {
     }
 }
 
-/// Segment by segment. An empty {tenant} matches nothing: a binding without one opens no tenant.
+/// Compares segment by segment. An empty {tenant} matches nothing: a binding without one opens no tenant.
 fn matches(pattern: &str, resource: &str, name: &str, tenant: &str) -> bool {
     let mut wanted = pattern.split('/').peekable();
     let mut given = resource.split('/');

@@ -2,20 +2,20 @@
 
 use proto::raft::command::Kind;
 
-/// Feature levels this version knows: from, to.
+/// This version knows the feature levels from the first to the second.
 ///
-/// 1: POPs, trunks, routes, single numbers. 2: members, feature levels, and every command with a
-/// tag of 20 or more. 3: POPs expire and return. 4: media encryption of trunks. 5: low
-/// bandwidth and noise suppression of trunks. 6: POPs are fenced, cordoned and drained. 7: the POPs
-/// that the carrier of a trunk accepts; imports are undone, numbers change their pool;
-/// codecs that are only relayed; price lists and the policies of routes.
-/// Also 7: trunks have profiles and TLS, and are updated in place; POPs have addresses for TLS.
-/// 8: certificates are revoked, POPs are removed and replaced, operators have roles by name.
-/// Also 8: denials, renewals and erasures have audit rows.
-/// Also 8: apps, their tokens and nodes, domains of recordings, and the grants of tenants.
+/// Level 1 has POPs, trunks, routes, single numbers. Level 2 adds members, feature levels, and every command
+/// with a tag of 20 or more. At level 3 POPs expire and return. Level 4 adds media encryption of trunks.
+/// Level 5 adds low bandwidth and noise suppression of trunks. At level 6 POPs are fenced, cordoned and
+/// drained. Level 7 adds the POPs that the carrier of a trunk accepts, codecs that are only relayed, price
+/// lists and the policies of routes. At that level imports are undone; numbers change their pool; trunks have
+/// profiles and TLS, and are updated in place; POPs have addresses for TLS. At level 8 certificates are
+/// revoked, POPs are removed and replaced, operators have roles by name, and denials, renewals and erasures
+/// have audit rows. That level also adds apps, their tokens and nodes, domains of recordings, and the grants
+/// of tenants.
 pub const LEVELS: (u32, u32) = (1, 8);
 
-/// What a trunk may name below level 7.
+/// A trunk may name only these codecs below level 7.
 const FIRST_CODECS: [&str; 4] = ["opus", "G722", "PCMU", "PCMA"];
 
 /// From here on there are programs, and tenants are given trunks.
@@ -27,7 +27,7 @@ pub(crate) const FENCING: u32 = 6;
 /// From here on certificates are revoked.
 pub const REVOKING: u32 = 8;
 
-/// The level at which the log may hold it.
+/// Returns the level at which the log may hold it.
 pub fn level_of(kind: &Kind) -> u32 {
     let is_first_codec = |codec: &String| FIRST_CODECS.contains(&codec.as_str());
     match kind {
@@ -60,7 +60,7 @@ pub fn level_of(kind: &Kind) -> u32 {
         | Kind::AdvanceClock(_)
         | Kind::InitCluster(_)
         | Kind::HashCheck(_)
-        // The first entry of a cluster, and of a level.
+        // These commands are the first entry of a cluster or of a level.
         | Kind::FoundMembers(_)
         | Kind::SetFeatureLevel(_) => 1,
         Kind::UnimportBlocks(_) | Kind::MoveBlocks(_) => 7,

@@ -4,10 +4,10 @@
 use proto::control::{Transport, Trunk};
 use proto::profile::headers::split_secret;
 
-/// Stands for the value of a header rule. Written back, it keeps the stored one.
+/// This stands for the value of a header rule. Written back, it keeps the stored one.
 const HIDDEN: &str = "(hidden)";
 
-/// Whether this POP may carry calls of the trunk, from their start or as their guardian.
+/// Tells whether this POP may carry calls of the trunk, from their start or as their guardian.
 fn is_carried_by(trunk: &Trunk, pop: &str) -> bool {
     let mut named = trunk.pop_ids.iter().chain(&trunk.accepted_pop_ids);
     trunk.accepted_pop_ids.is_empty() || named.any(|id| id == pop || id == "*")
@@ -31,12 +31,11 @@ pub fn hide_values(trunk: &mut Trunk) {
     rules_mut(trunk).iter_mut().for_each(hide);
 }
 
-/// Whether a header rule has a value.
 pub fn has_values(trunk: &Trunk) -> bool {
     values(trunk).next().is_some()
 }
 
-/// Whether a header rule is as [`hide_values`] left it.
+/// Tells whether a header rule is as [`hide_values`] left it.
 pub fn has_hidden_values(trunk: &Trunk) -> bool {
     values(trunk).any(|value| value == HIDDEN)
 }
@@ -53,7 +52,7 @@ pub fn keep_values(trunk: &mut Trunk, stored: &Trunk) {
     }
 }
 
-/// The field by which writing `new` would bring a secret that it keeps of `old` to somebody else.
+/// Returns the field by which writing `new` would bring a secret that it keeps of `old` to somebody else.
 pub fn redirecting_field(new: &Trunk, old: &Trunk) -> Option<&'static str> {
     let [outbound, inbound] =
         [(&new.outbound_auth, &old.outbound_auth), (&new.inbound_auth, &old.inbound_auth)]

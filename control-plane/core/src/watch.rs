@@ -7,11 +7,11 @@ use prost::Message;
 use proto::control::Event;
 use proto::id::Revision;
 
-/// Bytes of the events held at most, encoded.
+/// The events that are held take at most this many bytes when encoded.
 const BYTES_MAX: usize = 16 << 20;
 
-/// Of the newest events, bytes that are held ready to be shared. Decoded they take four times the
-/// memory, and older ones only serve those who come back.
+/// This many bytes of the newest events are held ready to be shared. Decoded they take four times the memory,
+/// and older ones only serve those who come back.
 const READY_BYTES: usize = 1 << 20;
 
 /// The events after this revision are no longer here: begin with a snapshot.
@@ -23,7 +23,7 @@ pub struct Compacted {
     pub oldest: Revision,
 }
 
-/// A bounded ring of events without a gap: when full, the oldest leaves.
+/// The log is a bounded ring of events without a gap: when full, the oldest leaves.
 #[derive(Debug, Clone)]
 pub struct WatchLog {
     capacity: usize,
@@ -32,9 +32,9 @@ pub struct WatchLog {
     /// This revision precedes the first event that is held.
     oldest: Revision,
     newest: Revision,
-    /// Revisions of the older events, and these encoded.
+    /// The older events are kept encoded, each with its revision.
     packed: VecDeque<(u64, Box<[u8]>)>,
-    /// Those that follow them, and their encoded sizes.
+    /// The newer events follow, each with its encoded size.
     ready: VecDeque<(Arc<Event>, usize)>,
     ready_bytes: usize,
 }
@@ -106,7 +106,7 @@ impl WatchLog {
         self.newest
     }
 
-    /// Events after `revision`, in order, without a gap. A revision from the future is refused
+    /// Returns the events after `revision`, in order, without a gap. A revision from the future is refused
     /// too: it belongs to another history.
     pub fn since(&self, revision: Revision) -> Result<impl Iterator<Item = Arc<Event>>, Compacted> {
         if revision < self.oldest || revision > self.newest {

@@ -48,7 +48,7 @@ pub(super) fn check_token(token: &AppToken) -> Check {
     Ok(())
 }
 
-/// Whether the key is one is the shell's knowledge.
+/// Only the shell can tell whether the key is valid.
 pub(super) fn check_domain(domain: &Domain) -> Check {
     label("domain_id", &domain.domain_id)?;
     bounded("regions", domain.regions.len())?;

@@ -6,7 +6,7 @@ use proto::raft::ChangeMembers;
 use super::{Check, address, label};
 use crate::level::LEVELS;
 
-/// More than a replacement of all voters at once.
+/// The limit is more than it takes to replace all voters at once.
 const CHANGES_MAX: usize = 16;
 
 pub(super) fn check(change: &ChangeMembers) -> Check {

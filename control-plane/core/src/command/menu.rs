@@ -159,7 +159,7 @@ fn exits_without_waiting(step: &MenuStep) -> Vec<&String> {
     step.keys.is_empty().then_some(&step.next).into_iter().chain([&step.closed]).collect()
 }
 
-/// The steps that can follow this one by such exits.
+/// Returns the steps that can follow this one by such exits.
 fn reach<'a>(
     menu: &'a Menu,
     from: &'a str,

@@ -1,7 +1,7 @@
 //! What may be asked for: checks of form, at the edge, before a command is proposed.
 //!
-//! Never inside `apply`: these rules (numbering plans above all) change with versions, and
-//! replicas of two versions must still agree. Deliberately not here: who may ask (the API knows
+//! The checks never run inside `apply`: these rules (numbering plans above all) change with versions, and
+//! replicas of two versions must still agree. This module deliberately leaves out who may ask (the API knows
 //! certificates), and whether it can be done (the state knows).
 
 mod access;
@@ -31,7 +31,7 @@ pub const COMMAND_BYTES_MAX: usize = 1024 * 1024;
 
 pub const IMPORT_MAX: usize = 10_000;
 
-/// Most candidates of a route or number, POPs, sources and codecs of a trunk.
+/// This limits the candidates of a route or number, and the POPs, sources and codecs of a trunk.
 pub const LIST_MAX: usize = 64;
 
 type Check = Result<(), String>;
@@ -126,7 +126,7 @@ fn number(e164: &str) -> Check {
 }
 
 fn label(name: &str, value: &str) -> Check {
-    // The alphabet of ids: regions, pools and tenants appear in keys, file names and DNS.
+    // The alphabet of ids applies, because regions, pools and tenants appear in keys, file names and DNS.
     PopId::new(value).map(|_| ()).map_err(|e| format!("{name} {value:?} {e}"))
 }
 
@@ -152,8 +152,7 @@ fn unique<'a>(name: &str, mut values: impl Iterator<Item = &'a String>) -> Check
         .map_or(Ok(()), |twice| Err(format!("{name} has {twice:?} twice")))
 }
 
-/// `host:port`, IPv6 in brackets.
-/// Upstreams a POP may have.
+/// A POP may have this many upstreams.
 const OVERLAY_ADDRESSES_MAX: usize = 16;
 
 fn address(name: &str, value: &str) -> Check {
@@ -171,7 +170,7 @@ fn address(name: &str, value: &str) -> Check {
     }
 }
 
-/// One for each upstream of the POP, with commas between.
+/// Accepts one `host:port` for each upstream of the POP, with commas between and IPv6 in brackets.
 fn overlay_addresses(value: &str) -> Check {
     if value.split(',').count() > OVERLAY_ADDRESSES_MAX {
         return Err(format!("overlay_address {value:?} has more than {OVERLAY_ADDRESSES_MAX}"));
@@ -179,7 +178,7 @@ fn overlay_addresses(value: &str) -> Check {
     value.split(',').try_for_each(|one| address("overlay_address", one))
 }
 
-/// A URL of HTTP, without a password: whoever may list it would read that.
+/// Accepts an HTTP URL without a password, which anybody who may list the URL could read.
 fn web_address(name: &str, value: &str) -> Check {
     let rest = value.strip_prefix("https://").or_else(|| value.strip_prefix("http://"));
     let authority = rest.and_then(|rest| rest.split(['/', '?']).next()).unwrap_or_default();
@@ -193,7 +192,7 @@ fn web_address(name: &str, value: &str) -> Check {
     text(name, value, 1024)
 }
 
-/// An IP address or a DNS name (RFC 1123 §2.1).
+/// Accepts an IP address or a DNS name (RFC 1123 §2.1).
 fn host(name: &str, value: &str) -> Check {
     if value.parse::<IpAddr>().is_ok() {
         return Ok(());

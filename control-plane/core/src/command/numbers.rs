@@ -13,10 +13,10 @@ use super::routing::check_candidates;
 use super::{Check, IMPORT_MAX, label, number, rules, text};
 use crate::state::limits;
 
-/// Most tags of a number, block or tenant.
+/// A number, block or tenant has at most this many tags.
 const TAGS_MAX: usize = 16;
 
-/// Everything about numbers, tenants, porting and compliance.
+/// Checks everything about numbers, tenants, porting and compliance.
 pub(super) fn check(kind: &Kind) -> Check {
     match kind {
         Kind::ImportNumbers(import) => check_import(import),
@@ -46,7 +46,7 @@ pub(super) fn check(kind: &Kind) -> Check {
     }
 }
 
-/// Commands about one number, or a run of them.
+/// Checks commands about one number, or a run of them.
 fn check_one(kind: &Kind) -> Option<Check> {
     Some(match kind {
         Kind::ActivateNumber(ActivateNumber { e164, tenant, compliance, .. }) => {
@@ -129,7 +129,6 @@ fn check_numbers(e164: &[String]) -> Check {
     })
 }
 
-/// The form of the blocks of one request.
 pub fn check_blocks(blocks: &[Block]) -> Check {
     let count = blocks.len();
     if count == 0 || count > IMPORT_MAX {
@@ -156,7 +155,7 @@ pub fn check_block(block: &Block) -> Check {
     check_tags(&block.tags)
 }
 
-/// A shelf, or a filter of shelves.
+/// Accepts a shelf, or a filter of shelves.
 fn check_shelf(shelf: &Shelf) -> Check {
     if !shelf.pool.is_empty() {
         label("shelf.pool", &shelf.pool)?;

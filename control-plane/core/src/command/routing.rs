@@ -7,7 +7,7 @@ use proto::id::{PopId, RouteId, TrunkId};
 
 use super::{Check, bounded, host, label, unique};
 
-/// Codecs a trunk may name (SDP encoding names).
+/// A trunk may name these codecs, by their SDP encoding names.
 const CODECS: [&str; 9] = ["opus", "G722", "PCMU", "PCMA", "G729", "iLBC", "AMR", "AMR-WB", "EVS"];
 
 pub(super) fn check_trunk_id(id: &str) -> Check {
@@ -111,7 +111,7 @@ pub(super) fn check_candidates(candidates: &[RouteCandidate]) -> Check {
     })
 }
 
-/// An address or a block of addresses.
+/// Accepts an address or a block of addresses.
 pub(super) fn cidr(value: &str) -> Check {
     let wrong =
         || format!("source {value:?} is neither an IP address nor a block like 192.0.2.0/24");

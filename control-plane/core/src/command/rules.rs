@@ -34,7 +34,7 @@ fn missing(name: &str) -> Check {
     Err(format!("{name} is missing"))
 }
 
-/// A country, or none. Whether it exists is the shell's knowledge.
+/// Accepts a country, or none. Whether it exists is the shell's knowledge.
 pub(super) fn check_country(name: &str, value: &str) -> Check {
     let letters = value.len() == 2 && value.bytes().all(|b| b.is_ascii_uppercase());
     if value.is_empty() || letters || value == "001" {

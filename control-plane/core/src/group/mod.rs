@@ -5,8 +5,8 @@
 //! fits, else to the root. Each group is a cluster of its own: replicas, log, revisions, watch,
 //! request ids. A request is carried out by one group or not at all: nothing here spans two.
 //!
-//! [`Key`] says what a request is about, [`keys`] says it of every command, [`Groups`] says whose
-//! that is. Deliberately not here: who the replicas of a group are, and moving keys between groups.
+//! [`Key`] says what a request is about, [`keys`] says it of every command, [`Groups`] says whose that is.
+//! This module deliberately leaves out who the replicas of a group are, and moving keys between groups.
 
 mod touches;
 
@@ -21,23 +21,22 @@ pub use touches::{keys, of_id, of_number, of_query};
 
 pub const PREFIXES_MAX: usize = 4_096;
 
-/// What a request is about, as far as its group depends on it.
+/// A key says what a request is about, as far as its group depends on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Key {
-    /// The group it is sent to, whichever: members, clock, hash.
+    /// Members, clock and hash belong to whichever group the request is sent to.
     Here,
-    /// What the mesh has once: POPs, trunks, routes, tenants, rules, compliance, access.
+    /// The mesh has these only once: POPs, trunks, routes, tenants, rules, compliance and access.
     Mesh,
-    /// A run of numbers, both ends included.
+    /// The run includes both ends.
     Numbers(u64, u64),
-    /// Any number that begins with these digits.
+    /// This stands for any number that begins with these digits.
     Prefix(u64),
     AnyNumber,
-    /// A reservation or port order, by its sequence number.
+    /// The sequence number names a reservation or port order.
     Sequence(u64),
 }
 
-/// Why a request has no group, or not the one it was sent to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum GroupError {
     /// What it is about is kept in more than one.
@@ -56,10 +55,9 @@ pub enum GroupError {
     Elsewhere(GroupId, GroupId),
 }
 
-/// Why a table of prefixes is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GroupsError {
-    /// Not 1 to 15 digits, the first not 0.
+    /// A prefix must have 1 to 15 digits and must not begin with 0.
     #[error("prefix {0:?}: 1 to 15 digits without \"+\", the first not 0")]
     Prefix(String),
     #[error("prefix {0} stands twice")]
@@ -68,14 +66,14 @@ pub enum GroupsError {
     TooMany(usize),
 }
 
-/// Which group keeps which numbers. [`Groups::default`]: one group keeps everything.
+/// This table says which group keeps which numbers. In [`Groups::default`] one group keeps everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Groups {
     prefixes: BTreeMap<u64, GroupId>,
 }
 
 impl Groups {
-    /// From pairs of the first digits (without "+") and who keeps what begins with them.
+    /// Builds the table from pairs of a prefix (without "+") and the group that keeps its numbers.
     pub fn new<'a>(
         pairs: impl IntoIterator<Item = (&'a str, GroupId)>,
     ) -> Result<Self, GroupsError> {
@@ -97,7 +95,7 @@ impl Groups {
         self.prefixes.values().copied().chain([GroupId::ROOT]).collect()
     }
 
-    /// The one group that keeps all of these; `None` when any does.
+    /// Returns the one group that keeps all of these; `None` when any does.
     pub fn of(&self, keys: &[Key]) -> Result<Option<GroupId>, GroupError> {
         if self.prefixes.is_empty() {
             return Ok(None);
@@ -118,7 +116,7 @@ impl Groups {
         Ok(found)
     }
 
-    /// Whether `here` keeps all of these, and nobody else any.
+    /// Checks whether `here` keeps all of these, and nobody else any.
     pub fn check(&self, here: GroupId, keys: &[Key]) -> Result<(), GroupError> {
         match self.of(keys)? {
             Some(group) if group != here => Err(GroupError::Elsewhere(group, here)),
@@ -126,13 +124,13 @@ impl Groups {
         }
     }
 
-    /// Whether `here` may carry out a command.
+    /// Checks whether `here` may carry out a command.
     pub fn admit(&self, here: GroupId, kind: &Kind) -> Result<(), GroupError> {
         // Most meshes have one group, and this is asked for each write.
         if self.prefixes.is_empty() { Ok(()) } else { self.check(here, &keys(kind)) }
     }
 
-    /// Every group that keeps some of it: whom a reader asks. None for [`Key::Here`].
+    /// Returns every group that keeps some of the key, which a reader must ask. [`Key::Here`] has none.
     pub fn keeping(&self, key: Key) -> BTreeSet<GroupId> {
         match key {
             Key::Here => BTreeSet::new(),
@@ -165,13 +163,13 @@ impl Groups {
     }
 }
 
-/// Whether a prefix begins with these digits.
+/// Tells whether a prefix begins with these digits.
 fn begins(prefix: u64, digits: u64) -> bool {
     let longer = key::length(prefix).saturating_sub(key::length(digits));
     prefix / 10u64.pow(longer) == digits
 }
 
-/// Numbers at which the group may change because of a prefix: where it begins, and after it.
+/// Returns numbers at which the group may change because of a prefix: where it begins, and after it.
 fn turns(prefix: u64) -> impl Iterator<Item = u64> {
     let windows = (0..=15 - key::length(prefix)).map(|more| 10u64.pow(more));
     windows.flat_map(move |unit| [prefix * unit, (prefix + 1) * unit])
@@ -217,7 +215,7 @@ mod tests {
         let of = |first, last| groups.of(&[Key::Numbers(first, last)]);
         assert_eq!(of(441_632_960_000, 441_632_960_999), Ok(Some(UK)));
         assert_eq!(of(441_999_999_990, 442_000_000_010), Err(GroupError::Spans(UK, LONDON)));
-        // Both ends in one group, another one between them.
+        // Both ends are in one group, and another group lies between them.
         assert_eq!(of(441_999_999_990, 442_100_000_000), Err(GroupError::Spans(UK, LONDON)));
         assert_eq!(of(19_999_999_999, 20_000_000_000), Err(GroupError::Spans(GroupId::ROOT, ONE)));
         let two = [Key::Numbers(1_212, 1_212), Key::Numbers(4_411, 4_411)];

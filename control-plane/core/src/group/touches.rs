@@ -9,8 +9,8 @@ use super::Key;
 use crate::state::NumberQuery;
 use crate::state::numbers::key;
 
-/// What a command is about: what is not of numbers, the mesh has once. Malformed parts are left
-/// out: they are refused for that.
+/// Returns what a command is about: what is not of numbers, the mesh has once. Malformed parts are left out:
+/// they are refused for that.
 pub fn keys(kind: &Kind) -> Vec<Key> {
     match kind {
         Kind::AdvanceClock(_)
@@ -49,7 +49,7 @@ fn of_numbers(kind: &Kind) -> Vec<Key> {
     }
 }
 
-/// About one number, or a run of them.
+/// Returns the keys of a command about one number or a run of them.
 fn of_run(kind: &Kind) -> Vec<Key> {
     let key = match kind {
         Kind::ActivateNumber(activate) => of_number(&activate.e164),
@@ -67,12 +67,12 @@ fn of_run(kind: &Kind) -> Vec<Key> {
     key.into_iter().collect()
 }
 
-/// A number; `None` when it is none.
+/// Returns `None` when the text is not a number.
 pub fn of_number(e164: &str) -> Option<Key> {
     key::parse(e164).map(|number| Key::Numbers(number, number))
 }
 
-/// A reservation or port order ("res-7", "port-7"); `None` when it is no such id.
+/// Parses the id of a reservation or port order ("res-7", "port-7"), and returns `None` for other text.
 pub fn of_id(id: &str) -> Option<Key> {
     id.rsplit_once('-').and_then(|(_, sequence)| sequence.parse().ok()).map(Key::Sequence)
 }

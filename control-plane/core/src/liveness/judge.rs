@@ -21,11 +21,11 @@ pub(super) const STORM_PERCENT: usize = 30;
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Judgment {
     pub record: RecordPops,
-    /// POPs that a majority does not hear, held because many went at once and some node hears them.
+    /// A majority does not hear these POPs, but they are held: many went at once and some node hears them.
     pub held: usize,
 }
 
-/// A POP that nobody of a majority hears.
+/// No node of a majority hears this POP.
 struct Going {
     /// Some node hears the POP.
     heard: bool,
@@ -39,7 +39,7 @@ struct Verdict {
     witnesses: usize,
     silent: usize,
     steady: usize,
-    /// Voters that could have been asked, this one included.
+    /// This many voters could have been asked, this one included.
     reached: usize,
     /// Some node hears the POP.
     heard: bool,
@@ -62,8 +62,8 @@ impl Verdict {
 }
 
 impl Liveness {
-    /// What this leader finds, while `voters` decide. Nothing unless it reaches a quorum of them:
-    /// what it proposes alone might be decided much later.
+    /// Returns what this leader finds, while `voters` decide. It finds nothing unless it reaches a quorum of
+    /// them: what it proposes alone might be decided much later.
     pub fn judge(&mut self, voters: &[u64], now: Instant) -> Judgment {
         let fresh = |id: &&u64| **id == self.own || self.is_fresh(**id, now);
         if voters.iter().filter(fresh).count() * 2 <= voters.len() {
@@ -91,7 +91,7 @@ impl Liveness {
         Judgment { record: self.find(going, back, now), held }
     }
 
-    /// Into the log, unless it is on its way.
+    /// Records a finding for the log, unless it is on its way already.
     fn find(
         &mut self,
         going: BTreeMap<String, Going>,
@@ -120,8 +120,8 @@ impl Liveness {
         record
     }
 
-    /// Many go at once and somebody hears them: not they are gone, but the way to them. How many
-    /// are held.
+    /// Holds POPs when many go at once and somebody hears them: the way to them is gone, not the POPs.
+    /// Returns how many are held.
     fn brake(&self, going: &mut BTreeMap<String, Going>) -> usize {
         let is_pop = |id: &&String| self.pops.get(*id).is_none_or(|known| !known.runs_apps);
         let gone: BTreeSet<&String> =
@@ -160,7 +160,7 @@ impl Liveness {
         self.peers.get(&node).is_some_and(|peer| now - peer.heard <= FRESH)
     }
 
-    /// What another node says of it; unclear until it was asked.
+    /// Returns what another node says of it; unclear until it was asked.
     fn said(&self, node: u64, pop_id: &str, epoch: u64, now: Instant) -> PopHearing {
         let said = |peer: &Peer| {
             let (about, hearing, at) = peer.sightings.get(pop_id)?;

@@ -35,7 +35,7 @@ pub const TTL: Duration = Duration::from_secs(2);
 /// A POP whose heartbeat stream broke beats again within this, or its process is gone.
 pub const PATIENCE: Duration = Duration::from_millis(600);
 /// No POP whose stream broke is silent before its last beat is so old: it may not know of the break, and
-/// trusts in its lease yet. Somewhat longer than that, because clocks differ.
+/// trusts in its lease yet. This is somewhat longer than the lease, because clocks differ.
 const LEASED: Duration = HEARTBEAT_LEASE.saturating_add(Duration::from_millis(50));
 /// Beats must have come for so long, without a silence, before an expired POP returns.
 pub const STEADY: Duration = Duration::from_secs(1);
@@ -44,14 +44,14 @@ pub const STEADY: Duration = Duration::from_secs(1);
 pub const GRACE: Duration = Duration::from_secs(10);
 /// What another node said longer ago counts no more.
 pub const FRESH: Duration = Duration::from_millis(1_500);
-/// Between two ticks; more is a pause of this process. Half of the silence: a shorter pause makes
-/// none, and a busy machine is not taken for a stopped one.
+/// A longer gap between two ticks is a pause of this process. The limit is half of the silence: a shorter
+/// pause makes none, and a busy machine is not taken for a stopped one.
 pub const TICK_MAX: Duration = Duration::from_secs(1);
-/// POPs in one question; the next one asks about others.
+/// One question names at most this many POPs; the next one asks about others.
 pub const QUESTION_MAX: usize = 1_000;
-/// POPs that one other can miss; who misses more is cut off itself.
+/// A POP can miss this many others; one that misses more is cut off itself.
 const UNSEEN_MAX: usize = 256;
-/// More POPs than any mesh has; certificates bound them before this does.
+/// This is more POPs than any mesh has; certificates bound them before this does.
 const POPS_MAX: usize = 10_000;
 
 #[derive(Debug, Clone)]
@@ -62,13 +62,13 @@ struct Known {
     beat: Option<Instant>,
     /// The first beat after the last silence came then.
     steady: Instant,
-    /// What the state says; `None`: it does not name it, as far as is known here.
+    /// This is what the state says. `None` means that it does not name the POP, as far as is known here.
     expired: Option<bool>,
     /// The state says that this epoch is over.
     fenced: bool,
     /// An application node only expires: it has nothing that others would take over.
     runs_apps: bool,
-    /// Found to be expired or not, and on its way into the log until then.
+    /// The POP was found to be expired or not, and the finding is on its way into the log until then.
     found: Option<(bool, Instant)>,
     /// The POP was found to be over then.
     doomed: Option<Instant>,
@@ -76,8 +76,8 @@ struct Known {
     broken: Option<Instant>,
     /// The POP says that it does not see these POPs.
     unseen: BTreeSet<String>,
-    /// A newer epoch that beats, and that the state does not name: a process that has just
-    /// registered and this node lags, or one that nobody registered.
+    /// A newer epoch beats that the state does not name. Either the process has just registered and this node
+    /// lags, or nobody registered it.
     ahead: Option<Box<Known>>,
 }
 
@@ -149,7 +149,7 @@ struct Peer {
     sightings: BTreeMap<String, (u64, PopHearing, Instant)>,
 }
 
-/// The machine. Feed it beats, answers and ticks.
+/// The caller feeds this state machine with beats, answers and ticks.
 #[derive(Debug)]
 pub struct Liveness {
     own: u64,
@@ -167,7 +167,7 @@ pub struct Liveness {
 }
 
 impl Liveness {
-    /// Of the node `own`, that begins to listen.
+    /// Creates the machine of the node `own`, which begins to listen now.
     pub fn new(own: u64, now: Instant) -> Self {
         Self {
             own,
@@ -182,12 +182,12 @@ impl Liveness {
         }
     }
 
-    /// Silence after which a POP may expire.
+    /// Sets the silence after which a POP may expire.
     pub fn set_ttl(&mut self, ttl: Duration) {
         self.ttl = ttl;
     }
 
-    /// Silence after which one may expire whose stream broke.
+    /// Sets the silence after which a POP whose stream broke may expire.
     pub fn set_patience(&mut self, patience: Duration) {
         self.patience = patience;
     }
@@ -200,8 +200,9 @@ impl Liveness {
         self.ticked = now;
     }
 
-    /// A heartbeat; `true`: of the process the state names, as far as is known here. One with an
-    /// older epoch says nothing. One with a newer epoch counts from when the state names it.
+    /// Takes a heartbeat, and returns `true` if it is from the process the state names, as far as is known
+    /// here. One with an older epoch says nothing. One with a newer epoch counts from when the state names
+    /// it.
     pub fn handle_beat(&mut self, pop_id: &str, epoch: u64, now: Instant) -> bool {
         let ttl = self.ttl;
         let Some(known) = self.entry(pop_id, epoch, now) else { return false };
@@ -213,7 +214,7 @@ impl Liveness {
         epoch == known.epoch
     }
 
-    /// What the state says of a POP that beats: newer than the last roster.
+    /// Takes what the state says of a POP that beats, which is newer than the last roster.
     pub fn handle_named(&mut self, pop: &Pop, now: Instant) {
         if let Some(known) = self.entry(&pop.pop_id, pop.epoch, now) {
             known.name(pop, now);
@@ -228,8 +229,8 @@ impl Liveness {
         }
     }
 
-    /// The POPs of the state. To be told again now and then, and after each change of its own
-    /// making.
+    /// Takes the POPs of the state. The caller repeats this now and then, and after each change that this
+    /// machine caused.
     pub fn handle_roster(&mut self, roster: impl IntoIterator<Item = Pop>, now: Instant) {
         for known in self.pops.values_mut() {
             known.expired = None;
@@ -258,8 +259,8 @@ impl Liveness {
         self.peers.remove(&node);
     }
 
-    /// What a leader has to ask the others: about POPs it does not hear, and expired ones it does
-    /// not hear come back. And whether it is urgent: one may expire.
+    /// Returns what a leader has to ask the others: about POPs it does not hear, and expired ones it does not
+    /// hear come back. Also tells whether it is urgent: one may expire.
     pub fn question(&mut self, now: Instant) -> (Vec<PopEpoch>, bool) {
         let open = |known: &Known| match known.expired {
             _ if known.fenced => false,
@@ -280,7 +281,7 @@ impl Liveness {
         (asked, urgent)
     }
 
-    /// What this node hears, for a leader that asks.
+    /// Returns what this node hears, for a leader that asks.
     pub fn answer(&self, asked: &[PopEpoch], now: Instant) -> Vec<PopSighting> {
         let sighting = |asked: &PopEpoch| {
             let hearing = match self.pops.get(&asked.pop_id) {
@@ -331,7 +332,7 @@ impl Liveness {
         PopHearing::Unspecified
     }
 
-    /// What is known of it; `None` when there are too many.
+    /// Returns what is known of it; `None` when there are too many.
     fn entry(&mut self, pop_id: &str, epoch: u64, now: Instant) -> Option<&mut Known> {
         if !self.pops.contains_key(pop_id) && self.pops.len() >= POPS_MAX {
             return None;

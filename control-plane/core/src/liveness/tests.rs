@@ -6,17 +6,16 @@ fn named(pop: &str, epoch: u64, expired: bool) -> Pop {
     Pop { pop_id: pop.into(), epoch, expired, runs_apps: pop.starts_with("app"), ..Pop::default() }
 }
 
-/// Three nodes that ask each other at every step.
+/// Three nodes ask each other at every step.
 struct Nodes {
     now: Instant,
     nodes: Vec<Liveness>,
-    /// Nodes that are reached.
+    /// These nodes can be reached.
     up: [bool; 3],
-    /// Which POPs each node hears.
     hears: [Vec<&'static str>; 3],
     expired: BTreeMap<&'static str, bool>,
     fenced: BTreeSet<&'static str>,
-    /// What each POP does not see, as it says with its beats.
+    /// Each POP says with its beats that it does not see these.
     unseen: BTreeMap<&'static str, Vec<String>>,
     epoch: u64,
     held: usize,
@@ -35,7 +34,7 @@ impl Nodes {
         Self { now, nodes, up, hears, expired, fenced, unseen, epoch: 1, held: 0, shadow: None }
     }
 
-    /// 100 ms, led by `leader`: what it finds comes true at once.
+    /// Runs 100 ms under `leader`, whose findings come true at once.
     fn step(&mut self, leader: usize) {
         self.now += Duration::from_millis(100);
         let (now, epoch) = (self.now, self.epoch);
@@ -220,13 +219,13 @@ fn an_epoch_that_nobody_registered_hides_no_process() {
     let mut nodes = Nodes::new(&["fra1", "sin1"]);
     nodes.steps(0, 30);
     nodes.shadow = Some(u64::MAX);
-    // The true one is heard beside it,
+    // The true one is heard beside it.
     assert_eq!(nodes.until(0, "fra1", true), None);
-    // its silence is found in time,
+    // Its silence is found in time.
     nodes.silence(&[0, 1, 2], "fra1");
     let took = nodes.until(0, "fra1", true).unwrap();
     assert!((14..=21).contains(&took), "{took} steps of 100 ms");
-    // and it returns.
+    // It returns.
     nodes.hears.iter_mut().for_each(|heard| heard.push("fra1"));
     assert!(nodes.until(0, "fra1", false).is_some());
     // One that registers is heard as well, and who claimed too much before knows nothing of it.
@@ -352,7 +351,7 @@ fn a_pop_cut_off_from_the_control_plane_that_others_see_is_not_given_up() {
     nodes.blame(&["iad1"], "fra1");
     assert!(nodes.until(0, "fra1", true).is_some());
     assert_eq!(nodes.until_fenced(0, "fra1"), None, "one of two does not suffice");
-    // Until they do not see it either, however long it has been expired.
+    // That lasts until they do not see it either, however long it has been expired.
     nodes.blame(&["sin1"], "fra1");
     assert!(nodes.until_fenced(0, "fra1").unwrap() <= 6);
 }
@@ -383,7 +382,7 @@ fn without_another_pop_alive_nobody_is_given_up() {
 fn a_whole_region_is_given_up_at_once() {
     let mut nodes = Nodes::new(&["fra1", "fra2", "iad1", "sin1"]);
     nodes.steps(1, 30);
-    // With the control node of the region; the others elect another leader.
+    // The control node of the region goes too; the others elect another leader.
     nodes.up[0] = false;
     for pop in ["fra1", "fra2"] {
         nodes.kill(pop);

@@ -11,7 +11,7 @@ use proto::time::Instant;
 use super::judge::STORM_PERCENT;
 use super::{Known, Liveness, UNSEEN_MAX};
 
-/// The other POPs' reports, of those that can be believed.
+/// This holds the reports of those other POPs that can be believed.
 pub(super) struct Witnesses<'a>(Vec<(&'a str, &'a BTreeSet<String>)>);
 
 impl Witnesses<'_> {
@@ -28,7 +28,7 @@ impl Witnesses<'_> {
 }
 
 impl Liveness {
-    /// What a POP said with its heartbeat: whom no path of it reaches any more.
+    /// Takes what a POP said with its heartbeat: whom no path of it reaches any more.
     pub fn handle_word(&mut self, pop_id: &str, epoch: u64, unseen: &[String]) {
         let named = unseen.iter().take(UNSEEN_MAX).filter(|id| self.pops.contains_key(*id));
         let unseen = named.cloned().collect();
@@ -37,7 +37,7 @@ impl Liveness {
         }
     }
 
-    /// POPs that live as far as is known here, and were heard a moment ago.
+    /// Returns pOPs that live as far as is known here, and were heard a moment ago.
     pub(super) fn witnesses(&self, now: Instant) -> Witnesses<'_> {
         let lives = |known: &Known| {
             !known.runs_apps

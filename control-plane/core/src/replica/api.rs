@@ -9,43 +9,43 @@ use crate::command::COMMAND_BYTES_MAX;
 use crate::group::GroupId;
 use crate::state::TableChange;
 
-/// Largest peer message a replica takes: some entries, one of them as large as they get.
+/// A peer message has room for some entries, one of them of the largest size.
 pub const PEER_MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaConfig {
     pub id: NodeId,
-    /// Which keys it keeps, the same on every node.
+    /// The group decides which keys the replica keeps, and is the same on every node.
     pub group: GroupId,
-    /// The first voters of a new cluster, this node among them, the same on every node; empty for a
-    /// node that joins one. Without meaning once there is data.
+    /// These are the first voters of a new cluster, this node among them, the same on every node. The list is
+    /// empty for a node that joins, and has no meaning once there is data.
     pub voters: Vec<NodeId>,
-    /// Where they are, for the first leader to tell; may be empty.
+    /// The first leader announces where the voters are from this list, which may be empty.
     pub members: Vec<ClusterMember>,
-    /// Feature levels this node may know: [`crate::level::LEVELS`], or less to hold an upgrade back.
+    /// This node may know these feature levels: [`crate::level::LEVELS`], or less to hold an upgrade back.
     pub levels: (u32, u32),
     pub heartbeat_ticks: u32,
-    /// Ticks without a leader until an election: drawn from `[min, max)`. `max == min + 1` pins
-    /// it; simulations pin each node to another value, or runs do not repeat and ties never break.
+    /// The number of ticks without a leader before an election is drawn from `[min, max)`. `max == min + 1`
+    /// pins it; simulations pin each node to another value, or runs do not repeat and ties never break.
     pub election_ticks: (u32, u32),
     /// Voters refuse a candidate of lower priority, its log being equal. 0 for all is usual.
     pub priority: i64,
-    /// Of the data directory; part of what makes a read context unique.
+    /// This identifies the data directory, and helps to make a read context unique.
     pub incarnation: String,
 }
 
-/// Bounds of the log, and how often replicas compare their states. `hash_every` is the same on all.
+/// These bound the log and say how often replicas compare their states. `hash_every` is the same on all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// A log with more entries than this is compacted,
+    /// A log with more entries than this is compacted.
     pub log_entries_max: usize,
-    /// down to so many, which followers may be behind without needing a snapshot.
+    /// Compaction keeps this many entries, by which followers may lag without needing a snapshot.
     pub log_entries_kept: usize,
     /// A log with more bytes is compacted to half of them.
     pub log_bytes_max: usize,
     /// Hashes are compared after this many log entries, which is never 0.
     pub hash_every: u64,
-    /// A planted bug for tests of the tests: reads ask nobody.
+    /// This plants a bug to test the tests.
     pub reads_ask_nobody: bool,
 }
 
@@ -67,11 +67,11 @@ pub struct Position {
     pub term: u64,
 }
 
-/// Raft's `HardState`: what a voter must never forget (Raft §5, figure 2), and its commit index.
+/// Raft's `HardState` holds what a voter must never forget (Raft §5, figure 2), and its commit index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct HardState {
     pub term: u64,
-    /// Voted for in `term`; 0 for nobody.
+    /// The node voted for this one in `term`; 0 means nobody.
     pub vote: u64,
     pub commit: u64,
 }
@@ -80,22 +80,22 @@ pub struct HardState {
 pub struct LogEntry {
     pub index: u64,
     pub term: u64,
-    /// The entry as raft encodes it; opaque for storage.
+    /// Raft encodes the entry, and storage treats it as opaque.
     pub bytes: Bytes,
 }
 
-/// A snapshot of the leader that replaces everything here: the tables that were given to
+/// A snapshot of the leader replaces everything here with the tables that were given to
 /// [`super::Replica::handle_snapshot`] with this position, which are [`super::Replica::state`] now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct InstallSnapshot {
-    /// Last log position it contains; becomes the log's base.
+    /// The snapshot ends at this log position, which becomes the log's base.
     pub position: Position,
 }
 
-/// One durable transaction. All of it or nothing, in this order: `snapshot`, `entries`,
-/// `changes`, then the rest. Answer with [`super::Replica::handle_persisted`] when it is on disk;
-/// any storage error must end the process (counted as persisted, it would lose acknowledged
-/// writes). At most one is outstanding.
+/// This is one durable transaction. Storage writes all of it or nothing, in this order: `snapshot`,
+/// `entries`, `changes`, then the rest. Answer with [`super::Replica::handle_persisted`] when it is on disk;
+/// any storage error must end the process (counted as persisted, it would lose acknowledged writes). At most
+/// one is outstanding.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Persist {
     /// The number counts up and names the write in `handle_persisted`.
@@ -104,17 +104,17 @@ pub struct Persist {
     pub snapshot: Option<InstallSnapshot>,
     /// Delete entries with `index >= entries[0].index`, then append these.
     pub entries: Vec<LogEntry>,
-    /// Table changes: put, or delete when the value is `None`.
+    /// Storage puts each value, or deletes the key when the value is `None`.
     pub changes: Vec<TableChange>,
     /// This replaces the stored one.
     pub hard_state: HardState,
-    /// Replace: the tables contain the effects of the log up to here.
+    /// This replaces the stored index. The tables contain the effects of the log up to here.
     pub applied: u64,
-    /// The new base: delete entries with `index <= compact_to.index`. Never beyond `applied`.
+    /// This is the new base: delete entries with `index <= compact_to.index`. Never beyond `applied`.
     pub compact_to: Option<Position>,
 }
 
-/// What storage holds at start. All empty (`default()`): a new node.
+/// Storage holds this at start. For a new node it is all empty (`default()`).
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Restored {
     pub hard_state: HardState,
@@ -127,7 +127,7 @@ pub struct Restored {
     pub applied: u64,
 }
 
-/// What a node lost of what it promised; see [`super::Replica::begin_repair`].
+/// This says what a node lost of what it promised; see [`super::Replica::begin_repair`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Repair {
     /// It may have acknowledged the log up to here.
@@ -140,7 +140,7 @@ pub struct Repair {
 #[expect(clippy::large_enum_variant, reason = "few at once, each for a moment")]
 pub enum ReplicaCommand {
     /// Ask another voter where its log ends ([`super::Replica::log_end`]), and hand the answer to
-    /// [`super::Replica::handle_log_end`]. May be lost.
+    /// [`super::Replica::handle_log_end`]. The question may be lost.
     Ask {
         to: NodeId,
         /// The answer repeats this number.
@@ -178,19 +178,19 @@ pub enum ReplicaCommand {
         /// The caller gave this number to `read`.
         read: u64,
     },
-    /// Role, term or leader changed.
+    /// The role, term or leader changed.
     Role {
         leader: Option<NodeId>,
         term: u64,
         role: Role,
     },
-    /// To another voter. May be lost; may not be reordered often.
+    /// The message goes to another voter. It may be lost, but must not be reordered often.
     Send {
         to: NodeId,
         /// The receiver gives this to `handle_peer`.
         message: Bytes,
     },
-    /// To a member that is behind the log: first the tables that were told to
+    /// A member that is behind the log gets first the tables that were told to
     /// [`super::Replica::handle_snapshot_taken`] with this position, then the message, for its
     /// [`super::Replica::handle_snapshot`]. Tell what becomes of it:
     /// [`super::Replica::handle_snapshot_progress`], [`super::Replica::handle_snapshot_failed`].
@@ -234,7 +234,7 @@ pub enum HaltReason {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     Follower,
-    /// Asks whether an election could be won (Raft thesis §9.6).
+    /// The node asks whether an election could be won (Raft thesis §9.6).
     PreCandidate,
     Candidate,
     Leader,
@@ -253,7 +253,7 @@ impl Role {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// A change of the members that the leader does not propose, or a command too new for them.
+    /// The leader does not propose this change of the members, or the command is too new for them.
     #[error(transparent)]
     Members(#[from] MembersError),
     #[error("this node is not the leader")]
@@ -261,12 +261,11 @@ pub enum ProposeError {
     /// Too much waits for a quorum already. Retry later.
     #[error("too many commands wait for a quorum")]
     Overloaded,
-    /// Larger than a log entry may be.
+    /// The command is larger than a log entry may be.
     #[error("the command is larger than {COMMAND_BYTES_MAX} bytes")]
     TooLarge,
 }
 
-/// Why the members cannot do it now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum MembersError {
     #[error("node {node} is {behind} entries behind: wait until it has caught up")]
@@ -345,7 +344,7 @@ pub struct Status {
     pub applied_durable: u64,
     pub first_index: u64,
     pub last_index: u64,
-    /// Leader only: the last index each member is known to hold.
+    /// Only a leader has this: the last index that each member is known to hold.
     pub match_index: Vec<(NodeId, u64)>,
     /// This many proposals wait for a quorum.
     pub proposals: usize,
@@ -357,13 +356,13 @@ pub struct Status {
 pub struct Counters {
     pub peer_messages: u64,
     pub peer_refused: u64,
-    /// Peer messages dropped because a snapshot was being written.
+    /// This many peer messages were dropped because a snapshot was being written.
     pub peer_dropped: u64,
     pub applied: u64,
     /// This many commands were answered from the request table.
     pub repeated: u64,
     pub elected: u64,
-    /// Times this leader handed over to a voter of higher priority, unasked.
+    /// This leader handed over this many times, unasked, to a voter of higher priority.
     pub preferred: u64,
     pub snapshots_sent: u64,
     pub snapshots_installed: u64,

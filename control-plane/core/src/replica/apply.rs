@@ -10,7 +10,7 @@ use super::api::{HaltReason, Position, ReplicaCommand};
 use super::proposals::Fate;
 use super::validate::{self, Content};
 
-/// Hashes remembered: a check arrives a round after the index it is about.
+/// Several hashes are remembered, because a check arrives a round after the index it is about.
 const HASHES_MAX: usize = 16;
 
 impl Replica {

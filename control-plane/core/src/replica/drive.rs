@@ -161,7 +161,7 @@ impl Replica {
         }));
     }
 
-    /// The beginning of a new node, durable before its first word.
+    /// Makes the beginning of a new node durable before the node says anything.
     pub(super) fn persist_bootstrap(&mut self, base: Position) {
         let changes = self.state.take_changes();
         self.note_changes(changes);

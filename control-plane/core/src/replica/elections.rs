@@ -11,7 +11,7 @@ use super::Replica;
 use super::api::TransferError;
 use super::drive::Outstanding;
 
-/// Between two tries: a round of pre-votes and votes fits in.
+/// A round of pre-votes and votes fits between two tries.
 const AGAIN_TICKS: u64 = 4;
 
 /// After this many tries only the timer counts.
@@ -20,15 +20,15 @@ const TRIES_MAX: u8 = 5;
 /// A voter that lags by more entries would take too long to lead.
 const BEHIND_MAX: u64 = 1_000;
 
-/// An election that does not wait for the timer.
+/// This election does not wait for the timer.
 pub(super) struct Hurry {
     at: u64,
     left: u8,
 }
 
 impl Replica {
-    /// The process of that node has ended: its connection broke and its address refuses another.
-    /// Never told on mere silence. When it led, the voters campaign at once, one after the other.
+    /// The process of that node has ended: its connection broke and its address refuses another. The shell
+    /// never reports this on mere silence. When it led, the voters campaign at once, one after the other.
     pub fn handle_peer_gone(&mut self, node: NodeId) {
         self.report_unreachable(node);
         self.heard.remove(&node.0);
@@ -44,7 +44,7 @@ impl Replica {
         self.hurry();
     }
 
-    /// This node's place among the voters without `gone`: who comes first campaigns first, so that
+    /// Returns this node's place among the voters without `gone`: who comes first campaigns first, so that
     /// votes do not split.
     fn turn(&self, gone: u64) -> u64 {
         let mut voters = self.raw.store().conf_state().voters.clone();
@@ -74,11 +74,11 @@ impl Replica {
             return;
         };
         *hurry = Hurry { at: self.tick + AGAIN_TICKS, left: hurry.left - 1 };
-        // Only refused for a message type it does not have.
+        // Raft only refuses a message type that it does not have.
         let _ = self.raw.campaign();
     }
 
-    /// Hands leadership to `to`, or to the best voter: its name. Until it took over or an election
+    /// Hands leadership to `to`, or to the best voter, and returns its id. Until it took over or an election
     /// timeout has passed, proposals find no leader here.
     pub fn transfer_leader(&mut self, to: Option<NodeId>) -> Result<NodeId, TransferError> {
         if self.halted || self.raw.raft.state != StateRole::Leader {
@@ -102,12 +102,12 @@ impl Replica {
         let own = self.config.id.0;
         let votes = conf.voters.contains(&own) || conf.voters_outgoing.contains(&own);
         if raft.state == StateRole::Leader && !votes && raft.lead_transferee.is_none() {
-            // Without a successor now, with the next tick.
+            // If there is no successor now, the next tick tries again.
             let _ = self.transfer_leader(None);
         }
     }
 
-    /// Voters that could lead, the best one first.
+    /// Returns voters that could lead, the best one first.
     pub(super) fn successors(&self) -> Vec<u64> {
         let raft = &self.raw.raft;
         let last = raft.raft_log.last_index();
@@ -126,7 +126,7 @@ impl Replica {
         self.state.member(id).map_or(0, |member| member.priority)
     }
 
-    /// Whether a message of it came within an election timeout.
+    /// Tells whether a message of it came within an election timeout.
     pub(super) fn heard_lately(&self, id: u64) -> bool {
         let window = u64::from(self.config.election_ticks.0);
         self.heard.get(&id).is_some_and(|at| at + window >= self.tick)

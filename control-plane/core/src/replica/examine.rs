@@ -17,7 +17,7 @@ pub struct Examined {
     /// The state stands at `Restored::applied`.
     pub state: State,
     pub last: Position,
-    /// What is not known to be committed; a leader's first entry has no record.
+    /// These entries are not known to be committed; a leader's first entry has no record.
     pub uncertain: Vec<(Position, Option<LogRecord>)>,
 }
 
@@ -44,7 +44,7 @@ pub fn examine(restored: &Restored) -> Result<Examined, RestoreError> {
     Ok(Examined { state, last: log.last(), uncertain })
 }
 
-/// What a start refuses, before anything is changed: data of a newer version than one that knows
+/// Checks for what a start refuses, before anything is changed: data of a newer version than one that knows
 /// feature level `newest`, or of a node that was removed.
 pub fn check_start(id: NodeId, newest: u32, restored: &Restored) -> Result<(), RestoreError> {
     let mut headline = Headline::default();
@@ -67,7 +67,7 @@ pub fn check_start(id: NodeId, newest: u32, restored: &Restored) -> Result<(), R
     if headline.is_removed(id.0) { Err(RestoreError::Removed(id)) } else { Ok(()) }
 }
 
-/// As a start asks, but for what only a configuration knows.
+/// Checks what a start checks, except for what only a configuration knows.
 fn check_sound(restored: &Restored) -> Result<(), RestoreError> {
     let Restored { hard_state, base, applied, .. } = restored;
     if base.index == 0 || base.term == 0 || hard_state.term < base.term {

@@ -11,14 +11,14 @@ use super::validate::{Judge, PeerMisbehaved};
 use crate::state::State;
 
 impl Replica {
-    /// A message of `from` (as its certificate says).
+    /// Takes a message of `from` (as its certificate says).
     pub fn handle_peer(&mut self, from: NodeId, message: &[u8]) -> Result<(), PeerMisbehaved> {
         self.hear(from, message, None)
     }
 
-    /// A snapshot of `from`: raft's message, where its tables stand and the state they make.
-    /// `true`: keep the tables until a [`Persist`] asks for them or another snapshot comes;
-    /// `false`: raft has no use for them.
+    /// Takes a snapshot of `from`: raft's message, where its tables stand and the state they make. On `true`
+    /// the caller keeps the tables until a [`Persist`] asks for them or another snapshot comes; on `false`
+    /// raft has no use for them.
     pub fn handle_snapshot(
         &mut self,
         from: NodeId,

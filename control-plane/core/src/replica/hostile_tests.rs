@@ -7,8 +7,8 @@ use super::cluster_tests::{NODES, Rng, STORM, Sim, load};
 use super::tests::put_trunk;
 use super::*;
 
-/// Bytes of a peer that lies, stutters or is damaged: refused or harmless, never a panic. What the
-/// nodes believe afterwards is nobody's; only that they stand matters.
+/// Bytes of a peer that lies, stutters or is damaged are refused or harmless, and never cause a panic. What
+/// the nodes believe afterwards is nobody's; only that they stand matters.
 #[test]
 fn hostile_peers_cannot_panic_a_node() {
     for seed in 100..108 {

@@ -13,7 +13,7 @@ use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
 use super::api::{HardState, LogEntry, Position, RestoreError};
 
-/// Entries, the position before the first of them, and a snapshot for those who are behind it.
+/// The log holds entries, the position before the first of them, and a snapshot for those who are behind it.
 pub(super) struct Log {
     initial: RaftHardState,
     conf_state: ConfState,
@@ -21,12 +21,13 @@ pub(super) struct Log {
     entries: VecDeque<Entry>,
     bytes: usize,
     snapshot: Option<Snapshot>,
-    /// Raft asked for a snapshot that is not there. Atomic only because raft asks through `&self`.
+    /// Raft asked for a snapshot that is not there. The flag is atomic only because raft asks through
+    /// `&self`.
     snapshot_wanted: AtomicBool,
 }
 
 impl Log {
-    /// From checked parts; `entries` follow `base` without a gap.
+    /// The parts must be checked already, and `entries` must follow `base` without a gap.
     pub(super) fn new(
         conf_state: ConfState,
         hard_state: HardState,
@@ -136,7 +137,7 @@ impl Log {
         self.entries.iter().rev().take_while(move |entry| entry.index > index)
     }
 
-    /// The entries after `index`, in order; `None` when some of them are compacted away.
+    /// Returns the entries after `index`, in order; `None` when some of them are compacted away.
     pub(super) fn follow(&self, index: u64) -> Option<impl Iterator<Item = &Entry>> {
         let skip = usize::try_from(index.checked_sub(self.base.index)?).ok()?;
         Some(self.entries.iter().skip(skip))
@@ -150,12 +151,12 @@ impl Log {
         self.base
     }
 
-    /// Where the snapshot stands that followers are offered.
+    /// Returns where the snapshot stands that followers are offered.
     pub(super) fn offered(&self) -> Option<u64> {
         self.snapshot.as_ref().map(|snapshot| snapshot.get_metadata().index)
     }
 
-    /// For followers that need what is not in the log any more; `None` takes it back.
+    /// Offers a snapshot to followers that need what is not in the log any more; `None` takes it back.
     pub(super) fn offer_snapshot(&mut self, snapshot: Option<Snapshot>) {
         self.snapshot = snapshot;
         self.snapshot_wanted.store(false, Ordering::Relaxed);

@@ -26,7 +26,7 @@ use crate::state::{Conf, State, changes_conf};
 /// A learner that lags by more entries gets no vote.
 const CAUGHT_UP: u64 = 1_000;
 
-/// The entry of a record: raft must see changes of who votes.
+/// Returns the entry of a record: raft must see changes of who votes.
 pub(super) fn entry(record: &LogRecord) -> Entry {
     let data = prost::Message::encode_to_vec(record);
     match record.command.as_ref().and_then(|command| command.kind.as_ref()) {
@@ -79,8 +79,8 @@ pub(super) fn of_raft(conf: &ConfState) -> Conf {
     Conf { voters, learners, voters_outgoing, learners_next, auto_leave }
 }
 
-/// What raft makes of these members by this change; `None`: nothing. It is asked itself, as a node
-/// that takes no part: a replayed log leads to the same members as a live one.
+/// Returns what raft makes of these members by this change, or `None` if nothing. Raft is asked itself, as a
+/// node that takes no part: a replayed log leads to the same members as a live one.
 fn after(conf: &Conf, change: &ConfChangeV2) -> Option<Conf> {
     let at = Position { index: 1, term: 1 };
     let hard_state = HardState { term: at.term, vote: 0, commit: at.index };
@@ -100,7 +100,7 @@ pub(super) fn follow(state: &mut State, command: &Command) {
     }
 }
 
-/// The second half of a joint change.
+/// Applies the second half of a joint change.
 pub(super) fn follow_leave(state: &mut State) {
     follow_raft(state, &ConfChangeV2::default());
 }
@@ -113,12 +113,12 @@ fn follow_raft(state: &mut State, change: &ConfChangeV2) {
 }
 
 impl Replica {
-    /// What `node` knows: feature levels from, to.
+    /// Notes the lowest and highest feature level that `node` knows.
     pub fn handle_levels(&mut self, node: NodeId, levels: (u32, u32)) {
         self.levels.insert(node.0, levels);
     }
 
-    /// Whether this command may be proposed now, as far as only a leader can say.
+    /// Checks whether this command may be proposed now, as far as only a leader can say.
     pub(super) fn check_proposal(&mut self, kind: &Kind) -> Result<(), ProposeError> {
         self.check_feature_level(kind)?;
         match kind {
@@ -136,8 +136,8 @@ impl Replica {
         Ok(())
     }
 
-    /// A leader found that POPs expired, returned or are over. Nothing when this node does not
-    /// lead, or as much of it as the log may hold.
+    /// A leader found that POPs expired, returned or are over. This proposes as much of it as the log may
+    /// hold, and nothing when this node does not lead.
     pub fn propose_pops(&mut self, mut record: RecordPops) {
         let leads = self.raw.raft.state == StateRole::Leader && !self.halted;
         let level = self.feature_level();
@@ -154,7 +154,7 @@ impl Replica {
         }
     }
 
-    /// Of the log; before the first entry says it, of this node.
+    /// Returns the level of the log, or that of this node before the first entry names one.
     pub fn feature_level(&self) -> u32 {
         match self.state.feature_level() {
             0 => self.config.levels.1,
@@ -222,7 +222,7 @@ impl Replica {
         if level > able { Err(MembersError::Unsupported { level, able }.into()) } else { Ok(()) }
     }
 
-    /// The newest level that all members are known to know.
+    /// Returns the newest level that all members are known to know.
     fn members_level(&self) -> u32 {
         let conf = self.state.conf();
         let all = conf.voters.iter().chain(&conf.voters_outgoing).chain(&conf.learners);
@@ -283,7 +283,7 @@ impl Replica {
         self.commands.push_back(ReplicaCommand::Members);
     }
 
-    /// Log time of what is in the log and not applied.
+    /// Returns the log time of what is in the log and not applied.
     pub(super) fn newest_stamp(&self) -> u64 {
         let unapplied = self.raw.store().after(self.applied.index);
         let stamps = unapplied.filter_map(|e| validate::content(e)?.record());

@@ -9,8 +9,8 @@
 //! - No bytes of a peer can panic raft-rs: see `validate`.
 //! - A snapshot being written stops everything else.
 //!
-//! Deliberately not here: leases (raft-rs has no clock), forwarding of proposals
-//! (the shells do, with deadlines).
+//! This module deliberately leaves out leases (raft-rs has no clock) and forwarding of proposals (the shells
+//! do, with deadlines).
 
 mod api;
 mod apply;
@@ -64,7 +64,7 @@ use snapshot::Transfer;
 use crate::command::COMMAND_BYTES_MAX;
 use crate::state::State;
 
-/// A voter: log, state and the raft between them.
+/// A voter consists of a log, a state and the raft between them.
 ///
 /// Drain [`Replica::poll_command`] to `None` after each call. Several proposals before the drain
 /// share one [`Persist`].
@@ -75,9 +75,9 @@ pub struct Replica {
     state: State,
     applied: Position,
     applied_durable: u64,
-    /// Index of the last applied entry that changed a table.
+    /// This is the index of the last applied entry that changed a table.
     changed: u64,
-    /// Table changes no [`Persist`] has carried yet, and since which tick.
+    /// No [`Persist`] has carried these table changes yet; `dirty_since` says since which tick.
     dirty: BTreeMap<Vec<u8>, Option<Bytes>>,
     dirty_since: Option<u64>,
     outstanding: Option<Outstanding>,
@@ -88,17 +88,17 @@ pub struct Replica {
     /// These commands will be proposed together.
     queue: Queue,
     clock_due: u64,
-    /// States of snapshots that were checked and handed to raft; it keeps one.
+    /// These are the states of snapshots that were checked and handed to raft, which keeps one.
     incoming: Vec<(Position, State)>,
-    /// Followers a snapshot is on its way to, or that go on from one.
+    /// A snapshot is on its way to these followers, or they go on from one.
     snapshots: BTreeMap<u64, Transfer>,
     /// The offered snapshot is taken back at this tick unless it is under way.
     snapshot_until: u64,
-    /// Log index since which the members are who they are, or an earlier start.
+    /// This is the log index since which the members are who they are, or an earlier start.
     members_since: u64,
-    /// The shell was asked for one; again after this tick.
+    /// The shell was asked for a snapshot, and is asked again after this tick.
     snapshot_asked_until: u64,
-    /// State hashes at the last multiples of [`Limits::hash_every`].
+    /// These are the state hashes at the last multiples of [`Limits::hash_every`].
     hashes: VecDeque<(u64, [u8; 32])>,
     /// The leader is gone for certain, or an election hangs.
     hurry: Option<Hurry>,
@@ -109,7 +109,7 @@ pub struct Replica {
     level_due: u64,
     /// [`ReplicaCommand::Role`] last said this.
     said: (Option<NodeId>, u64, Role),
-    /// Last log time stamped by this leader.
+    /// This is the last log time stamped by this leader.
     stamped_ms: u64,
     wall_ms: u64,
     tick: u64,
@@ -120,12 +120,12 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Other bounds than the default ones: simulations compact and compare more often.
+    /// Replaces the default bounds, because simulations compact and compare more often.
     pub fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
     }
 
-    /// Time passes. `wall_ms`: Unix time of this node; what a leader stamps the log with.
+    /// Time passes. `wall_ms` is the Unix time of this node, with which a leader stamps the log.
     pub fn handle_tick(&mut self, wall_ms: u64) {
         if self.halted {
             return;
@@ -208,8 +208,8 @@ impl Replica {
         Ok(())
     }
 
-    /// What a command would come to, as far as this node can tell: only a leader knows whether
-    /// other members are well enough for a change of members.
+    /// Returns what a command would come to, as far as this node can tell: only a leader knows whether other
+    /// members are well enough for a change of members.
     pub fn rehearse(&self, wall_ms: u64, command: &Command) -> Result<Outcome, MembersError> {
         if let Some(kind) = &command.kind {
             self.check_feature_level(kind)?;
@@ -248,7 +248,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Where this node's log ends: the answer to [`ReplicaCommand::Ask`]. Never older than what
+    /// Returns where this node's log ends: the answer to [`ReplicaCommand::Ask`]. It is never older than what
     /// this node acknowledged in messages that left.
     pub fn log_end(&self) -> Position {
         let log = &self.raw.raft.raft_log;
@@ -265,7 +265,7 @@ impl Replica {
         }
     }
 
-    /// Reads whose round has its majority, or whose log is applied.
+    /// Advances the reads whose round has its majority, or whose log is applied.
     fn reads_go_on(&mut self) {
         self.reads.conclude(self.raw.store().conf_state());
         for read in self.reads.ready(self.applied) {
@@ -279,7 +279,7 @@ impl Replica {
         }
     }
 
-    /// The next thing to do; drain it after each `handle_*`, `propose` and `read`.
+    /// Returns the next thing to do; drain it after each `handle_*`, `propose` and `read`.
     pub fn poll_command(&mut self) -> Option<ReplicaCommand> {
         if self.commands.is_empty() {
             self.pump();
@@ -292,7 +292,7 @@ impl Replica {
         self.commands.push_back(ReplicaCommand::ProposalLost { proposal });
     }
 
-    /// Ticks a client is left without an answer: an election and a round may pass.
+    /// Returns the ticks a client is left without an answer: an election and a round may pass.
     fn patience(&self) -> u64 {
         u64::from(self.config.election_ticks.1).saturating_mul(3)
     }

@@ -1,10 +1,10 @@
 //! Leadership goes home: to the voter of the highest priority (the preferred region), once that is
 //! well and all is calm.
 //!
-//! Calm: for a while every voter was heard, the preferred one had caught up, nothing about the
-//! members was under way, and the same node led. Never during an outage: a transfer that fails
-//! costs an election. Each move by preference makes the next one wait twice as long, until there
-//! was peace for long: a node that comes and goes does not drag leadership with it.
+//! Calm means that for a while every voter was heard, the preferred one had caught up, nothing about the
+//! members was under way, and the same node led. Leadership never moves during an outage: a transfer that
+//! fails costs an election. Each move by preference makes the next one wait twice as long, until there was
+//! peace for long: a node that comes and goes does not drag leadership with it.
 
 use raft::StateRole;
 
@@ -12,7 +12,7 @@ use super::Replica;
 
 /// All must be calm for so many of the longest election timeouts: 15 s next door.
 const CALM_ELECTIONS: u64 = 25;
-/// The longest pause between two moves, in calms.
+/// The pause between two moves lasts at most this many calm periods.
 const PAUSE_MAX: u64 = 64;
 /// The preferred voter must be as close to the end of the log as this.
 const BEHIND_MAX: u64 = 100;
@@ -51,13 +51,14 @@ impl Replica {
         preference.pause = if peace { 2 } else { (preference.pause * 2).min(PAUSE_MAX) };
         preference.moved = Some(self.tick);
         preference.since = self.tick;
-        // Only refused when it cannot lead after all; then the next calm is waited for.
+        // The transfer is only refused when the candidate cannot lead after all; then the next calm is waited
+        // for.
         if self.transfer_leader(Some(proto::id::NodeId(candidate))).is_ok() {
             self.counters.preferred += 1;
         }
     }
 
-    /// Whom this leader would hand over to, if all is well now.
+    /// Returns whom this leader would hand over to, if all is well now.
     fn preferred(&self) -> Option<u64> {
         let raft = &self.raw.raft;
         if raft.state != StateRole::Leader || raft.lead_transferee.is_some() {

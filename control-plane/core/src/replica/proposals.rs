@@ -15,10 +15,10 @@ use super::members;
 
 pub(super) const PROPOSALS_MAX: usize = 65_536;
 
-/// Most bytes without a quorum at once, in raft and in the queue.
+/// At most this many bytes wait for a quorum at once, in raft and in the queue.
 pub(super) const UNCOMMITTED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Commands of one turn, proposed together: one append to each follower, one write.
+/// The commands of one turn are proposed together, with one append to each follower and one write.
 #[derive(Default)]
 pub(super) struct Queue {
     /// A command without a number is this node's own.
@@ -46,7 +46,7 @@ impl Queue {
     }
 }
 
-/// A log entry; raft gives it its place.
+/// Builds a log entry; raft gives it its place.
 pub(super) fn entry(log_time_ms: u64, proposer: u64, proposal: u64, command: Command) -> Entry {
     members::entry(&LogRecord { log_time_ms, proposal, proposer, command: Some(command) })
 }
@@ -56,7 +56,6 @@ struct Waiting {
     proposal: u64,
 }
 
-/// What became of the proposal at an applied index.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Fate {
     Applied(u64),
@@ -67,7 +66,7 @@ pub(super) enum Fate {
 #[derive(Default)]
 pub(super) struct Proposals {
     by_index: BTreeMap<u64, Waiting>,
-    /// (deadline in ticks, position), both rising in order of arrival.
+    /// Deadlines are in ticks. Both they and the positions rise in order of arrival.
     deadlines: VecDeque<(u64, Position)>,
     /// Those of older terms are given up at this tick: the leader that took them is gone.
     give_up: Option<u64>,
@@ -78,7 +77,7 @@ impl Proposals {
         self.by_index.len()
     }
 
-    /// `Some`: the proposal that waited there before is lost.
+    /// Returns the proposal that waited there before, which is lost.
     #[must_use]
     pub(super) fn insert(&mut self, at: Position, proposal: u64, deadline: u64) -> Option<u64> {
         self.deadlines.push_back((deadline, at));
@@ -107,7 +106,7 @@ impl Proposals {
         gone.into_values().map(|waiting| waiting.proposal).collect()
     }
 
-    /// What is given up at `tick`, in `term`.
+    /// Returns what is given up at `tick`, in `term`.
     pub(super) fn take_expired(&mut self, tick: u64, term: u64) -> Vec<u64> {
         let mut lost = Vec::new();
         if self.give_up.is_some_and(|at| at <= tick) {

@@ -7,8 +7,8 @@
 //! with an older log and does no harm. When the voters change meanwhile, the round says nothing
 //! about the new ones and begins anew; in joint consensus both majorities must answer.
 //!
-//! Not ReadIndex (Raft thesis §6.4): that costs a follower two round trips. Never a lease: raft-rs
-//! has no clock.
+//! Reads do not use ReadIndex (Raft thesis §6.4), which costs a follower two round trips. They never use a
+//! lease, because raft-rs has no clock.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -18,7 +18,7 @@ use super::api::Position;
 
 pub(super) const READS_MAX: usize = 65_536;
 
-/// Rounds under way at once: a reader far from the others waits for its own round only.
+/// Several rounds run at once, so that a reader far from the others waits for its own round only.
 const ROUNDS_MAX: usize = 16;
 
 /// A voter that does not answer is asked again after so many ticks.
@@ -45,12 +45,12 @@ pub(super) struct Reads {
     /// These wait for the next round.
     waiting: VecDeque<Read>,
     rounds: VecDeque<Round>,
-    /// Rounds that ended, and what they wait for.
+    /// These rounds have ended and wait until their position is applied.
     applying: VecDeque<(Position, Vec<Read>)>,
     begun: u64,
 }
 
-/// Whether these are a majority, in joint consensus of both sets.
+/// Tells whether these are a majority, in joint consensus of both sets.
 pub(super) fn is_quorum(conf: &ConfState, who: &BTreeSet<u64>) -> bool {
     let majority = |set: &[u64]| {
         set.is_empty() || set.iter().filter(|id| who.contains(id)).count() > set.len() / 2
@@ -69,7 +69,7 @@ impl Reads {
         self.waiting.push_back(Read { read, deadline });
     }
 
-    /// Begins a round for all who wait: its number. `own` is the end of this voter's log.
+    /// Begins a round for all who wait and returns its number. `own` is the end of this voter's log.
     pub(super) fn begin(&mut self, own: Option<(u64, Position)>, tick: u64) -> Option<u64> {
         if self.waiting.is_empty() || self.rounds.len() >= ROUNDS_MAX {
             return None;
@@ -90,7 +90,7 @@ impl Reads {
         }
     }
 
-    /// Questions and answers get lost: whom to ask again, about which round.
+    /// Returns whom to ask again about which round, because questions and answers get lost.
     pub(super) fn overdue(&mut self, conf: &ConfState, tick: u64) -> Vec<(u64, u64)> {
         let mut ask = Vec::new();
         for round in self.rounds.iter_mut().filter(|round| round.asked + ASK_AGAIN_TICKS <= tick) {
@@ -110,7 +110,7 @@ impl Reads {
         self.applying.extend(done.into_iter().map(|round| (round.newest, round.reads)));
     }
 
-    /// Reads that see everything they must see in the state at `applied`.
+    /// Returns reads that see everything they must see in the state at `applied`.
     pub(super) fn ready(&mut self, applied: Position) -> Vec<u64> {
         let seen = |log: &Position| applied.term > log.term || applied.index >= log.index;
         let (done, open): (VecDeque<_>, VecDeque<_>) =
@@ -150,7 +150,7 @@ impl Reads {
     }
 }
 
-/// The more up-to-date of two logs (Raft §5.4.1).
+/// Returns the more up-to-date of two logs (Raft §5.4.1).
 pub(super) fn newer(a: Position, b: Position) -> Position {
     if (b.term, b.index) > (a.term, a.index) { b } else { a }
 }

@@ -11,7 +11,7 @@ use super::tests::put_trunk;
 use super::*;
 use crate::level::LEVELS;
 
-/// What a lie is told to, and by whom.
+/// A scene says who tells a lie, and to whom.
 struct Scene {
     sim: Sim,
     leader: u64,
@@ -34,7 +34,7 @@ impl Scene {
         self.sim.replica(id).status()
     }
 
-    /// What `from` could honestly say to `to` now.
+    /// Returns what `from` could honestly say to `to` now.
     fn message(&self, kind: MessageType, from: u64, to: u64) -> Message {
         let status = self.status(to);
         let at = self.sim.replica(to).log_end();
@@ -52,7 +52,7 @@ impl Scene {
         m
     }
 
-    /// `as_node`: whose certificate it comes with.
+    /// The message comes with the certificate of `as_node`.
     fn tell(&mut self, as_node: u64, to: u64, bytes: &[u8]) -> PeerMisbehaved {
         let before = (self.status(to), self.sim.replica(to).counters().peer_refused);
         let replica = self.sim.nodes.get_mut(&to).unwrap().replica.as_mut().unwrap();
@@ -73,7 +73,7 @@ impl Scene {
         why
     }
 
-    /// A lie of the leader to a follower.
+    /// Tells a lie of the leader to a follower.
     fn lie(&mut self, kind: MessageType, change: impl FnOnce(&mut Message)) -> PeerMisbehaved {
         self.lie_of(self.leader, self.victim, kind, change)
     }
@@ -102,7 +102,7 @@ impl Scene {
     }
 }
 
-/// Where the tables stand that it speaks of.
+/// Returns where the tables stand that it speaks of.
 fn announced(m: &Message) -> Position {
     let metadata = m.get_snapshot().get_metadata();
     Position { index: metadata.index, term: metadata.term }
@@ -224,7 +224,7 @@ fn entries_that_do_not_belong_here() {
         (EntryType::EntryConfChange as i32, vec![0xff; 4]),
         (EntryType::EntryConfChangeV2 as i32, vec![0xff; 4]),
         (normal, vec![0xff; 4]),
-        // A record whose command this version does not know: field 1000.
+        // This version does not know the command of this record, which is field 1000.
         (normal, vec![0xc2, 0x3e, 0x00]),
         (normal, vec![0; COMMAND_BYTES_MAX + 10_000]),
     ] {
@@ -242,7 +242,7 @@ fn entries_that_do_not_belong_here() {
     for change in changes {
         assert_eq!(scene.lie(MsgAppend, change), PeerMisbehaved::Entries);
     }
-    // Many, where none belong.
+    // Many entries come where none belong.
     for kind in [MsgHeartbeat, MsgRequestVote, MsgAppendResponse, MsgTimeoutNow] {
         let why = scene.lie(kind, |m| m.entries = vec![Entry::default(); 10_000]);
         assert_eq!(why, PeerMisbehaved::Range, "{kind:?}");
@@ -276,7 +276,7 @@ fn snapshots_of_others() {
         let why = scene.lie(MessageType::MsgSnapshot, change);
         assert_eq!(why, PeerMisbehaved::Snapshot, "change {at}");
     }
-    // Raft's message without any tables.
+    // Raft's message comes without any tables.
     let honest = scene.message(MessageType::MsgSnapshot, scene.leader, scene.victim);
     let replica = scene.sim.nodes.get_mut(&scene.victim).unwrap().replica.as_mut().unwrap();
     let alone = replica.handle_peer(NodeId(scene.leader), &honest.encode_to_vec());

@@ -20,7 +20,7 @@ use super::Replica;
 use super::api::{Position, Repair};
 
 impl Replica {
-    /// Something is lost up to here. To be called before anything else.
+    /// Something is lost up to here. This must be called before anything else.
     pub fn begin_repair(&mut self, lost: Repair) {
         self.repair = Some(lost);
     }
@@ -30,12 +30,12 @@ impl Replica {
         self.repair.is_some()
     }
 
-    /// Where the log of this node may have ended before it lost some.
+    /// Returns where the log of this node may have ended before it lost some.
     pub(super) fn lost_end(&self) -> Option<Position> {
         self.repair.map(|lost| Position { index: lost.index, term: lost.term })
     }
 
-    /// Whether all that was lost has come back just now: from here on this node votes. Make that
+    /// Tells whether all that was lost has come back just now: from here on this node votes. Make that
     /// durable before anything else.
     pub fn take_repaired(&mut self) -> bool {
         let Some(lost) = self.repair.filter(|_| self.outstanding.is_none()) else { return false };
@@ -46,7 +46,7 @@ impl Replica {
         whole
     }
 
-    /// What a node that lost entries does with a peer's message: `None` when it must not see it.
+    /// Returns what a node that lost entries does with a peer's message: `None` when it must not see it.
     pub(super) fn repairing(&mut self, mut message: Message) -> Option<Message> {
         if self.repair.is_none() {
             return Some(message);

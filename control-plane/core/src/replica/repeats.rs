@@ -14,7 +14,7 @@ pub(super) fn without_repeated(messages: Vec<Message>) -> impl Iterator<Item = M
     kept.into_iter().rev()
 }
 
-/// Whether `later` says all that `m` does.
+/// Tells whether `later` says all that `m` does.
 fn repeats(later: &Message, m: &Message) -> bool {
     let is = |kind: MessageType| m.msg_type == kind as i32;
     let alone = (is(MessageType::MsgAppend) && m.entries.is_empty() && later.commit >= m.commit)

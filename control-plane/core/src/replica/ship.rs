@@ -9,7 +9,7 @@ use super::{Replica, members};
 use crate::state::State;
 
 impl Replica {
-    /// Entries after `index` that are applied here, in order, of about so many bytes; `None` when
+    /// Returns the entries after `index` that are applied here, in order, of about so many bytes; `None` when
     /// the log does not go back so far.
     pub fn applied_after(&self, index: u64, bytes: usize) -> Option<Vec<LogEntry>> {
         let mut left = bytes;
@@ -71,7 +71,7 @@ mod tests {
         state.entries().map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
     }
 
-    /// What the log makes of the tables as they were before it.
+    /// Returns what the log makes of the tables as they were before it.
     fn replayed(replica: &Replica, before: &Restored) -> State {
         let mut copy = State::from_tables(before.tables.iter().cloned()).unwrap();
         let entries = replica.applied_after(before.applied, usize::MAX).unwrap();

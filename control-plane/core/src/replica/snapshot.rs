@@ -18,10 +18,10 @@ use crate::state::{Conf, State};
 const PATIENCES: u64 = 4;
 /// The log grows to so many times its usual length for members that take long.
 const LOG_TIMES: usize = 4;
-/// And to so many times its usual bytes: they are memory, and disk.
+/// The log grows to at most this many times its usual bytes, which cost memory and disk.
 const BYTES_TIMES: usize = 2;
 
-/// Tables on their way to a member, and the log it needs behind them.
+/// A transfer tracks tables on their way to a member, and the log it needs behind them.
 pub(super) struct Transfer {
     index: u64,
     /// The snapshot is given up at this tick.
@@ -31,8 +31,8 @@ pub(super) struct Transfer {
 }
 
 impl Replica {
-    /// The tables of this position stand ready to be sent; `conf`: who took part there. The answer
-    /// to [`ReplicaCommand::SnapshotWanted`].
+    /// The tables of this position stand ready to be sent; `conf` says who took part there. This answers
+    /// [`ReplicaCommand::SnapshotWanted`].
     pub fn handle_snapshot_taken(&mut self, at: Position, conf: &Conf) {
         if self.halted || !self.raw.store().snapshot_wanted() {
             return;
@@ -73,7 +73,6 @@ impl Replica {
         }
     }
 
-    /// Whether `to` is being sent a snapshot.
     pub fn sends_snapshot_to(&self, to: NodeId) -> bool {
         self.snapshots.get(&to.0).is_some_and(|transfer| !transfer.there)
     }
@@ -142,7 +141,8 @@ impl Replica {
         }
     }
 
-    /// Tables that are there, members that have caught up from them, and those that take too long.
+    /// Follows up on tables that are there, members that have caught up from them, and those that take too
+    /// long.
     fn follow_transfers(&mut self) {
         let (progress, tick) = (self.raw.raft.prs(), self.tick);
         let last = self.raw.store().last().index;
@@ -195,7 +195,7 @@ impl Replica {
         self.incoming.iter().any(|(known, _)| *known == at)
     }
 
-    /// What raft did not take, or let go for a newer one.
+    /// Forgets what raft did not take, or let go for a newer one.
     pub(super) fn forget_ignored_snapshots(&mut self) {
         if self.incoming.is_empty() {
             return;
@@ -207,7 +207,7 @@ impl Replica {
         self.incoming.retain(|(at, _)| Some(*at) == taken);
     }
 
-    /// The state of the snapshot that raft took.
+    /// Returns the state of the snapshot that raft took.
     pub(super) fn take_incoming(&mut self, at: Position) -> Option<State> {
         let incoming = std::mem::take(&mut self.incoming);
         incoming.into_iter().find(|(position, _)| *position == at).map(|(_, state)| state)

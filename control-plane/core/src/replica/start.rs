@@ -17,8 +17,8 @@ use crate::state::State;
 use crate::state::store::Memory;
 
 impl Replica {
-    /// From what storage holds; `Restored::default()` for a new node. What raft itself has to say
-    /// is lost.
+    /// Starts from what storage holds, which is `Restored::default()` for a new node. What raft itself has to
+    /// say is lost.
     pub fn new(config: ReplicaConfig, restored: Restored) -> Result<Self, RestoreError> {
         Self::with_logger(config, restored, &slog::Logger::root(slog::Discard, slog::o!()))
     }
@@ -156,7 +156,7 @@ fn check_restored(
     Ok(())
 }
 
-/// Ticks between the end of a leader's lease and the first election.
+/// This many ticks lie between the end of a leader's lease and the first election.
 const LEASE_MARGIN_TICKS: u32 = 2;
 
 fn raft_config(config: &ReplicaConfig, applied: u64) -> Config {

@@ -14,7 +14,7 @@ impl Replica {
         &self.state
     }
 
-    /// Log index up to which [`Replica::state`] holds effects.
+    /// Returns the log index up to which [`Replica::state`] holds effects.
     pub fn applied(&self) -> u64 {
         self.applied.index
     }

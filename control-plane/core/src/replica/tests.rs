@@ -31,7 +31,7 @@ pub(super) fn put_trunk(request_id: &str, trunk_id: &str) -> Command {
     }
 }
 
-/// What a correct shell does with a [`Persist`], the tables of a snapshot being there already.
+/// Does what a correct shell does with a [`Persist`], the tables of a snapshot being there already.
 pub(super) fn write(disk: &mut Restored, persist: &Persist) {
     if let Some(snapshot) = &persist.snapshot {
         disk.entries.clear();
@@ -204,7 +204,7 @@ fn configurations_that_cannot_work_are_refused() {
 #[test]
 fn a_command_of_a_newer_version_stops_the_node() {
     let (mut replica, mut disk) = alone();
-    // As the log of a newer version would hold it: a record without a kind this version knows.
+    // The log of a newer version would hold such a record, without a kind that this version knows.
     let record = LogRecord { command: Some(Command::default()), ..LogRecord::default() };
     replica.raw.propose(Vec::new(), record.encode_to_vec()).unwrap();
     let index = replica.raw.raft.raft_log.last_index();

@@ -17,7 +17,7 @@ use crate::state::{State, changes_conf};
 /// No honest counter of ours gets here.
 const COUNTER_MAX: u64 = 1 << 62;
 
-/// How far ahead a term may be. Terms grow by elections, one a second at worst.
+/// A term may be this far ahead. Terms grow by elections, one a second at worst.
 const TERM_JUMP_MAX: u64 = 1 << 32;
 
 /// ReadIndex contexts are the longest.
@@ -28,58 +28,56 @@ pub(super) const RECORD_BYTES_MAX: usize = COMMAND_BYTES_MAX + 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PeerMisbehaved {
-    /// Heartbeat commits what this node does not have: data was lost here, or the peer lies.
+    /// The heartbeat commits what this node does not have: data was lost here, or the peer lies.
     #[error(
         "says index {commit} is committed here, but the log ends at {last_index}: was this node's data lost?"
     )]
     CommitBeyondLog { commit: u64, last_index: u64 },
     #[error("sent bytes that are no raft message")]
     Encoding,
-    /// Tables of a version newer than this one.
+    /// The tables are of a version newer than this one.
     #[error(
         "sent tables of feature level {level}, this version knows {newest}: run the version the other nodes run"
     )]
     FeatureLevel { level: u32, newest: u32 },
-    /// Tables that stand elsewhere than raft's message says.
+    /// The tables stand elsewhere than raft's message says.
     #[error(
         "announced tables at index {} of term {}, and sent those at index {} of term {}",
         announced.index, announced.term, came.index, came.term
     )]
     OtherTables { announced: Position, came: Position },
-    /// Entries that do not follow each other, fall in term or hold no record of ours.
+    /// The entries do not follow each other, fall in term or hold no record of ours.
     #[error("sent log entries that do not belong into this log")]
     Entries,
-    /// Message names another sender than the certificate.
+    /// The message names another sender than the certificate.
     #[error("speaks as node {claimed}")]
     Impersonates { claimed: u64 },
     /// A response acknowledges what was never sent.
     #[error("acknowledges index {index} of a log that ends at {last_index}")]
     IndexBeyondLog { index: u64, last_index: u64 },
-    /// A message that only exists inside a node, or that this cluster does not use.
+    /// The message type only exists inside a node, or this cluster does not use it.
     #[error("sent a message of type {0}, which no peer sends")]
     MessageType(i32),
     #[error("sent a message for node {to}")]
     Misdirected { to: u64 },
     #[error("is no member of this cluster")]
     NotAMember,
-    /// A number no counter reaches, or a field this cluster does not use.
+    /// The message has a number that no counter reaches, or a field that this cluster does not use.
     #[error("sent a number or field that makes no sense")]
     Range,
     #[error("was removed from this cluster")]
     Removed,
-    /// A snapshot that is damaged, of another cluster or of a newer version.
+    /// The snapshot is damaged, of another cluster or of a newer version.
     #[error("sent a snapshot that cannot be used here")]
     Snapshot,
     /// The term is 0 or absurdly far ahead.
     #[error("is at term {term}, this node at {own}")]
     Term { term: u64, own: u64 },
-    /// More bytes than a message may have.
     #[error("sent a message of {0} bytes")]
     TooLarge(usize),
-    /// Leads a term that has another leader.
+    /// The sender leads a term that has another leader.
     #[error("claims to lead term {term}, which node {leader} leads")]
     TwoLeaders { term: u64, leader: u64 },
-    /// A vote that was not asked for.
     #[error("sent a vote that was not asked for")]
     UnsolicitedVote,
 }
@@ -96,7 +94,7 @@ pub(super) struct Judge<'a> {
 }
 
 impl Judge<'_> {
-    /// Whether `step` may see this message of `from`.
+    /// Checks whether `step` may see this message of `from`.
     pub(super) fn check(&self, from: NodeId, m: &Message) -> Result<(), PeerMisbehaved> {
         if m.from != from.0 {
             return Err(PeerMisbehaved::Impersonates { claimed: m.from });
@@ -272,9 +270,9 @@ impl Judge<'_> {
 }
 
 pub(super) enum Content {
-    /// A leader's first entry: that it leads.
+    /// A leader's first entry only says that it leads.
     Empty,
-    /// The second half of a change of voters.
+    /// This is the second half of a change of voters.
     LeaveJoint,
     Record(Box<LogRecord>),
 }
@@ -288,13 +286,13 @@ impl Content {
     }
 }
 
-/// An entry that holds something this version knows. A newer one is refused rather than skipped:
+/// Tells whether an entry holds something this version knows. A newer one is refused rather than skipped:
 /// this node waits for its upgrade and stays equal to the others.
 fn is_ours(entry: &Entry) -> bool {
     entry.context.is_empty() && entry.data.len() <= RECORD_BYTES_MAX && content(entry).is_some()
 }
 
-/// `None` when this version does not know what it says.
+/// Returns `None` when this version does not know what it says.
 pub(super) fn content(entry: &Entry) -> Option<Content> {
     match EntryType::from_i32(entry.entry_type)? {
         EntryType::EntryNormal if entry.data.is_empty() => Some(Content::Empty),

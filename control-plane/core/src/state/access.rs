@@ -13,7 +13,7 @@ use super::tables::Record;
 use super::{Answer, State, Step, Store, refuse};
 use crate::access::{ADMIN, Policy, is_bootstrap, is_built_in};
 
-/// Most roles of a mesh, those that come with the software included.
+/// The limit includes the roles that come with the software.
 pub(crate) const ROLES_MAX: usize = 1_000;
 pub(crate) const BINDINGS_MAX: usize = 10_000;
 
@@ -47,7 +47,7 @@ impl<S: Store> State<S> {
         &self.index.policy
     }
 
-    /// Whether all operators are administrators only because nobody has ever said otherwise.
+    /// Tells whether all operators are administrators only because nobody has ever said otherwise.
     pub fn lacks_first_admin(&self) -> bool {
         let record = BindingRecord { binding: Some(admin("*")), removed: false };
         !self.tables.contains::<BindingRecord>(&record.name())

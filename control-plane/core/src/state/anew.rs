@@ -6,10 +6,10 @@ use super::tables::{Meta, Record as _};
 use super::{Conf, State, Store};
 
 impl<S: Store> State<S> {
-    /// Other voters, another name, and revisions that no watcher of the old cluster has seen.
-    /// Who was a member of the old one, where and with which data directory, is forgotten: the
-    /// first leader founds the members its configuration names.
-    /// Never part of the log: a cluster that runs changes by commands only.
+    /// Gives the state other voters, another name, and revisions that no watcher of the old cluster has seen.
+    /// Who was a member of the old one, where and with which data directory, is forgotten: the first leader
+    /// founds the members its configuration names. This is never part of the log: a cluster that runs changes
+    /// by commands only.
     pub fn found_anew(&mut self, voters: &[u64], cluster_id: &str, revisions: u64) {
         self.set_conf(&Conf { voters: voters.to_vec(), ..Conf::default() });
         let members: Vec<_> = self.members().map(|member| member.name()).collect();

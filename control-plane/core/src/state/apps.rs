@@ -47,22 +47,22 @@ fn with_rights(token: AppToken, policy: &Policy) -> AppToken {
 }
 
 impl<S: Store> State<S> {
-    /// An app, with its secrets.
+    /// Returns an app, with its secrets.
     pub fn app(&self, app_id: &str) -> Option<App> {
         self.tables.get(app_id)
     }
 
-    /// Apps by id, after `after`.
+    /// Returns the apps by id, after `after`.
     pub fn apps<'a>(&'a self, after: Option<&str>) -> impl Iterator<Item = App> + use<'a, S> {
         self.tables.scan(after.map(str::as_bytes))
     }
 
-    /// All tokens of apps, with what the roles allow them now.
+    /// Returns all tokens of apps, with what the roles allow them now.
     pub fn app_tokens(&self) -> impl Iterator<Item = AppToken> + '_ {
         self.tables.scan(None).map(|token| with_rights(token, self.policy()))
     }
 
-    /// All domains, by id.
+    /// Returns all domains, by id.
     pub fn domains(&self) -> impl Iterator<Item = Domain> + '_ {
         self.tables.scan(None)
     }

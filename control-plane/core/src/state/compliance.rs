@@ -63,7 +63,7 @@ impl Unmet {
 }
 
 impl<S: Store> State<S> {
-    /// The requirements, by country, type and end user type.
+    /// Returns the requirements, by country, type and end user type.
     pub fn requirements(&self) -> impl Iterator<Item = Requirement> + '_ {
         self.tables.scan(None)
     }
@@ -204,7 +204,7 @@ impl<S: Store> State<S> {
         Ok(())
     }
 
-    /// What a number needs and does not have; `None` when nothing.
+    /// Returns what a number needs and does not have; `None` when nothing.
     pub(super) fn unmet(&self, check: &Check<'_>) -> Option<Unmet> {
         let shelf = self.index.numbers.shelf(check.shelf)?;
         let end_user_type = self.tenant_record(check.tenant).map_or(0, |t| t.end_user_type);
@@ -248,7 +248,7 @@ impl<S: Store> State<S> {
         Some(Unmet { missing: missing.join(", "), deadline_ms })
     }
 
-    /// The most exact requirement of a country; type counts more than end user type.
+    /// Returns the most exact requirement of a country; type counts more than end user type.
     fn requirement(&self, shelf: &ShelfKey, end_user_type: i32) -> Option<Requirement> {
         let kinds = [(shelf.kind, end_user_type), (shelf.kind, 0), (0, end_user_type), (0, 0)];
         kinds.into_iter().find_map(|(kind, end_user_type)| {

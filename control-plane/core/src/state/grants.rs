@@ -14,7 +14,7 @@ impl Record for TenantGrants {
 }
 
 impl<S: Store> State<S> {
-    /// Whether this is an app of the tenant, or a trunk that it was given.
+    /// Tells whether this is an app of the tenant, or a trunk that it was given.
     pub fn is_given(&self, tenant: &str, candidate: &RouteCandidate) -> bool {
         if !candidate.app_id.is_empty() {
             return self.app(&candidate.app_id).is_some_and(|app| app.tenant == tenant);

@@ -2,19 +2,19 @@
 
 use std::fmt;
 
-/// Names a group. It is the upper part of every reservation and port order id it gives, so that an
-/// id says where it is kept.
+/// This id names a group. It is the upper part of every reservation and port order id it gives, so that an id
+/// says where it is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct GroupId(pub u16);
 
-/// Below the group in a sequence number.
+/// A sequence number has this many bits below the group.
 const SEQUENCE_BITS: u32 = 48;
 
 impl GroupId {
     /// The root keeps what has no other group.
     pub const ROOT: Self = Self(0);
 
-    /// What its sequence of reservations and port orders begins after.
+    /// Returns the number after which the group's sequence of reservations and port orders begins.
     pub(crate) fn sequence(self) -> u64 {
         u64::from(self.0) << SEQUENCE_BITS
     }

@@ -1,8 +1,8 @@
 //! A hash of all tables that is kept up to date with each change.
 //!
-//! The sum, lane by lane, of the SHA-256 of every (key, value): independent of order, one addition
-//! per put, one subtraction per delete, so that comparing replicas costs nothing even with
-//! millions of numbers. It finds divergence, not forgery: voters trust each other's certificates.
+//! The hash is the sum, lane by lane, of the SHA-256 of every (key, value): independent of order, one
+//! addition per put, one subtraction per delete, so that comparing replicas costs nothing even with millions
+//! of numbers. It finds divergence, not forgery: voters trust each other's certificates.
 
 use sha2::{Digest, Sha256};
 
@@ -41,7 +41,7 @@ impl TableHash {
     }
 }
 
-/// SHA-256 of an entry, as four numbers.
+/// Returns the SHA-256 of an entry as four numbers.
 pub(crate) fn lanes(key: &[u8], value: &[u8]) -> [u64; 4] {
     // The length keeps ("a", "bc") and ("ab", "c") apart.
     let digest = Sha256::new()

@@ -9,10 +9,9 @@ use proto::id::Revision;
 use super::Conf;
 use super::tables::{Meta, Record as _};
 
-/// A few single values of the tables.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Headline {
-    /// Name of the cluster; empty before it has one.
+    /// The id is empty before the cluster has a name.
     pub cluster_id: String,
     pub revision: Revision,
     /// Leaders stamp this in Unix milliseconds.

@@ -10,23 +10,23 @@ use proto::raft::{ChangeMembers, Done, FoundMembers, Reason, Rejected, outcome};
 use super::tables::{Meta, Record};
 use super::{Answer, State, Store, refuse, rejected};
 
-/// Most voters: more only slow each write down.
+/// More voters would only slow each write down.
 pub const VOTERS_MAX: usize = 7;
 /// Learners count towards the limit.
 pub const MEMBERS_MAX: usize = 16;
 
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Conf {
-    /// Voters; of the new set while a change is half done.
+    /// While a change is half done, these are the voters of the new set.
     #[prost(uint64, repeated, tag = "1")]
     pub voters: Vec<u64>,
     /// Learners get the log but do not vote.
     #[prost(uint64, repeated, tag = "2")]
     pub learners: Vec<u64>,
-    /// Voters of the old set while a change is half done.
+    /// While a change is half done, these are the voters of the old set.
     #[prost(uint64, repeated, tag = "3")]
     pub voters_outgoing: Vec<u64>,
-    /// Learners as soon as the change is done.
+    /// These become learners as soon as the change is done.
     #[prost(uint64, repeated, tag = "4")]
     pub learners_next: Vec<u64>,
     /// The second half follows by itself.
@@ -39,7 +39,6 @@ impl Conf {
         !self.voters_outgoing.is_empty()
     }
 
-    /// Whether it has a part in this configuration.
     pub fn contains(&self, id: u64) -> bool {
         [&self.voters, &self.learners, &self.voters_outgoing].iter().any(|set| set.contains(&id))
     }
@@ -84,12 +83,12 @@ impl<S: Store> State<S> {
         self.tables.put_meta(Meta::Conf, conf.encode_to_vec());
     }
 
-    /// Newest commands the log may hold; 0 before the cluster's first.
+    /// Returns the newest commands the log may hold; 0 before the cluster's first.
     pub fn feature_level(&self) -> u32 {
         u32::try_from(self.tables.meta_u64(Meta::FeatureLevel)).unwrap_or(u32::MAX)
     }
 
-    /// All that ever were members, by id, each with its role now.
+    /// Returns all that ever were members, by id, each with its role now.
     pub fn members(&self) -> impl Iterator<Item = ClusterMember> + '_ {
         let conf = self.conf();
         self.tables.scan::<ClusterMember>(None).map(move |mut member| {
@@ -103,7 +102,7 @@ impl<S: Store> State<S> {
         self.tables.get::<ClusterMember>(&name(id))
     }
 
-    /// Whether it was a member and is none any more.
+    /// Tells whether it was a member and is none any more.
     pub fn is_removed(&self, id: u64) -> bool {
         let conf = self.conf();
         // Before the table is filled all are there.
@@ -145,7 +144,7 @@ impl<S: Store> State<S> {
         Ok(outcome::Kind::Done(Done {}))
     }
 
-    /// Whether the change fits the members as they are.
+    /// Checks whether the change fits the members as they are.
     pub(crate) fn check_members(&self, change: &ChangeMembers) -> Result<(), Rejected> {
         let conf = self.conf();
         let (mut voters, mut count) = (conf.voters.clone(), self.members_count(&conf));
@@ -206,7 +205,7 @@ impl<S: Store> State<S> {
     }
 }
 
-/// Whether raft has to know of it.
+/// Tells whether raft has to know of it.
 pub(crate) fn changes_conf(change: &ChangeMembers) -> bool {
     change.changes.iter().any(|c| !matches!(c.kind, Some(member_change::Kind::Update(_)) | None))
 }

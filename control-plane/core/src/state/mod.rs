@@ -1,14 +1,14 @@
 //! The replicated state and the only way it changes.
 //!
-//! [`State::apply`] is total and deterministic: any command at any state gives an outcome, the
-//! same on every node. A user error is an outcome. No clock (log time is an argument), RNG, hash
-//! order or float. What an outcome says in words is not stored, or a better wording in the next
-//! version would make replicas differ; limits and rules here change only behind a feature level.
+//! [`State::apply`] is total and deterministic: any command at any state gives an outcome, the same on every
+//! node. A user error is an outcome. It uses no clock (log time is an argument), RNG, hash order or float.
+//! What an outcome says in words is not stored, or a better wording in the next version would make replicas
+//! differ; limits and rules here change only behind a feature level.
 //!
-//! Invariants: one record per number; `generation` never falls; each (principal, request id) has
-//! one outcome for seven days; nothing leaves quarantine before its time, except to its last owner.
+//! These invariants hold: each number has one record; `generation` never falls; each (principal, request id)
+//! has one outcome for seven days; nothing leaves quarantine before its time, except to its last owner.
 //!
-//! Deliberately not here: checks of form (`crate::command`: they may change with a version) and
+//! This module deliberately leaves out checks of form (`crate::command`: they may change with a version) and
 //! permissions (the API's, by certificate).
 
 mod access;
@@ -77,28 +77,27 @@ use store::{Memory, Store};
 use tables::{AUDIT_TABLE, Digests, META_TABLE, Meta, Record, Row, Tables};
 use tenants::TenantRecord;
 
-/// Most expiries one command carries out. More wait for the next command.
+/// One command carries out at most this many expiries. More wait for the next command.
 const EXPIRIES_PER_COMMAND: usize = 1_000;
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Applied {
     pub outcome: Outcome,
     pub changes: Vec<TableChange>,
-    /// For watchers, when a resource changed. May be empty of changes: numbers that are not
-    /// ACTIVE count as changed, but are not shown.
+    /// Watchers get this when a resource changed. It may hold no changes: numbers that are not ACTIVE count
+    /// as changed, but are not shown.
     pub event: Option<Event>,
     /// The request was answered before.
     pub repeated: bool,
 }
 
-/// The replicated state, in whatever keeps its records.
 #[derive(Debug, Clone, Default)]
 pub struct State<S = Memory> {
     tables: Tables<S>,
     index: Index,
 }
 
-/// What is derived from the tables, for speed.
+/// The index is derived from the tables, for speed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Index {
     numbers: NumberIndex,
@@ -106,7 +105,7 @@ pub(crate) struct Index {
     expiries: BTreeSet<(u64, Expiry)>,
     /// Counts the request ids that are remembered of each principal.
     requests: BTreeMap<String, u64>,
-    /// Trunk or `app/NAME` → routes and numbers that lead to it.
+    /// Counts the routes and numbers that lead to each trunk or `app/NAME`.
     trunk_uses: BTreeMap<String, u64>,
     /// Counts the compliance records of each tenant.
     compliance_owners: BTreeMap<String, u64>,
@@ -117,7 +116,7 @@ pub(crate) struct Index {
     routes: usize,
     rivals: rivals::Rivals,
     prices: BTreeMap<String, PriceListSummary>,
-    /// Shared with the API, which asks it for each request.
+    /// The policy is shared with the API, which asks it for each request.
     policy: Arc<Policy>,
     tokens: usize,
     chain: audit::Chain,
@@ -127,7 +126,7 @@ pub(crate) struct Index {
 pub(crate) enum Expiry {
     /// The rest or the deadline of this number ends.
     Number(u64),
-    /// The wait for the agreed date of this port order.
+    /// The wait for the agreed date of this port order ends.
     Port(u64),
     Reservation(u64),
     Request(RequestName),
@@ -160,7 +159,7 @@ impl Step {
         self.push(change::Kind::Delete(ResourceKey { kind: Some(key) }));
     }
 
-    /// A change that watchers are not shown.
+    /// Notes a change that watchers are not shown.
     fn unseen(&mut self) {
         self.changed = true;
     }
@@ -172,7 +171,7 @@ impl Step {
 }
 
 impl State {
-    /// The state every node of a new cluster begins with, at log index 1.
+    /// Returns the state every node of a new cluster begins with, at log index 1.
     pub fn bootstrap(voters: &[u64]) -> Self {
         Self::bootstrap_in(Memory::default(), GroupId::ROOT, voters)
     }
@@ -185,7 +184,7 @@ impl State {
 }
 
 impl<S: Store> State<S> {
-    /// [`State::bootstrap`] in an empty store, of any group.
+    /// Works as [`State::bootstrap`] does, in an empty store and for any group.
     pub fn bootstrap_in(store: S, group: GroupId, voters: &[u64]) -> Self {
         let tables = Tables::load(store, []);
         let mut state = Self { tables, index: Index::default() };
@@ -239,7 +238,7 @@ impl<S: Store> State<S> {
         Applied { outcome, changes: self.tables.take_changes(), event, repeated: false }
     }
 
-    /// What changed outside of `apply`: the beginning.
+    /// Returns what changed outside of `apply`: the beginning.
     pub(crate) fn take_changes(&mut self) -> Vec<TableChange> {
         self.tables.take_changes()
     }
@@ -324,7 +323,7 @@ impl<S: Store> State<S> {
             Some(Kind::RemovePop(pop_id)) => self.remove_pop(pop_id, &command.principal, step),
             Some(Kind::NameFirstAdmin(name)) => self.name_first_admin(name, step),
             Some(Kind::RevokeToken(token_id)) => self.revoke_token(token_id, step),
-            // Only audited.
+            // This command is only audited.
             Some(Kind::RecordReads(_)) => Ok(outcome::Kind::Done(Done {})),
             Some(Kind::InitCluster(id)) => self.init_cluster(id),
             // Log time moved on already; the hash is compared by the replica.
@@ -386,7 +385,8 @@ impl<S: Store> State<S> {
                 return;
             }
             work += self.end(&expiry, now_ms, step).max(1);
-            // Gone with its record; said again so that this loop ends whatever the tables hold.
+            // The expiry went with its record. It is removed again so that this loop ends whatever the tables
+            // hold.
             self.index.expiries.remove(&(due_ms, expiry));
         }
     }

@@ -7,7 +7,8 @@ use super::{Answer, State, Step, Store, refuse};
 
 pub(crate) const POPS_MAX: usize = 10_000;
 
-/// As watchers see it. Older POPs do not know the kind of application nodes, and pass them over.
+/// Returns the POP as watchers see it. Older POPs do not know the kind of application nodes, and pass them
+/// over.
 pub(super) fn shown(pop: Pop) -> resource::Kind {
     if pop.runs_apps { resource::Kind::AppNode(pop) } else { resource::Kind::Pop(pop) }
 }
@@ -40,7 +41,7 @@ impl<S: Store> State<S> {
         Ok(outcome::Kind::Pop(pop))
     }
 
-    /// What an operator wants of it; a registration does not change that.
+    /// Records what an operator wants of it; a registration does not change that.
     pub(super) fn steer_pop(&mut self, steer: &SteerPop, step: &mut Step) -> Answer {
         let Some(known) = self.tables.get::<Pop>(&steer.pop_id) else {
             return refuse(Reason::NotFound, format!("there is no POP \"{}\"", steer.pop_id));
@@ -54,7 +55,7 @@ impl<S: Store> State<S> {
         Ok(outcome::Kind::Pop(pop))
     }
 
-    /// What a leader found. A POP that registered anew meanwhile is not meant; an epoch that is
+    /// Records what a leader found. A POP that registered anew meanwhile is not meant; an epoch that is
     /// fenced neither returns nor is fenced again.
     pub(super) fn record_pops(&mut self, record: &RecordPops, step: &mut Step) -> Answer {
         let mut changed: Vec<Pop> = Vec::new();
@@ -208,7 +209,7 @@ mod tests {
             assert!(matches!(done.outcome.kind, Some(outcome::Kind::Pop(_))));
             assert_eq!((wants(&state), done.event.is_some()), (wanted, wanted != before));
         }
-        // Not what happens to its processes.
+        // What happens to its processes does not change what the operator wants.
         record(&mut state, epoch, true);
         fence(&mut state, epoch);
         assert_eq!(wants(&state), (true, true));

@@ -21,7 +21,7 @@ const HISTORY_MAX: usize = 32;
 /// The limit counts every order that was ever made.
 pub(crate) const ORDERS_MAX: u64 = 5_000_000;
 
-/// An order. Its name is its sequence number.
+/// An order is named by its sequence number.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct PortRecord {
     #[prost(enumeration = "PortDirection", tag = "1")]
@@ -74,7 +74,7 @@ impl PortRecord {
         self.due().map(|due| (due, Expiry::Port(seq)))
     }
 
-    /// The state an event leads to; `None` when it does not fit.
+    /// Returns the state an event leads to; `None` when it does not fit.
     fn after(&self, event: PortEvent) -> Option<PortState> {
         use PortState::{Completed, Draft, Exception, FocConfirmed, Submitted};
         let state = self.state();
@@ -106,7 +106,7 @@ impl<S: Store> State<S> {
         Some(self.port_view(seq, self.tables.get(key::bytes(seq))?))
     }
 
-    /// Port orders in order of their making, after the one of this id.
+    /// Returns the port orders in order of their making, after the one of this id.
     pub fn port_orders(&self, after: Option<&str>) -> impl Iterator<Item = PortOrder> + '_ {
         let after = after.and_then(|id| sequence("port", id)).map(key::bytes);
         let from = match &after {
@@ -166,7 +166,7 @@ impl<S: Store> State<S> {
             PortDirection::Out => self.start_port_out(&record, now_ms, step)?,
             PortDirection::Unspecified => return refuse(Reason::Invalid, "direction is missing"),
         }
-        // The sequence number the numbers were marked with.
+        // The numbers were marked with this sequence number.
         let seq = self.next_sequence();
         self.index.port_orders += 1;
         self.tables.put_at(key::bytes(seq), &record);
@@ -177,7 +177,7 @@ impl<S: Store> State<S> {
         self.tables.meta_u64(super::tables::Meta::Sequence).saturating_add(1)
     }
 
-    /// ABSENT, PORTED_OUT, DECOMMISSIONED → PORTING_IN.
+    /// Moves ABSENT, PORTED_OUT or DECOMMISSIONED numbers to PORTING_IN.
     fn start_port_in(
         &mut self,
         create: &CreatePortOrder,
@@ -215,7 +215,7 @@ impl<S: Store> State<S> {
         Ok(())
     }
 
-    /// ACTIVE, SUSPENDED → PORTING_OUT.
+    /// Moves ACTIVE or SUSPENDED numbers to PORTING_OUT.
     fn start_port_out(
         &mut self,
         record: &PortRecord,
@@ -295,7 +295,7 @@ impl<S: Store> State<S> {
         numbers.len()
     }
 
-    /// All numbers of an order, which still are in its hands.
+    /// Returns all numbers of an order, which still are in its hands.
     fn numbers_of_order(&self, seq: u64, order: &PortRecord) -> Result<Vec<Found>, Rejected> {
         let mut all = Vec::with_capacity(order.numbers.len());
         for number in &order.numbers {
@@ -334,7 +334,7 @@ impl<S: Store> State<S> {
         new
     }
 
-    /// What the new state of an order means for its numbers.
+    /// Applies what the new state of an order means for its numbers.
     fn move_numbers(&mut self, order: &PortRecord, all: &[Found], now_ms: u64, step: &mut Step) {
         let comes_in = order.direction() == PortDirection::In;
         for found in all {

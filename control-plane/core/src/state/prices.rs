@@ -8,10 +8,10 @@ use proto::raft::{Done, Reason, outcome};
 use super::tables::Record;
 use super::{Answer, Index, State, Step, Store, refuse};
 
-/// Most lists of a trunk: a call may look into each.
+/// The lists of a trunk are limited because a call may look into each.
 const TRUNK_LISTS_MAX: usize = 64;
 const LISTS_MAX: usize = 10_000;
-/// Most bytes of all lists: every POP has them in memory.
+/// The bytes of all lists are limited because every POP has them in memory.
 const BYTES_MAX: u64 = 32_000_000;
 
 impl Record for PriceList {
@@ -25,7 +25,7 @@ fn name(trunk_id: &str, number: u64) -> String {
     format!("{trunk_id}/{number:020}")
 }
 
-/// Whether `later` leaves nothing to `list` from now on.
+/// Tells whether `later` leaves nothing to `list` from now on.
 fn supersedes(later: &PriceListSummary, list: &PriceListSummary, now_ms: u64) -> bool {
     !later.partial
         && (later.valid_from_ms, later.number) > (list.valid_from_ms, list.number)
@@ -39,12 +39,12 @@ impl Index {
 }
 
 impl<S: Store> State<S> {
-    /// The price lists of all trunks, by trunk and number.
+    /// Returns the price lists of all trunks, by trunk and number.
     pub fn price_lists(&self) -> Vec<PriceListSummary> {
         self.index.prices.values().cloned().collect()
     }
 
-    /// The price lists of a trunk, by number.
+    /// Returns the price lists of a trunk, by number.
     pub fn price_lists_of(&self, trunk_id: &str) -> Vec<PriceListSummary> {
         let lists = self.index.prices.range(name(trunk_id, 0)..=name(trunk_id, u64::MAX));
         lists.map(|(_, list)| list.clone()).collect()
@@ -111,7 +111,7 @@ mod tests {
 
     use super::*;
 
-    /// The numbers of the lists that are there afterwards, also for who starts from a snapshot.
+    /// Returns the numbers of the lists that are there afterwards, also for who starts from a snapshot.
     fn apply(state: &mut State, now_ms: u64, kind: Kind) -> Vec<u64> {
         let (request_id, principal) = (now_ms.to_string(), "operator/anna".into());
         let command = Command { request_id, principal, kind: Some(kind) };

@@ -61,7 +61,7 @@ impl<S: Store> State<S> {
         Ok(outcome::Kind::Done(Done {}))
     }
 
-    /// The most exact policy of a shelf that says something about this.
+    /// Returns the most exact policy of a shelf that says something about this.
     fn rule<T>(&self, shelf: u32, says: impl Fn(&NumberPolicy) -> Option<T>) -> Option<T> {
         let (country, kind) = match self.index.numbers.shelf(shelf) {
             Some(ShelfKey { country, kind, .. }) => (country.as_str(), *kind),
@@ -83,7 +83,7 @@ impl<S: Store> State<S> {
         self.rule(shelf, says).unwrap_or(RESERVATION_MS)
     }
 
-    /// The record of a number that begins to rest; its last owner is remembered.
+    /// Returns the record of a number that begins to rest; its last owner is remembered.
     pub(super) fn rested(&self, found: &Found, now_ms: u64) -> NumberRecord {
         NumberRecord {
             tenant: found.record.tenant,

@@ -12,22 +12,21 @@ use super::tables::Meta;
 use super::{State, Store};
 
 impl<S: Store> State<S> {
-    /// Position in the history of resource changes.
+    /// Returns the position in the history of resource changes.
     pub fn revision(&self) -> Revision {
         Revision(self.tables.meta_u64(Meta::Revision))
     }
 
-    /// Which group this is the state of.
     pub fn group(&self) -> GroupId {
         GroupId::of_sequence(self.tables.meta_u64(Meta::Sequence))
     }
 
-    /// Log time of the last applied command, Unix ms.
+    /// Returns the log time of the last applied command in Unix milliseconds.
     pub fn log_time_ms(&self) -> u64 {
         self.tables.meta_u64(Meta::LogTime)
     }
 
-    /// Empty until the first command of the cluster.
+    /// The id is empty until the first command of the cluster.
     pub fn cluster_id(&self) -> String {
         self.tables.meta(Meta::Cluster, |id| String::from_utf8_lossy(id).into_owned())
     }
@@ -36,7 +35,7 @@ impl<S: Store> State<S> {
         self.conf().voters
     }
 
-    /// A POP or an application node.
+    /// Returns a POP or an application node.
     pub fn pop(&self, pop_id: &str) -> Option<Pop> {
         self.tables.get(pop_id)
     }
@@ -45,7 +44,7 @@ impl<S: Store> State<S> {
         self.pops_and_app_nodes().filter(|pop| !pop.runs_apps)
     }
 
-    /// All that register and send heartbeats, by id.
+    /// Returns all that register and send heartbeats, by id.
     pub fn pops_and_app_nodes(&self) -> impl Iterator<Item = Pop> + '_ {
         self.tables.scan(None)
     }
@@ -66,7 +65,8 @@ impl<S: Store> State<S> {
         self.tables.scan(None)
     }
 
-    /// Every resource that watchers see: POPs, trunks, routes, prices, programs, numbers that take calls.
+    /// Returns every resource that watchers see: POPs, trunks, routes, prices, programs, numbers that take
+    /// calls.
     pub fn resources(&self) -> impl Iterator<Item = Resource> + '_ {
         let pops = self.pops_and_app_nodes().map(super::pops::shown);
         let pops = pops.chain(self.revocations().map(resource::Kind::Revocation));
@@ -83,18 +83,18 @@ impl<S: Store> State<S> {
         kinds.map(|kind| Resource { kind: Some(kind) })
     }
 
-    /// Log time at which the next thing ends by itself.
+    /// Returns the log time at which the next thing ends by itself.
     pub fn next_expiry_ms(&self) -> Option<u64> {
         self.index.expiries.first().map(|(due_ms, _)| *due_ms)
     }
 
-    /// Hash of all tables: equal on all nodes at the same log index.
+    /// Returns the hash of all tables, which is equal on all nodes at the same log index.
     pub fn hash(&self) -> [u8; 32] {
         let (_, chain) = self.audit_head();
         Sha256::new().chain_update(self.tables.hash()).chain_update(chain).finalize().into()
     }
 
-    /// All tables by key, as storage and snapshots hold them.
+    /// Returns all tables by key, as storage and snapshots hold them.
     pub fn entries(&self) -> impl Iterator<Item = (S::Bytes<'_>, S::Bytes<'_>)> {
         self.tables.entries()
     }

@@ -17,7 +17,7 @@ use super::{EXPIRIES_PER_COMMAND, Index, State, Store};
 use crate::state::compliance::APPROVE_MAX;
 
 impl<S: Store> State<S> {
-    /// The outcome [`State::apply`] would have at this log time; a request id that was used answers
+    /// Returns the outcome [`State::apply`] would have at this log time; a request id that was used answers
     /// what it answered. What ends by itself until then has ended.
     pub fn rehearse(&self, log_time_ms: u64, command: &Command) -> Outcome {
         let tables = self.tables.overlay();

@@ -11,14 +11,14 @@ use super::numbers::store::Found;
 use super::tables::Row;
 use super::{Expiry, State, Store, rejected};
 
-/// How long a request id is remembered.
+/// A request id is remembered for this long.
 pub(crate) const REQUEST_KEPT_MS: u64 = 7 * 24 * 3_600_000;
 
-/// Most requests remembered per principal. A full table refuses new requests of that principal:
-/// forgetting early would break the promise, and other principals are not touched.
+/// At most this many requests are remembered per principal. A full table refuses new requests of that
+/// principal: forgetting early would break the promise, and other principals are not touched.
 pub(crate) const REQUESTS_MAX: u64 = 2_000_000;
 
-/// Likewise of a POP, which only registers: one certificate must not fill every voter's memory.
+/// This limit applies to a POP, which only registers: one certificate must not fill every voter's memory.
 pub(crate) const POP_REQUESTS_MAX: u64 = 10_000;
 
 fn requests_max(principal: &str) -> u64 {
@@ -26,12 +26,12 @@ fn requests_max(principal: &str) -> u64 {
     if few { POP_REQUESTS_MAX } else { REQUESTS_MAX }
 }
 
-/// What a request came to. Its name is a digest of principal and request id.
+/// The record holds what a request came to. Its name is a digest of principal and request id.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct RequestRecord {
     #[prost(string, tag = "1")]
     pub principal: String,
-    /// Of the command, to tell a retry from a reused id.
+    /// The fingerprint of the command tells a retry from a reused id.
     #[prost(bytes = "vec", tag = "3")]
     pub fingerprint: Vec<u8>,
     /// An outcome that consists of numbers is not stored here.
@@ -53,7 +53,7 @@ impl Row for RequestRecord {
     const BYTE: u8 = b'q';
 }
 
-/// A number as it was when a request changed it: as small as its record.
+/// This keeps a number as it was when a request changed it, and is as small as its record.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct NumberThen {
     #[prost(uint64, tag = "1")]
@@ -62,12 +62,11 @@ pub(crate) struct NumberThen {
     pub shelf: u32,
     #[prost(message, optional, tag = "3")]
     pub record: Option<NumberRecord>,
-    /// When it ended by itself, if that stood elsewhere.
+    /// This is when its state was to end by itself, if that time was kept outside its record.
     #[prost(uint64, tag = "4")]
     pub until_ms: u64,
 }
 
-/// Name of a request in its table.
 pub(crate) type RequestName = [u8; 16];
 
 /// The length keeps ("a", "bc") and ("ab", "c") apart.
@@ -146,7 +145,7 @@ impl<S: Store> State<S> {
         self.tables.put_at(name, &record);
     }
 
-    /// A number that this command has just changed.
+    /// Captures a number that this command has just changed.
     fn then(&self, number: &Number) -> Option<NumberThen> {
         let found = self.look_up(parse(&number.e164)?)?;
         let until_ms = if number.until_ms == found.record.until_ms { 0 } else { number.until_ms };

@@ -12,13 +12,13 @@ use super::numbers::store::{Found, parse_all};
 use super::tables::{Meta, Row};
 use super::{Answer, Expiry, State, Step, Store, refuse, rejected};
 
-/// Longest time from now a reservation may end.
+/// A reservation may end at most this long from now.
 pub const RESERVATION_MAX_MS: u64 = 7 * 24 * 3_600_000;
 
-/// How often a reservation may be extended.
+/// A reservation may be extended this many times.
 pub(crate) const EXTENSIONS_MAX: u32 = 2;
 
-/// Numbers held for a tenant. Its name is its sequence number.
+/// A reservation holds numbers for a tenant. Its name is its sequence number.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct ReservationRecord {
     #[prost(uint32, tag = "1")]
@@ -36,10 +36,10 @@ impl Row for ReservationRecord {
     const BYTE: u8 = b'v';
 }
 
-/// The sequence number in an id such as "res-7".
+/// Returns the sequence number in an id such as "res-7".
 pub(super) fn sequence(prefix: &str, id: &str) -> Option<u64> {
     let seq = id.strip_prefix(prefix)?.strip_prefix('-')?.parse::<u64>().ok()?;
-    // One text for each, as everywhere.
+    // Each id has only one spelling, as everywhere.
     (id == format!("{prefix}-{seq}")).then_some(seq)
 }
 
@@ -49,7 +49,7 @@ impl<S: Store> State<S> {
         Some(self.reservation_view(seq, &self.tables.get(key::bytes(seq))?))
     }
 
-    /// Reservations in order of their making, after the one of this id.
+    /// Returns the reservations in order of their making, after the one of this id.
     pub fn reservations(&self, after: Option<&str>) -> impl Iterator<Item = Reservation> + '_ {
         let after = after.and_then(|id| sequence("res", id)).map(key::bytes);
         let from = match &after {
@@ -145,7 +145,7 @@ impl<S: Store> State<S> {
         Ok(outcome::Kind::Reservation(view))
     }
 
-    /// The numbers of a reservation, or the named ones of it, for its tenant to allocate.
+    /// Returns the numbers of a reservation, or the named ones of it, for its tenant to allocate.
     pub(super) fn reserved(
         &self,
         id: &str,
@@ -173,7 +173,7 @@ impl<S: Store> State<S> {
         self.write_reservation(seq, Some(&old), new.as_ref());
     }
 
-    /// All numbers that are left of it go back. Says how many.
+    /// Gives back all numbers that are left of the reservation, and returns how many.
     pub(super) fn end_reservation(&mut self, seq: u64, step: &mut Step) -> usize {
         let Some(old) = self.tables.get::<ReservationRecord>(key::bytes(seq)) else { return 0 };
         for number in &old.numbers {

@@ -12,7 +12,7 @@ use proto::raft::{Done, Reason, outcome};
 use super::tables::Record;
 use super::{Answer, State, Step, Store, refuse};
 
-/// Most principals that were ever revoked.
+/// The limit counts every principal that was ever revoked.
 const REVOCATIONS_MAX: usize = 100_000;
 
 impl Record for Revocation {
@@ -23,12 +23,12 @@ impl Record for Revocation {
 }
 
 impl<S: Store> State<S> {
-    /// All revocations, by principal.
+    /// Returns all revocations, by principal.
     pub fn revocations(&self) -> impl Iterator<Item = Revocation> + '_ {
         self.tables.scan(None)
     }
 
-    /// The last epoch of a POP that was removed, else 0.
+    /// Returns the last epoch of a POP that was removed, else 0.
     pub(super) fn last_epoch(&self, pop_id: &str) -> u64 {
         self.tables.get::<Revocation>(&format!("pop/{pop_id}")).map_or(0, |found| found.last_epoch)
     }
@@ -105,7 +105,7 @@ mod tests {
 
     use super::*;
 
-    /// What it is refused with; empty if it is not.
+    /// Returns what the command is refused with, or an empty text.
     fn apply(state: &mut State, kind: Kind) -> String {
         let at = state.log_time_ms() + 1;
         let (request_id, principal) = (at.to_string(), "operator/anna".into());

@@ -1,6 +1,6 @@
 //! Routes that share a prefix and trunks that share a source.
 //!
-//! An index, because a look at a million routes for each one written would hold up the replica.
+//! They have an index, because a look at a million routes for each one written would hold up the replica.
 //! `apply` keeps it and never reads it.
 
 use std::collections::BTreeSet;
@@ -10,7 +10,7 @@ use proto::control::{Route, Trunk};
 
 use super::{State, Store};
 
-/// A source of a trunk as POPs match it: the first address of its block, and the block's length.
+/// Returns a source of a trunk as POPs match it: the first address of its block, and the block's length.
 pub fn source_block(source: &str) -> Option<(IpAddr, u32)> {
     let (address, length) = match source.split_once('/') {
         Some((address, length)) => (address, Some(length.parse().ok()?)),
@@ -27,7 +27,7 @@ pub fn source_block(source: &str) -> Option<(IpAddr, u32)> {
     Some((first, length))
 }
 
-/// Each with the id of who has it.
+/// Each prefix and source is kept with the id of its route or trunk.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Rivals {
     prefixes: BTreeSet<(String, String)>,
@@ -57,12 +57,12 @@ impl Rivals {
 }
 
 impl<S: Store> State<S> {
-    /// The first other route with the prefix of this one.
+    /// Returns the first other route with the prefix of this one.
     pub fn rival_route(&self, route: &Route) -> Option<&str> {
         holders(&self.index.rivals.prefixes, route.prefix.clone()).find(|id| *id != route.route_id)
     }
 
-    /// The trunks that have this source, however it is spelled.
+    /// Returns the trunks that have this source, however it is spelled.
     pub fn trunks_with_source(&self, source: &str) -> impl Iterator<Item = &str> {
         source_block(source)
             .into_iter()

@@ -15,15 +15,14 @@ use super::hash::{TableHash, lanes};
 use super::requests::RequestRecord;
 use super::store::{Memory, Overlay, Store};
 
-/// One changed key of the tables; `None` deletes it.
+/// A change sets one key of the tables; `None` deletes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableChange {
-    /// Key: one byte for the table, then the record's name.
+    /// A key has one byte for the table, then the record's name.
     pub key: Vec<u8>,
     pub value: Option<Bytes>,
 }
 
-/// A table entry that does not decode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("table {table:?}, entry {entry} in key order")]
 pub struct TableError {
@@ -32,14 +31,14 @@ pub struct TableError {
     pub entry: usize,
 }
 
-/// What a table holds. Adding one: a byte never used before, and a line in `Index::load`.
+/// A table holds one kind of record. A new kind needs a byte never used before, and a line in `Index::load`.
 pub(crate) trait Record: Message + Default {
     const TABLE: u8;
     /// The name is unique in its table.
     fn name(&self) -> String;
 }
 
-/// The same, when the name is not in the record: millions of them would say everything twice.
+/// A row is a record that does not contain its name: millions of them would say everything twice.
 pub(crate) trait Row: Message + Default {
     const BYTE: u8;
 }
@@ -72,7 +71,7 @@ impl Record for Trunk {
 /// The key of a single value is `m` and its name.
 pub(crate) const META_TABLE: u8 = b'm';
 
-/// Audit rows: not hashed with the others, for their chain is a hash already.
+/// Audit rows are not hashed with the others, for their chain is a hash already.
 pub(crate) const AUDIT_TABLE: u8 = b'A';
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,7 +79,7 @@ pub(crate) enum Meta {
     Cluster,
     Conf,
     FeatureLevel,
-    /// The highest generation of a number that left the inventory.
+    /// This is the highest generation of a number that left the inventory.
     Generation,
     LogTime,
     Revision,
@@ -102,7 +101,7 @@ impl Meta {
     }
 }
 
-/// A key without the byte of its table.
+/// A name is a key without the byte of its table.
 pub(crate) struct Name<B>(B);
 
 impl<B: AsRef<[u8]>> Deref for Name<B> {
@@ -112,7 +111,7 @@ impl<B: AsRef<[u8]>> Deref for Name<B> {
     }
 }
 
-/// The store, its hash, and what changed since [`Tables::take_changes`].
+/// This holds the store, its hash, and what changed since [`Tables::take_changes`].
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Tables<S = Memory> {
     store: S,
@@ -121,7 +120,7 @@ pub(crate) struct Tables<S = Memory> {
     digests: Digests,
 }
 
-/// What a command replaced and what it wrote, as sums of the hashes of records.
+/// The digests describe what a command replaced and what it wrote, as sums of the hashes of records.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Digests {
     removed: TableHash,
@@ -138,7 +137,7 @@ impl Digests {
     }
 }
 
-/// 16 bytes tell two states apart; nothing for nothing.
+/// 16 bytes are enough to tell two states apart. An empty hash gives no bytes.
 fn short(hash: TableHash) -> Vec<u8> {
     if hash == TableHash::default() {
         return Vec::new();
@@ -147,8 +146,8 @@ fn short(hash: TableHash) -> Vec<u8> {
 }
 
 impl<S: Store> Tables<S> {
-    /// From storage or a snapshot into an empty store; nothing counts as changed. Of one key, the
-    /// last value counts.
+    /// Loads from storage or a snapshot into an empty store; nothing counts as changed. Of one key, the last
+    /// value counts.
     pub(crate) fn load(mut store: S, entries: impl IntoIterator<Item = (Vec<u8>, Bytes)>) -> Self {
         store.load(entries);
         let mut hash = TableHash::default();
@@ -159,7 +158,7 @@ impl<S: Store> Tables<S> {
         Self { store, hash, changed: BTreeMap::new(), digests: Digests::default() }
     }
 
-    /// The same tables, where writes leave these as they are.
+    /// Returns the same tables, where writes leave these as they are.
     pub(crate) fn overlay(&self) -> Tables<Overlay<'_, S>> {
         Tables {
             store: Overlay::new(&self.store),
@@ -178,7 +177,7 @@ impl<S: Store> Tables<S> {
         self.store.get(&key::<R>(&name)).is_some()
     }
 
-    /// Records of one table by name, after `after`.
+    /// Returns the records of one table by name, after `after`.
     pub(crate) fn scan<'a, R: Row>(
         &'a self,
         after: Option<&[u8]>,
@@ -187,7 +186,8 @@ impl<S: Store> Tables<S> {
         self.range::<R>(from, Bound::Unbounded).map(|(_, record)| record)
     }
 
-    /// Records of one table between two names, by name. Nothing when the bounds are crossed.
+    /// Returns the records of one table between two names, by name. There are none when the bounds are
+    /// crossed.
     pub(crate) fn range<'a, R: Row>(
         &'a self,
         from: Bound<&[u8]>,
@@ -241,7 +241,7 @@ impl<S: Store> Tables<S> {
         self.write(key::<R>(&name), None);
     }
 
-    /// What `read` makes of a single value; of nothing when there is none.
+    /// Returns what `read` makes of a single value; of nothing when there is none.
     pub(crate) fn meta<T>(&self, meta: Meta, read: impl FnOnce(&[u8]) -> T) -> T {
         match self.store.get(meta.key()) {
             Some(value) => read(value.as_ref()),
@@ -284,7 +284,7 @@ impl<S: Store> Tables<S> {
         self.changed.insert(key, value);
     }
 
-    /// What was replaced and written since the last call, single values left out.
+    /// Returns what was replaced and written since the last call, single values left out.
     pub(crate) fn take_digests(&mut self) -> Digests {
         std::mem::take(&mut self.digests)
     }

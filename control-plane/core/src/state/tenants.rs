@@ -13,7 +13,7 @@ use super::{Answer, State, Step, Store, refuse, rejected};
 /// The limit counts every tenant that was ever made.
 pub(crate) const TENANTS_MAX: usize = 1_000_000;
 
-/// A tenant, by name. Stays for ever: number records hold its id.
+/// A tenant is stored by name and stays for ever, because number records hold its id.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct TenantRecord {
     #[prost(uint32, tag = "1")]
@@ -35,7 +35,7 @@ impl Row for TenantRecord {
 }
 
 impl<S: Store> State<S> {
-    /// A tenant that was entered or owns numbers.
+    /// Returns a tenant that was entered or owns numbers.
     pub fn tenant(&self, name: &str) -> Option<Tenant> {
         let record = self.tables.get::<TenantRecord>(name)?;
         let tenant = self.tenant_view(name, record);
@@ -64,7 +64,7 @@ impl<S: Store> State<S> {
         }
     }
 
-    /// 0: no number was ever of this tenant.
+    /// Returns 0 if no number ever belonged to this tenant.
     pub(super) fn tenant_id(&self, name: &str) -> u32 {
         self.tables.get::<TenantRecord>(name).map_or(0, |record| record.id)
     }
@@ -78,7 +78,7 @@ impl<S: Store> State<S> {
         self.tables.get(self.index.numbers.tenants.get(&id)?)
     }
 
-    /// The id of a tenant, or the one it would get.
+    /// Returns the id of a tenant, or the one it would get.
     pub(super) fn tenant_slot(&self, name: &str) -> Result<u32, Rejected> {
         if name.is_empty() {
             return Err(rejected(Reason::Invalid, "tenant is missing"));
@@ -100,7 +100,7 @@ impl<S: Store> State<S> {
         }
     }
 
-    /// Whether so many more in use and reserved are within the tenant's quotas.
+    /// Checks whether so many more in use and reserved are within the tenant's quotas.
     pub(super) fn check_quota(
         &self,
         tenant: u32,

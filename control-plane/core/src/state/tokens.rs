@@ -10,7 +10,7 @@ use super::tables::Record;
 use super::{Answer, Expiry, State, Step, Store, refuse};
 
 pub(crate) const TOKENS_MAX: usize = 10_000;
-/// How long a token is remembered after it expired, so that its late user hears why.
+/// A token is remembered this long after it expired, so that its late user hears why.
 const REMEMBERED_MS: u64 = 7 * 24 * 3_600_000;
 
 impl Record for Token {
@@ -20,7 +20,7 @@ impl Record for Token {
     }
 }
 
-/// Name of the token with this secret: the first eight bytes of its hash.
+/// Returns the name of the token with this secret: the first eight bytes of its hash.
 pub fn token_id(secret_sha256: &[u8]) -> String {
     let id = secret_sha256.iter().take(8).fold(0, |id, byte| (id << 8) | u64::from(*byte));
     name(id)
@@ -125,7 +125,7 @@ impl super::Index {
         self.expiries.extend(due);
     }
 
-    /// When it is forgotten; `None` when its name is none of ours.
+    /// Returns when it is forgotten; `None` when its name is none of ours.
     pub(super) fn count_token(&mut self, token: &Token) -> Option<(u64, Expiry)> {
         self.tokens += 1;
         expiry(token)

@@ -9,7 +9,7 @@ use super::load::{check, load, number};
 use super::sim::{CALM, NODES, Sim};
 use crate::replica::{ProposeError, Role, TransferError};
 
-/// Before any election timer of these nodes ends.
+/// This is before any election timer of these nodes ends.
 const SOON: u64 = 15;
 
 fn settled() -> (Sim, u64) {
@@ -91,7 +91,7 @@ fn leadership_moves_only_to_a_voter_that_can_take_it() {
     assert_eq!(refused, Err(TransferError::NoCandidate));
 }
 
-/// More ticks than calm and pause take together.
+/// This is more ticks than calm and pause take together.
 const LONG: u64 = 2_500;
 
 #[test]
@@ -107,7 +107,7 @@ fn leadership_goes_home_when_all_is_calm_and_stays_there() {
     sim.clients();
     sim.settle();
 
-    // Not during an outage, whoever it is that is missing.
+    // Leadership does not move during an outage, whoever is missing.
     sim.crash(third);
     sim.stay_down(third);
     (0..LONG).for_each(|_| sim.step());

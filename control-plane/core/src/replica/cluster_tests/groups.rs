@@ -29,7 +29,7 @@ impl Mesh {
         Self { sims: sims.collect(), groups }
     }
 
-    /// Where it went, and which request of that group it is.
+    /// Returns where it went, and which request of that group it is.
     fn send(&mut self, kind: Kind) -> Result<(GroupId, usize), GroupError> {
         let group = self.groups.of(&group::keys(&kind))?.expect("about something");
         let sim = self.sims.get_mut(&group).unwrap();
@@ -145,7 +145,7 @@ fn nothing_spans_two_groups() {
     assert_eq!(mesh.send(run), Err(GroupError::Spans(GroupId::ROOT, ONE)));
     let anywhere = mesh.send(allocate("acme".into(), ""));
     assert_eq!(anywhere, Err(GroupError::Vague(GroupId::ROOT, ONE)));
-    // To the wrong replicas by a client with an old table.
+    // A client with an old table sends to the wrong replicas.
     let late = group::keys(&import(&["+441632960000"]));
     assert_eq!(mesh.groups.check(ONE, &late), Err(GroupError::Elsewhere(UK, ONE)));
     assert!(mesh.sims.values().all(|sim| sim.requests.is_empty()));

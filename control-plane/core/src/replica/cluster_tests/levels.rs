@@ -13,7 +13,7 @@ use crate::replica::{
     HaltReason, MembersError, ProposeError, Replica, ReplicaCommand, ReplicaConfig, RestoreError,
 };
 
-/// A command of level 2.
+/// Builds a command of level 2.
 fn newer() -> Command {
     let member = ClusterMember { node_id: 9, ..ClusterMember::default() };
     let kind = Some(member_change::Kind::AddLearner(member));

@@ -12,7 +12,7 @@ pub(super) fn number(at: u64) -> String {
     format!("+4930{at:06}")
 }
 
-/// A workload: imports, allocations, and releases of what was allocated.
+/// Runs a workload of imports, allocations, and releases of what was allocated.
 pub(in super::super) fn load(sim: &mut Sim, steps: u64) {
     let mut imported = 0;
     for at in 0..steps {
@@ -48,7 +48,7 @@ fn allocated(request: &Request) -> Option<(String, String)> {
     }
 }
 
-/// What was answered, against what the cluster holds in the end.
+/// Checks what was answered against what the cluster holds in the end.
 pub(super) fn check(sim: &mut Sim) {
     let hashes: BTreeSet<_> = NODES.iter().map(|id| sim.replica(*id).state().hash()).collect();
     assert_eq!(hashes.len(), 1, "states differ");

@@ -55,7 +55,7 @@ fn voters(sim: &mut Sim, voters: &[u64]) {
     });
 }
 
-/// Refused by the leader before it is proposed.
+/// Expects the leader to refuse the command before it is proposed.
 fn refused(sim: &mut Sim, kind: Kind) -> MembersError {
     let leader = sim.leader().unwrap();
     let command =
@@ -82,7 +82,7 @@ fn three_become_five_and_survive_two() {
         sim.join(id);
         done(&mut sim, add(id));
     }
-    // One change, both or none: joint consensus.
+    // Joint consensus makes both changes or neither.
     let promote = [member_change::Kind::Promote(4), member_change::Kind::Promote(5)];
     done(&mut sim, change(&promote));
     voters(&mut sim, &[1, 2, 3, 4, 5]);

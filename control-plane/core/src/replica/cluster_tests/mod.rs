@@ -1,7 +1,7 @@
-//! Replicas in one thread: seeded loss, delay, duplication, partitions, slow disks and
-//! crashes that keep exactly what was durable. Checked: nothing acknowledged is lost, one owner per
-//! number, once per request id, reads see what was acknowledged before them, events without a gap,
-//! equal states, progress after healing, same seed same trace.
+//! Replicas in one thread: seeded loss, delay, duplication, partitions, slow disks and crashes that keep
+//! exactly what was durable. The tests check: nothing acknowledged is lost, one owner per number, once per
+//! request id, reads see what was acknowledged before them, events without a gap, equal states, progress
+//! after healing, same seed same trace.
 
 mod failover;
 mod groups;

@@ -18,7 +18,7 @@ use crate::state::Headline;
 pub(in super::super) const NODES: [u64; 3] = [1, 2, 3];
 pub(in super::super) const TICK_MS: u64 = 25;
 
-/// SplitMix64.
+/// The generator is SplitMix64.
 pub(in super::super) struct Rng(u64);
 
 impl Rng {
@@ -48,15 +48,15 @@ pub(in super::super) struct Node {
     pub(in super::super) replica: Option<Replica>,
     pub(in super::super) disk: Restored,
     pub(in super::super) writing: Option<(u64, Persist)>,
-    /// Tables ready to be sent.
+    /// These tables are ready to be sent.
     taken: Option<(Position, Rows)>,
-    /// Tables that came, until a write asks for them.
+    /// Tables that came wait here until a write asks for them.
     staged: BTreeMap<Position, Rows>,
-    /// What it lost of what it acknowledged.
+    /// The node acknowledged this and then lost it.
     pub(in super::super) lost: Option<Repair>,
     /// Nobody starts it again.
     pub(in super::super) stays_down: bool,
-    /// Revision its watchers are at.
+    /// Its watchers are at this revision.
     pub(in super::super) watched: u64,
 }
 
@@ -72,18 +72,16 @@ impl Node {
     }
 }
 
-/// A client's request, retried under its id until answered.
+/// A client's request is retried under its id until answered.
 pub(in super::super) struct Request {
     pub(in super::super) command: Command,
     pub(in super::super) answer: Option<Outcome>,
-    /// (node, proposal) under way, and until when it waits.
+    /// This holds the node and proposal under way, and until when the client waits.
     waiting: Option<(u64, u64, u64)>,
 }
 
-/// All tables.
 pub(in super::super) type Rows = Arc<Vec<(Vec<u8>, Bytes)>>;
 
-/// What nodes send each other.
 #[derive(Clone)]
 pub(in super::super) enum Packet {
     Raft(Bytes),
@@ -100,7 +98,7 @@ pub(in super::super) struct Faults {
     pub(in super::super) disk: u64,
     pub(in super::super) crash: u64,
     pub(in super::super) partition: u64,
-    /// Crashes that damage the disk, per hundred.
+    /// This many crashes per hundred damage the disk.
     pub(in super::super) rot: u64,
 }
 
@@ -115,35 +113,35 @@ pub(in super::super) struct Sim {
     pub(in super::super) now: u64,
     sequence: u64,
     pub(in super::super) nodes: BTreeMap<u64, Node>,
-    /// (due, sequence) → (from, to, what).
+    /// Maps (due, sequence) to (from, to, packet).
     network: BTreeMap<(u64, u64), (u64, u64, Packet)>,
-    /// Cut until.
+    /// This node is cut off until this time.
     pub(in super::super) cut: Option<(u64, u64)>,
     pub(in super::super) requests: Vec<Request>,
     proposals: BTreeMap<(u64, u64), usize>,
-    /// Read → (highest index acknowledged when it began, node).
+    /// Maps each read to the highest index acknowledged when it began, and to its node.
     reads: BTreeMap<u64, (u64, u64)>,
     pub(in super::super) acknowledged: u64,
-    /// Disks that lost something.
+    /// This many disks lost something.
     pub(in super::super) rotten: u64,
     pub(in super::super) reads_done: u64,
-    /// Those that missed what was acknowledged before them.
+    /// This many reads missed what was acknowledged before them.
     pub(in super::super) stale_reads: u64,
     pub(in super::super) trace: Sha256,
     /// Nodes come and go.
     pub(in super::super) members_change: bool,
-    /// The newest feature level the nodes know.
+    /// The nodes know feature levels up to this one.
     pub(in super::super) level: u32,
-    /// The planted bug.
+    /// This is the planted bug.
     pub(in super::super) reads_ask_nobody: bool,
-    /// Of a log, from the next start of a node on.
+    /// The limit applies from the next start of a node on.
     pub(in super::super) log_bytes_max: usize,
     /// Tables take so many ticks longer than messages.
     pub(in super::super) slow_tables: u64,
     group: GroupId,
-    /// By term.
+    /// Maps each term to its leader.
     leaders: BTreeMap<u64, u64>,
-    /// Some of what was sent.
+    /// This keeps some of what was sent.
     pub(in super::super) said: Vec<(u64, u64, Bytes)>,
 }
 
@@ -220,7 +218,7 @@ impl Sim {
         self.nodes.keys().copied().collect()
     }
 
-    /// An empty node that waits to be let in.
+    /// Adds an empty node that waits to be let in.
     pub(in super::super) fn join(&mut self, id: u64) {
         self.members_change = true;
         self.nodes.insert(id, Node::default());
@@ -228,14 +226,14 @@ impl Sim {
         self.drain(id);
     }
 
-    /// The one leader of the highest term.
+    /// Returns the one leader of the highest term.
     pub(in super::super) fn leader(&self) -> Option<u64> {
         let up = self.nodes.iter().filter_map(|(id, n)| Some((*id, n.replica.as_ref()?.status())));
         let leaders = up.filter(|(_, status)| status.role == Role::Leader);
         leaders.max_by_key(|(_, status)| status.term).map(|(id, _)| id)
     }
 
-    /// Steps until `done`, at most `most` times: how many it took.
+    /// Steps until `done`, at most `most` times, and returns how many it took.
     pub(in super::super) fn until(&mut self, most: u64, done: impl Fn(&Self) -> bool) -> u64 {
         for steps in 0..most {
             if done(self) {
@@ -446,7 +444,7 @@ impl Sim {
         self.transmit(from, to, Packet::Raft(message));
     }
 
-    /// As far as the disk is.
+    /// The snapshot goes as far as the disk does.
     fn take_snapshot(&mut self, id: u64) {
         let node = self.nodes.get_mut(&id).unwrap();
         let disk = &node.disk;
@@ -489,7 +487,7 @@ impl Sim {
         }
     }
 
-    /// Per thousand steps.
+    /// The rates of faults are per thousand steps.
     fn disturb(&mut self) {
         if self.rng.below(1_000) < self.faults.crash {
             let id = NODES[self.rng.below(3) as usize];
@@ -546,7 +544,7 @@ impl Sim {
                 if until > self.now {
                     continue;
                 }
-                // The client's deadline; the proposal may still happen.
+                // The client's deadline has passed; the proposal may still happen.
                 self.proposals.remove(&(node, proposal));
                 request.waiting = None;
                 panic!("request {at} was left without an answer");

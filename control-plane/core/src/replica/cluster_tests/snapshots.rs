@@ -34,7 +34,7 @@ fn an_empty_follower_gets_a_snapshot() {
     assert!(sim.replica(3).status().first_index > 2);
 }
 
-/// Three nodes whose logs are short in bytes, one of them empty, and tables that take long.
+/// Builds three nodes whose logs are short in bytes, one of them empty, and tables that take long.
 fn slow_tables(seed: u64, empty: u64, slow: u64) -> (Sim, u64) {
     let mut sim = Sim::new(seed, CALM);
     sim.log_bytes_max = 16 * 1024;
@@ -54,7 +54,7 @@ fn slow_tables(seed: u64, empty: u64, slow: u64) -> (Sim, u64) {
     (sim, leader)
 }
 
-/// A step, and an entry of about 1 KiB.
+/// Takes a step and adds an entry of about 1 KiB.
 fn grow(sim: &mut Sim) {
     let e164 = (0..60).map(|n| number(sim.now * 60 + n)).collect();
     sim.request(Kind::ImportNumbers(ImportNumbers { pool: "p".into(), e164 }));
@@ -65,7 +65,7 @@ fn grow(sim: &mut Sim) {
 fn a_log_full_of_bytes_waits_for_tables_on_their_way() {
     let (mut sim, leader) = slow_tables(11, 3, 20);
     let sent = sim.replica(leader).counters().snapshots_sent;
-    // More than a log may have, less than twice.
+    // The log grows beyond its limit, but to less than twice that.
     while sim.replica(leader).sends_snapshot_to(NodeId(3)) {
         grow(&mut sim);
     }

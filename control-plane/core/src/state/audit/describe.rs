@@ -1,7 +1,7 @@
 //! What a command is called in the audit log, and what it is about.
 //!
-//! Both are in the chain: for a command that is in a log they never change. One line per command;
-//! a new command does not compile without.
+//! Both are in the chain: for a command that is in a log they never change. Each command has one line, and a
+//! new command does not compile without it.
 
 use proto::control::NumberPick;
 use proto::raft::command::Kind;
@@ -9,7 +9,7 @@ use proto::raft::{Outcome, RecordPops, allocate_number, outcome};
 
 use super::super::tokens::token_id;
 
-/// Action and resource of a command; the outcome tells which number it came to.
+/// Returns the action and resource of a command; the outcome tells which number it came to.
 pub(super) fn described(kind: &Kind, outcome: &Outcome) -> (&'static str, String) {
     match kind {
         Kind::RegisterPop(_)
@@ -98,7 +98,7 @@ fn topology(kind: &Kind) -> (&'static str, String) {
     }
 }
 
-/// The first of the POPs, how it was found, and how many more. What is fenced comes first.
+/// Returns the first of the POPs, how it was found, and how many more. What is fenced comes first.
 fn found(record: &RecordPops) -> String {
     let fenced = record.fenced.iter().map(|pop| (&pop.pop_id, "fenced"));
     let is_other = |id: &String| !record.fenced.iter().any(|pop| pop.pop_id == *id);
@@ -204,7 +204,7 @@ fn one_number(kind: &Kind) -> (&'static str, String) {
     }
 }
 
-/// A command of a kind that no line above names: `every_command_has_a_name` fails.
+/// A command that no line above names gets this, and `every_command_has_a_name` fails.
 pub(super) const UNNAMED: (&str, String) = ("unnamed", String::new());
 
 fn given(outcome: &Outcome) -> Option<String> {
@@ -269,7 +269,7 @@ mod tests {
 
     use super::*;
 
-    /// Every tag of the oneof, found by decoding an empty message under it.
+    /// The test finds every tag of the oneof by decoding an empty message under it.
     #[test]
     fn every_command_has_a_name() {
         use prost::Message as _;

@@ -20,14 +20,14 @@ use sha2::{Digest, Sha256};
 use super::tables::{AUDIT_TABLE, Digests};
 use super::{State, Store};
 
-/// Rows kept in the state. A test fills a smaller ring.
+/// The state keeps this many rows. A test fills a smaller ring.
 pub const KEPT: u64 = if cfg!(test) { 1_024 } else { 65_536 };
 /// The audit log names this principal for what time alone does.
 const CLOCK: &str = "system/clock";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Chain {
-    /// Of the last row; 0: none yet.
+    /// This is the sequence of the last row, or 0 before the first.
     sequence: u64,
     /// This is the hash of the last row.
     hash: Vec<u8>,
@@ -39,10 +39,10 @@ pub(super) fn key(sequence: u64) -> Vec<u8> {
     key
 }
 
-/// The hash of a row: of the hash before and of all its other fields, encoded.
+/// Hashes a row: the hash covers the previous hash and all other fields of the row, encoded.
 fn seal(previous: &[u8], mut encoded: Vec<u8>) -> (Vec<u8>, Vec<u8>) {
     let hash = Sha256::new().chain_update(previous).chain_update(&encoded).finalize().to_vec();
-    // Field 11, length-delimited (protobuf encoding): the hash comes last.
+    // The hash comes last, as the length-delimited protobuf field 11.
     encoded.extend_from_slice(&[11 << 3 | 2, 32]);
     encoded.extend_from_slice(&hash);
     (hash, encoded)
@@ -65,7 +65,7 @@ pub enum Broken {
     Order { wanted: u64, found: u64 },
 }
 
-/// Follows a chain row by row; the first row is taken as it is, unless it is row 1.
+/// A verifier follows a chain row by row; the first row is taken as it is, unless it is row 1.
 #[derive(Debug, Clone, Default)]
 pub struct Verifier {
     last: Option<(u64, Vec<u8>)>,
@@ -89,19 +89,19 @@ impl Verifier {
         Ok(())
     }
 
-    /// Sequence and hash of the last row.
+    /// Returns the sequence and hash of the last row.
     pub fn last(&self) -> Option<(u64, &[u8])> {
         self.last.as_ref().map(|(sequence, hash)| (*sequence, hash.as_slice()))
     }
 }
 
 impl<S: Store> State<S> {
-    /// Sequence and hash of the last audit row; 0 and nothing before the first.
+    /// Returns the sequence and hash of the last audit row; 0 and nothing before the first.
     pub fn audit_head(&self) -> (u64, &[u8]) {
         (self.index.chain.sequence, &self.index.chain.hash)
     }
 
-    /// Rows with a sequence above `after`, oldest first; those that left the ring are gone.
+    /// Returns the rows with a sequence above `after`, oldest first; those that left the ring are gone.
     pub fn audit_rows(&self, after: u64) -> impl Iterator<Item = AuditRow> + '_ {
         let head = self.index.chain.sequence;
         let oldest = head.saturating_sub(KEPT).saturating_add(1);
@@ -130,7 +130,7 @@ impl<S: Store> State<S> {
         });
     }
 
-    /// One row for each reader and what it read; the node that gathered them is in none of them.
+    /// Writes one row for each reader and what it read; the node that gathered them is in none of them.
     fn audit_reads(&mut self, reads: &RecordReads, request_id: &str) {
         for read in &reads.reads {
             self.append(AuditRow {
@@ -145,7 +145,7 @@ impl<S: Store> State<S> {
         }
     }
 
-    /// The row of what ended by itself.
+    /// Writes the row of what ended by itself.
     pub(super) fn audit_expiry(&mut self, digests: &Digests) {
         self.append(AuditRow {
             revision: self.revision().0,
@@ -282,7 +282,7 @@ mod tests {
         let mut s = State::bootstrap(&[1]);
         let pop = Pop { pop_id: "fra1".into(), ..Pop::default() };
         let register = |n: u64| Command {
-            // Few ids: requests must not be what grows here.
+            // The test uses few ids, because requests must not be what grows here.
             request_id: format!("r{n}"),
             principal: format!("operator/o{}", n % 7),
             kind: Some(Kind::RegisterPop(pop.clone())),

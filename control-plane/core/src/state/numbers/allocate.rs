@@ -10,7 +10,7 @@ use super::store::Found;
 use crate::state::compliance::Check;
 use crate::state::{Answer, State, Step, Store, refuse, rejected};
 
-/// What the numbers get with their owner.
+/// The numbers get this together with their owner.
 struct Grant<'a> {
     tenant: &'a str,
     candidates: &'a [RouteCandidate],
@@ -82,7 +82,7 @@ impl<S: Store> State<S> {
         self.grant(&grant, &picked, now_ms, step)
     }
 
-    /// Whether a number with no reservation named may become this tenant's.
+    /// Checks whether a number with no reservation named may become this tenant's.
     fn may_have(&self, found: &Found, tenant: &str) -> Result<(), Rejected> {
         let last_owner = found.record.tenant != 0 && self.tenant_id(tenant) == found.record.tenant;
         match found.state() {
@@ -126,7 +126,7 @@ impl<S: Store> State<S> {
         Ok(outcome::Kind::Numbers(NumberList { numbers }))
     }
 
-    /// The record a number gets: ACTIVE, or PENDING while something is missing.
+    /// Returns the record a number gets: ACTIVE, or PENDING while something is missing.
     fn granted(
         &self,
         grant: &Grant<'_>,
@@ -155,7 +155,7 @@ impl<S: Store> State<S> {
     }
 }
 
-/// Tags in the order they are kept in: by key, of one key the last.
+/// Returns the tags in the order they are kept in: by key, with only the last of each key.
 pub(crate) fn sorted(tags: &[Tag]) -> Vec<Tag> {
     let by_key: std::collections::BTreeMap<&str, &Tag> =
         tags.iter().map(|tag| (tag.key.as_str(), tag)).collect();

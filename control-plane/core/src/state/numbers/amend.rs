@@ -14,12 +14,12 @@ use super::store::found;
 use super::{PICK_MAX, RUN_MAX};
 use crate::state::{Answer, State, Step, Store, refuse, rejected};
 
-/// Blocks and records looked at for one page of known numbers at most.
+/// One page of known numbers looks at no more than this many blocks and records.
 const WORK_MAX: usize = 20_000;
 
 impl<S: Store> State<S> {
-    /// What the inventory has of these blocks, from the number `from` on, and the `from` of the
-    /// next page. Numbers that may be imported again are left out.
+    /// Returns what the inventory has of these blocks, from the number `from` on, and the `from` of the next
+    /// page. Numbers that may be imported again are left out.
     pub fn known_numbers(
         &self,
         blocks: &[control::Block],
@@ -67,7 +67,7 @@ impl<S: Store> State<S> {
         Ok((known, None))
     }
 
-    /// AVAILABLE and never touched → ABSENT. All or none.
+    /// Makes numbers ABSENT that are AVAILABLE and were never touched, all or none.
     pub(crate) fn unimport_blocks(&mut self, unimport: &UnimportBlocks, step: &mut Step) -> Answer {
         let parts = self.named_parts(&unimport.blocks)?;
         for part in &parts {
@@ -87,7 +87,7 @@ impl<S: Store> State<S> {
         Ok(changed(&parts))
     }
 
-    /// To another pool, in whatever state they are. All or none.
+    /// Moves all of the numbers or none to another pool, whatever state they are in.
     pub(crate) fn move_blocks(&mut self, moving: &MoveBlocks, step: &mut Step) -> Answer {
         let parts = self.named_parts(&moving.blocks)?;
         let touched = parts.iter().flat_map(|part| self.touched_in(part.first, part.last));
@@ -133,7 +133,7 @@ impl<S: Store> State<S> {
         self.carve(part.first, part.last);
     }
 
-    /// The blocks in a range, cut to it.
+    /// Returns the blocks in a range, cut to it.
     fn parts(&self, first: u64, last: u64) -> impl Iterator<Item = Block> + '_ {
         self.blocks_in(first, last).map(move |block| {
             let (first, last) = (first.max(block.first), last.min(block.last));
@@ -141,8 +141,8 @@ impl<S: Store> State<S> {
         })
     }
 
-    /// The parts of blocks that a request names. All must be there as it describes them: the
-    /// caller's right was checked for the pool that it names.
+    /// Returns the parts of blocks that a request names. All must be there as it describes them: the caller's
+    /// right was checked for the pool that it names.
     fn named_parts(&self, blocks: &[control::Block]) -> Result<Vec<Block>, Rejected> {
         let nowhere = Shelf::default();
         let mut runs = sorted(blocks, &nowhere)?;
@@ -178,7 +178,7 @@ impl<S: Store> State<S> {
         Ok(parts)
     }
 
-    /// How a block compares with what a request says of it. What that leaves open fits.
+    /// Returns how a block compares with what a request says of it. What that leaves open fits.
     fn standing(&self, run: &Run<'_>, block: &BlockRecord) -> Standing {
         let has_tags = run.tags.iter().all(|tag| block.tags.contains(tag));
         match self.index.numbers.shelf(block.shelf) {

@@ -1,7 +1,7 @@
 //! Which number of a tenant to show when it calls a destination.
 //!
-//! One of the destination's country, then one as near to it as its digits tell (areas share
-//! prefixes), then the lowest. ACTIVE numbers of the asked types only. Each step is a look at two
+//! The choice prefers one of the destination's country, then one as near to it as its digits tell (areas
+//! share prefixes), then the lowest. Only ACTIVE numbers of the asked types count. Each step is a look at two
 //! neighbours in an index, however many numbers the tenant has.
 
 use proto::control::{Number, NumberState, NumberType};
@@ -16,7 +16,7 @@ pub struct CallerIdQuery<'a> {
     pub tenant: &'a str,
     /// The number is written as "+" and digits.
     pub destination: &'a str,
-    /// Countries (ISO 3166-1 alpha-2) in order of preference, the destination's first.
+    /// Countries (ISO 3166-1 alpha-2) come in order of preference, the destination's first.
     pub countries: Vec<&'a str>,
     /// An empty list means LOCAL, NATIONAL and MOBILE.
     pub types: Vec<NumberType>,
@@ -26,7 +26,7 @@ const USUAL: [NumberType; 4] =
     [NumberType::Local, NumberType::National, NumberType::Mobile, NumberType::Unspecified];
 
 impl<S: Store> State<S> {
-    /// The number to show; `None` when the tenant has none that fits.
+    /// Returns the number to show; `None` when the tenant has none that fits.
     pub fn caller_id(&self, query: &CallerIdQuery<'_>) -> Option<Number> {
         let tenant = Some(self.tenant_id(query.tenant)).filter(|id| *id != 0)?;
         let destination = key::parse(query.destination)?;
@@ -34,7 +34,7 @@ impl<S: Store> State<S> {
         query.countries.iter().find_map(|country| {
             let near =
                 types.iter().flat_map(|kind| self.neighbours(tenant, country, *kind, destination));
-            // The longest common prefix; of those the lowest number.
+            // The longest common prefix wins, and then the lowest number.
             let best = near.max_by_key(|number| {
                 (key::common_prefix(*number, destination), std::cmp::Reverse(*number))
             })?;
@@ -43,7 +43,7 @@ impl<S: Store> State<S> {
         })
     }
 
-    /// Of each length, the numbers just below and above the destination cut or filled to that
+    /// Returns, for each length, the numbers just below and above the destination cut or filled to that
     /// length: no other of that length shares more digits with it.
     fn neighbours(
         &self,
@@ -84,13 +84,13 @@ impl<S: Store> State<S> {
     }
 }
 
-/// Cut, or filled with 0, to so many digits.
+/// Cuts the number to this many digits, or fills it up with zeros.
 fn resized(number: u64, digits: u32) -> u64 {
     let has = key::length(number);
     if has > digits { number / 10u64.pow(has - digits) } else { number * 10u64.pow(digits - has) }
 }
 
-/// The lowest number of a length that begins with the same `shared` digits.
+/// Returns the lowest number of a length that begins with the same `shared` digits.
 fn lowest_sharing(at: u64, digits: u32, shared: u32) -> Option<u64> {
     let unit = 10u64.pow(digits.checked_sub(shared)?);
     Some((at / unit * unit).max(10u64.pow(digits - 1)))

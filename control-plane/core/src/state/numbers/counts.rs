@@ -38,7 +38,6 @@ impl NumberCounts {
 }
 
 impl<S: Store> State<S> {
-    /// How many numbers are in each state.
     pub fn number_counts(&self) -> NumberCounts {
         let mut all = NumberCounts::default();
         self.index.numbers.counts.values().for_each(|counts| all.add(counts));
@@ -54,8 +53,8 @@ impl<S: Store> State<S> {
         pools
     }
 
-    /// Everything that must hold of the inventory whatever happened; says what does not. Walks all
-    /// records: for tests and checks of a data directory.
+    /// Checks everything that must always hold of the inventory, and says what does not. It walks all
+    /// records, so it is meant for tests and for checks of a data directory.
     pub fn check_invariants(&self) -> Result<(), String> {
         let mut next = 0;
         let mut inventory = 0;

@@ -10,7 +10,7 @@ use super::store::{Found, Transition, parse};
 use crate::state::{Answer, State, Step, Store, rejected};
 
 impl<S: Store> State<S> {
-    /// ABSENT, AVAILABLE → BLOCKED. All or none.
+    /// Makes ABSENT or AVAILABLE numbers BLOCKED, all or none.
     pub(crate) fn block_numbers(
         &mut self,
         block: &BlockNumbers,
@@ -50,7 +50,7 @@ impl<S: Store> State<S> {
         Ok(changed(present.len()))
     }
 
-    /// BLOCKED → AVAILABLE. All or none.
+    /// Makes BLOCKED numbers AVAILABLE, all or none.
     pub(crate) fn unblock_numbers(
         &mut self,
         unblock: &UnblockNumbers,
@@ -67,7 +67,7 @@ impl<S: Store> State<S> {
         Ok(changed(all.len()))
     }
 
-    /// AVAILABLE, QUARANTINE, BLOCKED → DECOMMISSIONED. All or none.
+    /// Makes AVAILABLE, QUARANTINE or BLOCKED numbers DECOMMISSIONED, all or none.
     pub(crate) fn decommission_numbers(
         &mut self,
         decommission: &DecommissionNumbers,

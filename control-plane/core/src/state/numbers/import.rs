@@ -17,7 +17,7 @@ pub(super) struct Run<'a> {
     pub tags: &'a [Tag],
 }
 
-/// Consecutive numbers of a sorted list, as (first, last).
+/// Returns the consecutive numbers of a sorted list, as (first, last).
 pub(crate) fn runs(sorted: &[u64]) -> Vec<(u64, u64)> {
     let mut runs: Vec<(u64, u64)> = Vec::new();
     for &number in sorted {
@@ -33,7 +33,7 @@ pub(crate) fn runs(sorted: &[u64]) -> Vec<(u64, u64)> {
 }
 
 impl<S: Store> State<S> {
-    /// A list of numbers; neighbours become one block.
+    /// Imports a list of numbers; neighbours become one block.
     pub(crate) fn import_numbers(
         &mut self,
         import: &ImportNumbers,
@@ -59,7 +59,7 @@ impl<S: Store> State<S> {
         self.import(&runs, now_ms, step)
     }
 
-    /// All or none. The runs are in order and do not overlap.
+    /// Imports all runs or none. The runs are in order and do not overlap.
     fn import(&mut self, runs: &[Run<'_>], now_ms: u64, step: &mut Step) -> Answer {
         let numbers = runs.iter().map(|run| run.last - run.first + 1).fold(0, u64::saturating_add);
         // A block in the middle of another one splits it.
@@ -81,7 +81,7 @@ impl<S: Store> State<S> {
         Ok(outcome::Kind::Imported(imported))
     }
 
-    /// The numbers of a run that were here before and may come again.
+    /// Returns the numbers of a run that were here before and may come again.
     fn returning(&self, run: &Run<'_>, now_ms: u64) -> Result<Vec<Found>, Rejected> {
         let here = |found: &Found| {
             let says = found.says();
@@ -165,7 +165,7 @@ impl<S: Store> State<S> {
     }
 }
 
-/// The blocks of a request in order; none may overlap another.
+/// Returns the blocks of a request in order; none may overlap another.
 pub(super) fn sorted<'a>(
     blocks: &'a [control::Block],
     nowhere: &'a Shelf,
@@ -188,7 +188,7 @@ pub(super) fn sorted<'a>(
     Ok(runs)
 }
 
-/// First and last number; `None` when it has none, or not all of one length.
+/// Returns the first and last number; `None` when it has none, or not all of one length.
 fn range(block: &control::Block) -> Option<(u64, u64)> {
     let first = parse(&block.first).ok()?;
     let last = first.checked_add(block.count.checked_sub(1)?)?;

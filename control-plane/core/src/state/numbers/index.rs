@@ -10,7 +10,7 @@ use super::ranges::Ranges;
 use super::record::{NumberRecord, ShelfKey, in_use, owned};
 use crate::state::{Expiry, Index};
 
-/// Numbers by state, at the place of the state's tag. The place of ABSENT counts untouched ones.
+/// Numbers are counted by state, at the place of the state's tag. The place of ABSENT counts untouched ones.
 pub(crate) type Counts = [u64; STATES];
 
 /// `NumberState` has this many values.
@@ -21,15 +21,15 @@ pub(crate) struct NumberIndex {
     pub shelves: BTreeMap<ShelfKey, u32>,
     pub shelf_keys: BTreeMap<u32, ShelfKey>,
     pub tenants: BTreeMap<u32, String>,
-    /// Shelf → numbers that are AVAILABLE, touched or not.
+    /// Maps each shelf to its AVAILABLE numbers, touched or not.
     pub free: BTreeMap<u32, Ranges>,
-    /// Shelf → how many are in which state.
+    /// Counts the numbers of each shelf by state.
     pub counts: BTreeMap<u32, Counts>,
-    /// Numbers with an owner or a last one.
+    /// These numbers have an owner or a last owner.
     pub owners: Owners,
-    /// Tenant → numbers in use, numbers reserved.
+    /// Counts the numbers that each tenant uses and has reserved.
     pub usage: BTreeMap<u32, Usage>,
-    /// Compliance record → numbers that refer to it.
+    /// Counts the numbers that refer to each compliance record.
     pub compliance_uses: BTreeMap<String, u64>,
     pub blocks: u64,
     /// This many numbers are in blocks.
@@ -45,7 +45,7 @@ pub(crate) struct Usage {
     pub reserved: u64,
 }
 
-/// (tenant, state, type, country) and number, in 16 bytes.
+/// The key packs (tenant, state, type, country) and the number into 16 bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct OwnerKey(pub u64, pub u64);
 
@@ -69,7 +69,7 @@ impl OwnerKey {
     }
 }
 
-/// Two letters in two bytes; everything else together.
+/// Packs two letters into two bytes. Everything else shares one code.
 fn country_code(country: &str) -> u16 {
     match country.as_bytes() {
         [a, b] => u16::from_be_bytes([*a, *b]),
@@ -128,7 +128,7 @@ impl Index {
     pub(crate) fn count_number(&mut self, shelf: u32, record: &NumberRecord) {
         let index = &mut self.numbers;
         index.touched += 1;
-        // Touched now, so not untouched any more.
+        // The number no longer counts as untouched.
         index.count(shelf, 0, |n| n.saturating_sub(1));
         index.count(shelf, state_place(record.state()), |n| n + 1);
     }
@@ -143,7 +143,7 @@ impl Index {
         Some(OwnerKey(OwnerKey::head(record.tenant, record.state(), shelf), number))
     }
 
-    /// What does not depend on the shelf and needs no set of its own.
+    /// Indexes what does not depend on the shelf and needs no set of its own.
     pub(crate) fn add_number_uses(&mut self, record: &NumberRecord) {
         let state = record.state();
         if owned(state) {
@@ -217,7 +217,7 @@ fn compliance_ids(record: &NumberRecord) -> impl Iterator<Item = &String> {
     ids.filter(|id| !id.is_empty())
 }
 
-/// When its state ends by itself. Reservations and orders end as a whole, elsewhere.
+/// Returns when its state ends by itself. Reservations and orders end as a whole, elsewhere.
 pub(crate) fn expiry(number: u64, record: &NumberRecord) -> Option<(u64, Expiry)> {
     let ends = matches!(record.state(), NumberState::Quarantine | NumberState::Pending);
     ends.then_some((record.until_ms, Expiry::Number(number)))

@@ -4,10 +4,10 @@ use std::ops::RangeInclusive;
 
 use proto::e164::redact;
 
-/// The highest number: 15 digits (E.164 §6.2.1).
+/// A number has at most 15 digits (E.164 §6.2.1).
 pub(crate) const HIGHEST: u64 = 999_999_999_999_999;
 
-/// "+" and 1 to 15 digits, the first not 0.
+/// Accepts "+" and 1 to 15 digits, the first not 0.
 pub(crate) fn parse(e164: &str) -> Option<u64> {
     let digits = e164.strip_prefix('+')?;
     let good = digits.bytes().all(|b| b.is_ascii_digit()) && !digits.starts_with('0');
@@ -24,7 +24,7 @@ pub(crate) fn shown(number: u64) -> String {
     redact(&text(number), 4)
 }
 
-/// As it stands in keys: in order.
+/// Encodes the number for keys, so that they sort in order.
 pub(crate) fn bytes(number: u64) -> [u8; 8] {
     number.to_be_bytes()
 }
@@ -37,8 +37,8 @@ pub(crate) fn length(number: u64) -> u32 {
     number.checked_ilog10().map_or(1, |log| log + 1)
 }
 
-/// The numbers that begin with these digits, one range for each length. None when `prefix` is
-/// nothing a number can begin with; everything for an empty one.
+/// Returns the numbers that begin with these digits, one range for each length. There are none when `prefix`
+/// is nothing a number can begin with; an empty prefix gives all numbers.
 pub(crate) fn windows(prefix: &str) -> Vec<RangeInclusive<u64>> {
     if prefix.is_empty() {
         return vec![1..=HIGHEST];
@@ -52,7 +52,7 @@ pub(crate) fn windows(prefix: &str) -> Vec<RangeInclusive<u64>> {
         .collect()
 }
 
-/// How many digits two numbers have in common at the beginning.
+/// Returns how many digits two numbers have in common at the beginning.
 pub(crate) fn common_prefix(a: u64, b: u64) -> u32 {
     let (mut a, mut b) = (a, b);
     let (long_a, long_b) = (length(a), length(b));

@@ -49,7 +49,7 @@ impl Index {
             self.load_free(shelf, free, block.last);
         }
         match numbers.next() {
-            // In no block.
+            // The number is in no block.
             Some((at, _)) => Err(damaged::<NumberRecord>(at)),
             None => Ok(()),
         }

@@ -4,8 +4,8 @@
 //! costs one record, whatever its size. `generation` grows at each change of owner and fences
 //! users of before. Watchers see numbers that take calls only: an inventory may hold millions.
 //!
-//! Numbers are keyed by their digits as an integer: no E.164 number begins with 0, so none has two
-//! names. Deliberately not here: numbering plans (`crate::command`: they change with versions).
+//! Numbers are keyed by their digits as an integer: no E.164 number begins with 0, so none has two names.
+//! This module deliberately leaves out numbering plans (`crate::command`: they change with versions).
 
 pub(super) mod allocate;
 pub(super) mod amend;
@@ -24,19 +24,20 @@ pub(super) mod record;
 pub(super) mod search;
 pub(super) mod store;
 
-/// Most numbers of an inventory, touched or not.
+/// The limit counts all numbers, touched or not.
 pub(crate) const INVENTORY_MAX: u64 = 1_000_000_000;
 
-/// Most numbers with a record of their own: each replica holds them in memory, some 200 bytes each.
+/// At most this many numbers have a record of their own: each replica holds them in memory, some 200 bytes
+/// each.
 pub(crate) const TOUCHED_MAX: u64 = 20_000_000;
 
 pub(crate) const BLOCKS_MAX: u64 = 2_000_000;
 
-/// Most combinations of pool, country, area, type and carrier.
+/// There are at most this many combinations of pool, country, area, type and carrier.
 pub(crate) const SHELVES_MAX: usize = 65_536;
 
-/// Most numbers one command allocates, reserves or ports.
+/// One command allocates, reserves or ports at most this many numbers.
 pub const PICK_MAX: usize = 1_000;
 
-/// Most numbers one command blocks, unblocks, decommissions or takes back.
+/// One command blocks, unblocks, decommissions or takes back at most this many numbers.
 pub const RUN_MAX: u64 = 10_000;

@@ -13,7 +13,7 @@ use crate::state::compliance::Check;
 use crate::state::{Answer, State, Step, Store, rejected};
 
 impl<S: Store> State<S> {
-    /// The number, if it is as the caller believes, in one of these states.
+    /// Returns the number, if it is as the caller believes, in one of these states.
     pub(crate) fn find_expected(
         &mut self,
         e164: &str,
@@ -40,7 +40,7 @@ impl<S: Store> State<S> {
         Ok(outcome::Kind::Number(self.write_and_view(found, record, step)))
     }
 
-    /// PENDING → ACTIVE.
+    /// Makes a PENDING number ACTIVE.
     pub(crate) fn activate_number(
         &mut self,
         activate: &ActivateNumber,
@@ -67,7 +67,7 @@ impl<S: Store> State<S> {
         self.change(&found, record, step)
     }
 
-    /// PENDING → AVAILABLE.
+    /// Makes a PENDING number AVAILABLE.
     pub(crate) fn reject_number(
         &mut self,
         reject: &RejectNumber,
@@ -81,7 +81,7 @@ impl<S: Store> State<S> {
         self.change(&found, record, step)
     }
 
-    /// ACTIVE, SUSPENDED → QUARANTINE; PENDING → AVAILABLE.
+    /// Puts an ACTIVE or SUSPENDED number in QUARANTINE, and makes a PENDING one AVAILABLE.
     pub(crate) fn release_number(
         &mut self,
         release: &ReleaseNumber,
@@ -102,7 +102,7 @@ impl<S: Store> State<S> {
         self.change(&found, record, step)
     }
 
-    /// ACTIVE → SUSPENDED.
+    /// Makes an ACTIVE number SUSPENDED.
     pub(crate) fn suspend_number(
         &mut self,
         suspend: &SuspendNumber,
@@ -120,7 +120,7 @@ impl<S: Store> State<S> {
         self.change(&found, record, step)
     }
 
-    /// SUSPENDED → ACTIVE.
+    /// Makes a SUSPENDED number ACTIVE.
     pub(crate) fn resume_number(
         &mut self,
         resume: &ResumeNumber,
@@ -138,7 +138,7 @@ impl<S: Store> State<S> {
         self.change(&found, record, step)
     }
 
-    /// ACTIVE → ACTIVE of another tenant.
+    /// Gives an ACTIVE number to another tenant. It stays ACTIVE.
     pub(crate) fn transfer_number(
         &mut self,
         transfer: &TransferNumber,

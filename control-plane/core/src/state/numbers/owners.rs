@@ -10,7 +10,7 @@ use std::ops::{Bound, RangeInclusive};
 use super::index::OwnerKey;
 use super::ranges::Ranges;
 
-/// The first part of the key → the numbers.
+/// Maps the first part of the key to the numbers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Owners(BTreeMap<u64, Ranges>);
 
@@ -28,7 +28,7 @@ impl Owners {
         }
     }
 
-    /// The keys from here to there, in order.
+    /// Returns the keys from here to there, in order.
     pub(crate) fn range(
         &self,
         from: Bound<OwnerKey>,
@@ -48,7 +48,7 @@ impl Owners {
         keys.skip_while(move |key| Some(*key) == skipped)
     }
 
-    /// The highest number of a kind in a window.
+    /// Returns the highest number of a kind in a window.
     pub(crate) fn highest(&self, head: u64, window: RangeInclusive<u64>) -> Option<u64> {
         self.0.get(&head)?.within(window).next_back().map(|range| *range.end())
     }

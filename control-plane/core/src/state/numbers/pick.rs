@@ -12,7 +12,7 @@ use super::store::{Found, parse_all};
 use crate::state::{State, Step, Store, rejected};
 
 impl<S: Store> State<S> {
-    /// Shelves that fit a filter, in order of pool, country, type, area, carrier.
+    /// Returns the shelves that fit a filter, in order of pool, country, type, area, carrier.
     pub(crate) fn shelves<'a>(
         &'a self,
         filter: &'a Shelf,
@@ -29,7 +29,7 @@ impl<S: Store> State<S> {
         near.filter(|(key, _)| key.fits(filter)).map(|(key, id)| (key, *id))
     }
 
-    /// The lowest free numbers of the first shelves that fit: `count`, or all there are.
+    /// Returns the lowest free numbers of the first shelves that fit: `count`, or all there are.
     pub(crate) fn free_numbers(&self, filter: &Shelf, prefix: &str, count: usize) -> Vec<u64> {
         let windows = key::windows(prefix);
         let free = self.shelves(filter).filter_map(|(_, id)| self.index.numbers.free.get(&id));
@@ -40,7 +40,7 @@ impl<S: Store> State<S> {
         found.take(count).collect()
     }
 
-    /// The numbers a request asks for, as they are now. Free ones are chosen, named ones are not
+    /// Returns the numbers a request asks for, as they are now. Free ones are chosen, named ones are not
     /// judged.
     pub(crate) fn pick(
         &mut self,

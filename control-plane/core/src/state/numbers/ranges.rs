@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-/// Ranges that neither overlap nor touch, by their first number.
+/// The ranges neither overlap nor touch, and sort by their first number.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Ranges {
     /// Maps the first number of each range to its last, which is included.
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// As a plain set, and never with ranges that touch.
+        /// The ranges behave as a plain set and never touch.
         #[test]
         fn behaves_as_a_set(steps in proptest::collection::vec((any::<bool>(), 1u64..60, 0u64..9), 1..80)) {
             let (mut ranges, mut set) = (Ranges::default(), BTreeSet::new());

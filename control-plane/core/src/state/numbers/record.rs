@@ -6,14 +6,14 @@ use proto::control::{NumberCompliance, NumberState, RouteCandidate, Shelf, Tag};
 use super::key;
 use crate::state::tables::Row;
 
-/// A number that was touched. Its name is the number.
+/// A number that was touched has a record, whose name is the number.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct NumberRecord {
     #[prost(enumeration = "NumberState", tag = "1")]
     pub state: i32,
     #[prost(uint64, tag = "2")]
     pub generation: u64,
-    /// Owner or last owner; 0 for none.
+    /// This is the owner or last owner; 0 means none.
     #[prost(uint32, tag = "3")]
     pub tenant: u32,
     /// The version grows with each change.
@@ -42,12 +42,12 @@ impl Row for NumberRecord {
 }
 
 impl NumberRecord {
-    /// The tenant that owns it now; 0 for none.
+    /// Returns the tenant that owns it now; 0 for none.
     pub(crate) fn owner(&self) -> u32 {
         if owned(self.state()) { self.tenant } else { 0 }
     }
 
-    /// What remains when it moves on to another state: who it was, not what it had.
+    /// Returns what remains when it moves on to another state: who it was, not what it had.
     pub(crate) fn moved(&self, state: NumberState) -> Self {
         Self {
             state: state.into(),
@@ -67,7 +67,7 @@ pub(crate) fn owned(state: NumberState) -> bool {
     state == NumberState::Reserved || in_use(state)
 }
 
-/// Counts for the tenant's quota of numbers.
+/// Tells whether a number in this state counts for the tenant's quota.
 pub(crate) fn in_use(state: NumberState) -> bool {
     matches!(
         state,
@@ -84,7 +84,7 @@ pub(crate) fn takes_calls(state: NumberState) -> bool {
     matches!(state, NumberState::Active | NumberState::PortingOut)
 }
 
-/// A range of numbers. Its name is the first.
+/// A block is a range of numbers and is named by the first.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct BlockRecord {
     #[prost(uint64, tag = "1")]
@@ -95,7 +95,7 @@ pub(crate) struct BlockRecord {
     pub tags: Vec<Tag>,
     #[prost(uint64, tag = "4")]
     pub imported_ms: u64,
-    /// Of its untouched numbers: above all that went before them.
+    /// Its untouched numbers have this generation, which is above all that went before them.
     #[prost(uint64, tag = "5")]
     pub generation: u64,
 }
@@ -131,7 +131,7 @@ impl Row for ShelfRecord {
     const BYTE: u8 = b's';
 }
 
-/// A shelf in order of pool, country, type, area, carrier.
+/// Shelves sort by pool, country, type, area and carrier.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ShelfKey {
     pub pool: String,
@@ -164,7 +164,7 @@ impl ShelfKey {
         }
     }
 
-    /// Whether it fits a filter, whose empty fields fit all.
+    /// Tells whether it fits a filter, whose empty fields fit all.
     pub(crate) fn fits(&self, filter: &Shelf) -> bool {
         let fits = |has: &str, want: &str| want.is_empty() || has == want;
         fits(&self.pool, &filter.pool)

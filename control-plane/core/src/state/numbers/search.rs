@@ -9,7 +9,7 @@ use super::key;
 use super::record::{Block, BlockRecord, NumberRecord};
 use crate::state::{State, Store};
 
-/// Blocks, ranges and numbers looked at for one page at most.
+/// One page looks at no more than this many blocks, ranges and numbers.
 const WORK_MAX: usize = 20_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
@@ -20,23 +20,22 @@ pub struct NumberQuery<'a> {
     pub kind: Option<NumberType>,
     pub carrier: Option<&'a str>,
     pub state: Option<NumberState>,
-    /// Only of this owner or last owner.
+    /// Only numbers of this owner or last owner match.
     pub tenant: Option<&'a str>,
-    /// Only numbers that begin with these digits (without "+").
+    /// Only numbers that begin with these digits (without "+") match.
     pub prefix: Option<&'a str>,
-    /// Only numbers that, or whose block, have this tag; with any value if its value is empty.
+    /// A number matches only if it or its block has this tag. An empty value matches any value.
     pub tag: Option<&'a Tag>,
     /// The previous page ended here.
     pub after: Option<&'a str>,
     pub limit: usize,
 }
 
-/// Some numbers, and where to go on.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct NumberPage {
-    /// In order of number; of one tenant, in order of state, type, country and number.
+    /// They are sorted by number; those of one tenant are sorted by state, type, country and number.
     pub numbers: Vec<Number>,
-    /// `after` of the next page, if there may be one.
+    /// This is the `after` of the next page, if there may be one.
     pub next: Option<String>,
 }
 
@@ -65,14 +64,14 @@ impl<S: Store> State<S> {
         Some(self.view(found.number, found.shelf, &found.record))
     }
 
-    /// Some free numbers, as an allocation would choose them.
+    /// Returns some free numbers, as an allocation would choose them.
     pub fn available(&self, filter: &Shelf, prefix: &str, count: usize) -> Vec<Number> {
         let numbers = self.free_numbers(filter, prefix, count).into_iter();
         let found = numbers.filter_map(|number| self.look_up(number));
         found.map(|found| self.view(found.number, found.shelf, &found.record)).collect()
     }
 
-    /// Numbers of the inventory. A page may be short, even empty, with more to come.
+    /// Returns the numbers of the inventory. A page may be short, even empty, with more to come.
     pub fn numbers(&self, query: NumberQuery<'_>) -> NumberPage {
         let shelf = Shelf {
             pool: query.pool.unwrap_or_default().to_owned(),
@@ -89,7 +88,7 @@ impl<S: Store> State<S> {
         NumberPage { numbers: page.numbers, next }
     }
 
-    /// Blocks, by number, after the one that begins with `after`.
+    /// Returns the blocks, by number, after the one that begins with `after`.
     pub fn blocks<'a>(
         &'a self,
         filter: &'a Shelf,
@@ -110,7 +109,7 @@ impl<S: Store> State<S> {
         })
     }
 
-    /// By owner. A place is two numbers in hex.
+    /// Lists by owner. A place is two numbers in hex.
     fn list_tenant(&self, page: &mut Page<'_>, tenant: &str) -> Option<String> {
         let id = Some(self.tenant_id(tenant)).filter(|id| *id != 0)?;
         let all = match page.query.state {
@@ -145,7 +144,7 @@ impl<S: Store> State<S> {
         None
     }
 
-    /// By number. A place is the next number to look at.
+    /// Lists by number. A place is the next number to look at.
     fn list_blocks(&self, page: &mut Page<'_>) -> Option<String> {
         let from = page.query.after.and_then(|after| after.parse().ok()).unwrap_or(1u64);
         for window in key::windows(page.query.prefix.unwrap_or_default()) {
@@ -170,7 +169,7 @@ impl<S: Store> State<S> {
         None
     }
 
-    /// Where to go on inside of this block, if the page is over before its end.
+    /// Returns where to go on inside of this block, if the page is over before its end.
     fn list_block(&self, page: &mut Page<'_>, block: &Block, first: u64, last: u64) -> Option<u64> {
         if page.query.state.is_some_and(|state| state != NumberState::Available) {
             for (number, record) in self.touched_in(first, last) {

@@ -25,7 +25,7 @@ pub(crate) struct Transition<'a> {
 pub(crate) struct Found {
     pub number: u64,
     pub shelf: u32,
-    /// Of an untouched one: as if it had been written.
+    /// An untouched number gets a record here as if one had been written.
     pub record: NumberRecord,
     pub touched: bool,
 }
@@ -66,7 +66,6 @@ impl Found {
     }
 }
 
-/// A number as the request names it.
 pub(crate) fn parse(e164: &str) -> Result<u64, Rejected> {
     key::parse(e164).ok_or_else(|| {
         rejected(Reason::Invalid, "a number needs \"+\" and 1 to 15 digits, the first not 0")
@@ -96,7 +95,7 @@ impl<S: Store> State<S> {
         Block::read(&name, record).filter(|block| block.last >= number)
     }
 
-    /// Blocks that overlap a range, in order.
+    /// Returns the blocks that overlap a range, in order.
     pub(crate) fn blocks_in(&self, first: u64, last: u64) -> impl Iterator<Item = Block> + '_ {
         let (from, to) = (key::bytes(first), key::bytes(last));
         let within = self.tables.range::<BlockRecord>(Bound::Excluded(&from), Bound::Included(&to));
@@ -104,7 +103,7 @@ impl<S: Store> State<S> {
         self.block_of(first).into_iter().chain(within)
     }
 
-    /// Touched numbers in a range, in order.
+    /// Returns the touched numbers in a range, in order.
     pub(crate) fn touched_in(
         &self,
         first: u64,
@@ -122,7 +121,7 @@ impl<S: Store> State<S> {
         Some(found(number, &block.record, record))
     }
 
-    /// The number as it is now: what is due has ended first.
+    /// Returns the number as it is now: what is due has ended first.
     pub(crate) fn current(
         &mut self,
         number: u64,
@@ -142,7 +141,7 @@ impl<S: Store> State<S> {
         })
     }
 
-    /// When and with what the state of a number ends by itself.
+    /// Returns when and with what the state of a number ends by itself.
     fn due(&self, found: &Found) -> Option<(u64, Expiry)> {
         let record = &found.record;
         match found.state() {
@@ -158,8 +157,8 @@ impl<S: Store> State<S> {
         }
     }
 
-    /// The only place that writes a number with a record: table, indices and event together.
-    /// Grows the generation when the owner changes, and the version always.
+    /// This is the only place that writes a number with a record: table, indices and event together. It grows
+    /// the generation when the owner changes, and the version always.
     pub(crate) fn write_number(
         &mut self,
         old: &Found,
@@ -194,7 +193,7 @@ impl<S: Store> State<S> {
         record
     }
 
-    /// The same, and how it looks from outside.
+    /// Works as `write_number` does, and returns how the number looks from outside.
     pub(crate) fn write_and_view(
         &mut self,
         old: &Found,
@@ -244,7 +243,7 @@ impl<S: Store> State<S> {
         }
     }
 
-    /// The id of a shelf, a new one if need be.
+    /// Returns the id of a shelf, a new one if need be.
     pub(crate) fn shelf_id(&mut self, shelf: &Shelf) -> Result<u32, Rejected> {
         if let Some(id) = self.index.numbers.shelves.get(&ShelfKey::from(shelf)) {
             return Ok(*id);
@@ -262,7 +261,7 @@ impl<S: Store> State<S> {
         Ok(id)
     }
 
-    /// Whether there is room for so many more numbers, blocks and records.
+    /// Checks whether there is room for so many more numbers, blocks and records.
     pub(crate) fn check_room(
         &self,
         numbers: u64,

@@ -15,12 +15,12 @@ use bytes::Bytes;
 pub use memory::Memory;
 pub(crate) use overlay::Overlay;
 
-/// An ordered map from keys to values, both bytes; keys in the order of their bytes.
+/// A store is an ordered map from keys to values, both bytes; keys sort in the order of their bytes.
 ///
 /// It is called from `apply`, which is total: there is no error to return. A store that cannot
 /// answer stops its process, as the log does (exit code 3).
 pub trait Store {
-    /// A key or value as it is read: borrowed or fetched.
+    /// A key or value that is read may be borrowed or fetched.
     type Bytes<'a>: AsRef<[u8]>
     where
         Self: 'a;
@@ -29,14 +29,14 @@ pub trait Store {
 
     fn get(&self, key: &[u8]) -> Option<Self::Bytes<'_>>;
 
-    /// Entries between two keys, from both ends. The bounds are never crossed.
+    /// Yields the entries between two keys, from both ends. The bounds are never crossed.
     fn range<'a>(
         &'a self,
         from: Bound<&[u8]>,
         to: Bound<&[u8]>,
     ) -> impl DoubleEndedIterator<Item = (Self::Bytes<'a>, Self::Bytes<'a>)> + use<'a, Self>;
 
-    /// Writes, and gives what was there. Read back at once.
+    /// Writes, and gives what was there. A read sees the write at once.
     fn put(&mut self, key: &[u8], value: &[u8]) -> Option<Self::Old>;
 
     /// Removes, and gives what was there.
@@ -56,7 +56,7 @@ pub trait Store {
         self.commit();
     }
 
-    /// A command ends: all that was written since the last call belongs together, and others may
-    /// see it. Nothing where nobody else looks.
+    /// A command ends: all that was written since the last call belongs together, and others may see it. This
+    /// does nothing where nobody else looks.
     fn commit(&mut self) {}
 }

@@ -6,7 +6,7 @@ use std::ops::Bound;
 
 use super::Store;
 
-/// A store and the writes nobody else sees.
+/// An overlay adds to a store writes that nobody else sees.
 #[derive(Debug)]
 pub(crate) struct Overlay<'s, S> {
     below: &'s S,
@@ -80,7 +80,7 @@ impl<'s, S: Store> Store for Overlay<'s, S> {
     }
 }
 
-/// An iterator with a look at what comes next on either side.
+/// This iterator can peek at what comes next on either side.
 struct Ends<I: Iterator> {
     between: I,
     first: Option<I::Item>,
@@ -92,7 +92,7 @@ impl<I: DoubleEndedIterator> Ends<I> {
         Self { between, first: None, last: None }
     }
 
-    /// The place of the next one from this side, filled unless nothing is left.
+    /// Returns the place of the next one from this side, filled unless nothing is left.
     fn next(&mut self, back: bool) -> &mut Option<I::Item> {
         let Self { between, first, last } = self;
         let (near, far) = if back { (last, first) } else { (first, last) };
@@ -104,7 +104,7 @@ impl<I: DoubleEndedIterator> Ends<I> {
     }
 }
 
-/// Both in order; of one key, what was written counts.
+/// This merges both in order; for the same key, what was written wins.
 struct Merged<A: Iterator, W: Iterator> {
     below: Ends<A>,
     written: Ends<W>,

@@ -7,7 +7,7 @@ use std::fmt;
 /// This many bytes fit without an allocation.
 const INLINE: usize = 22;
 
-/// Immutable bytes, 24 bytes long; up to 22 of them inside. Ordered as slices are.
+/// The value is immutable, takes 24 bytes and holds up to 22 inline. It is ordered as slices are.
 #[derive(Clone)]
 pub enum Packed {
     Inline(u8, [u8; INLINE]),

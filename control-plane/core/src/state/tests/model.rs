@@ -44,7 +44,7 @@ enum Op {
 }
 
 fn ops() -> impl Strategy<Value = Vec<Op>> {
-    // Across 99 → 100, where numbers get a digit more.
+    // The range crosses from 99 to 100, where numbers get another digit.
     let (n, t, p, id) = (|| 92u64..106, || 0u8..3, || 0u8..2, || 1u64..6);
     let few = || proptest::collection::btree_set(n(), 1..4);
     let wait =
@@ -195,7 +195,7 @@ fn command(op: &Op) -> Option<Kind> {
     })
 }
 
-/// What it comes to on paper: the numbers it chose, or why not.
+/// Returns what it comes to on paper: the numbers it chose, or why not.
 fn on_paper(paper: &mut Paper, op: &Op) -> Result<Vec<u64>> {
     use NumberState::{Available, Blocked, Decommissioned, Quarantine};
     let spans = |n: u64, c: u64| n.to_string().len() != (n + c - 1).to_string().len();
@@ -234,7 +234,7 @@ fn on_paper(paper: &mut Paper, op: &Op) -> Result<Vec<u64>> {
     .map(|()| Vec::new())
 }
 
-/// A mesh with the rules the paper knows.
+/// Builds a mesh with the rules the paper knows.
 fn beginning(state: &mut State) -> u64 {
     let requirement =
         Some(Requirement { country: "DE".into(), bundle: true, ..Requirement::default() });

@@ -7,7 +7,7 @@ use proto::raft::ImportBlocks;
 use super::walk::import_block;
 use super::*;
 
-/// All pages of a query: numbers, and how many pages.
+/// Returns the numbers of all pages of a query, and how many pages there were.
 fn all(state: &State, query: NumberQuery<'_>) -> (Vec<String>, usize) {
     let (mut found, mut pages, mut after) = (Vec::new(), 0, None::<String>);
     loop {
@@ -43,7 +43,7 @@ fn pages_are_bounded_and_miss_nothing() {
     assert_eq!(all(&run.state, some).0.len(), 10);
     let free = NumberQuery { state: Some(NumberState::Available), ..some };
     assert_eq!(all(&run.state, free).0.len(), 9);
-    // A tag that nothing has: each page looks at a part only.
+    // Nothing has this tag, and each page looks at a part only.
     let tag = Tag { key: "k".into(), value: String::new() };
     let (found, pages) = all(&run.state, NumberQuery { tag: Some(&tag), ..query });
     assert!(found.is_empty() && pages >= 50, "{pages}");

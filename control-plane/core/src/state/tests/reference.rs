@@ -1,5 +1,5 @@
-//! The inventory as one would keep it on paper: a line for each number, every rule said once, no
-//! index, no range. What `apply` must come to.
+//! The inventory as one would keep it on paper: a line for each number, every rule said once, no index, no
+//! range. `apply` must come to the same.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,18 +14,18 @@ pub(super) type Result<T = ()> = std::result::Result<T, Reason>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Line {
     pub state: NumberState,
-    /// Owner, or the last one.
+    /// This is the owner, or the last one.
     pub tenant: Option<u8>,
     pub generation: u64,
     pub until: u64,
     pub pool: u8,
-    /// Of the reservation or the port order.
+    /// This names the reservation or the port order.
     pub paper: u64,
     /// Shows the tenant's bundle.
     pub shows: bool,
 }
 
-/// A reservation.
+/// This is a reservation.
 #[derive(Debug, Clone)]
 pub(super) struct Held {
     pub tenant: u8,
@@ -34,7 +34,7 @@ pub(super) struct Held {
     pub extended: u8,
 }
 
-/// A port order: 0 draft, 1 submitted, 2 exception, 3 FOC, 4 completed, 5 closed.
+/// A port order has these states: 0 draft, 1 submitted, 2 exception, 3 FOC, 4 completed, 5 closed.
 #[derive(Debug, Clone)]
 pub(super) struct Order {
     pub comes_in: bool,
@@ -49,11 +49,11 @@ pub(super) struct Paper {
     pub lines: BTreeMap<u64, Line>,
     pub held: BTreeMap<u64, Held>,
     pub orders: BTreeMap<u64, Order>,
-    /// The last reservation or order.
+    /// This is the last reservation or order.
     pub papers: u64,
-    /// The highest generation of a number that is gone.
+    /// This is the highest generation of a number that is gone.
     pub gone: u64,
-    /// Tenants whose bundle is approved. Pool 1 asks for one.
+    /// These tenants have an approved bundle. Pool 1 asks for one.
     pub approved: BTreeSet<u8>,
 }
 
@@ -324,7 +324,7 @@ impl Paper {
         Ok(())
     }
 
-    /// All of a run, or none.
+    /// Changes all of a run, or none.
     pub(super) fn run(
         &mut self,
         first: u64,

@@ -41,7 +41,7 @@ fn ten_million_numbers_are_one_record() {
     let before = run.state.entry_count();
     assert_eq!(reason(&run.apply(import_block("+49150000000", 10_000_000, "mobile"))), None);
     assert_eq!(run.state.number_counts().of(NumberState::Available), 10_000_000);
-    // The block, its shelf, the request, the revision and the audit row.
+    // The new entries are the block, its shelf, the request, the revision and the audit row.
     assert_eq!(run.state.entry_count() - before, 6);
     assert_eq!(
         numbers(&run.apply(any("acme", fit(shelf("mobile"), "", 2)))),
@@ -82,7 +82,7 @@ fn shelves_filter_what_is_chosen() {
     assert_eq!(numbers(&run.apply(any("acme", carrier))), ["+4910000"]);
     let nowhere = of(&|s| s.country = "FR".into());
     assert_eq!(reason(&run.apply(any("acme", nowhere))), Some(Reason::PoolExhausted));
-    // Across shelves, all or none.
+    // All or none also holds across shelves.
     assert_eq!(
         reason(&run.apply(any("acme", fit(Shelf::default(), "", 7)))),
         Some(Reason::PoolExhausted)

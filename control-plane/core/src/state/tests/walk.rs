@@ -15,7 +15,7 @@ use super::*;
 
 const IT: &str = "+4930901820";
 
-/// In the order of the columns below.
+/// The states are in the order of the columns below.
 const STATES: [(char, NumberState); 12] = [
     ('0', NumberState::Unspecified),
     ('A', NumberState::Available),
@@ -31,10 +31,10 @@ const STATES: [(char, NumberState); 12] = [
     ('D', NumberState::Decommissioned),
 ];
 
-/// What each command makes of a number in each state; "-" refuses.
+/// The table says what each command makes of a number in each state; "-" refuses.
 ///
-/// 0 absent, A available, C active, Q quarantine, R reserved, P pending, S suspended, I porting in,
-/// O porting out, T ported out, B blocked, D decommissioned.
+/// The states are 0 absent, A available, C active, Q quarantine, R reserved, P pending, S suspended, I
+/// porting in, O porting out, T ported out, B blocked, D decommissioned.
 const TABLE: [(&str, &str); 26] = [
     //                       0ACQRPSIOTBD
     ("import", "A-----------"),
@@ -148,7 +148,7 @@ fn reserve() -> Kind {
     Kind::ReserveNumbers(ReserveNumbers { tenant, pick, duration_ms: 0 })
 }
 
-/// A mesh whose number is in this state, of acme where it is somebody's.
+/// Builds a mesh whose number is in this state, of acme where it is somebody's.
 fn world(state: NumberState) -> Run {
     let mut run = Run::new();
     let (import, allocate) = (import_block(IT, 1, "p"), allocate("acme", IT));
