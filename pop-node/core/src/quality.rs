@@ -7,24 +7,23 @@ use proto::time::Duration;
 
 use crate::codec::Codec;
 
-/// What of a path matters to the model.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct PathQuality {
     /// The delay is one way, from mouth to ear.
     pub delay: Duration,
-    /// Packets lost or too late, 0 to 1.
+    /// This share of the packets is lost or too late, 0 to 1.
     pub loss: f64,
-    /// Burst ratio: 1 for random loss, more when losses come together (G.107 §3.5).
+    /// The burst ratio is 1 for random loss, more when losses come together (G.107 §3.5).
     pub burst_ratio: f64,
-    /// Equipment impairment of the codec (G.113 appendix I).
+    /// This is the equipment impairment of the codec (G.113 appendix I).
     pub ie: f64,
-    /// Packet-loss robustness of the codec (G.113 appendix I).
+    /// This is the packet-loss robustness of the codec (G.113 appendix I).
     pub bpl: f64,
-    /// The band of the speech, from mouth to ear.
+    /// The speech has this band from mouth to ear.
     pub band: Band,
 }
 
-/// How much of the voice is heard.
+/// The band says how much of the voice is heard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Band {
     /// The band is 300 to 3400 Hz (G.107).
@@ -52,17 +51,17 @@ impl Band {
     }
 }
 
-/// G.107.1 §7: a perfect wideband path, and how much longer its scale is.
+/// G.107.1 §7 gives the R of a perfect wideband path, and how much longer its scale is.
 const RO_WIDE: f64 = 129.0;
 pub(crate) const SCALE_WIDE: f64 = 1.29;
 
 impl PathQuality {
-    /// A narrow-band path with random loss, whatever the codec could carry.
+    /// Makes a narrow-band path with random loss, whatever the codec could carry.
     pub fn new(codec: Codec, delay: Duration, loss: f64) -> Self {
         Self::of(codec, Band::Narrow, delay, loss)
     }
 
-    /// A path of a band with random loss.
+    /// Makes a path of a band with random loss.
     pub fn of(codec: Codec, band: Band, delay: Duration, loss: f64) -> Self {
         let (ie, bpl) = match band {
             Band::Narrow => impairment(codec),
@@ -71,7 +70,7 @@ impl PathQuality {
         Self { delay, loss, burst_ratio: 1.0, ie, bpl, band }
     }
 
-    /// R, the rating of transmission quality (G.107 §3.1, G.107.1 §7.1).
+    /// Returns R, the rating of transmission quality (G.107 §3.1, G.107.1 §7.1).
     pub fn r_factor(&self) -> f64 {
         let signal = Signal::default();
         match self.band {
@@ -94,7 +93,7 @@ impl PathQuality {
         }
     }
 
-    /// Ie,eff (G.107 §3.5).
+    /// Returns Ie,eff (G.107 §3.5).
     pub fn equipment(&self) -> f64 {
         let loss = self.loss.clamp(0.0, 1.0) * 100.0;
         let spread = loss / self.burst_ratio.max(1.0) + self.bpl;
@@ -102,8 +101,8 @@ impl PathQuality {
     }
 }
 
-/// Ie and Bpl. G.711 with concealment: G.113 table I.4. The standard has no narrow-band values
-/// for the others; these follow PESQ of our codecs under loss, on G.711's scale.
+/// Returns Ie and Bpl. Those of G.711 with concealment are from G.113 table I.4. The standard has no
+/// narrow-band values for the others; these follow PESQ of our codecs under loss, on G.711's scale.
 const fn impairment(codec: Codec) -> (f64, f64) {
     match codec {
         Codec::Pcmu | Codec::Pcma => (0.0, 25.1),
@@ -114,9 +113,9 @@ const fn impairment(codec: Codec) -> (f64, f64) {
     }
 }
 
-/// Ie,wb and Bpl,wb. G.722 at 64 kb/s: G.113 table IV.1; Opus is in no table, its values are
-/// provisional. Bpl of both with our concealment, and G.711, for completeness, at the rating that
-/// narrow-band speech has among wideband.
+/// Returns Ie,wb and Bpl,wb. Those of G.722 at 64 kb/s are from G.113 table IV.1; Opus is in no table, its
+/// values are provisional. Bpl of both is with our concealment, and G.711, for completeness, is at the rating
+/// that narrow-band speech has among wideband.
 const fn impairment_wide(codec: Codec) -> (f64, f64) {
     match codec {
         Codec::Pcmu | Codec::Pcma => (36.0, 25.1),
@@ -127,7 +126,7 @@ const fn impairment_wide(codec: Codec) -> (f64, f64) {
     }
 }
 
-/// MOS from R (G.107 annex B).
+/// Returns MOS from R (G.107 annex B).
 pub fn mos(r: f64) -> f64 {
     match r {
         r if r <= 0.0 => 1.0,
@@ -136,7 +135,7 @@ pub fn mos(r: f64) -> f64 {
     }
 }
 
-/// Default send loudness, receive loudness and the noises of both rooms and the circuit, in dB
+/// These are the default send loudness, receive loudness and the noises of both rooms and the circuit, in dB
 /// (G.107 table 3).
 const SLR: f64 = 8.0;
 const RLR: f64 = 2.0;
@@ -152,14 +151,14 @@ fn power(db: f64) -> f64 {
     10.0_f64.powf(db / 10.0)
 }
 
-/// The parts that depend on no path.
+/// These parts depend on no path.
 struct Signal {
     noise: f64,
     ro: f64,
 }
 
 impl Default for Signal {
-    /// Ro (G.107 §3.2).
+    /// Computes Ro (G.107 §3.2).
     fn default() -> Self {
         let olr = SLR + RLR;
         let sent = 35.0 - SLR - 3.0 - 100.0 + 0.004 * (35.0 - olr - 3.0 - 14.0_f64).powi(2);
@@ -171,7 +170,7 @@ impl Default for Signal {
 }
 
 impl Signal {
-    /// Is: loudness, sidetone and quantising (G.107 §3.3), one PCM quantisation.
+    /// Returns Is: loudness, sidetone and quantising (G.107 §3.3), with one PCM quantisation.
     fn simultaneous(&self) -> f64 {
         let x = (SLR + RLR + 0.2 * (64.0 + self.noise - RLR)) / 8.0;
         let loudness = 20.0 * ((1.0 + x.powi(8)).powf(1.0 / 8.0) - x);
@@ -183,7 +182,7 @@ impl Signal {
         loudness + self.sidetone() + quantising
     }
 
-    /// Ist (G.107 §3.3), with an echo path as long as none.
+    /// Returns Ist (G.107 §3.3), with an echo path as long as none.
     fn sidetone(&self) -> f64 {
         let stmr = -db(power(-STMR) + power(-TELR));
         let bend = |x: f64, exponent: f64| (1.0 + x.powf(exponent)).powf(1.0 / exponent);
@@ -193,7 +192,7 @@ impl Signal {
             + 29.0
     }
 
-    /// Idte and Idle: echo of talker and listener (G.107 §3.4).
+    /// Returns Idte and Idle: echo of talker and listener (G.107 §3.4).
     fn echo(&self, delay: Duration) -> f64 {
         let t = delay.as_secs_f64() * 1_000.0;
         let talker = if t < 1.0 {
@@ -212,7 +211,7 @@ impl Signal {
     }
 }
 
-/// Idd: too long a delay, echo or not (G.107 §3.4).
+/// Returns Idd: too long a delay, echo or not (G.107 §3.4).
 fn absolute(delay: Duration) -> f64 {
     let t = delay.as_secs_f64() * 1_000.0;
     if t <= 100.0 {

@@ -9,9 +9,9 @@ use super::conceal::Concealer;
 use super::opus_config::{EncoderConfig, opus_encoder};
 use super::{Codec, g711};
 
-/// Longest packet a decoder takes, in milliseconds (RFC 6716 §2.1.4: Opus has 120).
+/// A decoder takes packets of up to this many milliseconds (RFC 6716 §2.1.4: Opus has 120).
 pub const PACKET_MS_MAX: usize = 200;
-/// Largest Opus packet we make (RFC 6716 §3.4: one frame has at most 1275 bytes).
+/// We make no larger Opus packet (RFC 6716 §3.4: one frame has at most 1275 bytes).
 const OPUS_BYTES_MAX: usize = 1_276;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -48,7 +48,7 @@ enum Decoding {
     Opus(opus::Decoder),
 }
 
-/// Turns packets of one stream into samples, also those that never came.
+/// A decoder turns packets of one stream into samples, also those that never came.
 pub struct Decoder {
     codec: Codec,
     rate: u32,
@@ -57,7 +57,7 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    /// A mono decoder to `rate` samples per second (Opus: any of its rates; others: their own).
+    /// Makes a mono decoder to `rate` samples per second (Opus: any of its rates; others: their own).
     pub fn new(codec: Codec, rate: u32) -> Result<Self, CodecError> {
         check_rate(codec, rate)?;
         let decoding = match codec {
@@ -83,7 +83,7 @@ impl Decoder {
         self.rate
     }
 
-    /// How many samples a payload will become.
+    /// Returns how many samples a payload will become.
     pub fn samples(&self, payload: &[u8]) -> Result<usize, CodecError> {
         let samples = match &self.decoding {
             Decoding::Pcmu | Decoding::Pcma => payload.len(),
@@ -175,7 +175,7 @@ enum Encoding {
     Opus(opus::Encoder),
 }
 
-/// Turns samples into packets of one stream.
+/// An encoder turns samples into packets of one stream.
 pub struct Encoder {
     codec: Codec,
     rate: u32,
@@ -183,7 +183,7 @@ pub struct Encoder {
 }
 
 impl Encoder {
-    /// A mono encoder of `rate` samples per second (Opus: any of its rates; others: their own).
+    /// Makes a mono encoder of `rate` samples per second (Opus: any of its rates; others: their own).
     pub fn new(codec: Codec, rate: u32, config: EncoderConfig) -> Result<Self, CodecError> {
         check_rate(codec, rate)?;
         let encoding = match codec {
@@ -207,16 +207,16 @@ impl Encoder {
         self.rate
     }
 
-    /// CPU against quality, 0 to 10 (libopus complexity); the others have no choice.
+    /// Trades CPU against quality, 0 to 10 (libopus complexity); the others have no choice.
     pub fn set_complexity(&mut self, complexity: u8) {
         if let Encoding::Opus(encoder) = &mut self.encoding {
-            // Cannot fail: the value is in range.
+            // This cannot fail: the value is in range.
             let _ = encoder.set_complexity(i32::from(complexity.min(10)));
         }
     }
 
-    /// What share of our packets the peer loses, in percent. From 1 on an Opus encoder that may
-    /// puts a copy of each packet into the next (RFC 6716 §2.1.7), at the cost of clean quality.
+    /// Sets what share of our packets the peer loses, in percent. From 1 on an Opus encoder that may puts a
+    /// copy of each packet into the next (RFC 6716 §2.1.7), at the cost of clean quality.
     pub fn expect_loss(&mut self, percent: u8) {
         if let Encoding::Opus(encoder) = &mut self.encoding {
             let _ = encoder.set_packet_loss_perc(i32::from(percent.min(30)));

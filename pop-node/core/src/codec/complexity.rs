@@ -1,10 +1,10 @@
 //! How much CPU Opus may cost: less the busier the media thread is.
 //!
-//! The shell says how busy it is; one step at a time, and a step up only where the load that it
-//! adds leaves room, so that the choice does not swing.
+//! The shell says how busy it is. The choice moves one step at a time, and up only where the load that it
+//! adds leaves room, so that it does not swing.
 
-/// Best first: libopus complexity, and the load above which it is too much. Encoding 20 ms at
-/// 8 kHz costs about 60, 46, 30 and 18 µs.
+/// The best step comes first. Each has a libopus complexity and the load above which it is too much. Encoding
+/// 20 ms at 8 kHz costs about 60, 46, 30 and 18 µs.
 const STEPS: [(u8, f64); 4] = [(10, 0.60), (5, 0.75), (2, 0.85), (0, f64::INFINITY)];
 /// A better step is taken only this far below its limit.
 const MARGIN: f64 = 0.20;
@@ -16,12 +16,12 @@ pub struct Complexity {
 }
 
 impl Complexity {
-    /// Always `fixed` (at most 10), or by load, beginning with the best.
+    /// The complexity is always `fixed` (at most 10), or follows the load, beginning with the best.
     pub fn new(fixed: Option<u8>) -> Self {
         Self { step: 0, fixed: fixed.map(|complexity| complexity.min(10)) }
     }
 
-    /// What to encode with, 0 to 10.
+    /// Returns what to encode with, 0 to 10.
     pub fn now(self) -> u8 {
         self.fixed.or_else(|| STEPS.get(self.step).map(|(complexity, _)| *complexity)).unwrap_or(0)
     }

@@ -1,8 +1,8 @@
 //! Loss concealment by repeating pitch periods, after the idea of ITU-T G.711 Appendix I.
 //!
-//! Unlike the appendix it delays nothing: the first repeated period is bent to begin where the
-//! last real sample ended. Repeats one period, after 10 ms two, to avoid a buzz; fades from the
-//! beginning and is silent after 50 ms. Used for PCMU, PCMA and G.722; Opus conceals itself.
+//! Unlike the appendix it delays nothing: the first repeated period is bent to begin where the last real
+//! sample ended. It repeats one period, after 10 ms two, to avoid a buzz; it fades from the beginning and is
+//! silent after 50 ms. It is used for PCMU, PCMA and G.722; Opus conceals itself.
 //!
 //! Window, lags and fade were chosen by PESQ of two voices at 5 % random loss, 48 patterns: the
 //! appendix's (20 ms, 5 to 15 ms, fade from 10 ms on) give 3.19, these 3.35; silence 2.79.
@@ -18,13 +18,13 @@
 const WINDOW_MS: usize = 7;
 /// Made-up audio fades to silence within this time.
 const FADE_MS: usize = 50;
-/// Pitch periods that are repeated at most.
+/// At most this many pitch periods are repeated.
 const PERIODS: usize = 2;
 
 #[derive(Debug, Clone)]
 pub struct Concealer {
     rate: usize,
-    /// The last 50 ms of output, oldest first.
+    /// This holds the last 50 ms of output, oldest first.
     history: Vec<i16>,
     loss: Option<Loss>,
 }
@@ -32,13 +32,13 @@ pub struct Concealer {
 #[derive(Debug, Clone)]
 struct Loss {
     pitch: usize,
-    /// The end of `history` as it was, its last quarter period bent to lead to its own beginning.
+    /// This holds the end of `history` as it was, its last quarter period bent to lead to its own beginning.
     cycle: Vec<f32>,
     /// The next sample of `cycle` has this index.
     at: usize,
     /// This many samples have been made up so far.
     made: usize,
-    /// What the first repeated sample lacks to continue the last real one.
+    /// The first repeated sample lacks this much to continue the last real one.
     step: f32,
 }
 
@@ -56,7 +56,7 @@ impl Concealer {
     /// Takes real audio; after a loss its beginning is faded in over the made-up one.
     pub fn receive(&mut self, pcm: &mut [i16]) {
         if let Some(mut loss) = self.loss.take() {
-            // Appendix I: a quarter period plus 4 ms per 10 ms lost, at most 10 ms.
+            // Appendix I takes a quarter period plus 4 ms per 10 ms lost, at most 10 ms.
             let lost_ms = loss.made * 1_000 / self.rate;
             let overlap = loss.pitch / 4 + self.ms(4) * (lost_ms.saturating_sub(10) / 10);
             let overlap = overlap.min(self.ms(10)).min(pcm.len());
@@ -92,7 +92,7 @@ impl Concealer {
         loss.cycle = cycle(&self.history, pitch, PERIODS);
         let end = self.history.len();
         loss.step = f32::from(self.history[end - 1]) - f32::from(self.history[end - pitch - 1]);
-        // The newest period first.
+        // The newest period comes first.
         loss.at = (PERIODS - 1) * pitch;
         loss
     }
@@ -112,8 +112,8 @@ impl Concealer {
     }
 }
 
-/// The lag of 2.5 to 15 ms (66 to 400 Hz) at which the last 7 ms best resemble what came before.
-/// A longer window finds the pitch more surely, but of what was said earlier.
+/// Returns the lag of 2.5 to 15 ms (66 to 400 Hz) at which the last 7 ms best resemble what came before. A
+/// longer window finds the pitch more surely, but of what was said earlier.
 fn pitch(history: &[i16], rate: usize) -> usize {
     let window = rate * WINDOW_MS / 1_000;
     let newest = &history[history.len() - window..];
@@ -134,7 +134,7 @@ fn pitch(history: &[i16], rate: usize) -> usize {
     best(&mut (coarse.saturating_sub(1).max(low)..=(coarse + 1).min(high))).max(low)
 }
 
-/// The last `periods` pitch periods, the end of each bent to lead into the period's beginning.
+/// Returns the last `periods` pitch periods, the end of each bent to lead into the period's beginning.
 fn cycle(history: &[i16], pitch: usize, periods: usize) -> Vec<f32> {
     let start = history.len() - periods * pitch;
     let mut cycle: Vec<f32> = history[start..].iter().map(|&s| f32::from(s)).collect();

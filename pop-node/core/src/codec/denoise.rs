@@ -10,35 +10,34 @@ use nnnoiseless::{DenoiseState, RnnModel};
 use super::CodecError;
 use super::resample::{Filter, low_pass};
 
-/// Samples of the network's frames, at 48 kHz.
+/// A frame of the network has this many samples, at 48 kHz.
 const FRAME: usize = DenoiseState::FRAME_SIZE;
-/// Taps of the resampling filter for each step of the higher rate: 55 dB from 0.85 to 1.15 of half
+/// The resampling filter has this many taps for each step of the higher rate: 55 dB from 0.85 to 1.15 of half
 /// the lower rate.
 const TAPS_PER_STEP: usize = 24;
 
-/// Weights of the network, shared by all calls.
+/// All calls share the weights of the network.
 static MODEL: LazyLock<RnnModel> = LazyLock::new(RnnModel::default);
 
-/// Suppresses the noise of one stream of samples.
 pub struct NoiseSuppressor {
     network: Box<DenoiseState<'static>>,
-    /// 48 kHz over the rate of the stream.
+    /// The factor is 48 kHz over the rate of the stream.
     factor: usize,
-    /// A part of the filter for each step between two samples: what it has at the zeros that would
-    /// be there is left out.
+    /// Each step between two samples has a part of the filter: what it has at the zeros that would be there
+    /// is left out.
     up: Vec<Filter>,
     down: Filter,
-    /// At 48 kHz, not a frame yet.
+    /// These samples are at 48 kHz and do not fill a frame yet.
     waiting: Vec<f32>,
-    /// The frame before the present one: what the network's output belongs to.
+    /// The network's output belongs to this frame, the one before the present one.
     before: Vec<f32>,
     cleaned: Vec<f32>,
-    /// Ready, at the rate of the stream.
+    /// These samples have the rate of the stream.
     ready: Vec<i16>,
 }
 
 impl NoiseSuppressor {
-    /// For a mono stream of `rate` samples per second: 8, 16 or 48 kHz.
+    /// The stream is mono and has `rate` samples per second: 8, 16 or 48 kHz.
     pub fn new(rate: u32) -> Result<Self, CodecError> {
         let factor = match rate {
             8_000 => 6,
@@ -61,12 +60,12 @@ impl NoiseSuppressor {
         })
     }
 
-    /// How much later what is heard leaves: a frame to fill, one that the network is behind, and
-    /// both filters. In milliseconds.
+    /// Returns how many milliseconds later what is heard leaves: a frame to fill, one that the network is
+    /// behind, and both filters.
     pub const fn delay_ms(&self) -> u32 {
         match self.factor {
             1 => 20,
-            // 2 · 72 samples at 48 kHz; with a factor of 3 half of that.
+            // The filters take 2 · 72 samples at 48 kHz; with a factor of 3 half of that.
             _ => 23,
         }
     }
@@ -88,7 +87,7 @@ impl NoiseSuppressor {
         frames
     }
 
-    /// A sample, as those of 48 kHz that it stands for.
+    /// Adds a sample, as those of 48 kHz that it stands for.
     #[allow(clippy::cast_precision_loss, reason = "6 at most")]
     fn push(&mut self, sample: f32) {
         if self.factor == 1 {
@@ -133,7 +132,7 @@ impl fmt::Debug for NoiseSuppressor {
 
 #[cfg(test)]
 pub(crate) mod test_noise {
-    /// As a machine hall: random samples, low-passed a little, with an RMS of `level`.
+    /// Makes the noise of a machine hall: random samples, low-passed a little, with an RMS of `level`.
     pub(crate) fn noise(samples: usize, level: f64) -> Vec<f64> {
         let mut seed = 0x2545_f491_4f6c_dd1d_u64;
         let mut before = 0.0;
@@ -150,7 +149,7 @@ pub(crate) mod test_noise {
         noise.iter().map(|s| s / rms * level).collect()
     }
 
-    /// Speech with so much noise that its SNR is `decibels`.
+    /// Returns speech with so much noise that its SNR is `decibels`.
     pub(crate) fn noisy(pcm: &[i16], decibels: f64) -> Vec<i16> {
         let noise = noise(pcm.len(), rms(pcm) / 10.0_f64.powf(decibels / 20.0));
         pcm.iter().zip(noise).map(|(&s, n)| (f64::from(s) + n) as i16).collect()
@@ -174,7 +173,7 @@ mod tests {
         out
     }
 
-    /// SNR and delay, which is 15 to 30 ms.
+    /// Returns SNR and delay, which is 15 to 30 ms.
     fn aligned(clean: &[i16], out: &[i16], rate: u32) -> (f64, usize) {
         let (from, to) = (rate as usize * 15 / 1_000, rate as usize * 30 / 1_000);
         let (snr, delay) = snr(clean, &out[from..], to - from);
@@ -215,7 +214,7 @@ mod tests {
             assert!(quality > least, "{rate}: {quality} dB at {delay}");
             let odd = suppressed(pcm, rate, 77, true);
             assert_eq!(odd[rate as usize..], even[rate as usize..], "{rate}");
-            // In time with what is suppressed: one may follow the other at any frame.
+            // The output is in time with what is suppressed: one may follow the other at any frame.
             let cleaned = suppressed(pcm, rate, 77, false);
             assert!(aligned(pcm, &cleaned, rate).1.abs_diff(delay) <= 2, "{rate}");
         }

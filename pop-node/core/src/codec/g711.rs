@@ -47,7 +47,7 @@ mod tests {
             assert_eq!(alaw_encode(alaw_decode(byte)), byte);
         }
         for sample in (i16::MIN..=i16::MAX).step_by(7) {
-            // Half a step: 1/32 of the value in the worst case, and µ-law clips at 32635.
+            // The bound is half a step: 1/32 of the value in the worst case, and µ-law clips at 32635.
             let bound = 8 + i32::from(sample).abs() / 32;
             let error = |out: i16| (i32::from(out) - i32::from(sample)).abs();
             assert!(error(ulaw_decode(ulaw_encode(sample))) <= bound, "{sample}");

@@ -1,9 +1,9 @@
 //! Voice codecs, concealment and resampling.
 //!
-//! G.711 (PCMU, PCMA), G.722 and Opus (RFC 3551, RFC 6716, RFC 7587), each behind one
-//! [`Decoder`] and one [`Encoder`]; loss concealment for all of them. Others are only [`Relayed`].
+//! G.711 (PCMU, PCMA), G.722 and Opus (RFC 3551, RFC 6716, RFC 7587) are each behind one [`Decoder`] and one
+//! [`Encoder`]; all of them have loss concealment. Others are only [`Relayed`].
 //!
-//! Deliberately no timing here (that is `media::transcode`) and no SDP text (that is `sdp`).
+//! Timing (`media::transcode`) and SDP text (`sdp`) are deliberately not here.
 
 mod coder;
 pub mod complexity;
@@ -30,23 +30,23 @@ pub use relayed::Relayed;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Codec {
-    /// G.711 µ-law (RFC 3551 §4.5.14).
+    /// PCMU is G.711 µ-law (RFC 3551 §4.5.14).
     Pcmu,
-    /// G.711 A-law (RFC 3551 §4.5.14).
+    /// PCMA is G.711 A-law (RFC 3551 §4.5.14).
     Pcma,
-    /// G.722 at 64 kb/s (RFC 3551 §4.5.2).
+    /// G.722 runs at 64 kb/s (RFC 3551 §4.5.2).
     G722,
-    /// Opus (RFC 7587).
+    /// RFC 7587 defines the payload.
     Opus,
-    /// One that both peers of a call must speak.
+    /// Both peers of a call must speak this codec.
     Relayed(Relayed),
 }
 
 impl Codec {
-    /// All that are decoded and encoded here.
+    /// These are decoded and encoded here.
     pub const ALL: [Self; 4] = [Self::Pcmu, Self::Pcma, Self::G722, Self::Opus];
 
-    /// Those, and then the ones that are only relayed.
+    /// Returns [`Self::ALL`], and then the ones that are only relayed.
     pub fn carried() -> impl Iterator<Item = Self> {
         Self::ALL.into_iter().chain(Relayed::ALL.map(Self::Relayed))
     }
@@ -77,12 +77,12 @@ impl Codec {
         }
     }
 
-    /// One of [`Self::ALL`] by encoding name, in any case.
+    /// Returns one of [`Self::ALL`] by encoding name, in any case.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|codec| codec.name().eq_ignore_ascii_case(name))
     }
 
-    /// The RTP clock rate in Hz. G.722 says 8000 by an old mistake (RFC 3551 §4.5.2).
+    /// Returns the RTP clock rate in Hz. G.722 says 8000 by an old mistake (RFC 3551 §4.5.2).
     pub const fn clock_rate(self) -> u32 {
         match self {
             Self::Relayed(format) if format.is_wideband() => 16_000,
@@ -91,7 +91,7 @@ impl Codec {
         }
     }
 
-    /// The channel count of `a=rtpmap`: 2 for Opus whatever is sent (RFC 7587 §4.1).
+    /// Returns the channel count of `a=rtpmap`: 2 for Opus whatever is sent (RFC 7587 §4.1).
     pub const fn channels(self) -> u8 {
         match self {
             Self::Pcmu | Self::Pcma | Self::G722 | Self::Relayed(_) => 1,
@@ -99,7 +99,7 @@ impl Codec {
         }
     }
 
-    /// The static payload type (RFC 3551 §6), if it has one.
+    /// Returns the static payload type (RFC 3551 §6), if it has one.
     pub const fn static_payload_type(self) -> Option<u8> {
         match self {
             Self::Pcmu => Some(0),
@@ -110,12 +110,12 @@ impl Codec {
         }
     }
 
-    /// One of [`Self::ALL`] by static payload type (RFC 3551 §6).
+    /// Returns one of [`Self::ALL`] by static payload type (RFC 3551 §6).
     pub fn from_static_payload_type(payload_type: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|codec| codec.static_payload_type() == Some(payload_type))
     }
 
-    /// The payload type our offers prefer: the static one, 111 for Opus, the next ones for the rest.
+    /// Returns the payload type our offers prefer: the static one, 111 for Opus, the next ones for the rest.
     pub const fn offered_payload_type(self) -> u8 {
         match (self.static_payload_type(), self) {
             (Some(payload_type), _) => payload_type,
@@ -124,12 +124,12 @@ impl Codec {
         }
     }
 
-    /// Milliseconds per packet when nobody says otherwise (RFC 3551 §4.2, RFC 7587 §6.1).
+    /// Returns the milliseconds per packet when nobody says otherwise (RFC 3551 §4.2, RFC 7587 §6.1).
     pub const fn default_ptime_ms(self) -> u32 {
         20
     }
 
-    /// Milliseconds of audio in a packet; `None` if it has none, or is only relayed.
+    /// Returns the milliseconds of audio in a packet; `None` if it has none, or is only relayed.
     pub fn packet_ms(self, payload: &[u8]) -> Option<u32> {
         let ms = match self {
             Self::Pcmu | Self::Pcma | Self::G722 => payload.len() / 8,
@@ -139,7 +139,7 @@ impl Codec {
         u32::try_from(ms).ok().filter(|ms| *ms > 0)
     }
 
-    /// The sample rate the codec works at best; Opus also decodes and encodes at others.
+    /// Returns the sample rate the codec works at best; Opus also decodes and encodes at others.
     pub const fn sample_rate(self) -> u32 {
         match self {
             Self::Pcmu | Self::Pcma => 8_000,

@@ -3,9 +3,9 @@
 //! Only the level of the background noise is used, not its spectrum: ours is low-passed a little, as
 //! rooms are. The generator is a fixed one, so that equal inputs give equal audio.
 
-/// The static payload type (RFC 3551 §6), at 8 kHz.
+/// The payload type is static (RFC 3551 §6), at 8 kHz.
 pub const COMFORT_NOISE: u8 = 13;
-/// The level when none is said: a quiet room.
+/// When no level is said, that of a quiet room is used.
 const DEFAULT_DBOV: u8 = 70;
 /// Louder than this is no background noise; a peer that says so means something else.
 const LOUDEST_DBOV: u8 = 40;
@@ -25,19 +25,19 @@ impl Default for ComfortNoise {
 }
 
 impl ComfortNoise {
-    /// The noise a payload describes (RFC 3389 §3.1: its first byte is the level in −dBov); whatever
-    /// is said, not louder than −40 dBov.
+    /// Makes the noise a payload describes (RFC 3389 §3.1: its first byte is the level in −dBov); whatever is
+    /// said, it is not louder than −40 dBov.
     pub fn new(payload: &[u8]) -> Self {
         let mut noise = Self { amplitude: 0.0, state: 0x1234_5678, before: 0.0 };
         noise.update(payload);
         noise
     }
 
-    /// Another payload: from now on the noise is as it says.
+    /// From now on the noise is as this payload says.
     pub fn update(&mut self, payload: &[u8]) {
         let level = payload.first().map_or(DEFAULT_DBOV, |byte| byte & 0x7f).max(LOUDEST_DBOV);
         let rms = 32_768.0 * 10.0_f32.powf(-f32::from(level) / 20.0);
-        // Uniform noise, then the mean of two neighbours: 1/√3 and 1/√2 of its amplitude.
+        // Uniform noise has 1/√3 of its amplitude, and the mean of two neighbours 1/√2 of that.
         self.amplitude = rms * 6.0_f32.sqrt();
     }
 
@@ -46,7 +46,7 @@ impl ComfortNoise {
     pub fn make(&mut self, samples: usize, pcm: &mut Vec<i16>) {
         for _ in 0..samples {
             self.state = self.state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-            // 16 bits, the upper ones: the lower ones repeat soon.
+            // The upper 16 bits are used: the lower ones repeat soon.
             let random = f32::from((self.state >> 16) as u16) / 32_768.0 - 1.0;
             let white = random * self.amplitude;
             pcm.push(((white + self.before) / 2.0).round() as i16);

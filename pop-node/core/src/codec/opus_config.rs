@@ -1,22 +1,22 @@
 //! How Opus is encoded for a peer, and what an Opus packet says of itself.
 
-/// How to encode; only Opus has choices.
+/// Only Opus has choices.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EncoderConfig {
     /// The rate is in bits per second.
     pub bitrate: u32,
-    /// libopus complexity, 0 to 10: CPU against quality.
+    /// The libopus complexity, 0 to 10, trades CPU against quality.
     pub complexity: u8,
     /// In-band FEC may be used. It costs quality on clean paths, so nothing is spent on it before
     /// `expected_loss` is above 0.
     pub fec: bool,
-    /// Percent of the packets that the peer loses.
+    /// The peer loses this percentage of the packets.
     pub expected_loss: u8,
     /// Pauses are not sent.
     pub dtx: bool,
-    /// Constant bit rate, against listening to packet lengths.
+    /// A constant bit rate guards against listening to packet lengths.
     pub cbr: bool,
-    /// The rate of what the peer can play, in Hz: a higher band is not encoded.
+    /// The peer can play this rate, in Hz: a higher band is not encoded.
     pub playback_rate: u32,
 }
 
@@ -35,8 +35,8 @@ impl Default for EncoderConfig {
 }
 
 impl EncoderConfig {
-    /// The default within what the peer's `a=fmtp` says it wants (RFC 7587 §6.1). What does not
-    /// parse counts as not said.
+    /// Returns the default within what the peer's `a=fmtp` says it wants (RFC 7587 §6.1). What does not parse
+    /// counts as not said.
     pub fn for_fmtp(fmtp: Option<&str>) -> Self {
         let mut config = Self::default();
         for (name, value) in
@@ -48,7 +48,7 @@ impl EncoderConfig {
         config
     }
 
-    /// What of it is not the default, as `a=fmtp` says it.
+    /// Returns what of it is not the default, as `a=fmtp` says it.
     pub fn to_fmtp(self) -> String {
         let default = Self::default();
         let mut said = Vec::new();
@@ -83,7 +83,7 @@ pub(super) fn opus_encoder(rate: u32, config: EncoderConfig) -> Result<opus::Enc
     encoder.set_bitrate(opus::Bitrate::Bits(i32::try_from(config.bitrate).unwrap_or(i32::MAX)))?;
     encoder.set_complexity(i32::from(config.complexity.min(10)))?;
     encoder.set_signal(opus::Signal::Voice)?;
-    // Unless asked for: a pause without packets starves latching, jitter estimates and silence
+    // DTX is off unless asked for: a pause without packets starves latching, jitter estimates and silence
     // detection.
     encoder.set_dtx(config.dtx)?;
     encoder.set_vbr(!config.cbr)?;
@@ -93,7 +93,7 @@ pub(super) fn opus_encoder(rate: u32, config: EncoderConfig) -> Result<opus::Enc
     Ok(encoder)
 }
 
-/// The widest band that a sample rate holds (RFC 7587 §3.1.1).
+/// Returns the widest band that a sample rate holds (RFC 7587 §3.1.1).
 const fn bandwidth(rate: u32) -> opus::Bandwidth {
     match rate {
         0..12_000 => opus::Bandwidth::Narrowband,
@@ -107,7 +107,7 @@ const fn bandwidth(rate: u32) -> opus::Bandwidth {
 /// Does an Opus packet carry a copy of what came before it (LBRR, RFC 6716 §4.2.3)? Packets of
 /// several frames in code 3 are not looked into.
 pub fn opus_has_fec(packet: &[u8]) -> bool {
-    // A voice activity bit per frame, then the LBRR bit, each of probability 1/2.
+    // There is a voice activity bit per frame, then the LBRR bit, each of probability 1/2.
     silk_header(packet).is_some_and(|(first, frames)| first >> (7 - frames) & 1 == 1)
 }
 
@@ -118,7 +118,7 @@ pub fn opus_is_pause(packet: &[u8]) -> bool {
         || silk_header(packet).is_some_and(|(first, frames)| first >> (8 - frames) == 0)
 }
 
-/// The first byte of the first SILK frame of a packet, and how many such frames an Opus frame has.
+/// Returns the first byte of the first SILK frame of a packet, and how many such frames an Opus frame has.
 fn silk_header(packet: &[u8]) -> Option<(u8, u32)> {
     let (&toc, rest) = packet.split_first()?;
     let config = toc >> 3;

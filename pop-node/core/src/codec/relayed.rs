@@ -2,16 +2,16 @@
 
 use proto::call;
 
-/// The longest `a=fmtp` that is passed on. EVS with all its parameters needs some 200 bytes.
+/// An `a=fmtp` is passed on up to this length. EVS with all its parameters needs some 200 bytes.
 const FMTP_BYTES_MAX: usize = 256;
 
-/// A payload format that is only relayed. The two framings of AMR cannot read each other, and peers
-/// offer them side by side (RFC 4867 §8.3.1), so each is a format of its own.
+/// These payload formats are only relayed. The two framings of AMR cannot read each other, and peers offer
+/// them side by side (RFC 4867 §8.3.1), so each is a format of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Relayed {
-    /// G.729 with its annexes A and B (RFC 3551 §4.5.6).
+    /// G.729 includes its annexes A and B (RFC 3551 §4.5.6).
     G729,
-    /// iLBC (RFC 3952).
+    /// RFC 3952 defines the payload.
     Ilbc,
     /// The payload is bandwidth-efficient.
     Amr,
@@ -21,7 +21,7 @@ pub enum Relayed {
     AmrWb,
     /// The payload is octet-aligned.
     AmrWbAligned,
-    /// EVS (3GPP TS 26.445).
+    /// 3GPP TS 26.445 defines the payload.
     Evs,
 }
 
@@ -36,7 +36,7 @@ impl Relayed {
         Self::Evs,
     ];
 
-    /// The format that an encoding name and its `a=fmtp` stand for.
+    /// Returns the format that an encoding name and its `a=fmtp` stand for.
     pub fn find(name: &str, fmtp: Option<&str>) -> Option<Self> {
         let fmtp = Some(fmtp.unwrap_or_default()).filter(|fmtp| Self::may_pass(fmtp))?;
         // Some adapters name the annex, which has the same bit stream.
@@ -55,7 +55,7 @@ impl Relayed {
         fmtp.len() <= FMTP_BYTES_MAX && fmtp.bytes().all(|b| b == b' ' || b.is_ascii_graphic())
     }
 
-    /// What `a=fmtp` must say where no peer has said anything.
+    /// Returns what `a=fmtp` must say where no peer has said anything.
     pub const fn default_fmtp(self) -> Option<&'static str> {
         match self {
             Self::AmrAligned | Self::AmrWbAligned => Some("octet-align=1"),

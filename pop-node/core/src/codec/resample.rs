@@ -6,13 +6,14 @@
 
 use std::f64::consts::PI;
 
-/// Taps of the half-band filter: 60 dB from 0.29 to 0.21 of the high rate (3.4 to 4.6 kHz at 16).
+/// With this many taps the half-band filter has 60 dB from 0.29 to 0.21 of the high rate (3.4 to 4.6 kHz at
+/// 16).
 const TAPS: usize = 47;
 
 #[derive(Debug, Clone)]
 pub(super) struct Filter {
     taps: Vec<f32>,
-    /// A ring written twice, so that the newest samples are always in one piece.
+    /// The ring is written twice, so that the newest samples are always in one piece.
     history: Vec<f32>,
     at: usize,
 }
@@ -32,7 +33,7 @@ impl Filter {
 
     pub(super) fn output(&self) -> f32 {
         let past = &self.history[self.at..self.at + self.taps.len()];
-        // Eight sums, so that they can be made at once.
+        // There are eight sums, so that they can be made at once.
         let mut sums = [0.0_f32; 8];
         let (taps, past) = (self.taps.chunks(8), past.chunks(8));
         for (taps, past) in taps.zip(past) {
@@ -44,7 +45,7 @@ impl Filter {
     }
 }
 
-/// Windowed sinc at half of the rate over `factor`, Kaiser window of β 5.65.
+/// Returns a windowed sinc at half of the rate over `factor`, with a Kaiser window of β 5.65.
 pub(super) fn low_pass(factor: usize, taps: usize) -> Vec<f32> {
     let bessel = |x: f64| {
         let mut term = 1.0;
@@ -71,7 +72,7 @@ fn to_sample(value: f32) -> i16 {
     value.round() as i16
 }
 
-/// Doubles the sample rate.
+/// This doubles the sample rate.
 #[derive(Debug, Clone)]
 pub struct Up(Filter);
 
@@ -93,7 +94,7 @@ impl Up {
     }
 }
 
-/// Halves the sample rate.
+/// This halves the sample rate.
 #[derive(Debug, Clone)]
 pub struct Down {
     filter: Filter,

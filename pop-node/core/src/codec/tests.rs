@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Human speech, ten seconds, at 8, 16 or 48 kHz.
+/// Returns human speech, ten seconds, at 8, 16 or 48 kHz.
 pub(crate) fn speech(name: &str) -> Vec<i16> {
     let path =
         std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../chaos/speech").join(name);
@@ -10,8 +10,8 @@ pub(crate) fn speech(name: &str) -> Vec<i16> {
     reader.samples::<i16>().map(Result::unwrap).collect()
 }
 
-/// The SNR in dB of `out` against `reference` at the best delay and gain, over the overlap.
-/// Returns it with the delay in samples.
+/// Returns the SNR in dB of `out` against `reference` at the best delay and gain, over the overlap, with the
+/// delay in samples.
 pub(crate) fn snr(reference: &[i16], out: &[i16], delay_max: usize) -> (f64, usize) {
     let score = |delay: usize| {
         let (mut cross, mut power, mut energy) = (0.0, 0.0, 0.0);
@@ -71,7 +71,7 @@ fn every_codec_carries_speech() {
     }
 }
 
-/// Mean difference of frame levels in dB, over the frames that were lost.
+/// Returns the mean difference of frame levels in dB, over the frames that were lost.
 fn level_error(clean: &[i16], out: &[i16], frame: usize, lost: fn(usize) -> bool) -> f64 {
     let level = |pcm: &[i16]| {
         let power: f64 = pcm.iter().map(|&s| f64::from(s).powi(2)).sum();

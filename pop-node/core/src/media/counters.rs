@@ -6,14 +6,14 @@ use crate::srtp::SrtpError;
 
 macro_rules! reasons {
     ($($(#[$doc:meta])* $name:ident = $label:literal),* $(,)?) => {
-        /// Why media was dropped. Each has a counter.
+        /// Each reason has a counter.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum DropReason {
             $($(#[$doc])* $name),*
         }
 
         impl DropReason {
-            /// All of them, in the order of their counters.
+            /// They are in the order of their counters.
             pub const ALL: &'static [Self] = &[$(Self::$name),*];
 
             /// Metrics use this name as a label.
@@ -25,12 +25,12 @@ macro_rules! reasons {
 }
 
 reasons! {
-    /// On the shared port: it could belong to several legs, so it is given to none.
+    /// On the shared port it could belong to several legs, so it is given to none.
     AmbiguousSource = "ambiguous_source",
     /// The encoder or decoder refused it.
     CodecFailed = "codec_failed",
     DuplicateDatagram = "duplicate_datagram",
-    /// A key that its phone sent both by INFO and in RTP.
+    /// Its phone sent the key both by INFO and in RTP.
     DuplicateKey = "duplicate_key",
     /// Too many keys wait to be played.
     KeysFull = "keys_full",
@@ -50,42 +50,41 @@ reasons! {
     MalformedRtcp = "malformed_rtcp",
     MalformedRedundancy = "malformed_redundancy",
     MalformedRtp = "malformed_rtp",
-    /// Already in the playout buffer, or already played.
+    /// It is already in the playout buffer, or already played.
     PlayoutDuplicate = "playout_duplicate",
     PlayoutFull = "playout_full",
     /// Its time to be played was over.
     PlayoutLate = "playout_late",
-    /// More RTCP than any peer has to say.
+    /// More RTCP came than any peer has to say.
     RtcpFlood = "rtcp_flood",
-    /// An SRTCP packet that came before, or is too old to know.
+    /// The SRTCP packet came before, or is too old to know.
     SrtcpReplayed = "srtcp_replayed",
-    /// SRTCP not protected with the key agreed on, or changed on the way.
+    /// SRTCP was not protected with the key agreed on, or changed on the way.
     SrtcpTag = "srtcp_tag",
     /// The key of an SRTP leg protected as many packets as it may.
     SrtpKeyUsedUp = "srtp_key_used_up",
-    /// An SRTP packet that came before, or is too old to know.
+    /// The SRTP packet came before, or is too old to know.
     SrtpReplayed = "srtp_replayed",
     /// It would have used a packet index of an SRTP leg twice, and with it a key stream.
     SrtpReused = "srtp_reused",
-    /// Not protected with the key agreed on, or changed on the way.
+    /// It was not protected with the key agreed on, or changed on the way.
     SrtpTag = "srtp_tag",
     /// Its sequence number is far from those of its source.
     StraySequence = "stray_sequence",
-    /// Larger than a datagram or packet may be.
+    /// It is larger than a datagram or packet may be.
     TooLarge = "too_large",
     /// Output waited too long to be fetched.
     TransmitFull = "transmit_full",
     UnknownLeg = "unknown_leg",
     UnknownPayloadType = "unknown_payload_type",
-    /// No such overlay stream (the call may have just ended).
+    /// There is no such overlay stream (the call may have just ended).
     UnknownStream = "unknown_stream",
     /// The stream belongs to another POP than the one which sent the datagram.
     WrongPeer = "wrong_peer",
     /// A datagram that a POP passed on was not made by the POP that it names.
     ForgedSender = "forged_sender",
-    /// No path to the POP it is for.
     NoPath = "no_path",
-    /// Not from the address the leg is latched to.
+    /// It is not from the address the leg is latched to.
     WrongSource = "wrong_source",
 }
 
@@ -119,33 +118,33 @@ pub struct Counters {
     pub rtcp_sent: u64,
     pub datagrams_received: u64,
     pub datagrams_sent: u64,
-    /// Overlay datagrams whose frames another path had brought before.
+    /// Another path had brought the frames of these overlay datagrams before.
     pub copies_received: u64,
-    /// Overlay datagrams passed on from one POP to another.
+    /// These overlay datagrams were passed on from one POP to another.
     pub datagrams_passed: u64,
     pub frames_received: u64,
     pub frames_sent: u64,
     pub transcoded: u64,
-    /// Frames made up because theirs was missing at its time.
+    /// These frames were made up because theirs was missing at its time.
     pub concealed: u64,
-    /// Lost frames played from the copy in the packet after them, or sent on from it.
+    /// These lost frames were played from the copy in the packet after them, or sent on from it.
     pub repaired: u64,
-    /// Frames of 10 ms whose noise was suppressed.
+    /// Noise was suppressed in this many frames of 10 ms.
     pub suppressed: u64,
-    /// Frames of 10 ms left as they were, because the media thread was too busy.
+    /// This many frames of 10 ms were left as they were, because the media thread was too busy.
     pub suppression_skipped: u64,
-    /// RTP packets received protected, and opened (SRTP).
+    /// These RTP packets came protected and were opened (SRTP).
     pub srtp_opened: u64,
     pub srtp_protected: u64,
-    /// RTCP packets received protected, and opened (SRTCP).
+    /// These RTCP packets came protected and were opened (SRTCP).
     pub srtcp_opened: u64,
     pub srtcp_protected: u64,
-    /// Packets legs did not receive, as their 5 s ended.
+    /// Legs did not receive these packets, which are counted as their 5 s end.
     pub lost: u64,
     pub(super) changes: [u64; StreamChange::ALL.len()],
     pub(super) silences: [u64; SilenceCause::ALL.len()],
     pub(super) ratings: [[u64; Rating::ALL.len()]; Rated::ALL.len()],
-    /// Of legs, and of streams from other POPs.
+    /// One is for legs, and one for streams from other POPs.
     spread: [Spread; 2],
     dropped: Drops,
 }
@@ -155,29 +154,28 @@ impl Counters {
         self.dropped.0.get(reason as usize).copied().unwrap_or(0)
     }
 
-    /// How often streams of peers changed so.
     pub fn changes(&self, change: StreamChange) -> u64 {
         self.changes.get(change as usize).copied().unwrap_or(0)
     }
 
-    /// How many silences of a cause were told.
+    /// Returns how many silences of a cause were told.
     pub fn silences(&self, cause: SilenceCause) -> u64 {
         self.silences.get(cause as usize).copied().unwrap_or(0)
     }
 
-    /// How many times 5 s of something were so good.
+    /// Returns how many periods of 5 s had this rating.
     pub fn ratings(&self, of: Rated, rating: Rating) -> u64 {
         let row = self.ratings.get(of as usize);
         row.and_then(|row| row.get(rating as usize)).copied().unwrap_or(0)
     }
 
-    /// How the 5 s of legs, or of streams from other POPs, are spread: bounds, and how many were up to
-    /// each. Nothing is measured of calls as a whole.
+    /// Returns how the 5 s of legs, or of streams from other POPs, are spread: bounds, and how many were up
+    /// to each. Nothing is measured of calls as a whole.
     pub fn spread(&self, of: Rated, what: Measured) -> impl Iterator<Item = (f64, u64)> {
         self.spread.get(of as usize).into_iter().flat_map(move |spread| spread.up_to(what))
     }
 
-    /// The sum of the values that [`Self::spread`] counts.
+    /// Returns the sum of the values that [`Self::spread`] counts.
     pub fn spread_sum(&self, of: Rated, what: Measured) -> f64 {
         self.spread.get(of as usize).map_or(0.0, |spread| spread.sum(what))
     }

@@ -18,19 +18,21 @@ use proto::time::{Duration, Instant};
 use super::map::Map;
 use super::{DropReason, LegParams};
 
-/// Legs that are asked whether the stream of a stranger may be theirs; with more, it is nobody's.
+/// At most this many legs are asked whether the stream of a stranger may be theirs; with more, it is
+/// nobody's.
 const ASKED_MAX: usize = 4_096;
-/// And in a second for all strangers: a flood of them costs no more than this, some 1 % of a core.
+/// At most this many are asked in a second for all strangers: a flood of them costs no more than this, some 1
+/// % of a core.
 const ASKED_PER_SECOND_MAX: usize = 100_000;
 /// Nobody is asked again so soon for a stream that was nobody's.
 const ASKED_AGAIN: Duration = Duration::from_millis(200);
 /// This many streams without a leg are remembered.
 const STRANGERS: usize = 1_024;
-/// Legs with the same SSRC that are asked.
+/// At most this many legs with the same SSRC are asked.
 const NAMESAKES_MAX: usize = 64;
 /// Late packets of a call that ended must not be heard in the next one.
 const QUARANTINE: Duration = Duration::from_secs(30);
-/// Streams in quarantine; the oldest go first.
+/// At most this many streams are in quarantine; the oldest go first.
 const RESTING_MAX: usize = 65_536;
 
 type StreamKey = (SocketAddr, u32);
@@ -54,7 +56,7 @@ impl<K: Eq + Hash> Holders<K> {
         }
     }
 
-    /// The one leg; an error if there are several.
+    /// Returns the one leg, or an error if there are several.
     fn only(&self, key: &K) -> Result<Option<LegId>, DropReason> {
         match self.0.get(key).map(Vec::as_slice) {
             None | Some([]) => Ok(None),
@@ -64,12 +66,12 @@ impl<K: Eq + Hash> Holders<K> {
     }
 }
 
-/// How many legs were asked since the present second began, and for whom in vain.
+/// This records how many legs were asked since the present second began, and for whom in vain.
 #[derive(Debug, Default)]
 struct Asked {
     since: Instant,
     count: usize,
-    /// By SSRC and port; one may take the place of another.
+    /// They are indexed by SSRC and port; one may take the place of another.
     strangers: Vec<Option<(StreamKey, Instant, DropReason)>>,
 }
 
@@ -104,7 +106,7 @@ impl Asked {
     }
 }
 
-/// The only one of these legs that trusts the source. An error if there are several.
+/// Returns the only one of these legs that trusts the source, or an error if there are several.
 fn sole(
     legs: impl Iterator<Item = LegId>,
     trusts: &impl Fn(LegId) -> bool,
@@ -133,18 +135,18 @@ pub(super) struct Owner {
     pub(super) heard: bool,
 }
 
-/// Finds legs by what is in a packet.
+/// The demultiplexer finds legs by what is in a packet.
 #[derive(Debug)]
 pub(super) struct Demux {
     legs: Map<LegId, Known>,
     streams: Map<StreamKey, Owner>,
     ssrcs: Holders<u32>,
-    /// Heard there, or named by SDP and trusted.
+    /// Legs were heard at these addresses, or SDP named them and they are trusted.
     at: Holders<SocketAddr>,
     /// Legs have merely named these addresses.
     claims: Holders<SocketAddr>,
     rtcp: Holders<SocketAddr>,
-    /// Legs at which nothing was heard since SDP named their address, or for a while.
+    /// At these legs nothing was heard since SDP named their address, or for a while.
     waiting: VecDeque<LegId>,
     asked: Asked,
     resting: VecDeque<(Instant, StreamKey)>,
@@ -167,7 +169,7 @@ impl Demux {
         }
     }
 
-    /// What offer and answer say of a leg's peer.
+    /// Takes what offer and answer say of a leg's peer.
     pub(super) fn expect(&mut self, leg: LegId, params: &LegParams) {
         let before = self.legs.get(&leg).copied();
         let moved = before.is_none_or(|before| before.rtp != params.remote_rtp);
@@ -276,12 +278,13 @@ impl Demux {
         }
     }
 
-    /// The leg of a stream that was heard or announced before.
+    /// Returns the leg of a stream that was heard or announced before.
     pub(super) fn known(&self, source: SocketAddr, ssrc: u32) -> Option<Owner> {
         self.streams.get(&(source, ssrc)).copied()
     }
 
-    /// The leg a new stream can only belong to. `trusts`: may the leg's peer be at that host?
+    /// Returns the leg a new stream can only belong to. `trusts` says whether the leg's peer may be at that
+    /// host.
     pub(super) fn new_stream(
         &mut self,
         (source, ssrc): StreamKey,
@@ -316,7 +319,7 @@ impl Demux {
         found
     }
 
-    /// The leg of an RTCP packet, whose sender is `ssrc`.
+    /// Returns the leg of an RTCP packet, whose sender is `ssrc`.
     pub(super) fn rtcp(&self, source: SocketAddr, ssrc: u32) -> Result<LegId, DropReason> {
         if let Some(owner) = self.known(source, ssrc) {
             return Ok(owner.leg);

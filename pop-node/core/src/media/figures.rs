@@ -10,56 +10,57 @@ use crate::codec::Codec;
 use crate::quality::Band;
 use crate::rtp::xr::VoipMetrics;
 
-/// The quality of what a leg receives, from its beginning.
+/// The report covers the quality of what a leg receives, from its beginning.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct QualityReport {
     pub codec: Option<Codec>,
     pub received: u64,
     pub sent: u64,
-    /// Packets lost on the way to us (RFC 3550 A.3; duplicates make it too small, never negative).
+    /// These packets were lost on the way to us (RFC 3550 A.3; duplicates make the count too small, never
+    /// negative).
     pub lost: u64,
-    /// Packets that came too late to be played, when this POP decodes.
+    /// These packets came too late to be played, when this POP decodes.
     pub late: u64,
-    /// BurstR of the losses (G.107 §3.5): 1 by chance, more when they come together.
+    /// This is BurstR of the losses (G.107 §3.5): 1 by chance, more when they come together.
     pub burst_ratio: f64,
-    /// Interarrival jitter (RFC 3550 A.8).
+    /// This is the interarrival jitter (RFC 3550 A.8).
     pub jitter: Duration,
-    /// Packets the peer says it lost of ours, if it sends RTCP.
+    /// The peer says it lost this many of our packets, if it sends RTCP.
     pub remote_lost: Option<u64>,
-    /// The peer's interarrival jitter of ours, if it sends RTCP.
+    /// The peer measures this interarrival jitter of our packets, if it sends RTCP.
     pub remote_jitter: Option<Duration>,
-    /// Round trip to the peer by RTCP (RFC 3550 §6.4.1), if it answers.
+    /// RTCP measures the round trip to the peer (RFC 3550 §6.4.1), if it answers.
     pub round_trip: Option<Duration>,
-    /// What the peer says of the voice it hears, if it sends RTCP XR.
+    /// The peer says this of the voice it hears, if it sends RTCP XR.
     pub remote: Option<VoipMetrics>,
-    /// Playout delay at this POP, when it decodes.
+    /// There is a playout delay at this POP when it decodes.
     pub playout_delay: Duration,
-    /// Frames played from their packets, when this POP decodes.
+    /// These frames were played from their packets, when this POP decodes.
     pub played: u64,
     /// This many frames were made up for missing ones.
     pub concealed: u64,
-    /// Lost frames played from a copy in a later packet.
+    /// These lost frames were played from a copy in a later packet.
     pub repaired: u64,
-    /// Level of the voice, where this POP can hear it (not in relayed G.722 and Opus).
+    /// The level of the voice is known where this POP can hear it (not in relayed G.722 and Opus).
     pub level: Option<Level>,
     pub band: Band,
-    /// E-model rating (ITU-T G.107, G.107.1) of what the leg receives.
+    /// The E-model (ITU-T G.107, G.107.1) rates what the leg receives.
     pub r_factor: f64,
-    /// Mean opinion score estimated from it (G.107 annex B).
+    /// The mean opinion score is estimated from R (G.107 annex B).
     pub mos: f64,
-    /// The last 5 s; at the end, what was left of them.
+    /// The point covers the last 5 s; at the end, what was left of them.
     pub point: Option<Point>,
     pub summary: Summary,
-    /// What the leg's stream from another POP brings.
+    /// This covers what the leg's stream from another POP brings.
     pub stream: Option<Box<StreamReport>>,
-    /// What the peer of the leg hears, if it says by RTCP what it loses.
+    /// This covers what the peer of the leg hears, if it says by RTCP what it loses.
     pub heard: Option<HeardReport>,
     /// The leg is at another POP, which said this then; its last seconds may be missing.
     pub said: Option<Instant>,
 }
 
 impl QualityReport {
-    /// The last 5 s of the leg, and of its stream from another POP, to what was before.
+    /// Adds the last 5 s of the leg, and of its stream from another POP, to what was before.
     pub(crate) fn add_to(&self, leg: &mut Timeline, hop: &mut Timeline) {
         if let Some(point) = self.point {
             leg.push(point);
@@ -70,14 +71,14 @@ impl QualityReport {
     }
 }
 
-/// What comes over the stream from another POP, from its beginning: that POP's leg and the hop.
+/// This covers what comes over the stream from another POP, from its beginning: that POP's leg and the hop.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StreamReport {
     pub peer: PopId,
     pub received: u64,
-    /// Frames missing: lost on the hop, or before it.
+    /// These frames were lost on the hop, or before it.
     pub lost: u64,
-    /// Frames that came too late to be played, when this POP decodes.
+    /// These frames came too late to be played, when this POP decodes.
     pub late: u64,
     pub burst_ratio: f64,
     pub jitter: Duration,
@@ -85,7 +86,7 @@ pub struct StreamReport {
     pub played: u64,
     /// This many frames were made up for missing ones.
     pub concealed: u64,
-    /// E-model rating, without the delay of the hop.
+    /// The E-model rating leaves out the delay of the hop.
     pub r_factor: f64,
     pub mos: f64,
     /// The point covers the last 5 s.
@@ -93,12 +94,12 @@ pub struct StreamReport {
     pub summary: Summary,
 }
 
-/// What the peer of a leg hears: all hops this POP knows of, together.
+/// This covers what the peer of a leg hears: all hops this POP knows of, together.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct HeardReport {
-    /// Share of the packets lost on the whole way, 0 to 1.
+    /// This share of the packets is lost on the whole way, 0 to 1.
     pub loss: f64,
-    /// Mouth to ear, as far as this POP knows: without the delay between POPs.
+    /// The delay is from mouth to ear, as far as this POP knows: without the delay between POPs.
     pub delay: Duration,
     /// The E-model rates the whole way.
     pub r_factor: f64,

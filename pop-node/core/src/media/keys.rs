@@ -23,21 +23,23 @@ const DURATION_MS_MIN: u16 = 60;
 const DURATION_MS_MAX: u16 = 5_000;
 /// The volume is in −dBm0.
 const VOLUME: u8 = 10;
-/// Keys that wait to be played: a card number, its date and a PIN fit.
+/// At most this many keys may wait to be played: a card number, its date and a PIN fit.
 const WAITING_MAX: usize = 32;
-/// Keys told to the call in a second. Each packet may be one, and all calls share the way there.
+/// At most this many keys are told to the call in a second. Each packet may be one, and all calls share the
+/// way there.
 const TOLD_PER_SECOND_MAX: u32 = 32;
 /// An event is over when nothing came of it for so long.
 const EVENT_LIVES: Duration = Duration::from_millis(500);
 
-/// The keys on their way to the peer of one leg.
+/// These keys are on their way to the peer of one leg.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
     player: Player,
     collector: Collector,
-    /// When an event of each code was last relayed: its INFO may come after the next key has begun.
+    /// This records when an event of each code was last relayed: its INFO may come after the next key has
+    /// begun.
     relayed: [Option<Instant>; Key::FLASH as usize + 1],
-    /// The timestamp of an event whose key had come by INFO already.
+    /// The key of the event with this timestamp had come by INFO already.
     doubled: Option<u32>,
     /// The timer is due then.
     pub(super) armed: Option<Instant>,
@@ -48,13 +50,13 @@ struct Player {
     /// The first is being played.
     waiting: VecDeque<Key>,
     played_ms: u16,
-    /// Counts the keys; it stands in for their timestamps.
+    /// This counts the keys; it stands in for their timestamps.
     count: u32,
     due: Option<Instant>,
 }
 
 impl Player {
-    /// The next packet, if it is time.
+    /// Returns the next packet, if it is time.
     fn play(&mut self, now: Instant) -> Option<Timed> {
         self.due.take_if(|due| *due <= now)?;
         let key = *self.waiting.front()?;
@@ -74,15 +76,15 @@ impl Player {
     }
 }
 
-/// Makes one key of the many packets of an event.
+/// A collector makes one key of the many packets of an event.
 #[derive(Debug, Default)]
 struct Collector {
     retimer: Retimer,
-    /// The timestamp that `retimer` gave the newest event. Those of later events are higher.
+    /// `retimer` gave the newest event this timestamp. Those of later events are higher.
     newest: Option<u32>,
-    /// That event while it is not told, and when it is given up for over.
+    /// This holds that event while it is not told, and when it is given up for over.
     held: Option<(Key, Instant)>,
-    /// The end of the present second, and the keys that were over in it.
+    /// This holds the end of the present second, and the keys that were over in it.
     second: Option<(Instant, u32)>,
 }
 
@@ -129,7 +131,7 @@ impl Media {
         self.run_keys(id, now);
     }
 
-    /// Looks at an event that is to leave by a leg. True if it is taken for an INFO instead.
+    /// Looks at an event that is to leave by a leg. Returns true if it is taken for an INFO instead.
     pub(super) fn divert_event(
         &mut self,
         id: LegId,

@@ -33,7 +33,7 @@ pub(super) struct Latch {
 }
 
 impl Latch {
-    /// SDP names an address. The unspecified one or port 0 is none. `trusted`: who may send besides.
+    /// SDP names an address. The unspecified one or port 0 is none. `trusted` says who may send besides.
     pub(super) fn signal(&mut self, address: Option<SocketAddr>, trusted: &[Block]) {
         self.trusted = trusted.to_vec();
         let address = address.filter(|a| !a.ip().is_unspecified() && a.port() != 0);

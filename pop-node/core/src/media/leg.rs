@@ -24,15 +24,14 @@ use crate::rtp::xr::VoipMetrics;
 use crate::rtp::{Header, Packet, Reception};
 use crate::srtp::SrtpError;
 
-/// What the payload type says a packet is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Audio,
-    /// A telephone event, timed by this clock.
+    /// A telephone event is timed by this clock.
     Event(Event, u32),
-    /// A description of comfort noise (RFC 3389).
+    /// It describes comfort noise (RFC 3389).
     Noise,
-    /// Audio with copies of audio before it (RFC 2198), and how many packets before it are missing.
+    /// The audio has copies of audio before it (RFC 2198); this many packets before it are missing.
     Redundant(u16),
 }
 
@@ -49,7 +48,7 @@ pub(super) enum FarEnd {
     Stream(Box<StreamEnd>),
 }
 
-/// The stream a leg sends to another POP.
+/// A leg sends this stream to another POP.
 #[derive(Debug)]
 pub(super) struct StreamEnd {
     pub(super) stream: Stream,
@@ -57,40 +56,40 @@ pub(super) struct StreamEnd {
     pub(super) format: Format,
     pub(super) outgoing: Outgoing,
     pub(super) reception: Reception,
-    /// When the last frame came, or the leg's peer was first to hear any.
+    /// At this time the last frame came, or the leg's peer was first to hear any.
     pub(super) heard: Instant,
     pub(super) monitor: Monitor,
-    /// Percent of what we send that the far POP says are lost, and what we last told it.
+    /// These are the percent of what we send that the far POP says are lost, and what we last told it.
     pub(super) expected_loss: u8,
     pub(super) told_loss: u8,
     pub(super) link: LinkKey,
 }
 
-/// A transcoder and the time it is armed for.
 #[derive(Debug, Default)]
 pub(super) struct Bridge {
     pub(super) transcoder: Option<Box<Transcoder>>,
     pub(super) armed: Option<Instant>,
 }
 
-/// What RTCP told us, and when (RFC 3550 §6.4.1).
+/// This records what RTCP told us, and when (RFC 3550 §6.4.1).
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Feedback {
     pub(super) address: Option<SocketAddr>,
-    /// Middle bits of the peer's NTP time and when that report came.
+    /// This holds the middle bits of the peer's NTP time and when that report came.
     pub(super) sender_report: Option<(u32, Instant)>,
     pub(super) lost: Option<u64>,
-    /// Share of late, in 1/256, and when that was said.
+    /// This holds the share lost lately, in 1/256, and when that was said.
     pub(super) fraction: Option<(u8, Instant)>,
     pub(super) jitter: Option<Duration>,
     pub(super) round_trip: Option<Duration>,
-    /// What the peer says of our voice (RFC 3611).
+    /// The peer says this of our voice (RFC 3611).
     pub(super) voip: Option<VoipMetrics>,
-    /// The present second's begin and the packets taken in it.
+    /// This holds the present second's begin and the packets taken in it.
     second: Option<(Instant, u32)>,
 }
 
-/// RTCP packets of a leg in a second: RFC 3550 §6.2 has one in five, feedback (RFC 4585) a few more.
+/// A leg takes this many RTCP packets in a second: RFC 3550 §6.2 has one in five, feedback (RFC 4585) a few
+/// more.
 const RTCP_PER_SECOND_MAX: u32 = 20;
 
 impl Feedback {
@@ -106,15 +105,15 @@ impl Feedback {
 #[derive(Debug)]
 pub(super) struct Leg {
     pub(super) params: Option<LegParams>,
-    /// What the peer speaks: of the codecs agreed on the first, until it sends another.
+    /// The peer speaks the first of the codecs agreed on, until it sends another.
     spoken: Option<Codec>,
-    /// How long its last packet of audio was.
+    /// Its last packet of audio was this long.
     packet_ms: Option<u32>,
     pub(super) latch: Latch,
     pub(super) reception: Reception,
     pub(super) outgoing: Outgoing,
     pub(super) far: Option<FarEnd>,
-    /// Counts connections, so that a stream knows a new feed from an old one.
+    /// This counts connections, so that a stream knows a new feed from an old one.
     pub(super) connection: u64,
     /// This leads from the leg to its far side.
     pub(super) inward: Bridge,
@@ -124,16 +123,16 @@ pub(super) struct Leg {
     pub(super) secure: Security,
     /// This is set from the first key for the peer on.
     pub(super) keys: Option<Box<Keys>>,
-    /// What is sent again with the next packet, where that was agreed on.
+    /// This is sent again with the next packet, where that was agreed on.
     pub(super) before: Option<Box<Before>>,
     pub(super) monitor: Monitor,
-    /// When the last packet came, or the peer was first allowed to send.
+    /// At this time the last packet came, or the peer was first allowed to send.
     heard: Option<Instant>,
-    /// Packets sent at the last sender report.
+    /// This many packets had been sent at the last sender report.
     pub(super) reported_packets: u64,
     /// The next report is due then.
     pub(super) report: Instant,
-    /// When the shared port asks whether the peer is still heard.
+    /// At this time the shared port asks whether the peer is still heard.
     pub(super) look: Option<Instant>,
 }
 
@@ -162,7 +161,7 @@ impl Leg {
         }
     }
 
-    /// When the peer may have moved, if nothing more comes of it.
+    /// Returns when the peer may have moved, if nothing more comes of it.
     pub(super) fn silent_at(&self) -> Option<Instant> {
         self.heard.map(|heard| heard + SILENCE + Duration::from_nanos(1))
     }
@@ -207,7 +206,7 @@ impl Leg {
         self.params.as_ref().is_some_and(|params| params.sent(codec).codec == codec)
     }
 
-    /// What the payload type says a packet is, and the codec of the audio it belongs to.
+    /// Returns what the payload type says a packet is, and the codec of the audio it belongs to.
     fn kind(&self, Packet { header, payload }: &Packet<'_>) -> Option<(Kind, Codec)> {
         let (params, spoken) = (self.params.as_ref()?, self.spoken?);
         let number = header.payload_type;
@@ -288,7 +287,7 @@ impl Leg {
         Ok((kind, change))
     }
 
-    /// Counts a packet, and says what changes with it. `packet_ms`: how much audio it has.
+    /// Counts a packet, and says what changes with it. `packet_ms` says how much audio it has.
     fn count(&mut self, header: &Header, packet_ms: Option<u32>) -> Option<StreamChange> {
         let before = self.reception.source();
         let goes_on = self.reception.packet(header.ssrc, header.sequence);
@@ -338,7 +337,7 @@ impl Leg {
         Ok(secure.protect_in_place(buffer, length)?)
     }
 
-    /// What it takes to send RTP to the peer.
+    /// Returns what it takes to send RTP to the peer.
     pub(super) fn sending(
         &mut self,
     ) -> Result<(&LegParams, &mut Outgoing, SocketAddr), DropReason> {
@@ -350,7 +349,7 @@ impl Leg {
         Ok((params, &mut self.outgoing, remote))
     }
 
-    /// Where RTCP goes, and if from the RTP port.
+    /// Returns where RTCP goes, and if from the RTP port.
     pub(super) fn rtcp_remote(&self) -> Option<(SocketAddr, bool)> {
         let params = self.params.as_ref()?;
         let rtp = self.latch.current()?;
@@ -362,20 +361,20 @@ impl Leg {
         Some((self.feedback.address.or(signaled).unwrap_or(next), false))
     }
 
-    /// Since when and why nothing is heard from the peer, if for long.
+    /// Returns since when and why nothing is heard from the peer, if for long.
     pub(super) fn silence(&self, now: Instant) -> Option<Silence> {
         let receives = self.params.as_ref().is_some_and(|p| p.direction.receives());
         self.monitor.silence(self.heard.filter(|_| receives)?, now)
     }
 
-    /// Since when another POP sends nothing that the peer could hear, if for long.
+    /// Returns since when another POP sends nothing that the peer could hear, if for long.
     pub(super) fn stream_silence(&self, now: Instant) -> Option<Silence> {
         let Some(FarEnd::Stream(end)) = &self.far else { return None };
         let sends = self.params.as_ref().is_some_and(|p| p.direction.sends());
         (sends && now - end.heard >= SILENT).then_some((end.heard, SilenceCause::NoStream))
     }
 
-    /// What of both was not told yet.
+    /// Returns what of both was not told yet.
     pub(super) fn new_silences(&mut self, now: Instant) -> [Option<Silence>; 2] {
         let (peer, stream) = (self.silence(now), self.stream_silence(now));
         let stream = match &mut self.far {
@@ -385,7 +384,7 @@ impl Leg {
         [self.monitor.news(peer), stream]
     }
 
-    /// What the rating of what the leg receives depends on.
+    /// Returns what the rating of what the leg receives depends on.
     pub(super) fn surroundings(&self) -> Surroundings {
         let codec = self.codec().unwrap_or(Codec::Pcmu);
         let transcoder = self.inward.transcoder.as_ref();
@@ -397,7 +396,7 @@ impl Leg {
         }
     }
 
-    /// How what the leg received rates, from the beginning.
+    /// Returns how what the leg received rates, from the beginning.
     pub(super) fn path(&self) -> PathQuality {
         let (totals, jitter) = (self.reception.totals(), self.reception.jitter());
         let loss = loss(totals, self.monitor.late, self.monitor.frames.recovered);

@@ -19,16 +19,16 @@ use super::DropReason;
 use super::packing::Packing;
 use crate::overlay::{Hop, LaneWindow, LinkStats, PathStats, RelayKeys, Route};
 
-/// Datagrams of a burst; when more wait, they leave before the time. Two full sends of the kernel
-/// with segmentation offload. As in [`BUSY`], counted as if they were of the least size.
+/// A burst has this many datagrams; when more wait, they leave before the time. They are two full sends of
+/// the kernel with segmentation offload. As in [`BUSY`], they are counted as if they were of the least size.
 const BURST_MAX: usize = 20;
-/// Datagrams of the last burst from which on the delay is halved.
+/// The delay is halved when the last burst had at least this many datagrams.
 const BUSY: usize = 3;
-/// Datagrams that wait to be sent again: 20 ms of 1,000 calls, and some.
+/// At most this many datagrams wait to be sent again: 20 ms of 1,000 calls, and some.
 const AGAIN_MAX: usize = 256;
-/// Paths and lanes of a peer that are measured; a pair has 32 paths at most.
+/// At most this many paths and lanes of a peer are measured; a pair has 32 paths at most.
 const MEASURED_MAX: usize = 512;
-/// Lanes of a peer: its media threads.
+/// The lanes of a peer are its media threads.
 const LANES_MAX: usize = 256;
 
 /// A datagram leaves by one of these paths of its route.
@@ -58,7 +58,7 @@ pub(super) struct Link {
     pub(super) route: Route,
     /// A peer of version 0.1.0 has none.
     pub(super) keys: Option<RelayKeys>,
-    /// Bytes of a datagram that every direct path takes, if that is known.
+    /// Every direct path takes datagrams of this many bytes, if that is known.
     pub(super) room: Option<usize>,
     lane_sequence: u16,
     sequences: Vec<(PathId, u16)>,
@@ -67,7 +67,7 @@ pub(super) struct Link {
     flushed: Option<Instant>,
     busy: bool,
     due: Option<Instant>,
-    /// When frames that are in no hurry leave, unless others take them along before.
+    /// At this time frames that are in no hurry leave, unless others take them along before.
     unhurried: Option<Instant>,
     sent: u64,
     received: BTreeMap<(PathId, u8), PathStats>,
@@ -107,7 +107,7 @@ impl Link {
         }
     }
 
-    /// Adds a frame. True if the burst is due now: then call [`Self::burst`].
+    /// Adds a frame. Returns true if the burst is due now: then call [`Self::burst`].
     pub(super) fn push(&mut self, frame: &Frame<'_>, now: Instant) -> Result<bool, DropReason> {
         self.packing.push(frame)?;
         let delay = if self.busy { self.flush_delay / 2 } else { self.flush_delay };
@@ -129,8 +129,8 @@ impl Link {
         Ok(())
     }
 
-    /// All datagrams that wait, and those whose time to go again has come. Says how many frames are
-    /// too long for the path by now.
+    /// Hands over all datagrams that wait, and those whose time to go again has come. Returns how many frames
+    /// are too long for the path by now.
     pub(super) fn burst(&mut self, now: Instant, leave: &mut Vec<(By, Bytes)>) -> u64 {
         self.repeat(now, leave);
         (self.due, self.unhurried) = (None, None);
@@ -203,7 +203,7 @@ impl Link {
             *sequence = sequence.wrapping_add(1);
             return *sequence;
         }
-        // As for the lane: not from zero, so that a process that starts anew is told apart.
+        // As for the lane, counting does not begin at zero, so that a process that starts anew is told apart.
         self.sequences.push((path, self.lane_sequence));
         self.lane_sequence
     }
@@ -246,7 +246,7 @@ impl Link {
         LinkStats { sent: self.sent, ..all.fold(LinkStats::default(), LinkStats::with) }
     }
 
-    /// Of each path, and how many datagrams were sent.
+    /// Returns the statistics of each path, and how many datagrams were sent.
     pub(super) fn paths(&self) -> (u64, Vec<(PathId, LinkStats)>) {
         let mut paths: BTreeMap<PathId, LinkStats> = BTreeMap::new();
         for ((path, _), stats) in &self.received {
@@ -294,7 +294,7 @@ mod tests {
         left
     }
 
-    /// Frames and datagrams of the burst, when it is due now.
+    /// Returns the frames and datagrams of the burst, when it is due now.
     fn burst(link: &mut Link, now: Instant) -> (usize, usize) {
         let datagrams = leave(link, now);
         let frames = datagrams.iter().map(|(_, bytes)| {

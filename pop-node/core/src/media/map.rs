@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, Hasher};
 
-/// A map that can be asked, but not walked through: its order means nothing.
+/// This map can be asked, but not walked through: its order means nothing.
 #[derive(Debug)]
 pub struct Map<K, V>(HashMap<K, V, Seed>);
 
@@ -21,12 +21,11 @@ impl<K: Eq + Hash, V> Map<K, V> {
         self.0.get(key)
     }
 
-    /// The value of a key, to be changed.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         self.0.get_mut(key)
     }
 
-    /// The value of a key; `value` if it had none.
+    /// Returns the value of a key, which becomes `value` if it had none.
     pub fn get_or_insert(&mut self, key: K, value: V) -> &mut V {
         self.0.entry(key).or_insert(value)
     }
@@ -35,7 +34,7 @@ impl<K: Eq + Hash, V> Map<K, V> {
         self.0.contains_key(key)
     }
 
-    /// Gives a key a value; the one before.
+    /// Gives a key a value and returns the one before.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         self.0.insert(key, value)
     }
@@ -64,10 +63,10 @@ impl BuildHasher for Seed {
     }
 }
 
-/// The golden ratio's digits: odd, and without a pattern.
+/// The golden ratio's digits are odd and have no pattern.
 const MIX: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// Folds the 128-bit product of each word: both halves depend on all bits.
+/// The hasher folds the 128-bit product of each word: both halves depend on all bits.
 #[derive(Debug, Clone, Copy)]
 pub struct Folded(u64);
 

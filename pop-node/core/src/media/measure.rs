@@ -5,7 +5,7 @@ use proto::time::{Duration, Instant};
 use super::meter::Level;
 use super::timeline::Kept;
 
-/// Why nothing is heard from a peer that may send, or by one that should hear.
+/// A cause says why nothing is heard from a peer that may send, or by one that should hear.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SilenceCause {
     NoPackets,
@@ -24,7 +24,7 @@ pub enum SilenceCause {
 }
 
 impl SilenceCause {
-    /// All of them, in the order of their counters.
+    /// They are in the order of their counters.
     pub const ALL: [Self; 7] = [
         Self::NoPackets,
         Self::WrongSource,
@@ -49,10 +49,10 @@ impl SilenceCause {
     }
 }
 
-/// What changes in the stream of a peer in the middle; it is heard all the same.
+/// The stream of a peer may change so in the middle; it is heard all the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StreamChange {
-    /// Another SSRC: a new source at the same address, or one that had the SSRC of another
+    /// The SSRC changes: a new source at the same address, or one that had the SSRC of another
     /// (RFC 3550 §8.2).
     Ssrc,
     /// The sequence number jumps: the source began anew.
@@ -62,7 +62,7 @@ pub enum StreamChange {
 }
 
 impl StreamChange {
-    /// All of them, in the order of their counters.
+    /// They are in the order of their counters.
     pub const ALL: [Self; 3] = [Self::Ssrc, Self::Sequence, Self::PacketTime];
 
     /// Metrics use this name as a label.
@@ -78,16 +78,16 @@ impl StreamChange {
 /// These are rated every 5 s.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rated {
-    /// What a leg receives from its peer.
+    /// This covers what a leg receives from its peer.
     Leg,
-    /// What a leg's stream brings from another POP.
+    /// This covers what a leg's stream brings from another POP.
     Stream,
-    /// What the peer of a leg hears, over the whole way.
+    /// This covers what the peer of a leg hears, over the whole way.
     Call,
 }
 
 impl Rated {
-    /// All of them, in the order of their counters.
+    /// They are in the order of their counters.
     pub const ALL: [Self; 3] = [Self::Leg, Self::Stream, Self::Call];
 
     /// Metrics use this name as a label.
@@ -100,7 +100,7 @@ impl Rated {
     }
 }
 
-/// How satisfied users are (G.107 table B.1; 4.2 is the bar of this mesh).
+/// A rating says how satisfied users are (G.107 table B.1; 4.2 is the bar of this mesh).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rating {
     /// MOS is 4.2 or more.
@@ -116,7 +116,7 @@ pub enum Rating {
 }
 
 impl Rating {
-    /// All of them, in the order of their counters.
+    /// They are in the order of their counters.
     pub const ALL: [Self; 5] = [Self::Good, Self::Fair, Self::Poor, Self::Bad, Self::Unusable];
 
     /// Metrics use this name as a label.
@@ -141,37 +141,37 @@ impl Rating {
     }
 }
 
-/// What a stream was like for a while: 5 s, or more where points were merged.
+/// A point says what a stream was like for a while: 5 s, or more where points were merged.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Point {
     pub end: Instant,
     pub length: Duration,
     pub received: u64,
     pub lost: u64,
-    /// Packets that came too late to be played.
+    /// These packets came too late to be played.
     pub late: u64,
-    /// BurstR of the losses (G.107 §3.5).
+    /// This is BurstR of the losses (G.107 §3.5).
     pub burst_ratio: f64,
     /// The jitter is read at the end of the interval.
     pub jitter: Duration,
-    /// How much longer the way was than at the stream's beginning, in µs.
+    /// The way was this much longer than at the stream's beginning, in µs.
     pub delay_change: Option<i64>,
-    /// Round trip to the peer, by RTCP.
+    /// RTCP measures the round trip to the peer.
     pub round_trip: Option<Duration>,
-    /// Frames played from packets, when this POP decodes.
+    /// These frames were played from packets, when this POP decodes.
     pub played: u64,
     pub concealed: u64,
     pub level: Option<Level>,
     pub silence: Option<SilenceCause>,
-    /// E-model rating; `None` when nothing was expected.
+    /// The E-model rating is `None` when nothing was expected.
     pub r_factor: Option<f64>,
     pub mos: Option<f64>,
-    /// MOS of what the leg's peer hears meanwhile, over the whole way, if it says what it loses.
+    /// This is the MOS of what the leg's peer hears meanwhile, over the whole way, if it says what it loses.
     pub heard: Option<f64>,
 }
 
 impl Point {
-    /// Both as one: counts add up, of ratings and delays the worse one stays.
+    /// Merges both points: counts add up, and of ratings and delays the worse one stays.
     pub(super) fn with(self, next: Self) -> Self {
         let worse = |a: Option<f64>, b: Option<f64>| match (a, b) {
             (Some(a), Some(b)) => Some(a.min(b)),
@@ -198,11 +198,10 @@ impl Point {
     }
 }
 
-/// Steps of 0.05 MOS from 1 to 4.5.
+/// MOS goes from 1 to 4.5 in steps of 0.05.
 const STEPS: usize = 71;
 const STEP: f64 = 0.05;
 
-/// What the points of a stream came to.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Summary {
     worst: Option<Kept>,
@@ -230,7 +229,7 @@ impl Summary {
 
     /// Adds a point, if it is rated.
     pub(super) fn add(&mut self, point: &Point) {
-        // Compared as it is kept: the earliest of equal ones stays.
+        // The point is compared as it is kept: the earliest of equal ones stays.
         let kept = Kept::from(*point);
         let Some(mos) = Point::from(kept).mos else { return };
         if self.worst().and_then(|worst| worst.mos).is_none_or(|worst| mos < worst) {
@@ -257,22 +256,22 @@ impl Summary {
         self.last_silence = Some(cause);
     }
 
-    /// For how long nothing was heard in all, in silences of 10 s and more.
+    /// Returns for how long nothing was heard in all, in silences of 10 s and more.
     pub const fn silent(&self) -> Duration {
         self.silent
     }
 
-    /// Why nothing was heard the last time, also if that is over.
+    /// Returns why nothing was heard the last time, also if that is over.
     pub const fn last_silence(&self) -> Option<SilenceCause> {
         self.last_silence
     }
 
-    /// The worst point, the earliest of several: its MOS is the least.
+    /// Returns the worst point, the earliest of several: its MOS is the least.
     pub fn worst(&self) -> Option<Point> {
         self.worst.map(Point::from)
     }
 
-    /// The median MOS of all points, to 0.05.
+    /// Returns the median MOS of all points, to 0.05.
     pub fn median_mos(&self) -> Option<f64> {
         let all: u64 = self.steps.iter().map(|&count| u64::from(count)).sum();
         let mut below = 0;

@@ -9,12 +9,12 @@ const CLIPPED_PEAK: u16 = 32_000;
 /// One in this many samples of a relayed packet is looked at.
 const STRIDE: usize = 4;
 
-/// How loud a voice is. dBov is relative to full scale (a square wave of it has 0).
+/// The unit dBov is relative to full scale (a square wave of it has 0).
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Level {
     pub rms_dbov: f64,
     pub peak_dbov: f64,
-    /// Share of the samples that are clipped, 0 to 1.
+    /// This share of the samples is clipped, 0 to 1.
     pub clipped: f64,
 }
 
@@ -67,7 +67,7 @@ impl Meter {
         self.peak <= SILENT_PEAK
     }
 
-    /// The level, if anything was measured. Silence has −100 dBov.
+    /// Returns the level, if anything was measured. Silence has −100 dBov.
     #[allow(clippy::cast_precision_loss, reason = "a level")]
     pub(super) fn level(&self) -> Option<Level> {
         let dbov = |ratio: f64| (10.0 * ratio.log10()).max(-100.0);
@@ -100,7 +100,7 @@ mod tests {
         meters[2].add_payload(Codec::Pcma, &alaw);
         for meter in meters {
             let level = meter.level().unwrap();
-            // Half of full scale, and a sine: 6 and 3 dB below.
+            // Half of full scale is 6 dB below it, and a sine 3 dB more.
             assert!((level.rms_dbov + 9.03).abs() < 0.3, "{level:?}");
             assert!((level.peak_dbov + 6.02).abs() < 0.3, "{level:?}");
             assert!(!meter.is_silent() && level.clipped == 0.0);

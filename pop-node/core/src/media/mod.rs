@@ -1,15 +1,14 @@
 //! The media plane of a POP: relay, playout, transcoding, quality.
 //!
-//! RTP (RFC 3550) of a leg goes to another leg, or as frames of an overlay datagram to another
-//! POP; RTCP ends here. Same codec on both sides: packets are relayed at once, whatever their
-//! length. Different codecs: [`transcode`] makes new ones. One machine holds all legs of one
-//! media thread.
+//! RTP (RFC 3550) of a leg goes to another leg, or as frames of an overlay datagram to another POP; RTCP ends
+//! here. With the same codec on both sides, packets are relayed at once, whatever their length. With
+//! different codecs, [`transcode`] makes new ones. One machine holds all legs of one media thread.
 //!
 //! Invariants: relaying takes no lock, writes no log and allocates nothing per packet (packets
 //! made here are cut from 64 KiB blocks); each drop has a [`DropReason`]; an outgoing stream is
 //! one SSRC without breaks for as long as its clock rate and its key stay.
 //!
-//! Deliberately not here: sockets.
+//! Sockets are deliberately not here.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -70,21 +69,21 @@ pub use tap::{Age, Tap, Tapped, Track};
 pub use timeline::Timeline;
 pub use types::{MediaCommand, MediaConfig, MediaEvent, MediaTransmit, Received, Verdict};
 
-/// Longest a frame may wait for company.
+/// A frame may wait this long for company.
 const FLUSH_DELAY_MAX: Duration = Duration::from_millis(2);
-/// Between reports of a leg: RTCP (RFC 3550 §6.2 says at least 5 s) and `LegQuality`.
+/// This much time passes between reports of a leg: RTCP (RFC 3550 §6.2 says at least 5 s) and `LegQuality`.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// Packets we make are cut from blocks of this size.
 const ARENA_BYTES: usize = 64 * 1_024;
 /// Reports fall on multiples of this: those of many legs leave together, and wake the calls once.
 const REPORT_GRID: Duration = Duration::from_millis(50);
-/// Outputs not yet fetched; more are dropped.
+/// At most this many outputs wait to be fetched; more are dropped.
 const TRANSMITS_MAX: usize = 16_384;
 
-/// Events not yet fetched; more are forgotten, but for the first and last words of legs.
+/// At most this many events wait to be fetched; more are forgotten, but for the first and last words of legs.
 const EVENTS_MAX: usize = 16_384;
 
-/// What to tell the call, oldest first.
+/// These wait to be told to the call, oldest first.
 #[derive(Debug, Default)]
 struct Events(VecDeque<MediaEvent>);
 
@@ -99,7 +98,6 @@ impl Events {
     }
 }
 
-/// Which way a transcoder of a leg works.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Side {
     /// Media goes from the leg to its far side.
@@ -112,37 +110,37 @@ enum Side {
 enum Timer {
     Keys,
     Playout(Side),
-    /// The next packet of a test call.
+    /// The next packet of a test call is due.
     Probe,
     Report,
-    /// On the shared port: is it still heard?
+    /// The shared port asks whether the leg is still heard.
     Silence,
 }
 
-/// A POP, and a lane of what passes between it and us.
+/// The key names a POP, and a lane of what passes between it and us.
 type LinkKey = (PopId, Lane);
 
-/// All legs of a POP, or of one media thread.
+/// One machine holds all legs of a POP, or of one media thread.
 #[derive(Debug)]
 pub struct Media {
     config: MediaConfig,
     random: Random,
     legs: Map<LegId, Box<Leg>>,
-    /// Which leg a stream from another POP belongs to.
+    /// This says which leg a stream from another POP belongs to.
     streams: Map<StreamId, LegId>,
     /// Only the legs of test calls have probes.
     probes: BTreeMap<LegId, probe::Probe>,
     taps: tap::Taps,
     demux: Demux,
     shares_port: bool,
-    /// Routes of each peer, and what comes from it.
+    /// A link holds the routes of a peer, and what comes from it.
     links: BTreeMap<PopId, Link>,
-    /// What goes to it, lane by lane.
+    /// These hold what goes to each peer, lane by lane.
     lanes: BTreeMap<LinkKey, Link>,
     timers: BTreeSet<(Instant, LegId, Timer)>,
     connections: u64,
     transmits: VecDeque<MediaTransmit>,
-    /// Of the burst that is leaving; used again.
+    /// This buffer holds the burst that is leaving, and is used again.
     leaving: Vec<(link::By, Bytes)>,
     events: Events,
     /// Packets are cut from it; a block is used again when all cut from it are sent.
@@ -176,7 +174,7 @@ impl Media {
         }
     }
 
-    /// All legs share one port: whose a packet is, its source says. To be called before the first leg.
+    /// All legs share one port: whose a packet is, its source says. This must be called before the first leg.
     #[must_use]
     pub fn with_shared_port(self) -> Self {
         Self { shares_port: true, ..self }
@@ -212,7 +210,7 @@ impl Media {
 
     fn open(&mut self, id: LegId, now: Instant) {
         if self.legs.contains_key(&id) {
-            // At another port from now on; what is sent and heard goes on.
+            // The leg is at another port from now on; what is sent and heard goes on.
             return self.events.push(MediaEvent::Opened { leg: id });
         }
         // The clock rate is SetLeg's to say.
@@ -254,7 +252,7 @@ impl Media {
             fmtp: stream.fmtp.clone(),
         };
         let clock_rate = stream.codec.clock_rate();
-        // The same streams with another codec: what we send goes on.
+        // The same streams have another codec: what we send goes on.
         if let Some(FarEnd::Stream(end)) = self.legs.get_mut(&id).and_then(|l| l.far.as_mut())
             && (&end.stream.peer, end.stream.send) == (&stream.peer, stream.send)
             && end.stream.lane == stream.lane
@@ -375,13 +373,13 @@ impl Media {
         }
     }
 
-    /// How busy this media thread is: the share of one core it used lately, 0 to 1. Opus is encoded
+    /// Takes how busy this media thread is: the share of one core it used lately, 0 to 1. Opus is encoded
     /// accordingly.
     pub fn handle_load(&mut self, load: f64) {
         self.complexity.handle_load(load);
     }
 
-    /// The libopus complexity in use, 0 to 10.
+    /// Returns the libopus complexity in use, 0 to 10.
     pub fn opus_complexity(&self) -> u8 {
         self.complexity.now()
     }
@@ -403,7 +401,6 @@ impl Media {
         }
     }
 
-    /// The next thing to tell the call.
     pub fn poll_event(&mut self) -> Option<MediaEvent> {
         self.events.0.pop_front()
     }
@@ -416,14 +413,14 @@ impl Media {
         self.legs.len()
     }
 
-    /// The quality of a leg so far.
+    /// Returns the quality of a leg so far.
     pub fn quality(&self, leg: LegId) -> Option<QualityReport> {
         let report = self.legs.get(&leg).map(|leg| leg.quality());
         report.map(|report| QualityReport { heard: self.heard(leg), ..report })
     }
 }
 
-/// SplitMix64: enough for what RFC 3550 wants random; not for secrets.
+/// SplitMix64 is enough for what RFC 3550 wants random, but not for secrets.
 #[derive(Debug)]
 struct Random(u64);
 
@@ -435,7 +432,7 @@ impl Random {
         z ^ z >> 31
     }
 
-    /// Between 0.9 and 1.1 of `interval`, so that legs do not report in step.
+    /// Returns between 0.9 and 1.1 of `interval`, so that legs do not report in step.
     fn around(&mut self, interval: Duration) -> Duration {
         let percent = u32::try_from(90 + self.next() % 21).unwrap_or(100);
         interval * percent / 100

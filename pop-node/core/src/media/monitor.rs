@@ -21,20 +21,20 @@ pub(super) type Silence = (Instant, SilenceCause);
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Frames {
-    /// Packets sent on from the copies in later ones (RFC 2198).
+    /// These packets were sent on from the copies in later ones (RFC 2198).
     pub(super) recovered: u64,
     pub(super) played: u64,
     pub(super) concealed: u64,
     pub(super) repaired: u64,
 }
 
-/// What a rating depends on besides what was received.
+/// A rating depends on these besides what was received.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Surroundings {
     pub(super) codec: Codec,
     pub(super) band: Band,
     pub(super) round_trip: Option<Duration>,
-    /// Playout here; zero where packets are relayed.
+    /// The playout delay here is zero where packets are relayed.
     pub(super) playout: Duration,
 }
 
@@ -44,8 +44,8 @@ impl Surroundings {
         self.round_trip.unwrap_or_default() / 2 + PACKET + self.playout
     }
 
-    /// How losses and delay rate, as if heard here. Where packets are relayed, whoever plays them
-    /// is taken to wait two jitters.
+    /// Returns how losses and delay rate, as if heard here. Where packets are relayed, whoever plays them is
+    /// taken to wait two jitters.
     pub(super) fn rate(&self, loss: f64, burst_ratio: f64, jitter: Duration) -> PathQuality {
         let playout = if self.playout.is_zero() { jitter * 2 } else { Duration::ZERO };
         let path = PathQuality::of(self.codec, self.band, self.delay() + playout, loss);
@@ -55,7 +55,7 @@ impl Surroundings {
 
 #[derive(Debug, Default)]
 pub(super) struct Monitor {
-    /// Packets that came too late to be played.
+    /// These packets came too late to be played.
     pub(super) late: u64,
     pub(super) frames: Frames,
     pub(super) summary: Summary,
@@ -64,7 +64,7 @@ pub(super) struct Monitor {
     level: Option<Level>,
     /// The audio has been digital silence since then.
     pub(super) quiet: Option<Instant>,
-    /// The last packets from a wrong source and of a wrong payload type; on an SRTP leg also
+    /// These record the last packets from a wrong source and of a wrong payload type; on an SRTP leg also
     /// plain ones and those of a wrong key.
     pub(super) wrong_source: Option<Instant>,
     pub(super) codec_mismatch: Option<Instant>,
@@ -77,7 +77,7 @@ pub(super) struct Monitor {
     before: (Totals, u64, Frames),
 }
 
-/// Share of what was expected that was not there to be played.
+/// Returns the share of what was expected that was not there to be played.
 #[allow(clippy::cast_precision_loss, reason = "a ratio")]
 pub(super) fn loss(totals: Totals, late: u64, recovered: u64) -> f64 {
     ((totals.lost() + late).saturating_sub(recovered) as f64 / totals.expected.max(1) as f64)
@@ -89,7 +89,7 @@ impl Monitor {
         Self { ended: Some(now), ..Self::default() }
     }
 
-    /// What a transcoder made of the stream.
+    /// Takes what a transcoder made of the stream.
     pub(super) fn note_transcoding(&mut self, stats: &TranscodeStats, now: Instant) {
         self.late += stats.late;
         self.frames.played += stats.played;
@@ -117,8 +117,8 @@ impl Monitor {
         self.meter.add(meter);
     }
 
-    /// Since when and why nothing is heard, if for long. `heard`: the last packet, or when the
-    /// peer was first allowed to send.
+    /// Returns since when and why nothing is heard, if for long. `heard` is when the last packet came, or
+    /// when the peer was first allowed to send.
     pub(super) fn silence(&self, heard: Instant, now: Instant) -> Option<Silence> {
         if now - heard < SILENT {
             let quiet = self.quiet.filter(|&quiet| now - quiet >= SILENT)?;
@@ -148,7 +148,7 @@ impl Monitor {
         self.summary.add_silence(now.since(from), cause);
     }
 
-    /// Ends a point. `silence`: since when and why nothing is heard.
+    /// Ends a point. `silence` says since when and why nothing is heard.
     pub(super) fn end_point(
         &mut self,
         reception: &mut Reception,

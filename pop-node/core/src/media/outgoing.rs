@@ -9,25 +9,24 @@ use crate::rtp::telephone_event::Event;
 
 /// Each SSRC of a stream is one above the last, as SRTP needs it: the first leaves room for them.
 const FIRST_SSRC_END: u32 = 0xff00_0000;
-/// SSRCs that one report takes leave of.
+/// One report takes leave of at most this many SSRCs.
 const ENDED_MAX: usize = 4;
 
 /// As RFC 3550 A.1: beyond these a sequence number is a restarted source.
 const MAX_DROPOUT: u16 = 3_000;
 const MAX_MISORDER: u16 = 100;
 
-/// Where a packet stands in the stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Placed {
     pub(super) sequence: u16,
     pub(super) timestamp: u32,
-    /// The first of its source: a break the receiver should know of (marker).
+    /// The packet is the first of its source: a break the receiver should know of (marker).
     pub(super) fresh: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Feed {
-    /// A leg's RTP: its connection number and SSRC.
+    /// A leg's RTP feeds it, under this connection number and SSRC.
     Rtp(u64, u32),
     /// Overlay frames feed it, under this connection number.
     Overlay(u64),
@@ -47,17 +46,17 @@ pub(super) struct Outgoing {
     clock_rate: u32,
     /// This is the highest sequence number sent.
     sequence: u16,
-    /// Newest audio: its timestamp, units it lasts, and when it was sent.
+    /// These describe the newest audio: its timestamp, units it lasts, and when it was sent.
     timestamp: u32,
     units: u32,
     sent_at: Option<Instant>,
     source: Option<Source>,
     events: Option<Box<Retimer>>,
     pub(super) packets: u64,
-    /// What was sent with the present SSRC, as sender reports count it.
+    /// This much was sent with the present SSRC, as sender reports count it.
     pub(super) ssrc_packets: u32,
     pub(super) ssrc_octets: u32,
-    /// SSRCs of other clock rates that wait for their RTCP BYE.
+    /// These SSRCs of other clock rates wait for their RTCP BYE.
     pub(super) ended: Vec<u32>,
 }
 
@@ -65,7 +64,7 @@ impl Outgoing {
     /// `random` gives SSRC, first sequence number and first timestamp (RFC 3550 §5.1).
     pub(super) fn new(clock_rate: u32, mut random: impl FnMut() -> u64) -> Self {
         let [a, b, c, d, e, f, g, h] = random().to_be_bytes();
-        // Below 2^15, so that the first wrap is not at once (RFC 3711 §3.3.1 has the reason).
+        // It is below 2^15, so that the first wrap is not at once (RFC 3711 §3.3.1 has the reason).
         let sequence = u16::from_be_bytes([e, f]) >> 1;
         let [i, j, ..] = random().to_be_bytes();
         Self {
@@ -102,7 +101,7 @@ impl Outgoing {
     /// Goes on with an SSRC that the receiver knows nothing of.
     pub(super) fn renew(&mut self) {
         self.ssrc = self.ssrc.wrapping_add(1);
-        // Far from the first wrap, as at the beginning.
+        // The sequence stays far from the first wrap, as at the beginning.
         self.sequence &= 0x7fff;
         self.source = None;
         (self.ssrc_packets, self.ssrc_octets) = (0, 0);
@@ -112,7 +111,7 @@ impl Outgoing {
         self.clock_rate
     }
 
-    /// The timestamp that belongs to `now`: after all that was sent.
+    /// Returns the timestamp that belongs to `now`: after all that was sent.
     pub(super) fn time(&self, now: Instant) -> u32 {
         let Some(sent_at) = self.sent_at else { return self.timestamp };
         let elapsed = (now - sent_at).as_micros() * u128::from(self.clock_rate) / 1_000_000;

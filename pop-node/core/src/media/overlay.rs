@@ -11,11 +11,10 @@ use super::link::{By, Link, News, ends};
 use super::{ARENA_BYTES, DropReason, Lane, LinkKey, Media, MediaTransmit, TRANSMITS_MAX};
 use crate::overlay::{Hop, LinkStats, RelayKeys, Route};
 
-/// The longest datagram made, whatever paths take: Ethernet's 1,500 bytes without what IPv6, UDP and QUIC
-/// put around it, and some. Each one that is lost takes a frame of all its calls with it.
+/// No datagram is made longer than this, whatever paths take: Ethernet's 1,500 bytes without what IPv6, UDP
+/// and QUIC put around it, and some. Each one that is lost takes a frame of all its calls with it.
 const DATAGRAM_BYTES_MAX: usize = 1_400;
 
-/// What was counted about the paths to a POP.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PathCounts {
     pub peer: PopId,
@@ -23,7 +22,7 @@ pub struct PathCounts {
     pub received: Vec<(PathId, LinkStats)>,
 }
 
-/// The keys of everything that goes to a peer.
+/// Returns the keys of everything that goes to a peer.
 fn all_lanes(peer: &PopId) -> RangeInclusive<LinkKey> {
     (peer.clone(), Lane(0))..=(peer.clone(), Lane(u8::MAX))
 }
@@ -38,7 +37,7 @@ impl Media {
         }
     }
 
-    /// How long media for a POP and back is under way, as its path measures it.
+    /// Takes how long media for a POP and back is under way, as its path measures it.
     pub fn handle_round_trip(&mut self, peer: &PopId, round_trip: Duration) {
         self.link(peer);
         if let Some(link) = self.links.get_mut(peer) {
@@ -128,7 +127,7 @@ impl Media {
         self.leaving = leaving;
     }
 
-    /// The POP and the path of the connection that a hop begins with.
+    /// Returns the POP and the path of the connection that a hop begins with.
     fn connection(&self, key: &LinkKey, by: By) -> Option<(PopId, PathId)> {
         let hop: &Hop = self.lanes.get(key)?.hop(by)?;
         match &hop.via {
@@ -146,7 +145,7 @@ impl Media {
         }
     }
 
-    /// A datagram on a connection with another POP, whose identity the link proved.
+    /// Handles a datagram on a connection with another POP, whose identity the link proved.
     pub fn handle_datagram(&mut self, peer: &PopId, bytes: &[u8], now: Instant) {
         self.counters.datagrams_received += 1;
         if let Err(reason) = self.receive_datagram(peer, bytes, now) {
@@ -205,7 +204,8 @@ impl Media {
         self.links.keys().find(|pop| PopTag::of(pop) == tag).cloned()
     }
 
-    /// One hop and no more: only what its own sender gave us, and only on a direct path.
+    /// Passes a datagram on for one hop and no more: only what its own sender gave us, and only on a direct
+    /// path.
     fn pass_on(
         &mut self,
         peer: &PopId,
@@ -234,7 +234,7 @@ impl Media {
         self.links.iter().map(move |(peer, link)| (peer, link.stats().with(sent(peer))))
     }
 
-    /// Datagrams to a peer, on all lanes.
+    /// Returns the datagrams to a peer, on all lanes.
     fn sent(&self, peer: &PopId) -> u64 {
         self.lanes.range(all_lanes(peer)).map(|(_, lane)| lane.stats().sent).sum()
     }

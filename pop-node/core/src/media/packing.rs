@@ -11,21 +11,21 @@ use super::DropReason;
 
 #[derive(Debug)]
 pub(super) struct Packing {
-    /// Bytes of a datagram that every path takes.
+    /// Every path takes datagrams of this many bytes.
     least: usize,
-    /// Those that ours took at the last burst.
+    /// Our path took this many bytes at the last burst.
     room: usize,
     builder: Builder,
-    /// Full datagrams; the link lets them leave before there are many.
+    /// The link lets full datagrams leave before there are many.
     full: VecDeque<Builder>,
-    /// Those of bursts before, to be used again.
+    /// The datagrams of earlier bursts are used again.
     spare: Vec<Builder>,
-    /// What waits, in datagrams of the least size: full ones, and bytes of one more.
+    /// What waits is counted in datagrams of the least size: full ones, and bytes of one more.
     waiting: (usize, usize),
 }
 
 impl Packing {
-    /// `least`: bytes of a datagram that every path takes.
+    /// Every path takes datagrams of `least` bytes.
     pub(super) fn new(least: usize) -> Self {
         Self {
             least,
@@ -48,7 +48,7 @@ impl Packing {
         Ok(())
     }
 
-    /// How many full datagrams would wait, were they of the least size.
+    /// Returns how many full datagrams would wait, were they of the least size.
     pub(super) const fn full(&self) -> usize {
         self.waiting.0
     }
@@ -72,7 +72,7 @@ impl Packing {
         lost
     }
 
-    /// The next datagram of the burst, to be finished and given back.
+    /// Returns the next datagram of the burst, to be finished and given back.
     pub(super) fn pop(&mut self) -> Option<Builder> {
         self.full.pop_front()
     }
@@ -119,7 +119,7 @@ mod tests {
         }
     }
 
-    /// Bytes and the frames' numbers of each datagram that leaves.
+    /// Returns the bytes and the frames' numbers of each datagram that leaves.
     fn leave(packing: &mut Packing) -> Vec<(usize, Vec<u16>)> {
         let all = std::iter::from_fn(|| packing.pop());
         let read = |datagram: Builder| {

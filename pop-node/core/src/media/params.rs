@@ -8,10 +8,10 @@ use crate::codec::Codec;
 use crate::srtp::SrtpKeys;
 use crate::view::Block;
 
-/// Of a leg's id, beside its lane: not used up in any process's life.
+/// A leg's id has these bits beside its lane; no process lives to use them up.
 const NUMBER_BITS: u32 = 48;
 
-/// What one media thread of each POP sends and reads of a call: a number of a thread where the call
+/// A lane is what one media thread of each POP sends and reads of a call: a number of a thread where the call
 /// came in. All legs of a call are on the same lane; a leg's id says on which.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Lane(pub u8);
@@ -22,12 +22,12 @@ impl Lane {
         Self((leg.0 >> NUMBER_BITS) as u8)
     }
 
-    /// The leg of this lane with this number.
+    /// Returns the leg of this lane with this number.
     pub const fn leg(self, number: u64) -> LegId {
         LegId((self.0 as u64) << NUMBER_BITS | number)
     }
 
-    /// Whose it is, of so many threads.
+    /// Returns which of so many threads has this lane.
     pub fn thread(self, threads: usize) -> usize {
         usize::from(self.0) % threads.max(1)
     }
@@ -36,24 +36,24 @@ impl Lane {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Format {
     pub codec: Codec,
-    /// Its RTP payload type, the same in both directions.
+    /// The RTP payload type is the same in both directions.
     pub payload_type: u8,
-    /// Milliseconds per packet we send when we encode; 0 means the codec's default.
+    /// When we encode, we send this many milliseconds per packet; 0 means the codec's default.
     pub ptime_ms: u32,
-    /// The peer's `a=fmtp`: what it wants to receive (RFC 7587 §6.1).
+    /// The peer's `a=fmtp` says what it wants to receive (RFC 7587 §6.1).
     pub fmtp: Option<String>,
 }
 
-/// The agreed telephone-event format (RFC 4733).
+/// RFC 4733 defines this format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TelephoneEvent {
-    /// Its RTP payload type, the same in both directions.
+    /// The RTP payload type is the same in both directions.
     pub payload_type: u8,
-    /// The clock of its timestamps and durations.
+    /// Its timestamps and durations count in this clock.
     pub clock_rate: u32,
 }
 
-/// What **we** may do on a leg (RFC 3264 §5.1), as our own SDP says it.
+/// The direction says what **we** may do on a leg (RFC 3264 §5.1), as our own SDP says it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Direction {
     #[default]
@@ -75,41 +75,41 @@ impl Direction {
     }
 }
 
-/// What offer and answer agreed on for a leg.
+/// Offer and answer agreed on these for a leg.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LegParams {
-    /// Where the peer wants RTP; `None` while unknown (we may learn it from packets of `trusted` hosts).
+    /// The peer wants RTP here; it is `None` while unknown (we may learn it from packets of `trusted` hosts).
     pub remote_rtp: Option<SocketAddr>,
-    /// Where the peer wants RTCP; `None`: the port after RTP's.
+    /// The peer wants RTCP here; `None` means the port after RTP's.
     pub remote_rtcp: Option<SocketAddr>,
-    /// The SSRC the peer said it will send (`a=ssrc`, RFC 5576): finds its packets on a shared port.
+    /// The peer said it will send this SSRC (`a=ssrc`, RFC 5576), which finds its packets on a shared port.
     pub remote_ssrc: Option<u32>,
-    /// Where the peer's media may come from besides `remote_rtp`'s host: where its SIP comes from,
-    /// and its trunk's sources. From other hosts nothing is taken.
+    /// The peer's media may come from these besides `remote_rtp`'s host: where its SIP comes from, and its
+    /// trunk's sources. From other hosts nothing is taken.
     pub trusted: Vec<Block>,
     /// RTCP shares the RTP port (RFC 5761).
     pub rtcp_mux: bool,
     /// The peer wants VoIP metrics in RTCP XR (`a=rtcp-xr`, RFC 3611 §5).
     pub rtcp_xr: bool,
-    /// The audio format: the first that the peer named, and what we encode for it.
+    /// The peer named this audio format first, and we encode it for the peer.
     pub codec: Format,
-    /// Others agreed on: the peer may change to any of them in the middle, without a word
+    /// These were also agreed on: the peer may change to any of them in the middle, without a word
     /// (RFC 3264 §5.1).
     pub others: Vec<Format>,
-    /// The DTMF format, if the peer has one.
+    /// The peer may have no DTMF format.
     pub telephone_event: Option<TelephoneEvent>,
-    /// All DTMF formats of our offer and of the peer's description: they are understood too.
+    /// All DTMF formats of our offer and of the peer's description are understood too.
     pub other_events: Vec<TelephoneEvent>,
-    /// The payload type our offer gave the audio format: it is understood too.
+    /// The payload type our offer gave the audio format is understood too.
     pub offered_codec: Option<u8>,
     /// Telephone events are not sent to the peer, but told to the call.
     pub keys_by_info: bool,
-    /// The payload type of comfort noise (RFC 3389), if the peer takes it. From the peer it is
-    /// taken in any case.
+    /// This is the payload type of comfort noise (RFC 3389), if the peer takes it. From the peer it is taken
+    /// in any case.
     pub comfort_noise: Option<u8>,
-    /// The payload type of redundant audio (RFC 2198) of the format, if agreed on.
+    /// This is the payload type of redundant audio (RFC 2198) of the format, if agreed on.
     pub redundant: Option<u8>,
-    /// The payload type our offer gave it: it is understood too.
+    /// The payload type our offer gave redundant audio is understood too.
     pub offered_redundant: Option<u8>,
     /// Each packet of audio we send carries a copy of the one before, if `redundant` is agreed on.
     pub copies: bool,
@@ -122,13 +122,13 @@ pub struct LegParams {
 }
 
 impl LegParams {
-    /// The codec of the first audio format that `fits`.
+    /// Returns the codec of the first audio format that `fits`.
     pub(super) fn audio(&self, fits: impl Fn(&Format) -> bool) -> Option<Codec> {
         let mut formats = std::iter::once(&self.codec).chain(&self.others);
         formats.find(|format| fits(format)).map(|format| format.codec)
     }
 
-    /// The format in which audio of a codec leaves: its own where the peer takes that, else it is
+    /// Returns the format in which audio of a codec leaves: its own where the peer takes that, else it is
     /// encoded anew. A link that carries little gets nothing but what was chosen for it.
     pub(super) fn sent(&self, codec: Codec) -> &Format {
         let own = self.others.iter().find(|format| format.codec == codec);
@@ -140,7 +140,7 @@ impl LegParams {
         [self.redundant, self.offered_redundant].contains(&Some(payload_type))
     }
 
-    /// The payload type of audio with a copy of the packet before, if we send it so.
+    /// Returns the payload type of audio with a copy of the packet before, if we send it so.
     pub(super) fn sent_redundant(&self) -> Option<u8> {
         self.redundant.filter(|_| self.copies)
     }
@@ -152,19 +152,19 @@ pub enum Far {
     Stream(Stream),
 }
 
-/// A pair of overlay streams, one each way.
+/// Overlay streams come in pairs, one each way.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stream {
     pub peer: PopId,
     pub lane: Lane,
-    /// What the peer calls what we send.
+    /// The peer knows what we send by this id.
     pub send: StreamId,
-    /// What we call what the peer sends; unique at this POP.
+    /// We know what the peer sends by this id, which is unique at this POP.
     pub receive: StreamId,
-    /// The codec on the overlay, both ways. Telephone events count in its clock rate there.
+    /// The overlay carries this codec both ways. Telephone events count in its clock rate there.
     pub codec: Codec,
-    /// Milliseconds per packet the far peer wants of what we encode; 0: the codec's default.
+    /// The far peer wants this many milliseconds per packet of what we encode; 0 means the codec's default.
     pub ptime_ms: u32,
-    /// The far peer's `a=fmtp` of the codec.
+    /// This is the far peer's `a=fmtp` of the codec.
     pub fmtp: Option<String>,
 }

@@ -1,12 +1,12 @@
 //! The playout buffer: orders packets, decides when each is due, and how much delay that takes.
 //!
-//! Works in units of the RTP clock. The *transit* of a packet is its arrival minus its timestamp;
-//! the smallest of the last seconds is the base, so a drifting sender clock moves the base with
-//! it. How far packets come after the base is kept as a histogram; the target delay is its 97 %
-//! quantile, between 20 and 200 ms. *Slack* is how long after its earliest possible arrival a
-//! packet is fetched: the transcoder holds it at the target by shortening or stretching audio.
+//! It works in units of the RTP clock. The *transit* of a packet is its arrival minus its timestamp; the
+//! smallest of the last seconds is the base, so a drifting sender clock moves the base with it. How far
+//! packets come after the base is kept as a histogram; the target delay is its 97 % quantile, between 20 and
+//! 200 ms. *Slack* is how long after its earliest possible arrival a packet is fetched: the transcoder holds
+//! it at the target by shortening or stretching audio.
 //!
-//! Deliberately knows no codec and produces no audio.
+//! It deliberately knows no codec and produces no audio.
 
 use std::collections::VecDeque;
 
@@ -14,9 +14,9 @@ use proto::time::{Duration, Instant};
 
 use super::DropReason;
 
-/// Least and most delay the buffer aims at.
+/// The buffer aims at a delay in this range.
 pub(super) const TARGET_MS: std::ops::RangeInclusive<u32> = 20..=200;
-/// Packets held at most; more is a sender gone wild.
+/// At most this many packets are held; more is a sender gone wild.
 const PACKETS_MAX: usize = 64;
 /// A timestamp this far from the expected one begins a new stream.
 const JUMP_MS: u32 = 2_000;
@@ -25,8 +25,8 @@ const BASE_WINDOW: Duration = Duration::from_secs(4);
 /// The histogram of delays above the base has bins of this width.
 const BIN_MS: u32 = 5;
 const BINS: usize = 48;
-/// Weight of a new delay: the histogram remembers some 5 s of 20 ms packets, and learns faster
-/// from the first ones.
+/// A new delay has this weight: the histogram remembers some 5 s of 20 ms packets, and learns faster from the
+/// first ones.
 const WEIGHT: f32 = 0.004;
 const WEIGHT_FIRST: f32 = 0.1;
 const QUANTILE: f32 = 0.97;
@@ -41,10 +41,10 @@ struct Slot {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Due<'a> {
     Packet(&'a [u8]),
-    /// A description of comfort noise (RFC 3389), good until the next packet.
+    /// A description of comfort noise (RFC 3389) is good until the next packet.
     Noise(&'a [u8]),
-    /// Nothing: it was lost, or is late. Known is how much is missing until the next packet, and
-    /// that packet if it is here.
+    /// The packet was lost, or is late. Known is how much is missing until the next packet, and that packet
+    /// if it is here.
     Missing {
         /// The next packet's timestamp is this many units away.
         gap: Option<u32>,
@@ -58,9 +58,9 @@ pub(super) struct Playout {
     slots: VecDeque<Slot>,
     /// These buffers wait to be reused.
     spare: Vec<Vec<u8>>,
-    /// Timestamp heard last, as it came and unwrapped.
+    /// This holds the timestamp heard last, as it came and unwrapped.
     heard: Option<(u32, i64)>,
-    /// What is to be played next, unwrapped; `None` while idle.
+    /// This unwrapped timestamp is to be played next; it is `None` while idle.
     next: Option<i64>,
     base: Base,
     histogram: [f32; BINS],
@@ -177,7 +177,7 @@ impl Playout {
         }
     }
 
-    /// Milliseconds of delay the buffer aims at.
+    /// Returns the milliseconds of delay the buffer aims at.
     pub(super) fn target_ms(&self) -> u32 {
         let mut sum = 0.0;
         let bins = self.histogram.iter().take_while(|&&weight| {
@@ -194,7 +194,7 @@ impl Playout {
         self.longer_ms = ms.min(*TARGET_MS.end());
     }
 
-    /// Begins to play with the earliest packet here. False if there is none.
+    /// Begins to play with the earliest packet here. Returns false if there is none.
     pub(super) fn start(&mut self) -> bool {
         self.next = self.slots.front().map(|slot| slot.timestamp);
         self.next.is_some()
@@ -211,7 +211,7 @@ impl Playout {
         self.base = Base::default();
     }
 
-    /// How many milliseconds after its earliest arrival what is next would be fetched now.
+    /// Returns how many milliseconds after its earliest arrival what is next would be fetched now.
     pub(super) fn slack_ms(&self, now: Instant) -> i64 {
         match (self.next, self.base.minimum) {
             (Some(next), Some(base)) => (self.units(now) - next - base) / self.ms(1).max(1),
@@ -248,7 +248,7 @@ impl Playout {
         self.drop_overtaken();
     }
 
-    /// Packets a jump or an overlap left behind.
+    /// Drops packets a jump or an overlap left behind.
     fn drop_overtaken(&mut self) {
         while let (Some(slot), Some(next)) = (self.slots.front(), self.next)
             && slot.timestamp < next
@@ -285,7 +285,7 @@ impl Playout {
     }
 }
 
-/// The smallest transit of the last seconds.
+/// The base is the smallest transit of the last seconds.
 #[derive(Debug, Clone, Copy, Default)]
 struct Base {
     window: Option<(Instant, i64)>,

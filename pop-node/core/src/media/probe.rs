@@ -16,32 +16,33 @@ use super::transcode::Encoded;
 use super::{DropReason, Format, Media, MediaEvent, Timer, Verdict};
 use crate::codec::{Codec, CodecError, Decoder, Encoder, EncoderConfig};
 
-/// Above the strong harmonics of a voice, and away from the tones of fax (1,100 and 2,100 Hz).
+/// The pitches are above the strong harmonics of a voice, and away from the tones of fax (1,100 and 2,100
+/// Hz).
 const PITCHES_HZ: [f64; 6] = [900.0, 1_300.0, 1_500.0, 1_700.0, 1_900.0, 2_300.0];
 /// A beep and its pause are whole packets at 20, 40 and 60 ms.
 const BEEP_MS: u32 = 240;
 const PERIOD_MS: u32 = 600;
-/// −18 dBov, about as loud as a voice.
+/// This is −18 dBov, about as loud as a voice.
 const AMPLITUDE: f64 = 5_800.0;
 /// A packet is a beep if so much of its power is at that pitch.
 const PURE: f64 = 0.7;
 /// So many different beeps have to come back for an echo.
 const ECHOES_MIN: usize = 3;
 
-/// What was heard of the peer of a test call.
+/// This was heard of the peer of a test call.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Heard {
     pub packets: u64,
-    /// How much of their audio was more than digital silence.
+    /// This much of their audio was more than digital silence.
     pub sound: Duration,
     pub level: Option<Level>,
     /// Our beeps came back, after this.
     pub echo: Option<Duration>,
-    /// Why the last dropped packet was not taken, and who sent it.
+    /// This says why the last dropped packet was not taken, and who sent it.
     pub dropped: Option<(DropReason, SocketAddr)>,
 }
 
-/// One frame of G.729, the shortest speech of the codecs that are only relayed.
+/// One frame of G.729 is the shortest speech of the codecs that are only relayed.
 const SPEECH_BYTES_MIN: usize = 10;
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -52,7 +53,7 @@ struct Beep {
 
 #[derive(Debug, Default)]
 pub(super) struct Probe {
-    /// When the next packet is to be played.
+    /// The next packet is to be played then.
     due: Instant,
     played_ms: u32,
     beeps: [Beep; PITCHES_HZ.len()],
@@ -63,7 +64,7 @@ pub(super) struct Probe {
 }
 
 impl Probe {
-    /// The next `ms` of beeps and pauses, encoded.
+    /// Returns the next `ms` of beeps and pauses, encoded.
     fn play(&mut self, format: &Format, ms: u32, now: Instant) -> Result<Vec<u8>, CodecError> {
         let (codec, rate) = (format.codec, format.codec.sample_rate());
         let turn = (self.played_ms / PERIOD_MS) as usize % PITCHES_HZ.len();
@@ -121,7 +122,7 @@ impl Probe {
     }
 }
 
-/// The share of the power that is at one frequency, given in cycles per sample (Goertzel).
+/// Returns the share of the power that is at one frequency, given in cycles per sample (Goertzel).
 fn share(pcm: &[i16], frequency: f64) -> f64 {
     let factor = 2.0 * (TAU * frequency).cos();
     let (mut last, mut before, mut energy) = (0.0, 0.0, 0.0);
@@ -164,7 +165,7 @@ impl Media {
         }
     }
 
-    /// A packet of a leg that is joined to nothing.
+    /// Handles a packet of a leg that is joined to nothing.
     pub(super) fn hear_probe(
         &mut self,
         id: LegId,

@@ -1,6 +1,6 @@
-//! Redundant audio of a leg (RFC 2198). What comes: copies take the place of packets that were lost,
-//! and what goes on is a packet as any other. What leaves, where the trunk asks for it: each packet
-//! with a copy of the one before.
+//! Redundant audio of a leg (RFC 2198). In what comes, copies take the place of packets that were lost, and
+//! what goes on is a packet as any other. Where the trunk asks for it, each packet leaves with a copy of the
+//! one before.
 
 use proto::id::LegId;
 use proto::time::Instant;
@@ -18,19 +18,19 @@ use crate::rtp::red::{self, Block, Blocks};
 /// not cost double.
 const COPIED_BITRATE_MAX: usize = 16_000;
 
-/// The packet of audio before, on its way out.
+/// This keeps the packet of audio before, on its way out.
 #[derive(Debug, Default)]
 pub(super) struct Before {
     sequence: u16,
     timestamp: u32,
     /// The payload is empty if there is none.
     payload: Vec<u8>,
-    /// A payload with its copy, to be sent.
+    /// A payload is joined with its copy here, to be sent.
     joined: Vec<u8>,
 }
 
 impl Before {
-    /// The packet as it leaves: with a copy of the one right before it. What begins a talkspurt has
+    /// Returns the packet as it leaves: with a copy of the one right before it. What begins a talkspurt has
     /// none, and what is no audio (a telephone event) stays as it is.
     pub(super) fn join<'a>(
         &'a mut self,
@@ -51,7 +51,8 @@ impl Before {
         let copy = copy.filter(|(_, copy)| follows && is_cheap && !copy.is_empty());
         let header = Header { payload_type: redundant, ..header };
         self.joined.clear();
-        // Also without a copy: who plays it knows from the first packet that copies will come.
+        // The format is used also without a copy: who plays it knows from the first packet that copies will
+        // come.
         red::write(&mut self.joined, format.payload_type, copy.into_iter(), payload);
         (self.sequence, self.timestamp) = (header.sequence, header.timestamp);
         self.payload.clear();
@@ -61,7 +62,7 @@ impl Before {
 }
 
 impl Media {
-    /// A packet with copies, `missing` packets after the one before it.
+    /// Handles a packet with copies, `missing` packets after the one before it.
     pub(super) fn receive_redundant(
         &mut self,
         id: LegId,
@@ -173,7 +174,7 @@ impl Media {
     }
 }
 
-/// How long a packet lasts, in units of the clock: what copies are older by, or multiples of it.
+/// Returns how long a packet lasts, in units of the clock: what copies are older by, or multiples of it.
 fn unit(codec: Codec, blocks: &Blocks) -> u32 {
     let newest = blocks.newest().map_or(0, |newest| newest.range.len());
     let units = match codec {

@@ -20,7 +20,7 @@ use crate::rtp::telephone_event::Event;
 use crate::rtp::{HEADER_BYTES, Header, Packet, is_rtcp};
 use crate::srtp::TRAILER_BYTES_MAX;
 
-/// What fits an Ethernet frame over IPv6 and UDP. More may have been cut by whoever received it.
+/// This fits an Ethernet frame over IPv6 and UDP. More may have been cut by whoever received it.
 pub(super) const PACKET_BYTES_MAX: usize = 1_452;
 
 /// Of so many relayed packets the level of one is read.
@@ -70,7 +70,7 @@ impl Departure {
 }
 
 impl Media {
-    /// A packet on a leg's RTP socket; on `Forward` it was rewritten in place.
+    /// Handles a packet on a leg's RTP socket; on `Forward` it was rewritten in place.
     pub fn handle_rtp<'a>(
         &mut self,
         leg: LegId,
@@ -160,7 +160,7 @@ impl Media {
         }
     }
 
-    /// From a leg to another leg: in place if relayed.
+    /// Passes a packet from a leg to another leg: in place if relayed.
     pub(super) fn relay_to_leg(
         &mut self,
         from: LegId,
@@ -197,7 +197,7 @@ impl Media {
             self.taps.copy(passing, &mut self.lanes, &mut self.counters, now);
         }
         if audio && params.sent_redundant().is_some() {
-            // It grows: not in place.
+            // It grows, so it cannot stay in place.
             let bytes = received.packet().get(payload).unwrap_or_default();
             self.send_rtp(to, dst, header, bytes)?;
             self.drop_bridge(from, Side::Inward);
@@ -367,7 +367,7 @@ impl Media {
         }
         header.write(&mut self.arena);
         self.arena.extend_from_slice(payload);
-        // In the arena, where there is room for the tag.
+        // It is protected in the arena, where there is room for the tag.
         let protected = sender.secure.get().map(|s| s.protect(&mut self.arena, false));
         let packet = self.arena.split();
         if let Some(protected) = protected {
@@ -419,7 +419,7 @@ impl Media {
         }
     }
 
-    /// Relaying again: the codecs have become the same.
+    /// Relays again: the codecs have become the same.
     fn drop_bridge(&mut self, id: LegId, side: Side) {
         if self.legs.get_mut(&id).is_some_and(|leg| side_of(leg, side).transcoder.is_some()) {
             self.keep_bridge(id, side, None);
@@ -524,7 +524,7 @@ impl Media {
     }
 }
 
-/// 1 if a packet came after its time. One of which only a late copy came counts as lost already.
+/// Returns 1 if a packet came after its time. One of which only a late copy came counts as lost already.
 fn too_late(pushed: Result<(), DropReason>, arrival: Arrival) -> u64 {
     u64::from(pushed == Err(DropReason::PlayoutLate) && !arrival.is_copy)
 }
@@ -536,7 +536,7 @@ fn side_of(leg: &mut Leg, side: Side) -> &mut Bridge {
     }
 }
 
-/// Payload type and place of a packet that leaves by a leg.
+/// Returns the payload type and place of a packet that leaves by a leg.
 pub(super) fn depart(
     params: &LegParams,
     outgoing: &mut Outgoing,

@@ -18,7 +18,7 @@ use crate::rtp::rtcp::{self, ReportBlock, Rtcp, SenderInfo};
 use crate::rtp::xr::{self, VoipMetrics};
 use crate::srtp::SrtpError;
 
-/// NTP format of a time (RFC 3550 §4). We have no wall clock; any steady one will do there.
+/// Returns the NTP format of a time (RFC 3550 §4). We have no wall clock; any steady one will do there.
 fn ntp(now: Instant) -> u64 {
     let nanos = now.as_nanos();
     ((nanos / 1_000_000_000) << 32) | (((nanos % 1_000_000_000) << 32) / 1_000_000_000)
@@ -39,7 +39,6 @@ fn of_rtcp(error: SrtpError) -> DropReason {
 }
 
 impl Media {
-    /// A packet on a leg's RTCP socket.
     pub fn handle_rtcp(&mut self, leg: LegId, source: SocketAddr, packet: &[u8], now: Instant) {
         self.counters.rtcp_received += 1;
         if let Err(reason) = self.receive_rtcp(leg, source, packet, now) {
@@ -184,7 +183,7 @@ impl Media {
         Some(Box::new(report))
     }
 
-    /// What the peer of a leg hears: what the leg's far side received and we sent on, less what the
+    /// Returns what the peer of a leg hears: what the leg's far side received and we sent on, less what the
     /// peer says it lost of it.
     pub(super) fn heard(&self, id: LegId) -> Option<HeardReport> {
         let leg = self.legs.get(&id)?;
@@ -223,7 +222,7 @@ impl Media {
         Some(HeardReport { loss, delay, r_factor: path.r_factor(), mos: path.mos() })
     }
 
-    /// The regular report, or the last one with BYE.
+    /// Sends the regular report, or the last one with BYE.
     pub(super) fn send_rtcp(&mut self, id: LegId, bye: bool, now: Instant) {
         let Some(leg) = self.legs.get_mut(&id) else { return };
         let Some((dst, mux)) = leg.rtcp_remote() else { return };
@@ -239,16 +238,16 @@ impl Media {
     }
 }
 
-/// Percent by which loss must have changed to be worth telling.
+/// Loss must have changed by this many percent to be worth telling.
 const LOSS_STEP: u8 = 2;
 
-/// What our playout buffer waits at most.
+/// Our playout buffer waits at most this long.
 const PLAYOUT_MAX_MS: u16 = 200;
 
-/// What a phone's playout buffer is taken to hold at least.
+/// A phone's playout buffer is taken to hold at least this much.
 const PLAYOUT_MIN: Duration = Duration::from_millis(20);
 
-/// `round_trip`: of the path between the POPs.
+/// `round_trip` is that of the path between the POPs.
 fn stream_surroundings(leg: &Leg, end: &StreamEnd, round_trip: Option<Duration>) -> Surroundings {
     let transcoder = leg.outward.transcoder.as_ref();
     let codec = end.stream.codec;
@@ -289,7 +288,7 @@ fn end_stream_point(
     })
 }
 
-/// What the peer says of what we send.
+/// Takes what the peer says of what we send.
 fn feedback(leg: &mut Leg, block: &ReportBlock, now: Instant) {
     leg.feedback.lost = Some(u64::try_from(block.cumulative_lost).unwrap_or(0));
     let rate = u64::from(leg.outgoing.clock_rate().max(1));
@@ -299,7 +298,7 @@ fn feedback(leg: &mut Leg, block: &ReportBlock, now: Instant) {
             .wrapping_sub(block.last_sr)
             .wrapping_sub(block.delay_since_last_sr)
             .cast_signed();
-        // Negative by rounding, or a peer that cannot count.
+        // It may be negative by rounding, or from a peer that cannot count.
         let micros = (u64::from(elapsed.max(0).unsigned_abs()) * 1_000_000) >> 16;
         if micros < 30_000_000 {
             leg.feedback.round_trip = Some(Duration::from_micros(micros));
@@ -307,7 +306,7 @@ fn feedback(leg: &mut Leg, block: &ReportBlock, now: Instant) {
     }
 }
 
-/// What we say of the peer's voice.
+/// Returns what we say of the peer's voice.
 #[allow(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
@@ -320,7 +319,7 @@ fn voip_metrics(leg: &Leg, ssrc: u32) -> VoipMetrics {
     let expected = leg.reception.expected().max(1) as f64;
     let share = |part: u64| (part as f64 / expected * 256.0).min(255.0) as u8;
     let ms = |time: Duration| u16::try_from(time.as_millis()).unwrap_or(u16::MAX);
-    // 20 ms each, as nearly all packets are.
+    // Packets count as 20 ms each, as nearly all packets are.
     let packets = |n: u64| u16::try_from(n.saturating_mul(20)).unwrap_or(u16::MAX);
     let narrow = match report.band {
         Band::Narrow => report.r_factor,

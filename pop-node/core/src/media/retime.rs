@@ -6,14 +6,14 @@
 
 use crate::rtp::telephone_event::Event;
 
-/// The longest segment, in units of its clock.
+/// A segment lasts at most this many units of its clock.
 const SEGMENT: u32 = 0xffff;
 /// Some senders end a segment at the last whole packet: up to 100 ms at 48 kHz earlier.
 const SEGMENT_MIN: u32 = SEGMENT - 4_800;
 /// Keys that come in a burst are put no further ahead of the stream than this.
 const AHEAD_SECONDS_MAX: u32 = 10;
 
-/// A packet of an event, in the time of some stream.
+/// This is a packet of an event, in the time of some stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Timed {
     pub(super) event: Event,
@@ -21,7 +21,7 @@ pub(super) struct Timed {
     pub(super) clock_rate: u32,
 }
 
-/// Where an event stands in one stream.
+/// A segment says where an event stands in one stream.
 #[derive(Debug, Clone, Copy)]
 struct Segment {
     timestamp: u32,
@@ -43,7 +43,7 @@ struct Passing {
     last: Event,
 }
 
-/// The event that goes on, and the one before it, whose last packets may be late.
+/// This holds the event that goes on, and the one before it, whose last packets may be late.
 #[derive(Debug, Default)]
 pub(super) struct Retimer {
     current: Option<Passing>,
@@ -51,7 +51,7 @@ pub(super) struct Retimer {
 }
 
 impl Retimer {
-    /// The packet in a stream with this clock, whose timestamp is `time` now.
+    /// Returns the packet in a stream with this clock, whose timestamp is `time` now.
     pub(super) fn retime(&mut self, packet: Timed, clock_rate: u32, time: u32) -> Timed {
         let mut known = self.current.iter_mut().chain(&mut self.previous);
         if let Some(passing) = known.find(|passing| passing.has(packet)) {
@@ -77,12 +77,12 @@ impl Passing {
         self.comes.timestamp == packet.timestamp && self.last.code == packet.event.code
     }
 
-    /// The first timestamp that the next event may leave with.
+    /// Returns the first timestamp that the next event may leave with.
     fn end(self) -> u32 {
         self.leaves.timestamp.wrapping_add(u32::from(self.last.duration.max(1)))
     }
 
-    /// The same event in its next segment, if the packet begins that.
+    /// Returns the same event in its next segment, if the packet begins that.
     fn continued(mut self, packet: Timed) -> Option<Self> {
         let units = packet.timestamp.wrapping_sub(self.comes.timestamp);
         self.comes.advance(units);

@@ -10,10 +10,10 @@ use crate::srtp::{Inbound, MasterKey, Outbound, Profile, SrtpError, SrtpKeys, TR
 /// Packets of the peer's key before this one are opened so long: those that were on their way.
 const OLD_KEY_LIVES: Duration = Duration::from_secs(2);
 
-/// Keys of ours that an answer may bring back: one offer has no more (each fork takes one).
+/// An answer may bring back this many keys of ours: one offer has no more (each fork takes one).
 const RETIRED_MAX: usize = Profile::OFFERED.len();
 
-/// A key of the peer that was replaced, and until when its packets are opened.
+/// The peer replaced this key, whose packets are opened for a while longer.
 #[derive(Debug)]
 struct Old {
     key: MasterKey,
@@ -27,7 +27,7 @@ pub(super) struct Secure {
     inbound: Inbound,
     outbound: Outbound,
     old: Option<Box<Old>>,
-    /// Keys we sent with, the last one first. One that returns goes on where it was: from the
+    /// We sent with these keys, the last one first. One that returns goes on where it was: from the
     /// beginning, it would use its packet indices again.
     retired: Vec<(MasterKey, Outbound)>,
 }
@@ -38,7 +38,7 @@ impl Secure {
         Self { keys: keys.clone(), inbound, outbound, old: None, retired: Vec::new() }
     }
 
-    /// What was agreed on now. A direction whose key stayed goes on: its packet indices do too.
+    /// Takes what was agreed on now. A direction whose key stayed goes on: its packet indices do too.
     fn rekey(&mut self, keys: &SrtpKeys, now: Instant) {
         if self.keys.receive != keys.receive {
             let old = self.old.take().filter(|old| old.key == keys.receive);
@@ -111,7 +111,7 @@ impl Secure {
     }
 }
 
-/// The key before, while its packets may be on their way.
+/// Returns the key before, while its packets may be on their way.
 fn in_flight(old: &mut Option<Box<Old>>, now: Instant) -> Option<&mut Old> {
     if old.as_ref().is_some_and(|old| old.until < now) {
         *old = None;
@@ -119,17 +119,17 @@ fn in_flight(old: &mut Option<Box<Old>>, now: Instant) -> Option<&mut Old> {
     old.as_deref_mut()
 }
 
-/// SRTP of a leg over its whole life.
+/// This holds the SRTP of a leg over its whole life.
 #[derive(Debug, Default)]
 pub(super) struct Security {
     /// This is set while media is protected.
     current: Option<Box<Secure>>,
-    /// While it is plain again: its keys may return.
+    /// While media is plain again, its keys are kept here: they may return.
     parked: Option<Box<Secure>>,
 }
 
 impl Security {
-    /// What was agreed on now; `None`: media is plain.
+    /// Takes what was agreed on now; `None` means that media is plain.
     pub(super) fn agree(&mut self, keys: Option<&SrtpKeys>, now: Instant) {
         let Some(keys) = keys else {
             self.parked = self.current.take().or(self.parked.take());

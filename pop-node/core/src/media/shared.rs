@@ -10,13 +10,13 @@ use super::demux::Owner;
 use super::{DropReason, Media, Received, Timer, Verdict};
 use crate::rtp::is_rtcp;
 
-/// The SSRC of an RTP packet (RFC 3550 §5.1), of the sender of an RTCP packet (§6.4).
+/// Returns the SSRC of an RTP packet (RFC 3550 §5.1), or of the sender of an RTCP packet (§6.4).
 fn ssrc(packet: &[u8], at: usize) -> Option<u32> {
     packet.get(at..)?.first_chunk().map(|bytes| u32::from_be_bytes(*bytes))
 }
 
 impl Media {
-    /// A packet on the shared RTP port; on `Forward` it was rewritten in place.
+    /// Handles a packet on the shared RTP port; on `Forward` it was rewritten in place.
     pub fn handle_shared_rtp<'a>(
         &mut self,
         source: SocketAddr,
@@ -73,7 +73,6 @@ impl Media {
         }
     }
 
-    /// A packet on the shared RTCP port.
     pub fn handle_shared_rtcp(&mut self, source: SocketAddr, packet: &[u8], now: Instant) {
         let leg = match ssrc(packet, 4) {
             Some(ssrc) => self.demux.rtcp(source, ssrc),

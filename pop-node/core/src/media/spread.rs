@@ -2,29 +2,29 @@
 
 use super::measure::Point;
 
-/// What is measured of each 5 s.
+/// These are measured of each 5 s.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Measured {
     /// Interarrival jitter is in seconds.
     Jitter,
-    /// Round trip to the peer by RTCP, s.
+    /// The round trip to the peer, by RTCP, is in seconds.
     RoundTrip,
-    /// How much longer the way is than at the stream's beginning, s.
+    /// This says how much longer the way is than at the stream's beginning, in seconds.
     DelayChange,
-    /// BurstR of the losses (G.107 §3.5), where there were any.
+    /// This is BurstR of the losses (G.107 §3.5), where there were any.
     BurstRatio,
-    /// Share of the frames that were made up, where this POP decodes.
+    /// This is the share of the frames that were made up, where this POP decodes.
     Concealed,
 }
 
 const BOUNDS: usize = 8;
 
 impl Measured {
-    /// All of them, in the order of their counters.
+    /// They are in the order of their counters.
     pub const ALL: [Self; 5] =
         [Self::Jitter, Self::RoundTrip, Self::DelayChange, Self::BurstRatio, Self::Concealed];
 
-    /// Greatest values of the classes but the last, ascending.
+    /// Returns the greatest values of the classes but the last, ascending.
     const fn bounds(self) -> [f64; BOUNDS] {
         match self {
             Self::Jitter => [0.001, 0.002_5, 0.005, 0.01, 0.02, 0.04, 0.08, 0.16],
@@ -48,11 +48,11 @@ impl Measured {
     }
 }
 
-/// Counts of points by what was measured of them.
+/// Points are counted by what was measured of them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Spread {
     classes: [[u64; BOUNDS + 1]; Measured::ALL.len()],
-    /// Sums of the values in millionths. A way that became shorter adds nothing: to Prometheus a sum
+    /// The sums of the values are in millionths. A way that became shorter adds nothing: to Prometheus a sum
     /// that falls is a restart.
     sums: [u64; Measured::ALL.len()],
 }
@@ -79,7 +79,7 @@ impl Spread {
         self.sums.get(what as usize).map_or(0.0, |sum| *sum as f64 / 1e6)
     }
 
-    /// Bounds, and how many were up to each; the last one is infinite.
+    /// Returns the bounds, and how many were up to each; the last one is infinite.
     pub(super) fn up_to(&self, what: Measured) -> impl Iterator<Item = (f64, u64)> {
         let classes = self.classes.get(what as usize).copied().unwrap_or_default();
         let bounds = what.bounds().into_iter().chain([f64::INFINITY]);

@@ -30,23 +30,21 @@ const WINDOW: i64 = 5 * SECOND;
 const SET_BACK: i64 = SECOND / 200;
 /// Copies for recorders gather so long: a burst costs far more than a frame in it.
 const GATHER: Duration = Duration::from_millis(20);
-/// Copies that a node has not fetched yet; more are dropped.
+/// At most this many copies wait for a node to fetch them; more are dropped.
 const HEARD_MAX: usize = 4_096;
 
-/// A direction of a leg.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Track {
-    /// What the peer says.
+    /// The peer says this.
     Inbound,
-    /// What the peer hears.
+    /// The peer hears this.
     Outbound,
 }
 
-/// Where copies go.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tap {
     pub node: PopId,
-    /// What the node calls them.
+    /// The node knows the copies by this id.
     pub stream: StreamId,
     pub inbound: bool,
     pub outbound: bool,
@@ -57,7 +55,7 @@ pub struct Tap {
     pub since: Instant,
 }
 
-/// How old a tap is. It may have begun at another POP.
+/// A tap may have begun at another POP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Age {
     pub was: Duration,
@@ -70,22 +68,21 @@ impl Age {
     }
 }
 
-/// A copy, as the node gets it.
+/// The node gets a copy in this form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tapped {
     pub stream: StreamId,
     pub track: Track,
-    /// Changes when another POP has the call.
+    /// The run changes when another POP has the call.
     pub run: u16,
-    /// Counts the packets of a track in a run from 0, so a missing one was lost after the POP.
+    /// This counts the packets of a track in a run from 0, so a missing one was lost after the POP.
     pub number: u32,
-    /// The age of the tap at its first sample, in 1/8000 s.
+    /// This is the age of the tap at its first sample, in 1/8000 s.
     pub at: u32,
     pub codec: Codec,
     pub payload: Bytes,
 }
 
-/// A packet of audio that passes a leg.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Passing<'a> {
     leg: LegId,
@@ -109,10 +106,10 @@ fn ticks(time: Instant) -> i64 {
     (time.as_nanos() / TICK_NANOS).cast_signed()
 }
 
-/// Turns the timestamps of a track into our time.
+/// A clock turns the timestamps of a track into our time.
 #[derive(Debug, Default)]
 struct Clock {
-    /// The newest packet, and the time that it was given.
+    /// This holds the newest packet, and the time that it was given.
     newest: Option<(Header, i64)>,
     clock_rate: u32,
     window_end: i64,
@@ -159,7 +156,7 @@ impl Clock {
 struct Outlet {
     tap: Tap,
     link: LinkKey,
-    /// When the tap began, by our clock.
+    /// The tap began then, by our clock.
     origin: i64,
 }
 
@@ -172,11 +169,10 @@ struct TappedLeg {
     outlets: Vec<Outlet>,
 }
 
-/// Both ends of taps.
 #[derive(Debug)]
 pub(super) struct Taps {
     legs: Map<LegId, TappedLeg>,
-    /// The payload that is being sent; used again.
+    /// This buffer holds the payload that is being sent, and is used again.
     payload: Vec<u8>,
     listened: Map<StreamId, PopId>,
     heard: VecDeque<Tapped>,
@@ -188,7 +184,7 @@ impl Taps {
         Self { legs, listened, payload: Vec::new(), heard: VecDeque::new() }
     }
 
-    /// All that relaying pays where nothing is tapped.
+    /// This check is all that relaying pays where nothing is tapped.
     #[inline]
     pub(super) fn are_used(&self) -> bool {
         !self.legs.is_empty()
@@ -243,7 +239,7 @@ impl Taps {
         }
     }
 
-    /// A frame that belongs to no leg.
+    /// Handles a frame that belongs to no leg.
     pub(super) fn receive(&mut self, peer: &PopId, frame: &Frame<'_>) -> Result<(), DropReason> {
         if self.listened.get(&frame.stream).ok_or(DropReason::UnknownStream)? != peer {
             return Err(DropReason::WrongPeer);
@@ -293,7 +289,7 @@ impl Media {
         self.taps.legs.get_or_insert(leg, new).outlets = outlets;
     }
 
-    /// At a node: takes the copies that `peer` sends under this name.
+    /// Makes a node take the copies that `peer` sends under this name.
     pub fn listen(&mut self, peer: PopId, stream: StreamId) {
         self.taps.listened.insert(stream, peer);
     }
@@ -302,7 +298,6 @@ impl Media {
         self.taps.listened.remove(&stream);
     }
 
-    /// The next copy that came.
     pub fn poll_tapped(&mut self) -> Option<Tapped> {
         self.taps.heard.pop_front()
     }

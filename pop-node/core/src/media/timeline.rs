@@ -7,8 +7,8 @@ use proto::time::{Duration, Instant};
 use super::measure::{Point, SilenceCause};
 use super::meter::Level;
 
-/// A [`Point`] as it is kept, in a third of the room. What is too large for its field is the largest
-/// there is; the greatest or least value of a field stands for "not known".
+/// A [`Point`] is kept in a third of the room. What is too large for its field is the largest there is; the
+/// greatest or least value of a field stands for "not known".
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Kept {
     end: Instant,
@@ -31,12 +31,12 @@ pub(super) struct Kept {
     silence: Option<SilenceCause>,
 }
 
-/// A value between -327 and 327, if there is one.
+/// This holds a value between -327 and 327, if there is one.
 type Hundredths = Fixed<100>;
-/// A value between -32 and 32, if there is one.
+/// This holds a value between -32 and 32, if there is one.
 type Thousandths = Fixed<1_000>;
 
-/// A value in parts of so many, if there is one.
+/// This holds a value in parts of so many, if there is one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Fixed<const PARTS: i16>(i16);
 
@@ -119,13 +119,13 @@ impl From<Kept> for Point {
     }
 }
 
-/// Points kept: ten minutes of 5 s, or hours with the older ones merged.
+/// This many points are kept: ten minutes of 5 s, or hours with the older ones merged.
 const POINTS_MAX: usize = 120;
 
-/// And of a leg that is closed: five minutes, or more.
+/// A closed leg keeps this many: five minutes, or more.
 const KEPT_MAX: usize = 60;
 
-/// The points of a call, the newest as they came; the older the coarser.
+/// The newest points of a call are kept as they came; the older they are, the coarser.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Timeline(VecDeque<Kept>);
 
@@ -137,7 +137,7 @@ impl Timeline {
         self.0.push_back(point.into());
     }
 
-    /// As it is kept when the leg is closed, with room for its last point.
+    /// Returns the timeline as it is kept when the leg is closed, with room for its last point.
     pub(crate) fn shortened(mut self) -> Self {
         while self.0.len() > KEPT_MAX {
             self.thin();

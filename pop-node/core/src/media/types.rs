@@ -11,43 +11,43 @@ use super::measure::SilenceCause;
 use super::{DropReason, Far, Heard, LegParams, QualityReport, Tap};
 use crate::rtp::telephone_event::Key;
 
-/// What the machine needs to know once.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MediaConfig {
     pub own: PopTag,
-    /// Seed of SSRCs, first sequence numbers and RTCP intervals (RFC 3550 §5.1 wants them random).
+    /// This seeds SSRCs, first sequence numbers and RTCP intervals (RFC 3550 §5.1 wants them random).
     pub seed: u64,
-    /// The longest a frame waits for company in a datagram; taken as 2 ms if longer.
+    /// A frame waits at most this long for company in a datagram; more than 2 ms is taken as 2 ms.
     pub flush_delay: Duration,
-    /// An overlay datagram that every path takes. Longer ones leave where paths are known to take them.
+    /// Every path takes an overlay datagram of this size. Longer ones leave where paths are known to take
+    /// them.
     pub datagram_bytes: usize,
-    /// RTCP canonical name (RFC 3550 §6.5.1).
+    /// This is the RTCP canonical name (RFC 3550 §6.5.1).
     pub cname: String,
-    /// libopus complexity, 0 to 10; `None`: as much as the load of the thread leaves room for.
+    /// The libopus complexity is 0 to 10; `None` means as much as the load of the thread leaves room for.
     pub opus_complexity: Option<u8>,
 }
 
-/// An order to the media plane. The shell also executes `OpenLeg` and `CloseLeg` (sockets).
+/// The shell also executes `OpenLeg` and `CloseLeg` (sockets).
 #[derive(Debug, Clone, PartialEq)]
 pub enum MediaCommand {
     /// A leg begins, or moves to other ports: bind RTP at `local` and RTCP at the next port.
     OpenLeg { leg: LegId, local: SocketAddr },
-    /// What offer and answer agreed on; again after each re-INVITE.
+    /// This sets what offer and answer agreed on, and comes again after each re-INVITE.
     SetLeg { leg: LegId, params: LegParams },
-    /// Joins a leg with its far side. With `Far::Leg` both legs are joined, so one command is
-    /// enough (a second, mirrored one changes nothing).
+    /// This joins a leg with its far side. With `Far::Leg` both legs are joined, so one command is enough (a
+    /// second, mirrored one changes nothing).
     Connect { leg: LegId, to: Far },
     /// So much of what we encode for the leg's far side is lost on its way to the far peer's ear.
     ExpectLoss { leg: LegId, percent: u8 },
-    /// Plays a key to the peer of a leg as a telephone event.
+    /// This plays a key to the peer of a leg as a telephone event.
     PlayKey { leg: LegId, key: Key },
-    /// Plays beeps to the peer of a leg that is set and joined to nothing, and listens to it.
+    /// This plays beeps to the peer of a leg that is set and joined to nothing, and listens to it.
     Probe { leg: LegId },
     /// From now on the audio of a leg is copied to these taps and no others.
     Tap { leg: LegId, taps: Vec<Tap> },
-    /// Undoes `Connect`, for both sides.
+    /// This undoes `Connect`, for both sides.
     Disconnect { leg: LegId },
-    /// A leg ends: a last quality report, an RTCP BYE, the sockets closed.
+    /// A leg ends with a last quality report, an RTCP BYE, and its sockets closed.
     CloseLeg { leg: LegId },
 }
 
@@ -67,7 +67,7 @@ impl MediaCommand {
     }
 }
 
-/// A received packet at the begin of a buffer. Where it is forwarded protected it grows by up to
+/// A received packet lies at the beginning of a buffer. Where it is forwarded protected it grows by up to
 /// [`TRAILER_BYTES_MAX`](crate::srtp::TRAILER_BYTES_MAX): so much room should be behind it.
 #[derive(Debug)]
 pub struct Received<'a> {
@@ -76,7 +76,7 @@ pub struct Received<'a> {
 }
 
 impl<'a> Received<'a> {
-    /// A packet of `length` bytes; no more than `buffer` has.
+    /// Makes a packet of `length` bytes; no more than `buffer` has.
     pub fn new(buffer: &'a mut [u8], length: usize) -> Self {
         let length = length.min(buffer.len());
         Self { buffer, length }
@@ -107,7 +107,7 @@ impl Received<'_> {
     }
 }
 
-/// A packet with no room behind it.
+/// The packet has no room behind it.
 impl<'a> From<&'a mut Vec<u8>> for Received<'a> {
     fn from(packet: &'a mut Vec<u8>) -> Self {
         let length = packet.len();
@@ -115,7 +115,6 @@ impl<'a> From<&'a mut Vec<u8>> for Received<'a> {
     }
 }
 
-/// What to do with a received RTP packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     /// Send the packet, rewritten in place, from `leg`'s RTP socket to `dst`.
@@ -124,7 +123,7 @@ pub enum Verdict {
         dst: SocketAddr,
         length: usize,
     },
-    /// Taken: anything to send comes out of `poll_transmit`.
+    /// The packet was taken: anything to send comes out of `poll_transmit`.
     Consumed,
     Drop(DropReason),
 }
@@ -136,15 +135,15 @@ pub enum MediaTransmit {
         dst: SocketAddr,
         bytes: Bytes,
     },
-    /// RTCP of a leg: from its RTCP socket, or from its RTP socket when `mux`.
+    /// RTCP of a leg leaves from its RTCP socket, or from its RTP socket when `mux`.
     Rtcp {
         leg: LegId,
         dst: SocketAddr,
-        /// Sent from the RTP port (RFC 5761).
+        /// It is sent from the RTP port (RFC 5761).
         mux: bool,
         bytes: Bytes,
     },
-    /// A datagram on a connection to a POP.
+    /// A datagram leaves on a connection to a POP.
     Datagram {
         peer: PopId,
         path: PathId,
@@ -162,15 +161,15 @@ pub enum MediaEvent {
     FirstPacket { leg: LegId },
     /// A telephone event for a leg with `keys_by_info` is over.
     Key {
-        /// The leg whose peer is to hear of it.
+        /// The peer of this leg is to hear of it.
         leg: LegId,
         key: Key,
     },
     /// The peer's address moved from what SDP said (symmetric RTP, RFC 4961).
     Latched { leg: LegId, remote: SocketAddr },
-    /// What was heard since `Probe`; told right before the last `LegQuality`.
+    /// This says what was heard since `Probe`; it is told right before the last `LegQuality`.
     Probed { leg: LegId, heard: Box<Heard> },
-    /// Every 5 s and once more at `CloseLeg` (with `last`).
+    /// This comes every 5 s and once more at `CloseLeg` (with `last`).
     LegQuality {
         leg: LegId,
         report: Box<QualityReport>,
@@ -184,7 +183,7 @@ pub enum MediaEvent {
     /// should hear it; told once per silence and cause.
     Silent {
         leg: LegId,
-        /// When the last packet came, the leg could first receive, or the audio fell silent.
+        /// At this time the last packet came, the leg could first receive, or the audio fell silent.
         since: Instant,
         cause: SilenceCause,
     },

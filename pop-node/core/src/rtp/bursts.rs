@@ -1,10 +1,10 @@
 //! Bursts and gaps of loss (RFC 3611 §4.7.2, appendix A.2): within a burst fewer than `GMIN` packets
 //! come between two losses.
 
-/// Packets received in a row that end a burst.
+/// This many packets received in a row end a burst.
 pub(super) const GMIN: u8 = 16;
 
-/// The transitions of the appendix's four-state model, by its names, in packets.
+/// This counts the transitions of the appendix's four-state model, by its names, in packets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Bursts {
     c11: u64,
@@ -13,9 +13,9 @@ pub(super) struct Bursts {
     c22: u64,
     c23: u64,
     c33: u64,
-    /// Losses of the burst going on, and packets received since the last.
+    /// These count the losses of the burst going on, and packets received since the last.
     lost: u64,
-    /// Packets expected when the last loss was.
+    /// This many packets had been expected at the last loss.
     at: u64,
 }
 
@@ -23,11 +23,11 @@ pub(super) struct Bursts {
 pub struct BurstMetrics {
     /// The share that is lost within bursts is given in 1/256.
     pub burst_density: u8,
-    /// Share lost outside of them, in 1/256.
+    /// The share lost outside of them is given in 1/256.
     pub gap_density: u8,
-    /// Mean length of a burst, in packets.
+    /// The mean length of a burst is in packets.
     pub burst_packets: u64,
-    /// Mean length of a gap, in packets.
+    /// The mean length of a gap is in packets.
     pub gap_packets: u64,
 }
 
@@ -105,12 +105,12 @@ mod tests {
 
     #[test]
     fn runs_are_bursts() {
-        // Ten in a row each hundred.
+        // Ten in a row are lost of each hundred.
         let runs = metrics(|n| n % 100 >= 90);
         assert_eq!((runs.burst_density, runs.gap_density), (255, 0));
         assert!((8..=11).contains(&runs.burst_packets), "{runs:?}");
         assert!((88..=92).contains(&runs.gap_packets), "{runs:?}");
-        // Each second packet of twenty in a hundred.
+        // Each second packet of twenty in a hundred is lost.
         let half = metrics(|n| n % 100 >= 80 && n % 2 == 0);
         assert!((120..=145).contains(&half.burst_density), "{half:?}");
         assert_eq!(metrics(|_| false), BurstMetrics { gap_packets: 10_000, ..Default::default() });

@@ -2,7 +2,7 @@
 
 use bytes::BufMut;
 
-/// A header without CSRCs and extension, as we write it.
+/// We write headers without CSRCs and extension.
 pub const HEADER_BYTES: usize = 12;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -17,21 +17,21 @@ pub enum RtpError {
     Padding,
 }
 
-/// The fields of the fixed header that a relay works with (RFC 3550 §5.1).
+/// A relay works with these fields of the fixed header (RFC 3550 §5.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
-    /// Marker: the beginning of a talkspurt or event.
+    /// The marker is set at the beginning of a talkspurt or event.
     pub marker: bool,
     /// The type has 7 bits.
     pub payload_type: u8,
     pub sequence: u16,
-    /// Timestamp in units of the clock rate.
+    /// The timestamp is in units of the clock rate.
     pub timestamp: u32,
     pub ssrc: u32,
 }
 
 impl Header {
-    /// The header of a packet, and where its body (payload and padding) begins, behind CSRCs and
+    /// Returns the header of a packet, and where its body (payload and padding) begins, behind CSRCs and
     /// extension. This much of SRTP is not encrypted (RFC 3711 §3.1).
     pub fn read(bytes: &[u8]) -> Result<(Self, usize), RtpError> {
         let (fixed, rest) = bytes.split_first_chunk::<HEADER_BYTES>().ok_or(RtpError::Truncated)?;
@@ -78,7 +78,7 @@ impl Header {
     }
 }
 
-/// A checked view of an RTP packet.
+/// This is a checked view of an RTP packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Packet<'a> {
     pub header: Header,
@@ -104,7 +104,7 @@ impl<'a> Packet<'a> {
 }
 
 impl Packet<'_> {
-    /// Where the payload is in `bytes`, which were parsed.
+    /// Returns where the payload is in `bytes`, which were parsed.
     pub fn payload_range(&self, bytes: &[u8]) -> std::ops::Range<usize> {
         let start = (self.payload.as_ptr() as usize).saturating_sub(bytes.as_ptr() as usize);
         start..start + self.payload.len()

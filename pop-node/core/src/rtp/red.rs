@@ -1,6 +1,6 @@
 //! Redundant audio (RFC 2198): a packet with copies of the audio before it.
 
-/// Blocks of a packet at most, the newest included: more is nonsense.
+/// A packet has at most this many blocks, the newest included: more is nonsense.
 pub const BLOCKS_MAX: usize = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -8,22 +8,22 @@ pub enum RedError {
     /// A header or block goes beyond the end.
     #[error("truncated")]
     Truncated,
-    /// More blocks than any sender has a use for.
+    /// It has more blocks than any sender has a use for.
     #[error("too many blocks")]
     TooManyBlocks,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Block {
-    /// The payload type of the block's own format.
+    /// Each block has the payload type of its own format.
     pub payload_type: u8,
-    /// Units of the clock it is older than the packet's timestamp; 0: the newest.
+    /// It is this many units of the clock older than the packet's timestamp; the newest has 0.
     pub age: u16,
     /// The range indexes the payload.
     pub range: std::ops::Range<usize>,
 }
 
-/// The blocks of a payload, oldest first, the newest last (§3).
+/// The blocks of a payload come oldest first, the newest last (§3).
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Blocks {
     blocks: [Block; BLOCKS_MAX],
@@ -65,7 +65,7 @@ impl Blocks {
         Ok(blocks)
     }
 
-    /// The newest: what the packet would be without redundancy.
+    /// Returns the newest: what the packet would be without redundancy.
     pub fn newest(&self) -> Option<&Block> {
         self.blocks.get(self.count.checked_sub(1)?)
     }
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn rfc2198_the_example_reads_as_published() {
-        // §3, figure 2: a copy in DVI4 (5), 84 bytes, and the newest in LPC (7).
+        // Figure 2 of §3 has a copy in DVI4 (5), 84 bytes, and the newest in LPC (7).
         let mut payload = vec![0x85, 0x0a, 0x00, 84, 7];
         payload.extend([1; 84]);
         payload.extend([2; 14]);

@@ -16,26 +16,26 @@ pub enum RtcpError {
     Empty,
 }
 
-/// A reception report block (RFC 3550 §6.4.1).
+/// RFC 3550 §6.4.1 defines this block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ReportBlock {
     /// The report is about this source.
     pub ssrc: u32,
-    /// Fraction lost since the previous report, in 1/256.
+    /// The fraction lost since the previous report is in 1/256.
     pub fraction_lost: u8,
-    /// Packets lost since the beginning, 24 bits signed.
+    /// The count of packets lost since the beginning has 24 bits and a sign.
     pub cumulative_lost: i32,
     /// The number is extended by the count of its cycles.
     pub highest_sequence: u32,
     /// The jitter is in timestamp units.
     pub jitter: u32,
-    /// Middle 32 bits of the NTP time of the last sender report.
+    /// These are the middle 32 bits of the NTP time of the last sender report.
     pub last_sr: u32,
-    /// Delay since that report, in 1/65536 s.
+    /// The delay since that report is in 1/65536 s.
     pub delay_since_last_sr: u32,
 }
 
-/// What a sender tells of itself (RFC 3550 §6.4.1).
+/// A sender tells this of itself (RFC 3550 §6.4.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SenderInfo {
     /// The timestamp has 32.32 bits.
@@ -49,7 +49,7 @@ pub struct SenderInfo {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Rtcp {
-    /// SR or RR (RFC 3550 §6.4).
+    /// This is an SR or RR (RFC 3550 §6.4).
     Report {
         ssrc: u32,
         /// Only a sender report has this.
@@ -57,12 +57,12 @@ pub enum Rtcp {
         /// A report holds at most 31 blocks.
         blocks: Vec<ReportBlock>,
     },
-    /// BYE (RFC 3550 §6.6).
+    /// RFC 3550 §6.6 defines BYE.
     Bye { ssrc: Option<u32> },
-    /// An extended report (RFC 3611).
+    /// RFC 3611 defines extended reports.
     Extended {
         ssrc: u32,
-        /// Its VoIP metrics block, if it has one.
+        /// A report may have no VoIP metrics block.
         voip: Option<Box<VoipMetrics>>,
     },
     /// Any other packet keeps only its type.
@@ -186,7 +186,7 @@ pub fn write_report(
 /// (RFC 3550 §6.1). Names beyond 255 bytes are cut.
 pub fn write_cname(out: &mut impl BufMut, ssrc: u32, cname: &str) {
     let name: Vec<u8> = cname.bytes().take(255).collect();
-    // Chunk: SSRC, CNAME item, and 1 to 4 zero bytes to the next word (RFC 3550 §6.5).
+    // A chunk has the SSRC, CNAME item, and 1 to 4 zero bytes to the next word (RFC 3550 §6.5).
     let padding = 4 - (2 + name.len()) % 4;
     head(out, 1, SOURCE_DESCRIPTION, 4 + 2 + name.len() + padding);
     out.put_u32(ssrc);

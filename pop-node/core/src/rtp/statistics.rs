@@ -6,10 +6,10 @@ use super::bursts::{BurstMetrics, Bursts};
 
 /// Sequence numbers may jump this far before it counts as a restart (RFC 3550 A.1).
 const MAX_DROPOUT: u16 = 3_000;
-/// And this far back (RFC 3550 A.1).
+/// They may jump this far back (RFC 3550 A.1).
 const MAX_MISORDER: u16 = 100;
 
-/// Loss since the previous report (RFC 3550 §6.4.1).
+/// An interval counts the loss since the previous report (RFC 3550 §6.4.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Interval {
     pub expected: u32,
@@ -17,7 +17,7 @@ pub struct Interval {
 }
 
 impl Interval {
-    /// Fraction lost in 1/256; 0 when duplicates outweigh losses.
+    /// Returns the fraction lost in 1/256; 0 when duplicates outweigh losses.
     pub fn fraction_lost(self) -> u8 {
         let lost = u64::from(self.expected.saturating_sub(self.received));
         match u64::from(self.expected) {
@@ -27,7 +27,7 @@ impl Interval {
     }
 }
 
-/// What was received, and how what was not came in runs: from the beginning, or between two times.
+/// Totals say what was received, and how what was not came in runs: from the beginning, or between two times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Totals {
     pub received: u64,
@@ -39,7 +39,7 @@ pub struct Totals {
 }
 
 impl Totals {
-    /// What came after `earlier`. A packet that came late may have filled a gap of before.
+    /// Returns what came after `earlier`. A packet that came late may have filled a gap of before.
     pub const fn since(self, earlier: Self) -> Self {
         Self {
             received: self.received.saturating_sub(earlier.received),
@@ -49,13 +49,13 @@ impl Totals {
         }
     }
 
-    /// Packets lost; duplicates make it too small, never negative.
+    /// Returns the packets lost; duplicates make it too small, never negative.
     pub const fn lost(self) -> u64 {
         self.expected.saturating_sub(self.received)
     }
 
-    /// BurstR (G.107 §3.5): the mean length of the runs over what it were if each packet was lost
-    /// by chance, 1/(1 − loss). 1 without losses; below 1 they are spread more evenly than chance.
+    /// Returns BurstR (G.107 §3.5): the mean length of the runs over what it were if each packet was lost by
+    /// chance, 1/(1 − loss). 1 without losses; below 1 they are spread more evenly than chance.
     #[allow(clippy::cast_precision_loss, reason = "a ratio")]
     pub fn burst_ratio(self) -> f64 {
         if self.runs == 0 || self.missed == 0 || self.expected == 0 {
@@ -67,14 +67,14 @@ impl Totals {
     }
 }
 
-/// Reception statistics of one source; survives its restarts, keeping totals.
+/// The reception statistics of one source survive its restarts and keep their totals.
 #[derive(Debug, Clone, Default)]
 pub struct Reception {
     source: Option<Source>,
-    /// The sequence number that would make the last jump a restart.
+    /// This sequence number would make the last jump a restart.
     after_jump: Option<u16>,
     received: u64,
-    /// Expected of sources before the current one.
+    /// This many packets were expected of sources before the current one.
     expected_before: u64,
     reported_expected: u64,
     reported_received: u64,
@@ -82,12 +82,12 @@ pub struct Reception {
     /// The jitter is in clock units, times 16 (A.8).
     jitter: u32,
     transit: Option<u32>,
-    /// Runs of packets not received, the packets in them, and in the latest.
+    /// These count the runs of packets not received, the packets in them, and in the latest.
     runs: u64,
     missed: u64,
     run: u16,
     bursts: Bursts,
-    /// Least transit since it was asked for, and of the source's first such time.
+    /// These are the least transit since it was asked for, and of the source's first such time.
     least: Option<u32>,
     first: Option<u32>,
 }
@@ -118,7 +118,7 @@ impl Reception {
         !jumps || self.after_jump.replace(sequence.wrapping_add(1)) == Some(sequence)
     }
 
-    /// A packet arrived. True if it continues the source, false if the source is new or restarted.
+    /// A packet arrived. Returns true if it continues the source, false if the source is new or restarted.
     pub fn packet(&mut self, ssrc: u32, sequence: u16) -> bool {
         self.received += 1;
         if let Some(source) = &mut self.source
@@ -157,7 +157,7 @@ impl Reception {
         }
     }
 
-    /// How many packets are missing between the highest received and this one; 0 if it is no
+    /// Returns how many packets are missing between the highest received and this one; 0 if it is no
     /// continuation.
     pub fn missing_before(&self, ssrc: u32, sequence: u16) -> u16 {
         let source = self.source.filter(|source| source.ssrc == ssrc);
@@ -175,7 +175,7 @@ impl Reception {
             (self.least, self.first) = (None, None);
         }
         let (nanos, rate) = (now.as_nanos(), u64::from(clock_rate));
-        // In two steps, because it is done for each packet and a division of 128 bits is slow.
+        // This takes two steps, because it is done for each packet and a division of 128 bits is slow.
         let units = (nanos / 1_000_000_000)
             .wrapping_mul(rate)
             .wrapping_add((nanos % 1_000_000_000) * rate / 1_000_000_000);
@@ -194,9 +194,9 @@ impl Reception {
         self.least = Some(if is_less { transit } else { least });
     }
 
-    /// How much longer the way takes than in the source's first interval, in µs, by the fastest
-    /// packet of each: what a route or a queue added. The drift of the sender's clock is in it.
-    /// Ends the interval; `None` when nothing came in it.
+    /// Returns how much longer the way takes than in the source's first interval, in µs, by the fastest
+    /// packet of each: what a route or a queue added. The drift of the sender's clock is in it. Ends the
+    /// interval; `None` when nothing came in it.
     pub fn delay_change(&mut self) -> Option<i64> {
         let least = self.least.take()?;
         let first = *self.first.get_or_insert(least);
@@ -204,7 +204,7 @@ impl Reception {
         Some(units * 1_000_000 / i64::from(self.clock_rate.max(1)))
     }
 
-    /// How losses come in bursts, from the beginning. Packets that came out of order count as lost.
+    /// Returns how losses come in bursts, from the beginning. Packets that came out of order count as lost.
     pub fn bursts(&self) -> BurstMetrics {
         self.bursts.metrics(self.expected())
     }
@@ -235,12 +235,12 @@ impl Reception {
         }
     }
 
-    /// Interarrival jitter in clock units, as reports carry it.
+    /// Returns the interarrival jitter in clock units, as reports carry it.
     pub fn jitter_units(&self) -> u32 {
         self.jitter >> 4
     }
 
-    /// The source heard last and its extended highest sequence number (RFC 3550 §6.4.1).
+    /// Returns the source heard last and its extended highest sequence number (RFC 3550 §6.4.1).
     pub fn source(&self) -> Option<(u32, u32)> {
         self.source.map(|s| (s.ssrc, (s.cycles << 16) | u32::from(s.highest)))
     }
@@ -296,7 +296,7 @@ mod tests {
     fn jitter_follows_the_standard() {
         let mut reception = Reception::default();
         for n in 0..2_000_u32 {
-            // Alternately 0 and 5 ms late: |D| is always 5 ms, and J converges to it.
+            // Packets are alternately 0 and 5 ms late: |D| is always 5 ms, and J converges to it.
             let now = Instant::from_millis(u64::from(n) * 20 + u64::from(n % 2) * 5);
             reception.arrival(n.wrapping_mul(160).wrapping_sub(1_000), 8_000, now);
         }
@@ -316,7 +316,7 @@ mod tests {
         assert_eq!(ratio(&|_| false), 1.0);
         let by_chance = ratio(&|n| n.wrapping_mul(2_654_435_761) >> 8 & 0xff < 13);
         assert!((0.9..1.1).contains(&by_chance), "{by_chance}");
-        // 5 %, five at a time: 5 × 0.95.
+        // 5 % are lost, five at a time: 5 × 0.95.
         let runs = ratio(&|n| n % 100 >= 95);
         assert!((4.7..4.8).contains(&runs), "{runs}");
     }

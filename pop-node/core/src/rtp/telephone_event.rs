@@ -2,17 +2,17 @@
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Event {
-    /// Event code: 0–9, 10 `*`, 11 `#`, 12–15 A–D (RFC 4733 §3.2).
+    /// The codes are 0–9, 10 `*`, 11 `#`, 12–15 A–D (RFC 4733 §3.2).
     pub code: u8,
     pub end: bool,
     /// The power is in −dBm0 and has 6 bits.
     pub volume: u8,
-    /// Length so far, in units of the timestamp clock.
+    /// The length so far is in units of the timestamp clock.
     pub duration: u16,
 }
 
 impl Event {
-    /// The first event of a payload; `None` if it is shorter than one.
+    /// Returns the first event of a payload; `None` if it is shorter than one.
     pub fn decode(payload: &[u8]) -> Option<Self> {
         let [code, flags, high, low] = *payload.first_chunk::<4>()?;
         Some(Self {
@@ -28,19 +28,19 @@ impl Event {
         [self.code, u8::from(self.end) << 7 | self.volume & 0x3f, high, low]
     }
 
-    /// The key pressed, if the event is DTMF.
+    /// Returns the key pressed, if the event is DTMF.
     pub fn digit(self) -> Option<char> {
         b"0123456789*#ABCD".get(usize::from(self.code)).map(|&digit| char::from(digit))
     }
 
-    /// The event of a key (RFC 4733 §3.2).
+    /// Returns the event of a key (RFC 4733 §3.2).
     pub fn of_digit(digit: char) -> Option<u8> {
         let digit = u8::try_from(digit.to_ascii_uppercase()).ok()?;
         b"0123456789*#ABCD".iter().position(|&d| d == digit).and_then(|n| u8::try_from(n).ok())
     }
 }
 
-/// A key that was pressed and let go, however it travels.
+/// The key was pressed and let go, however it travels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Key {
     /// Event codes go up to [`Key::FLASH`].
@@ -49,7 +49,7 @@ pub struct Key {
 }
 
 impl Key {
-    /// The code of a hook flash, the last one that our descriptions name.
+    /// The code of a hook flash is the last one that our descriptions name.
     pub const FLASH: u8 = 16;
 }
 

@@ -6,31 +6,31 @@ use super::bursts::GMIN;
 
 pub(super) const EXTENDED_REPORT: u8 = 207;
 const VOIP_METRICS: u8 = 7;
-/// Words of the block after its first.
+/// The block has this many words after its first.
 const VOIP_WORDS: u16 = 8;
-/// Says that a value is not there (§4.7.3, §4.7.5).
+/// This says that a value is not there (§4.7.3, §4.7.5).
 const UNAVAILABLE: u8 = 127;
 
-/// What a receiver says of the voice it hears (§4.7).
+/// A receiver says this of the voice it hears (§4.7).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct VoipMetrics {
     /// The report is about this source.
     pub ssrc: u32,
-    /// Share lost on the way, in 1/256.
+    /// The share lost on the way is given in 1/256.
     pub loss_rate: u8,
-    /// Share that came too late or too early to be played, in 1/256.
+    /// The share that came too late or too early to be played is given in 1/256.
     pub discard_rate: u8,
-    /// Share lost or discarded within bursts, in 1/256.
+    /// The share lost or discarded within bursts is given in 1/256.
     pub burst_density: u8,
-    /// Share lost or discarded within gaps, in 1/256.
+    /// The share lost or discarded within gaps is given in 1/256.
     pub gap_density: u8,
-    /// Mean length of a burst in ms.
+    /// The mean length of a burst is in ms.
     pub burst_ms: u16,
-    /// Mean length of a gap in ms.
+    /// The mean length of a gap is in ms.
     pub gap_ms: u16,
-    /// Round trip in ms, 0 if not known.
+    /// The round trip is in ms, and 0 if not known.
     pub round_trip_ms: u16,
-    /// From the socket to the ear and from the mouth to the socket, in ms.
+    /// The delay runs from the socket to the ear and from the mouth to the socket, in ms.
     pub end_system_ms: u16,
     pub signal_dbm0: Option<i8>,
     /// R goes from 0 to 100 (G.107).
@@ -39,7 +39,7 @@ pub struct VoipMetrics {
     pub mos_lq: Option<u8>,
     /// This is the MOS for conversation, times 10.
     pub mos_cq: Option<u8>,
-    /// Present delay of the playout buffer in ms.
+    /// The present delay of the playout buffer is in ms.
     pub playout_ms: u16,
     pub playout_max_ms: u16,
 }
@@ -92,7 +92,7 @@ impl VoipMetrics {
     }
 }
 
-/// The first VoIP metrics block in the body of an extended report, after the reporter's SSRC.
+/// Returns the first VoIP metrics block in the body of an extended report, after the reporter's SSRC.
 pub(super) fn voip_metrics(mut blocks: &[u8]) -> Option<VoipMetrics> {
     while let Some((&[block_type, _, high, low], rest)) = blocks.split_first_chunk::<4>() {
         let bytes = usize::from(u16::from_be_bytes([high, low])) * 4;
@@ -132,7 +132,7 @@ pub fn write_voip_metrics(out: &mut impl BufMut, ssrc: u32, metrics: &VoipMetric
     out.put_u8(UNAVAILABLE);
     out.put_u8(metrics.mos_lq.unwrap_or(UNAVAILABLE));
     out.put_u8(metrics.mos_cq.unwrap_or(UNAVAILABLE));
-    // Concealment as good as G.711 appendix I's, an adaptive playout buffer (§4.7.6).
+    // The bits claim concealment as good as G.711 appendix I's, and an adaptive playout buffer (§4.7.6).
     out.put_u8(0b1111_0000);
     out.put_u8(0);
     out.put_u16(metrics.playout_ms);
@@ -174,7 +174,7 @@ mod tests {
         assert_eq!(bytes.len(), 44, "RFC 3611 §4.7: nine words in a packet of two");
         let report = Rtcp::Extended { ssrc: 7, voip: Some(Box::new(metrics())) };
         assert_eq!(parse(&bytes), Ok(vec![report.clone()]));
-        // A receiver reference time block (§4.4) before it.
+        // A receiver reference time block (§4.4) comes before it.
         bytes.splice(8..8, [4, 0, 0, 2, 1, 2, 3, 4, 5, 6, 7, 8]);
         bytes[3] += 3;
         assert_eq!(parse(&bytes), Ok(vec![report]));

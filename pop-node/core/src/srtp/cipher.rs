@@ -10,17 +10,17 @@ use super::{MasterKey, SrtpError};
 
 type Block = Array<u8, aes::cipher::consts::U16>;
 
-/// Blocks encrypted at once: the instructions overlap.
+/// This many blocks are encrypted at once: the instructions overlap.
 const BLOCKS: usize = 16;
 
-/// AES with a key schedule made once.
+/// The key schedule is made once.
 pub(super) enum Aes {
     Bits128(Box<aes::Aes128Enc>),
     Bits256(Box<aes::Aes256Enc>),
 }
 
 impl Aes {
-    /// Of the first `length` bytes: 16, else all 32.
+    /// Uses the first `length` bytes: 16, else all 32.
     pub(super) fn new(key: &[u8; 32], length: usize) -> Self {
         match key.first_chunk::<16>() {
             Some(half) if length == 16 => Self::Bits128(Box::new(aes::Aes128Enc::new(half.into()))),
@@ -75,7 +75,7 @@ impl Suffix {
     }
 }
 
-/// Session keys of RTP or of RTCP.
+/// A cipher holds the session keys of RTP or of RTCP.
 pub(super) enum Cipher {
     Counter { aes: Aes, salt: [u8; 14], mac: HmacSha1, tag_bytes: usize },
     Galois { key: Box<LessSafeKey>, salt: [u8; 12] },
@@ -87,11 +87,10 @@ impl fmt::Debug for Cipher {
     }
 }
 
-/// What a packet's place is made of.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Place {
     pub(super) ssrc: u32,
-    /// 48 bits: roll-over counter and sequence number; of SRTCP 31.
+    /// The index has 48 bits (roll-over counter and sequence number); that of SRTCP has 31.
     pub(super) index: u64,
 }
 
@@ -101,7 +100,7 @@ impl Place {
         index
     }
 
-    /// RFC 3711 §4.1.1.
+    /// Builds the IV of RFC 3711 §4.1.1.
     fn counter_iv(self, salt: &[u8; 14]) -> [u8; 16] {
         let mut iv = [0; 16];
         iv.iter_mut().zip(salt).for_each(|(to, from)| *to = *from);
@@ -110,7 +109,7 @@ impl Place {
         iv
     }
 
-    /// RFC 7714 §8.1 and §9.1: the same form for both, as an SRTCP index has 31 bits.
+    /// RFC 7714 §8.1 and §9.1 have the same form, as an SRTCP index has 31 bits.
     fn nonce(self, salt: &[u8; 12]) -> Nonce {
         let mut iv = *salt;
         let rest = self.ssrc.to_be_bytes().into_iter().chain(self.index_bytes());
@@ -216,7 +215,7 @@ fn same(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && a.iter().zip(b).fold(0, |all, (a, b)| all | (a ^ b)) == 0
 }
 
-/// What GCM authenticates beside the body: the header, and of RTCP the index behind it.
+/// GCM authenticates this beside the body: the header, and of RTCP the index behind it.
 struct GaloisAad<'a> {
     header: &'a [u8],
     joined: Option<([u8; 12], usize)>,

@@ -4,10 +4,10 @@
 use sha1::block_api::compress;
 
 const BLOCK: usize = 64;
-/// FIPS 180-4 §5.3.1.
+/// The values are from FIPS 180-4 §5.3.1.
 const INITIAL: [u32; 5] = [0x6745_2301, 0xefcd_ab89, 0x98ba_dcfe, 0x1032_5476, 0xc3d2_e1f0];
 
-/// A key, as hash states after its inner and outer block.
+/// A key is kept as hash states after its inner and outer block.
 pub(super) struct HmacSha1 {
     inner: [u32; 5],
     outer: [u32; 5],
@@ -25,7 +25,7 @@ impl HmacSha1 {
         Self { inner: state(0x36), outer: state(0x5c) }
     }
 
-    /// The tag of these parts, one after the other.
+    /// Returns the tag of these parts, one after the other.
     pub(super) fn tag(&self, parts: [&[u8]; 3]) -> [u8; 20] {
         let mut message = Message { state: self.inner, block: [0; BLOCK], used: 0, bytes: BLOCK };
         parts.into_iter().for_each(|part| message.push(part));
@@ -36,7 +36,6 @@ impl HmacSha1 {
     }
 }
 
-/// A message on its way into a hash.
 struct Message {
     state: [u32; 5],
     block: [u8; BLOCK],
@@ -62,7 +61,7 @@ impl Message {
         self.fill(rest);
     }
 
-    /// Into the block as much as fits; gives the rest.
+    /// Puts into the block as much as fits; gives the rest.
     fn fill<'a>(&mut self, part: &'a [u8]) -> &'a [u8] {
         let room = self.block.get_mut(self.used..).unwrap_or_default();
         let (now, rest) = part.split_at(room.len().min(part.len()));
@@ -71,7 +70,7 @@ impl Message {
         rest
     }
 
-    /// FIPS 180-4 §5.1.1.
+    /// Pads the message as in FIPS 180-4 §5.1.1.
     fn finish(mut self) -> [u8; 20] {
         let bits = (self.bytes as u64 * 8).to_be_bytes();
         let mut free = self.block.iter_mut().skip(self.used);
@@ -97,7 +96,7 @@ mod tests {
 
     use super::*;
 
-    /// One of the two hashes of RFC 2104 §2, by the library's own.
+    /// Computes one of the two hashes of RFC 2104 §2, by the library's own.
     fn hash(key: &[u8; 20], pad: u8, parts: &[&[u8]]) -> [u8; 20] {
         let mut block = [pad; BLOCK];
         block.iter_mut().zip(key).for_each(|(byte, key)| *byte ^= key);
@@ -107,7 +106,7 @@ mod tests {
 
     #[test]
     fn the_tags_are_those_of_the_standard() {
-        // RFC 2202 §3, cases 1 and 3.
+        // These are RFC 2202 §3, cases 1 and 3.
         let tag = HmacSha1::new(&[0x0b; 20]).tag([b"Hi", b" There", b""]);
         assert_eq!(
             tag.map(|byte| format!("{byte:02x}")).concat(),

@@ -6,19 +6,19 @@ use super::window::Window;
 use super::{MasterKey, SrtpError};
 use crate::rtp::Header;
 
-/// Streams of one peer: more would be more sources than a telephone call has.
+/// One peer may have this many streams: more would be more sources than a telephone call has.
 const STREAMS_MAX: usize = 8;
 
-/// Roll-over counters tried for a stream that is not known: it may have begun long ago elsewhere, and
-/// session descriptions tell the key only. A capsule does not tell it either: media threads would have to say it
-/// all the time, and it would be wrong after a loss. A day of 20 ms packets is 66.
+/// This many roll-over counters are tried for a stream that is not known: it may have begun long ago
+/// elsewhere, and session descriptions tell the key only. A capsule does not tell it either: media threads
+/// would have to say it all the time, and it would be wrong after a loss. A day of 20 ms packets is 66.
 const ROLLOVERS_MAX: u32 = 96;
-/// So many of them with one packet.
+/// So many of them are tried with one packet.
 const TRIES: u32 = 8;
 /// A longer packet is opened as the first of its stream, or not at all.
 const TRIED_BYTES_MAX: usize = 2_048;
 
-/// The first bit beside an SRTCP index (RFC 3711 §3.4).
+/// The first bit beside an SRTCP index says that the packet is encrypted (RFC 3711 §3.4).
 const ENCRYPTED: u32 = 1 << 31;
 
 #[derive(Debug, Clone, Copy)]
@@ -27,7 +27,7 @@ struct Stream {
     window: Window,
 }
 
-/// Streams by SSRC, the one heard last first.
+/// Streams are kept by SSRC, the one heard last first.
 #[derive(Debug, Default)]
 struct Streams(Vec<Stream>);
 
@@ -51,7 +51,6 @@ impl Streams {
     }
 }
 
-/// What one master key opens packets with.
 #[derive(Debug)]
 struct SessionKey {
     identifier: Vec<u8>,
@@ -72,7 +71,7 @@ impl SessionKey {
 
 #[derive(Debug)]
 pub struct Inbound {
-    /// The key that the last packet named, and the others.
+    /// This holds the key that the last packet named, and the others.
     key: SessionKey,
     spares: Vec<SessionKey>,
     streams: Streams,
@@ -140,7 +139,7 @@ impl Inbound {
         Ok(length)
     }
 
-    /// The index of the first packet of a stream that is heard: of its first period, unless it began
+    /// Returns the index of the first packet of a stream that is heard: of its first period, unless it began
     /// before we had this key (RFC 3711 §3.3.1 wants that told; RFC 4568 has no way to).
     fn find(
         &mut self,

@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 use super::Profile;
 use super::cipher::{Aes, counter_mode};
 
-/// A master key and salt (RFC 3711 §3.2.1). Printing it does not show them.
+/// This holds a master key and salt (RFC 3711 §3.2.1). Printing it does not show them.
 #[derive(Clone, PartialEq, Eq)]
 pub struct MasterKey {
     profile: Profile,
@@ -17,12 +17,12 @@ pub struct MasterKey {
     pub(super) mki: Option<Box<Mki>>,
 }
 
-/// A master key identifier (RFC 3711 §3.1).
+/// MKI stands for master key identifier (RFC 3711 §3.1).
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Mki {
     /// Each packet carries these bytes.
     pub(super) bytes: Vec<u8>,
-    /// Further keys of the same line, which the peer may change to.
+    /// The peer may change to these further keys of the same line.
     pub(super) spares: Vec<MasterKey>,
 }
 
@@ -33,7 +33,8 @@ impl fmt::Debug for MasterKey {
 }
 
 impl MasterKey {
-    /// From key and salt in one piece, as `inline:` has them; `None` if the length is another.
+    /// Makes a master key from key and salt in one piece, as `inline:` has them; `None` if the length is
+    /// another.
     pub fn new(profile: Profile, bytes: &[u8]) -> Option<Self> {
         let (key_bytes, salt_bytes) = (profile.key_bytes(), profile.salt_bytes());
         if bytes.len() != key_bytes + salt_bytes {
@@ -49,7 +50,7 @@ impl MasterKey {
         self.profile
     }
 
-    /// What names it in each packet (MKI); empty if nothing does.
+    /// Returns what names it in each packet (MKI); empty if nothing does.
     pub fn identifier(&self) -> &[u8] {
         self.mki.as_ref().map_or(&[][..], |mki| mki.bytes.as_slice())
     }
@@ -60,8 +61,8 @@ impl MasterKey {
         key.chain(self.salt.iter().take(self.profile.salt_bytes())).copied().collect()
     }
 
-    /// Session key material (RFC 3711 §4.3.1, RFC 7714 §11: a short salt is followed by zeros).
-    /// The key derivation rate is 0.
+    /// Derives session key material (RFC 3711 §4.3.1, RFC 7714 §11: a short salt is followed by zeros). The
+    /// key derivation rate is 0.
     pub(super) fn derive(&self, label: u8, out: &mut [u8]) {
         let mut iv = [0; 16];
         iv.iter_mut().zip(self.salt).for_each(|(to, from)| *to = from);
@@ -74,7 +75,7 @@ impl MasterKey {
     }
 }
 
-/// Makes master keys from one secret: SHA-256 of it and a counter.
+/// The source makes master keys from one secret: SHA-256 of it and a counter.
 #[derive(Clone)]
 pub struct KeySource {
     secret: [u8; 32],
@@ -101,7 +102,7 @@ impl KeySource {
         MasterKey { profile, key: shortened(key, profile.key_bytes()), salt, mki: None }
     }
 
-    /// A secret for a source below this one.
+    /// Returns a secret for a source below this one.
     pub fn secret(&mut self) -> [u8; 32] {
         self.block()
     }
@@ -116,7 +117,7 @@ impl KeySource {
     }
 }
 
-/// The first `length` bytes; zeros behind them, so that equal keys are equal.
+/// Returns the first `length` bytes; zeros behind them, so that equal keys are equal.
 fn shortened(mut bytes: [u8; 32], length: usize) -> [u8; 32] {
     bytes.iter_mut().skip(length).for_each(|byte| *byte = 0);
     bytes

@@ -10,8 +10,8 @@
 //! Ciphers are libraries' (AES and HMAC by RustCrypto, GCM by aws-lc); the packet transform is ours, because those
 //! there are allocate for each packet.
 //!
-//! Deliberately not here: DTLS-SRTP, key derivation rates and unencrypted SRTCP: a description that asks for one
-//! of them is passed over. Master key identifiers (MKI) are read, and never sent.
+//! DTLS-SRTP, key derivation rates and unencrypted SRTCP are deliberately not here: a description that asks
+//! for one of them is passed over. Master key identifiers (MKI) are read, and never sent.
 
 mod cipher;
 mod hmac;
@@ -28,23 +28,23 @@ pub use keys::{KeySource, MasterKey};
 pub use outbound::Outbound;
 pub use sdes::Crypto;
 
-/// What protection adds to a packet at most: the SRTCP index and a GCM tag.
+/// Protection adds at most this to a packet: the SRTCP index and a GCM tag.
 pub const TRAILER_BYTES_MAX: usize = 20;
 
-/// A cipher with its tag (the names of RFC 4568 §6.2, RFC 6188 §8 and RFC 7714 §14.2).
+/// A profile is a cipher with its tag (the names of RFC 4568 §6.2, RFC 6188 §8 and RFC 7714 §14.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Profile {
-    /// AES-256 in Galois/counter mode, tag of 16 bytes.
+    /// AES-256 runs in Galois/counter mode, with a tag of 16 bytes.
     AeadAes256Gcm,
-    /// AES-128 in Galois/counter mode, tag of 16 bytes.
+    /// AES-128 runs in Galois/counter mode, with a tag of 16 bytes.
     AeadAes128Gcm,
-    /// AES-256 in counter mode, HMAC-SHA1 tag of 10 bytes.
+    /// AES-256 runs in counter mode, with an HMAC-SHA1 tag of 10 bytes.
     AesCm256HmacSha1Tag80,
-    /// AES-128 in counter mode, HMAC-SHA1 tag of 10 bytes: what every SRTP peer has.
+    /// AES-128 runs in counter mode, with an HMAC-SHA1 tag of 10 bytes: what every SRTP peer has.
     AesCm128HmacSha1Tag80,
-    /// AES-256 in counter mode, tag of 4 bytes on RTP and 10 on RTCP.
+    /// AES-256 runs in counter mode, with a tag of 4 bytes on RTP and 10 on RTCP.
     AesCm256HmacSha1Tag32,
-    /// AES-128 in counter mode, tag of 4 bytes on RTP and 10 on RTCP.
+    /// AES-128 runs in counter mode, with a tag of 4 bytes on RTP and 10 on RTCP.
     AesCm128HmacSha1Tag32,
 }
 
@@ -59,8 +59,8 @@ impl Profile {
         Self::AesCm128HmacSha1Tag32,
     ];
 
-    /// What we offer: an INVITE over UDP must stay small, and a tag of 4 bytes is no protection to
-    /// ask for. The others are answered.
+    /// We offer only these: an INVITE over UDP must stay small, and a tag of 4 bytes is no protection to ask
+    /// for. The others are answered.
     pub const OFFERED: [Self; 3] =
         [Self::AeadAes256Gcm, Self::AeadAes128Gcm, Self::AesCm128HmacSha1Tag80];
 
@@ -76,7 +76,7 @@ impl Profile {
         }
     }
 
-    /// The profile of a name, whatever its case.
+    /// Returns the profile of a name, whatever its case.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|profile| profile.name().eq_ignore_ascii_case(name))
     }
@@ -85,7 +85,7 @@ impl Profile {
         matches!(self, Self::AeadAes256Gcm | Self::AeadAes128Gcm)
     }
 
-    /// Bytes of the master key, and of each session key.
+    /// Returns the bytes of the master key, and of each session key.
     pub const fn key_bytes(self) -> usize {
         match self {
             Self::AeadAes256Gcm | Self::AesCm256HmacSha1Tag80 | Self::AesCm256HmacSha1Tag32 => 32,
@@ -97,7 +97,7 @@ impl Profile {
         if self.is_gcm() { 12 } else { 14 }
     }
 
-    /// Bytes of the tag of an RTP packet.
+    /// Returns the bytes of the tag of an RTP packet.
     const fn rtp_tag_bytes(self) -> usize {
         match self {
             Self::AeadAes256Gcm | Self::AeadAes128Gcm => 16,
@@ -106,22 +106,21 @@ impl Profile {
         }
     }
 
-    /// Bytes of the tag of an RTCP packet: never the short one.
+    /// Returns the bytes of the tag of an RTCP packet: never the short one.
     const fn rtcp_tag_bytes(self) -> usize {
         if self.is_gcm() { 16 } else { 10 }
     }
 }
 
-/// The keys of a leg, one for each direction.
+/// A leg has one key for each direction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SrtpKeys {
-    /// Ours: what we send is protected with it.
+    /// What we send is protected with this key of ours.
     pub send: MasterKey,
     /// This is the peer's key.
     pub receive: MasterKey,
 }
 
-/// Why a packet was not protected or not opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SrtpError {
     /// Its tag is wrong: another key, or changed on the way.
@@ -130,10 +129,10 @@ pub enum SrtpError {
     /// It came before, or is so old that nobody knows.
     #[error("the packet index was seen already or is too old")]
     Replayed,
-    /// Not RTP or RTCP, or too short for its tag.
+    /// It is not RTP or RTCP, or too short for its tag.
     #[error("too short or not a packet")]
     Malformed,
-    /// No room behind it for its tag.
+    /// There is no room behind it for its tag.
     #[error("no room for the tag")]
     NoRoom,
     /// We would have to use a packet index twice.

@@ -5,19 +5,18 @@ use super::window::Window;
 use super::{MasterKey, SrtpError};
 use crate::rtp::Header;
 
-/// RFC 3711 §9.2: as many packets one key may protect.
+/// One key may protect this many packets (RFC 3711 §9.2).
 const RTP_INDEX_END: u64 = 1 << 48;
 const RTCP_INDEX_END: u32 = 1 << 31;
 
-/// Encrypted: the first bit beside an SRTCP index (RFC 3711 §3.4).
+/// The first bit beside an SRTCP index says that the packet is encrypted (RFC 3711 §3.4).
 const ENCRYPTED: u32 = 1 << 31;
 
-/// The sending side of a leg: one SSRC at a time, each a higher one than the one before.
+/// The sending side of a leg has one SSRC at a time, each a higher one than the one before.
 #[derive(Debug)]
 pub struct Outbound {
     rtp: Cipher,
     rtcp: Cipher,
-    /// The SSRC and what was sent of it.
     sent: Option<(u32, Window)>,
     rtcp_index: u32,
 }
@@ -41,7 +40,7 @@ impl Outbound {
         let tag_bytes = self.rtp.tag_bytes();
         let (packet, room) = buffer.split_at_mut_checked(length).ok_or(SrtpError::NoRoom)?;
         let room = room.get_mut(..tag_bytes).ok_or(SrtpError::NoRoom)?;
-        // Used from here on, whatever happens to the packet.
+        // The index counts as used from here on, whatever happens to the packet.
         self.mark_used(place);
         let parts = packet.split_at_mut_checked(body).ok_or(SrtpError::Malformed)?;
         let tag = self.rtp.seal(place, parts.0, parts.1, Suffix::rtp(rollover(place.index)))?;

@@ -8,24 +8,24 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use super::keys::Mki;
 use super::{MasterKey, Profile};
 
-/// Keys of one line beside the first.
+/// One line may have this many keys beside the first.
 const SPARES_MAX: usize = 15;
-/// RFC 4568 §6.1.
+/// The limit is from RFC 4568 §6.1.
 const MKI_BYTES_MAX: usize = 128;
 
-/// One `a=crypto` line that we understand (RFC 4568 §9.1). Printing it shows the key: it is what
-/// goes into a description. `Debug` does not.
+/// This is one `a=crypto` line that we understand (RFC 4568 §9.1). Printing it shows the key: it is what goes
+/// into a description. `Debug` does not.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Crypto {
-    /// Which line of the offer it is, and in an answer, answers.
+    /// The tag says which line of the offer this is, or answers.
     pub tag: u32,
-    /// The key of whoever wrote the line.
+    /// The key belongs to whoever wrote the line.
     pub key: MasterKey,
 }
 
 impl Crypto {
-    /// The value of an `a=crypto` line; `None` if it is malformed, of an unknown profile, or asks
-    /// for what we do not do (RFC 4568 §6.3.1: a line not understood is passed over).
+    /// Returns the value of an `a=crypto` line; `None` if it is malformed, of an unknown profile, or asks for
+    /// what we do not do (RFC 4568 §6.3.1: a line not understood is passed over).
     pub fn parse(value: &str) -> Option<Self> {
         let mut words = value.split_ascii_whitespace();
         let tag = words.next().filter(|tag| tag.len() <= 9)?.parse().ok()?;

@@ -24,7 +24,7 @@ fn derived(master: &MasterKey, label: u8, length: usize) -> Vec<u8> {
     out
 }
 
-/// RFC 3711 B.2.
+/// The vectors are from RFC 3711 B.2.
 #[test]
 fn the_key_stream_is_that_of_rfc_3711() {
     let aes = Aes::new(&key_32("2B7E151628AED2A6ABF7158809CF4F3C"), 16);
@@ -40,7 +40,7 @@ fn the_key_stream_is_that_of_rfc_3711() {
     assert_eq!(stream[0xfeff * 16..][..48], hex(last));
 }
 
-/// RFC 3711 B.3 and RFC 6188 §7.4.
+/// The vectors are from RFC 3711 B.3 and RFC 6188 §7.4.
 #[test]
 fn rfc6188_session_keys_are_the_published_ones() {
     let master = hex("E1F97A0D3E018BE0D64FA32C06DE4139 0EC675AD498AFEEBB6960B3AABE6");
@@ -60,7 +60,7 @@ fn rfc6188_session_keys_are_the_published_ones() {
     assert_eq!(derived(&master, 1, 20), hex(auth));
 }
 
-/// RFC 7714 §16.1.1 and §16.2.1: "Gallia est omnis divisa in partes tres".
+/// The vectors are from RFC 7714 §16.1.1 and §16.2.1: "Gallia est omnis divisa in partes tres".
 #[test]
 fn rfc7714_gcm_packets_are_the_published_ones() {
     let header = hex("8040f17b 8041f8d3 5501a0b2");
@@ -91,7 +91,7 @@ fn rfc7714_gcm_packets_are_the_published_ones() {
     }
 }
 
-/// RFC 7714 §17.1 to §17.4: a sender report of "Mars".
+/// The vectors are from RFC 7714 §17.1 to §17.4: a sender report of "Mars".
 #[test]
 fn gcm_reports_are_those_of_rfc_7714() {
     let header = hex("81c8000d 4d617273");
@@ -326,7 +326,7 @@ fn an_ssrc_that_was_left_never_returns() {
 
 #[test]
 fn rfc4568_packets_name_their_key_by_its_identifier() {
-    // With the bytes that follow the identifier in RTP and in RTCP.
+    // Each profile comes with the bytes that follow the identifier in RTP and in RTCP.
     for (profile, rtp, rtcp) in
         [(Profile::AesCm128HmacSha1Tag32, 4, 10), (Profile::AeadAes128Gcm, 0, 0)]
     {

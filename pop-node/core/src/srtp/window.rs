@@ -3,11 +3,11 @@
 /// This many indices below the highest are remembered.
 const SIZE: u64 = 128;
 
-/// The 48-bit index of a stream: the highest, and which of the `SIZE` before it came.
+/// The window holds the 48-bit index of a stream: the highest, and which of the `SIZE` before it came.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Window {
     highest: u64,
-    /// Bit n: the index `highest - n` came.
+    /// Bit n says that the index `highest - n` came.
     seen: u128,
 }
 
@@ -17,7 +17,7 @@ impl Window {
         Self { highest: index, seen: 1 }
     }
 
-    /// The index a sequence number most likely means (RFC 3711 §3.3.1); `None` before the first.
+    /// Returns the index a sequence number most likely means (RFC 3711 §3.3.1); `None` before the first.
     pub(super) fn guess(&self, sequence: u16) -> Option<u64> {
         let [.., a, b] = self.highest.to_be_bytes();
         let ahead = sequence.wrapping_sub(u16::from_be_bytes([a, b]));

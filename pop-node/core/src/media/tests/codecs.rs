@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A call of A at port 10 and B at port 20, who agreed on these codecs.
+/// Sets up a call of A at port 10 and B at port 20, who agreed on these codecs.
 fn call(a: &[Codec], b: &[Codec]) -> (Media, LegId, LegId) {
     let mut media = media(51);
     let (from, to) = (open(&mut media, 10, a[0]), open(&mut media, 20, b[0]));
@@ -13,7 +13,7 @@ fn call(a: &[Codec], b: &[Codec]) -> (Media, LegId, LegId) {
     (media, from, to)
 }
 
-/// What leaves as RTP while A says so many packets of 20 ms, each in the codec of its number.
+/// Returns what leaves as RTP while A says so many packets of 20 ms, each in the codec of its number.
 fn heard(media: &mut Media, packets: u32, codec: impl Fn(u32) -> Codec) -> Vec<Header> {
     let mut left = Vec::new();
     for n in 0..packets {

@@ -6,21 +6,19 @@ use Counted::{Changed, Dropped};
 use super::*;
 use crate::rtp::rtcp;
 
-/// What is counted, and how often.
 #[derive(Clone, Copy)]
 enum Counted {
     Changed(StreamChange, u64),
     Dropped(DropReason, u64),
 }
 
-/// What one bad sender may do, and what becomes of it.
 struct Case {
     name: &'static str,
-    /// The packets, in order, and where they come from.
+    /// This gives the packets, in order, and where they come from.
     packets: fn() -> Vec<(SocketAddr, Vec<u8>)>,
     on_rtcp: bool,
     counted: Counted,
-    /// How many reach the far side.
+    /// This many reach the far side.
     heard: usize,
 }
 
@@ -187,7 +185,7 @@ const CASES: &[Case] = &[
     },
 ];
 
-/// The packets of the other call: all of them, in order, none changed.
+/// The packets of the other call must all come, in order and unchanged.
 struct Other {
     shared: bool,
     leg: LegId,
@@ -213,7 +211,7 @@ impl Other {
     }
 }
 
-/// A packet for leg `leg`, on a port of its own or on the shared one.
+/// Delivers a packet for leg `leg`, on a port of its own or on the shared one.
 fn give(
     media: &mut Media,
     shared: bool,

@@ -11,11 +11,11 @@ struct Call {
     media: Media,
     ms: u64,
     sent: u32,
-    /// What B got.
+    /// B got these.
     left: Vec<(Header, Vec<u8>)>,
 }
 
-/// With events on the clock of the codec.
+/// The peer has events on the clock of the codec.
 fn peer(codec: Codec, port: u16) -> LegParams {
     let event = TelephoneEvent { clock_rate: codec.clock_rate(), ..EVENT };
     LegParams { telephone_event: Some(event), ..params(codec, port) }
@@ -90,7 +90,7 @@ impl Call {
         self.media.handle_command(&MediaCommand::PlayKey { leg: B, key }, at(self.ms));
     }
 
-    /// The codes that B hears and their lengths in units, by RFC 4733 §2.5.2.
+    /// Returns the codes that B hears and their lengths in units, by RFC 4733 §2.5.2.
     fn heard(&self) -> Vec<(u8, u32)> {
         let mut segments: Vec<(u32, Event)> = Vec::new();
         for (header, payload) in self.left.iter().filter(|(header, _)| header.payload_type == 101) {

@@ -8,7 +8,7 @@ use crate::codec::tests::speech;
 use crate::codec::ulaw_encode;
 use crate::rtp::rtcp::{self, ReportBlock};
 
-/// What was told of losses since.
+/// Returns what was told of losses since.
 fn told(media: &mut Media) -> Vec<u8> {
     let events = std::iter::from_fn(|| media.poll_event());
     let told = events.filter_map(|event| match event {
@@ -18,8 +18,8 @@ fn told(media: &mut Media) -> Vec<u8> {
     told.collect()
 }
 
-/// Three reports of a leg that relays a stream: its peer says in RTCP what it loses (of 256), and one
-/// in `hop` frames is lost before.
+/// Runs three reports of a leg that relays a stream: its peer says in RTCP what it loses (of 256), and one in
+/// `hop` frames is lost before.
 fn three_reports(codec: Codec, fraction: u8, hop: u16) -> Vec<Vec<u8>> {
     let mut media = media(41);
     let leg = open(&mut media, 10, codec);
@@ -70,11 +70,11 @@ fn losses_are_told_when_they_change() {
     let both = three_reports(Codec::Opus, 26, 10);
     assert!(matches!(both[0][..], [19..=21]), "{both:?}");
     assert!(both[1].is_empty() && matches!(both[2][..], [10 | 11]), "{both:?}");
-    // Only of Opus, which has copies.
+    // Loss is told only of Opus, which has copies.
     assert_eq!(three_reports(Codec::Pcmu, 26, 10), [vec![], vec![], vec![]]);
 }
 
-/// Percent of the packets with copies in what is encoded for a far peer.
+/// Returns the percent of the packets with copies in what is encoded for a far peer.
 fn copies(expected: Option<u8>, fmtp: &str) -> usize {
     let mut media = media(42);
     let leg = open(&mut media, 10, Codec::Pcmu);

@@ -9,7 +9,7 @@ use crate::rtp::red::{Block, Blocks};
 const RED: u8 = 121;
 const PTIME_MS: u32 = 60;
 
-/// The leg to the trunk; `copies` were agreed on or not.
+/// Returns the leg to the trunk; `copies` were agreed on or not.
 fn trunk(port: u16, copies: bool) -> LegParams {
     let low = EncoderConfig { bitrate: 10_000, ..EncoderConfig::default() };
     let format = params(Codec::Opus, port).codec;
@@ -21,7 +21,7 @@ fn trunk(port: u16, copies: bool) -> LegParams {
     }
 }
 
-/// A phone with G.711 at port 10, the trunk at port 20.
+/// Sets up a phone with G.711 at port 10, the trunk at port 20.
 fn pop(seed: u64, copies: bool) -> (Media, LegId, LegId) {
     let mut media = media(seed);
     let (phone, far) = (open(&mut media, 10, Codec::Pcmu), open(&mut media, 20, Codec::Opus));
@@ -44,10 +44,10 @@ fn voice(n: u32, pcm: &[i16]) -> Vec<u8> {
     packet(header(0, n), &payload)
 }
 
-/// What was heard of speech that crossed the link, packets of which were lost.
+/// This was heard of speech that crossed the link, packets of which were lost.
 struct Heard {
     pcm: Vec<i16>,
-    /// Bytes of RTP payload on the link, and how many packets.
+    /// These count the bytes of RTP payload on the link, and how many packets.
     bytes: usize,
     packets: u32,
     concealed: u64,
@@ -84,7 +84,7 @@ fn cross(copies: bool, is_lost: impl Fn(u32) -> bool) -> Heard {
 #[test]
 fn the_link_carries_long_packets_at_a_low_rate() {
     let (with, without) = (cross(true, |_| false), cross(false, |_| false));
-    // 8 s of 60 ms each; the last ones are still in the buffer.
+    // The link carried 8 s in packets of 60 ms; the last ones are still in the buffer.
     for heard in [&with, &without] {
         assert!((129..=133).contains(&heard.packets), "{}", heard.packets);
         assert!(heard.concealed <= 1, "{}", heard.concealed);
@@ -99,7 +99,7 @@ fn the_link_carries_long_packets_at_a_low_rate() {
 
 #[test]
 fn copies_repair_what_the_link_loses() {
-    // One in five, never two in a row.
+    // One in five is lost, never two in a row.
     let lost = |n: u32| n % 5 == 3;
     let clean = cross(true, |_| false);
     let (with, without) = (cross(true, lost), cross(false, lost));
@@ -119,7 +119,7 @@ fn a_key_pressed_and_a_pause_leave_the_copies_in_order() {
     for (n, frame) in (0..).zip(pcm.chunks_exact(160).take(300)) {
         let now = at(u64::from(n) * 20);
         let mut bytes = match n {
-            // A key for 200 ms, then nothing for a second.
+            // A key lasts 200 ms, then nothing comes for a second.
             100..110 => {
                 let mut event = Header { timestamp: header(101, 100).timestamp, ..header(101, 0) };
                 event.sequence = header(101, sequence).sequence;
@@ -175,7 +175,7 @@ fn a_key_pressed_and_a_pause_leave_the_copies_in_order() {
     assert!(copies > 60, "{copies}");
 }
 
-/// Relayed Opus, too; not what is richer than the link was said to carry.
+/// Relayed Opus gets copies too, but not what is richer than the link was said to carry.
 #[test]
 fn relayed_audio_gets_copies_while_it_is_small() {
     let mut media = media(24);

@@ -8,13 +8,13 @@ use crate::codec::tests::{snr, speech};
 use crate::codec::{Decoder, Encoder, EncoderConfig};
 use crate::rtp::telephone_event::Event;
 
-/// Two POPs and the time between them.
+/// The mesh has two POPs and the time between them.
 struct Mesh {
     pops: [(PopId, Media); 2],
     delay: Duration,
-    /// Datagrams under way: when they arrive, at which POP, and what.
+    /// This holds datagrams under way: when they arrive, at which POP, and what.
     under_way: VecDeque<(Instant, usize, Bytes)>,
-    /// RTP that left: when, at which POP, and the packet.
+    /// This holds RTP that left: when, at which POP, and the packet.
     left: Vec<(Instant, usize, Bytes)>,
     datagrams: u64,
 }
@@ -34,7 +34,7 @@ impl Mesh {
         &mut self.pops[n].1
     }
 
-    /// Leg `n` at both POPs, joined by a stream that carries `overlay`.
+    /// Sets up leg `n` at both POPs, joined by a stream that carries `overlay`.
     fn call(&mut self, n: u64, codecs: [Codec; 2], overlay: Codec) {
         let id = n as u32;
         for (here, (peer, codec)) in ["bbb1", "aaa1"].into_iter().zip(codecs).enumerate() {
@@ -86,7 +86,7 @@ impl Mesh {
     }
 }
 
-/// Speech of `codec` as RTP payloads of 20 ms.
+/// Returns speech of `codec` as RTP payloads of 20 ms.
 fn payloads(codec: Codec, seconds: usize) -> Vec<Vec<u8>> {
     let file = match codec {
         Codec::Pcmu | Codec::Pcma => "hum_en_8k.wav",
@@ -321,7 +321,7 @@ fn many_calls_share_datagrams_and_none_waits_long() {
     assert_eq!(mesh.left.len(), sent.len());
     let longest = mesh.left.iter().zip(&sent).map(|(left, &sent)| left.0 - sent).max().unwrap();
     assert!(longest <= Duration::from_millis(2), "{longest:?}");
-    // 5,000 frames of 170 bytes, ten in each burst, six to a datagram: two datagrams each 2 ms.
+    // There are 5,000 frames of 170 bytes, ten in each burst, six to a datagram: two datagrams each 2 ms.
     assert!(mesh.datagrams <= 1_001, "{}", mesh.datagrams);
     let bytes = mesh.pops[0].1.counters();
     assert_eq!((bytes.frames_sent, bytes.datagrams_sent), (5_000, mesh.datagrams));

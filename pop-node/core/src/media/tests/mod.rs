@@ -84,7 +84,7 @@ fn params(codec: Codec, port: u16) -> LegParams {
     }
 }
 
-/// Of a peer that may speak any of these codecs, and hears the first.
+/// Returns the parameters of a peer that may speak any of these codecs, and hears the first.
 fn agreed(codecs: &[Codec], port: u16) -> LegParams {
     let others = codecs[1..].iter().map(|codec| params(*codec, port).codec).collect();
     LegParams { others, ..params(codecs[0], port) }

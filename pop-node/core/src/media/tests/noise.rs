@@ -5,7 +5,7 @@ use crate::codec::denoise_tests::noisy;
 use crate::codec::tests::{snr, speech};
 use crate::codec::{ulaw_decode, ulaw_encode};
 
-/// A noisy caller at port 10, another phone at port 20, both with G.711.
+/// Sets up a noisy caller at port 10, another phone at port 20, both with G.711.
 fn pair(suppress_noise: bool) -> (Media, LegId, LegId) {
     let mut media = media(31);
     let (a, b) = (open(&mut media, 10, Codec::Pcmu), open(&mut media, 20, Codec::Pcmu));
@@ -15,7 +15,7 @@ fn pair(suppress_noise: bool) -> (Media, LegId, LegId) {
     (media, a, b)
 }
 
-/// What B hears of A, at a load of the media thread.
+/// Returns what B hears of A, at a load of the media thread.
 fn heard(pcm: &[i16], suppress_noise: bool, load: f64) -> (Media, Vec<i16>) {
     let (mut media, a, _) = pair(suppress_noise);
     for _ in 0..4 {
@@ -52,7 +52,7 @@ fn a_noisy_caller_is_heard_cleaner_and_only_when_that_was_asked_for() {
     assert!(after > before + 3.0, "{before:.1} dB before, {after:.1} dB after");
     assert!(media.counters().suppressed > 580 && media.counters().suppression_skipped == 0);
     assert_eq!(media.counters().concealed, 0, "as many samples leave as come");
-    // 20 ms of playout, and what suppression adds.
+    // The delay is 20 ms of playout, and what suppression adds.
     assert_eq!(media.quality(LegId(10)).unwrap().playout_delay, Duration::from_millis(43));
 }
 

@@ -5,7 +5,7 @@ use proto::overlay::{Datagram, FrameKind};
 use super::*;
 use crate::rtp::red;
 
-/// A and B with the codecs; B takes comfort noise as type 13 or not, A may send redundant audio.
+/// Sets up A and B with the codecs; B takes comfort noise as type 13 or not, A may send redundant audio.
 fn pair(codecs: [Codec; 2], comfort_noise: Option<u8>) -> (Media, LegId, LegId) {
     let mut media = media(12);
     let (a, b) = (open(&mut media, 10, codecs[0]), open(&mut media, 20, codecs[1]));
@@ -50,7 +50,7 @@ fn comfort_noise_crosses_pops_as_its_own_kind() {
     let datagram = Datagram::decode(&both[0]).unwrap();
     let frame = datagram.frames().next().unwrap().unwrap();
     assert_eq!((frame.kind, frame.payload), (FrameKind::ComfortNoise, &[60][..]));
-    // And back, to a phone that takes it and one that does not.
+    // It also goes back, to a phone that takes it and one that does not.
     let mut back = media_with_stream();
     for (datagram, (comfort_noise, sent)) in both.iter().zip([(Some(13), true), (None, false)]) {
         let params = LegParams { comfort_noise, ..params(Codec::Pcmu, 10) };
@@ -94,7 +94,7 @@ fn comfort_noise_becomes_noise_where_codecs_differ() {
     assert_eq!((media.counters().concealed, media.quality(a).unwrap().lost), (0, 0));
 }
 
-/// Packet `n`, which lasts 160 units, with copies of the two before it.
+/// Returns packet `n`, which lasts 160 units, with copies of the two before it.
 fn redundant(n: u32) -> Vec<u8> {
     let voice = |n: u32| [n as u8; 160];
     let copies = [(320, voice(n.wrapping_sub(2))), (160, voice(n.wrapping_sub(1)))];
@@ -103,7 +103,7 @@ fn redundant(n: u32) -> Vec<u8> {
     packet(header(121, n), &payload)
 }
 
-/// All that leaves for B, in order: sequence, timestamp, payload type, first byte.
+/// Returns all that leaves for B, in order: sequence, timestamp, payload type, first byte.
 fn relayed(numbers: impl Iterator<Item = u32>) -> (Media, Vec<(u16, u32, u8, u8)>) {
     let (mut media, a, _) = pair([Codec::Pcmu; 2], None);
     let mut left = Vec::new();

@@ -3,7 +3,7 @@
 use super::*;
 use crate::codec::ulaw_encode;
 
-/// Three seconds with a peer that sends each packet back from `source` after 100 ms, changed.
+/// Runs three seconds with a peer that sends each packet back from `source` after 100 ms, changed.
 fn probed(codec: Codec, source: SocketAddr, change: impl Fn(&mut [u8])) -> Heard {
     let mut media = media(1);
     let leg = open(&mut media, 5, codec);

@@ -55,7 +55,7 @@ fn rtcp_ends_here_and_measures_the_round_trip() {
     assert_eq!(media.counters().dropped(DropReason::MalformedRtcp), 1);
 }
 
-/// What silences are told about a leg, from `from` to `to`.
+/// Returns what silences are told about a leg, from `from` to `to`.
 fn told(media: &mut Media, to: u64) -> Vec<(Instant, SilenceCause)> {
     let mut told = Vec::new();
     while let Some(due) = media.poll_timeout().filter(|&due| due < at(to)) {
@@ -87,7 +87,7 @@ fn silence_is_told_once_and_closing_says_goodbye() {
 #[test]
 fn each_silence_has_its_cause() {
     let stranger = SocketAddr::from(([127, 0, 9, 66], 10));
-    // Payload type, payload and source of what comes.
+    // Each case has the payload type, payload and source of what comes.
     let cases: [(u8, [u8; 160], SocketAddr, Option<SilenceCause>); 5] = [
         (0, [0x42; 160], address(10), None),
         (0, [0xff; 160], address(10), Some(SilenceCause::Muted)),
@@ -120,7 +120,7 @@ fn each_silence_has_its_cause() {
 fn each_silence_of_a_protected_leg_has_its_cause() {
     let [agreed, other] = [1, 2].map(|secret| keys(Profile::AesCm128HmacSha1Tag80, secret));
     let stranger = SocketAddr::from(([127, 0, 9, 66], 10));
-    // The keys the peer has, and where its packets come from.
+    // Each case has the keys the peer has, and where its packets come from.
     let cases = [
         (Some(&agreed), address(10), None),
         (Some(&agreed), stranger, Some(SilenceCause::WrongSource)),
@@ -148,7 +148,7 @@ fn each_silence_of_a_protected_leg_has_its_cause() {
     }
 }
 
-/// What is told of a peer that speaks and hears another POP for 5 s; then it is on hold, or not.
+/// Returns what is told of a peer that speaks and hears another POP for 5 s; then it is on hold, or not.
 fn missing(direction: Direction) -> Vec<(Instant, SilenceCause)> {
     let mut media = media(6);
     let a = open(&mut media, 10, Codec::Pcmu);
@@ -188,7 +188,7 @@ fn silences_that_ended_are_in_the_last_report() {
     let mut media = media(6);
     let (a, b) = (open(&mut media, 10, Codec::Pcmu), open(&mut media, 20, Codec::Pcmu));
     connect(&mut media, a, Far::Leg(b));
-    // Nothing for 12 s, then for 8 s, which is too short to count, then 15 s of a wrong payload type.
+    // Nothing comes for 12 s, then for 8 s, which is too short to count, then 15 s of a wrong payload type.
     let payload_type = |n: u32| match n {
         100..700 | 900..1_300 => None,
         1_500..2_250 => Some(3),
@@ -208,7 +208,7 @@ fn silences_that_ended_are_in_the_last_report() {
         _ => None,
     });
     let last = last.unwrap();
-    // From the last packet to the next one.
+    // Silence counts from the last packet to the next one.
     let silent = Duration::from_millis(12_020 + 15_020);
     let summary = (last.summary.silent(), last.summary.last_silence());
     assert_eq!(summary, (silent, Some(SilenceCause::CodecMismatch)));
@@ -263,7 +263,7 @@ fn every_five_seconds_become_a_point_and_the_worst_is_remembered() {
     let (a, b) = (open(&mut media, 10, Codec::Pcmu), open(&mut media, 20, Codec::Pcmu));
     connect(&mut media, a, Far::Leg(b));
     speak(&mut media, a, 0..500, 0);
-    // Runs of four: much burstier than chance.
+    // Runs of four are much burstier than chance.
     speak(&mut media, a, (500..1_000).filter(|n| n % 40 >= 4), 0);
     // The way becomes 30 ms longer.
     speak(&mut media, a, 1_000..2_000, 30);

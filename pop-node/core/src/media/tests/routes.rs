@@ -17,7 +17,7 @@ fn direct(lower: u8, higher: u8) -> Hop {
     Hop::direct(PathId::direct(lower, higher).unwrap())
 }
 
-/// A call of leg 7 from fra1 to sin1, and iad1 that knows both.
+/// Sets up a call of leg 7 from fra1 to sin1, and iad1 that knows both.
 fn three() -> [Media; 3] {
     let mut pops = [at_pop("fra1", 1), at_pop("iad1", 2), at_pop("sin1", 3)];
     for (n, peer) in [(0, "sin1"), (2, "fra1")] {
@@ -89,7 +89,7 @@ fn nothing_is_passed_on_twice_or_for_others() {
     // sin1 did not make it: it says fra1 did.
     iad.handle_datagram(&pop("sin1"), &bytes, at(1));
     assert_eq!(iad.counters().dropped(DropReason::WrongPeer), 1);
-    // A POP that knows no sin1, and one whose route to it is gone.
+    // One POP knows no sin1, and another's route to it is gone.
     let mut stranger = at_pop("gru1", 4);
     stranger.handle_datagram(&pop("fra1"), &bytes, at(1));
     assert_eq!(stranger.counters().dropped(DropReason::NoPath), 1);
@@ -97,7 +97,7 @@ fn nothing_is_passed_on_twice_or_for_others() {
     iad.handle_datagram(&pop("fra1"), &bytes, at(1));
     assert_eq!(iad.counters().dropped(DropReason::NoPath), 1);
     assert_eq!((datagrams(&mut iad), datagrams(&mut stranger)), (vec![], vec![]));
-    // A sender nobody knows.
+    // Nobody knows this sender.
     let mut unknown = at_pop("sin1", 5);
     unknown.handle_datagram(&pop("iad1"), &bytes, at(1));
     assert_eq!(unknown.counters().dropped(DropReason::WrongPeer), 1);

@@ -12,7 +12,7 @@ pub(super) fn secured(codec: Codec, port: u16, keys: Option<SrtpKeys>) -> LegPar
     LegParams { srtp: keys.map(Box::new), ..params(codec, port) }
 }
 
-/// Two legs at one POP: what arrives at the first leaves by the second.
+/// Sets up two legs at one POP: what arrives at the first leaves by the second.
 fn pair(a: LegParams, b: LegParams) -> (Media, LegId, LegId) {
     let mut media = media(7);
     let (first, second) = (LegId(1), LegId(2));
@@ -286,7 +286,7 @@ fn rfc3711_a_new_key_has_a_new_ssrc() {
         pair(secured(Codec::Pcmu, 10, None), secured(Codec::Pcmu, 20, Some(old.clone())));
     let send = |media: &mut Media, n| relay(media, a, 10, &packet(header(0, n), b"x"), n).unwrap();
     let first = send(&mut media, 0);
-    // Past a wrap of the sequence number; the same key said again changes nothing.
+    // The stream goes past a wrap of the sequence number; the same key said again changes nothing.
     for n in (2_000..=70_000).step_by(2_000) {
         set(&mut media, b, 20, Some(&old), u64::from(n) * 20);
         assert_eq!(send(&mut media, n)[8..12], first[8..12]);

@@ -10,7 +10,7 @@ fn host(last: u8, port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 9, last], port))
 }
 
-/// What becomes of a packet of this SSRC from there.
+/// Returns what becomes of a packet of this SSRC from there.
 fn say(media: &mut Media, source: SocketAddr, ssrc: u32, n: u32) -> Verdict {
     let mut bytes = packet(Header { ssrc, ..header(0, n) }, SILENCE);
     media.handle_shared_rtp(source, &mut bytes, at(u64::from(n) * 20))
@@ -22,7 +22,7 @@ fn set(media: &mut Media, leg: LegId, change: impl FnOnce(&mut LegParams)) {
     media.handle_command(&MediaCommand::SetLeg { leg, params }, at(0));
 }
 
-/// Legs 10 and 20 of one call, 30 and 40 of another; their peers are at these ports.
+/// Sets up legs 10 and 20 of one call, 30 and 40 of another; their peers are at these ports.
 fn two_calls() -> (Media, [LegId; 4]) {
     let mut media = media(7);
     let legs = [10, 20, 30, 40].map(|n| open(&mut media, n, Codec::Pcmu));
@@ -242,7 +242,7 @@ fn rfc3605_rtcp_finds_its_leg_by_ssrc_or_by_the_address_sdp_named() {
     assert_eq!(media.counters().dropped(DropReason::WrongSource), 2);
     media.handle_shared_rtcp(address(11), &[0x80, 200, 0], at(5));
     assert_eq!(media.counters().dropped(DropReason::MalformedRtcp), 1);
-    // Multiplexed with RTP (RFC 5761).
+    // RTCP is multiplexed with RTP (RFC 5761).
     assert_eq!(media.handle_shared_rtp(address(10), &mut report(1), at(6)), Verdict::Consumed);
     assert_eq!(media.counters().rtcp_received, 6);
 }

@@ -1,5 +1,4 @@
-//! Transcoding: playout → decode or conceal → resample → encode. The one place where audio is
-//! made.
+//! Transcoding: playout → decode or conceal → resample → encode. This is the one place where audio is made.
 //!
 //! Packets go in when they come; packets come out evenly, one per `ptime`, from `handle_timeout`.
 //! What holds the delay at the playout buffer's target is [`stretch`]: a pitch period taken out
@@ -40,19 +39,18 @@ const BELOW_MS: i64 = 5;
 const URGENT_MS: i64 = 60;
 /// This far behind, packets are given up.
 const BEHIND_MS: u32 = 120;
-/// Packets between two corrections: slack must be measured over a whole output packet.
+/// This many packets pass between two corrections: slack must be measured over a whole output packet.
 const SETTLE_PACKETS: u32 = 8;
 
-/// What the transcoder did, for the counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct TranscodeStats {
     pub(super) played: u64,
     pub(super) concealed: u64,
-    /// Lost frames played from their copy in the next packet.
+    /// These lost frames were played from their copy in the next packet.
     pub(super) repaired: u64,
     pub(super) late: u64,
     pub(super) failed: u64,
-    /// Frames of 10 ms whose noise was suppressed, and such that were left as they were.
+    /// These count the frames of 10 ms whose noise was suppressed, and those that were left as they were.
     pub(super) suppressed: u64,
     pub(super) suppression_skipped: u64,
     pub(super) meter: Meter,
@@ -61,13 +59,13 @@ pub(super) struct TranscodeStats {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Encoded<'a> {
     pub(super) payload: &'a [u8],
-    /// Units of the output clock it lasts.
+    /// It lasts this many units of the output clock.
     pub(super) units: u32,
     /// It begins a talkspurt.
     pub(super) first: bool,
 }
 
-/// How much CPU a transcoder may take.
+/// The effort says how much CPU a transcoder may take.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Effort {
     /// The complexity of Opus goes from 0 to 10.
@@ -96,23 +94,24 @@ pub(super) struct Transcoder {
     to: Format,
     playout: Playout,
     decoder: Decoder,
-    /// For the noise in what is decoded, and whether there is no CPU for that now.
+    /// The suppressor works on what is decoded; the flag says that there is no CPU for it now.
     suppressor: Option<(Box<NoiseSuppressor>, bool)>,
     resampler: Resampler,
     encoder: Encoder,
     /// The samples have the decoder's rate.
     decoded: Vec<i16>,
-    /// Ready to encode, at the encoder's rate.
+    /// These samples are ready to encode, at the encoder's rate.
     ready: Vec<i16>,
     packet: Vec<u8>,
     ptime: Duration,
-    /// When the next packet leaves; `None` while idle.
+    /// The next packet leaves then; this is `None` while idle.
     next: Option<Instant>,
     first: bool,
-    /// Length of the last packet decoded, in samples.
+    /// The last packet decoded had this many samples.
     frame: usize,
     made_up_ms: u32,
-    /// Frames made up since the last packet: concealed if another one comes, else the end.
+    /// These frames were made up since the last packet: they count as concealed if another one comes, else as
+    /// the end.
     made_up: u64,
     pause: Pause,
     slack: Slack,
@@ -125,7 +124,7 @@ pub(super) struct Transcoder {
     stats: TranscodeStats,
 }
 
-/// Why nothing comes and nothing is lost.
+/// In a pause nothing comes and nothing is lost.
 #[derive(Debug)]
 enum Pause {
     None,
@@ -135,14 +134,14 @@ enum Pause {
     Opus,
 }
 
-/// The least slack since the last correction.
+/// This is the least slack since the last correction.
 #[derive(Debug, Clone, Copy, Default)]
 struct Slack {
     packets: u32,
     least_ms: i64,
 }
 
-/// The rates both codecs work at: Opus takes the other side's.
+/// Returns the rates both codecs work at: Opus takes the other side's.
 const fn rates(from: Codec, to: Codec) -> (u32, u32) {
     match (from, to) {
         (Codec::Opus, Codec::Opus) => (48_000, 48_000),
@@ -152,7 +151,7 @@ const fn rates(from: Codec, to: Codec) -> (u32, u32) {
     }
 }
 
-/// Our packet length: what was asked for, if the codec can do it.
+/// Returns our packet length: what was asked for, if the codec can do it.
 fn ptime_ms(format: &Format) -> u32 {
     let asked = match format.ptime_ms {
         0 => format.codec.default_ptime_ms(),
@@ -239,22 +238,22 @@ impl Transcoder {
         std::mem::take(&mut self.stats)
     }
 
-    /// Delay now aimed at: the playout buffer's target, and what a packet that leaves waits for
-    /// the packets it is made of. (With 40 ms in and 60 ms out the second of each pair of packets
-    /// comes 40 ms after the first is due: out − gcd(in, out).)
+    /// Returns the delay now aimed at: the playout buffer's target, and what a packet that leaves waits for
+    /// the packets it is made of. (With 40 ms in and 60 ms out the second of each pair of packets comes 40 ms
+    /// after the first is due: out − gcd(in, out).)
     pub(super) fn delay(&self) -> Duration {
         let suppression_ms = self.suppressor.as_ref().map_or(0, |(s, _)| s.delay_ms());
         self.wait() + Duration::from_millis(suppression_ms.into())
     }
 
-    /// The same, without what noise suppression adds inside.
+    /// Returns the delay without what noise suppression adds inside.
     fn wait(&self) -> Duration {
         let (input, output) = (self.frame_ms(), self.ptime.as_millis() as u32);
         let wait_ms = output - gcd(input, output).min(output);
         Duration::from_millis(u64::from(self.playout.target_ms() + wait_ms))
     }
 
-    /// The band it decodes: Opus at 8 kHz is heard as any narrow-band codec.
+    /// Returns the band it decodes: Opus at 8 kHz is heard as any narrow-band codec.
     pub(super) const fn band(&self) -> Band {
         if self.decoder.rate() < 16_000 || self.encoder.rate() < 16_000 {
             Band::Narrow
@@ -310,7 +309,7 @@ impl Transcoder {
     ) -> Result<(), DropReason> {
         let was_playing = !self.playout.is_idle();
         let pushed = push(&mut self.playout);
-        // The first packet, or the first after a jump of the timestamp.
+        // This is the first packet, or the first after a jump of the timestamp.
         let begins = self.playout.is_idle() && (was_playing || self.next.is_none());
         if begins && pushed.is_ok() {
             self.frame = samples;
@@ -324,10 +323,10 @@ impl Transcoder {
         self.next
     }
 
-    /// The next packet if it is time. Call until `None`.
+    /// Returns the next packet if it is time. Call until `None`.
     pub(super) fn handle_timeout(&mut self, now: Instant) -> Option<Encoded<'_>> {
         let due = self.next.filter(|&due| due <= now)?;
-        // Woken far too late: go on from here instead of sending a burst.
+        // When woken far too late, it goes on from here instead of sending a burst.
         let due = if now - due > Duration::from_millis(100) { now } else { due };
         if self.playout.is_idle() && !self.playout.start() {
             self.stop();
@@ -506,8 +505,8 @@ const fn gcd(a: u32, b: u32) -> u32 {
     if b == 0 { a } else { gcd(b, a % b) }
 }
 
-/// Takes a pitch period (2.5 to 10 ms) out of `pcm`, or doubles one, cross-faded. Only where the
-/// period is clear or the audio quiet, unless `urgent`. False if nothing was done.
+/// Takes a pitch period (2.5 to 10 ms) out of `pcm`, or doubles one, cross-faded. Only where the period is
+/// clear or the audio quiet, unless `urgent`. Returns false if nothing was done.
 fn stretch(pcm: &mut Vec<i16>, rate: u32, shorten: bool, urgent: bool) -> bool {
     let (low, high) = (rate as usize / 400, (rate as usize / 100).min(pcm.len() / 2));
     let window = pcm.len().saturating_sub(high);
@@ -528,7 +527,7 @@ fn stretch(pcm: &mut Vec<i16>, rate: u32, shorten: bool, urgent: bool) -> bool {
     if score < 0.8 && power > 200.0_f32.powi(2) && !urgent {
         return false;
     }
-    // Goes from `a` to `b` over one period.
+    // The fade goes from `a` to `b` over one period.
     let fade = |a: &[i16], b: &[i16]| -> Vec<i16> {
         let weight = |n: usize| (n + 1) as f32 / (lag + 1) as f32;
         let mix = |(n, (&a, &b)): (usize, (&i16, &i16))| {

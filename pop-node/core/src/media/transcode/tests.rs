@@ -8,7 +8,7 @@ fn format(codec: Codec, ptime_ms: u32) -> Format {
 const EFFORT: Effort = Effort { complexity: 5, affords_extras: true };
 
 struct Run {
-    /// What leaves, decoded, and when each packet left, in µs.
+    /// This holds what leaves, decoded, and when each packet left, in µs.
     pcm: Vec<i16>,
     left: Vec<u64>,
     stats: TranscodeStats,
@@ -34,7 +34,7 @@ struct Speech {
     seconds: usize,
 }
 
-/// The same with audio and an encoder of one's own.
+/// Does the same with audio and an encoder of one's own.
 fn run_with(
     from: (Codec, u32),
     to: (Codec, u32),
@@ -121,7 +121,7 @@ fn a_clean_path_costs_20_ms_and_changes_nothing() {
     assert!(run.stats.concealed == 0 && run.stats.late == 0, "{:?}", run.stats);
 }
 
-/// A sender with voice activity detection: a second of speech, then noise is described once.
+/// A sender with voice activity detection sends a second of speech, then noise is described once.
 #[test]
 fn comfort_noise_fills_a_pause_and_nothing_is_concealed() {
     for (from, to) in [(Codec::Pcmu, Codec::Pcma), (Codec::Pcma, Codec::Opus)] {
@@ -154,7 +154,7 @@ fn comfort_noise_fills_a_pause_and_nothing_is_concealed() {
         assert_eq!(left.len(), 249, "{from:?}");
         let stats = transcoder.take_stats();
         assert_eq!((stats.concealed, stats.late, stats.failed), (0, 0, 0), "{from:?}");
-        // 2 s in: noise of −50 dBov.
+        // After 2 s there is noise of −50 dBov.
         let noise = &pcm[rate as usize * 2..rate as usize * 3];
         let power = noise.iter().map(|&s| f64::from(s).powi(2)).sum::<f64>() / noise.len() as f64;
         let dbov = 10.0 * (power / 32_768.0_f64.powi(2)).log10();
@@ -200,7 +200,7 @@ fn pauses_of_an_opus_peer_leave_no_gap() {
     assert!(run.stats.concealed <= 1, "{:?}", run.stats);
 }
 
-/// Pseudo-random jitter below `max` µs.
+/// Returns pseudo-random jitter below `max` µs.
 fn jitter(n: u64, max: u64) -> u64 {
     (n.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 33) % max.max(1)
 }
