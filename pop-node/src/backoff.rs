@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-/// The wait before the next attempt.
 #[derive(Debug, Clone)]
 pub struct Backoff {
     first: Duration,
@@ -12,14 +11,14 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// From `first` to `cap`; `seed` differs between processes and uses.
+    /// The wait grows from `first` to `cap`; `seed` differs between processes and uses.
     pub fn new(first: Duration, cap: Duration, seed: u64) -> Self {
         Self { first, cap, next: first, random: seed | 1 }
     }
 
-    /// How long to wait now: between half and all of a time that doubles.
+    /// Returns how long to wait now: between half and all of a time that doubles.
     pub fn delay(&mut self) -> Duration {
-        // xorshift64: spread is all that is wanted.
+        // This is xorshift64, since spread is all that is wanted.
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;
         self.random ^= self.random << 17;

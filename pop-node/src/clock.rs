@@ -15,48 +15,45 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// Of a process that begins now.
     pub fn start() -> Self {
         Self { origin: std::time::Instant::now() }
     }
 
-    /// Now, for a core.
     pub fn now(&self) -> Instant {
         Instant::ZERO + (BEFORE + self.origin.elapsed())
     }
 
-    /// Time since the process began.
     pub fn uptime(&self) -> Duration {
         self.origin.elapsed()
     }
 
-    /// A moment of the system's clock, for a core.
+    /// Converts a moment of the system's clock, for a core.
     pub fn instant(&self, at: std::time::Instant) -> Instant {
         let lives = at.saturating_duration_since(self.origin);
         Instant::ZERO + (BEFORE + lives)
     }
 
-    /// A core's deadline, for a timer of the system. Far deadlines come early, never late: the
-    /// core is asked again.
+    /// Converts a core's deadline for a timer of the system. Far deadlines come early, never late: the core
+    /// is asked again.
     pub fn deadline(&self, at: Instant) -> std::time::Instant {
         let day = Duration::from_secs(86_400);
         let lives = at.since(Instant::ZERO).saturating_sub(BEFORE);
         self.origin + lives.min(self.origin.elapsed() + day)
     }
 
-    /// Wall time of a moment that passed, right also after the wall clock was stepped.
+    /// Returns the wall time of a moment that passed, right also after the wall clock was stepped.
     pub fn wall(&self, at: Instant) -> SystemTime {
         SystemTime::now().checked_sub(self.now().since(at)).unwrap_or(UNIX_EPOCH)
     }
 }
 
-/// The wall clock, in ms since the Unix epoch.
+/// Returns the wall clock, in ms since the Unix epoch.
 pub fn unix_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// RFC 3339 in UTC with milliseconds: `2026-11-21T06:40:47.123Z`.
+/// Writes RFC 3339 in UTC with milliseconds: `2026-11-21T06:40:47.123Z`.
 pub fn rfc3339(time: SystemTime) -> String {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     let (seconds, millis) = (since.as_secs(), since.subsec_millis());
@@ -64,10 +61,10 @@ pub fn rfc3339(time: SystemTime) -> String {
     format!("{}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z", date(time))
 }
 
-/// The UTC date: `2026-11-21`.
+/// Returns the UTC date: `2026-11-21`.
 pub fn date(time: SystemTime) -> String {
     let days = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() / 86_400;
-    // Gregorian calendar in years that begin in March: the leap day is the last of its year.
+    // This counts the gregorian calendar in years that begin in March: the leap day is the last of its year.
     let day = days + 719_468;
     let (era, day_of_era) = (day / 146_097, day % 146_097);
     let year_of_era =

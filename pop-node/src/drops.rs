@@ -5,17 +5,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 macro_rules! reasons {
     ($($(#[$doc:meta])* $name:ident = $label:literal,)+) => {
-        /// Why the shell dropped or refused something.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum Reason {
             $($(#[$doc])* $name,)+
         }
 
         impl Reason {
-            /// All of them, in the order of their counters.
+            /// This lists all of them, in the order of their counters.
             pub const ALL: &'static [Self] = &[$(Self::$name,)+];
 
-            /// The name in metrics.
+            /// Returns the name in metrics.
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$name => $label,)+ }
             }
@@ -24,9 +23,9 @@ macro_rules! reasons {
 }
 
 reasons! {
-    /// Call stream: the peer or we spoke faster than the other side read.
+    /// On a call stream the peer or we spoke faster than the other side read.
     CallStreamFull = "call_stream_full",
-    /// Call stream: a message that is none, or too large.
+    /// A message on a call stream was malformed or too large.
     CallStreamMalformed = "call_stream_malformed",
     /// A CDR could not be written to disk; it went to the log.
     CdrNotWritten = "cdr_not_written",
@@ -38,19 +37,19 @@ reasons! {
     DatagramQueueFull = "datagram_queue_full",
     /// QUIC's send buffer was full: the oldest datagrams were dropped.
     DatagramSendFull = "datagram_send_full",
-    /// A datagram longer than the path takes.
+    /// A datagram was longer than the path takes.
     DatagramTooLarge = "datagram_too_large",
     /// An event of a program found no room on its way to the outbox: the disk is too slow.
     EventQueueFull = "event_queue_full",
-    /// A connection that showed no identity of this mesh, or the wrong one.
+    /// A connection showed no identity of this mesh, or the wrong one.
     LinkRefused = "link_refused",
-    /// Media for a POP without a link.
+    /// Media was meant for a POP without a link.
     NoLink = "no_link",
     /// A media socket could not be opened.
     MediaBindFailed = "media_bind_failed",
-    /// More probes of paths than are read: their sender is not who it says, or we are too slow.
+    /// More probes of paths came than are read: their sender is not who it says, or we are too slow.
     ProbeQueueFull = "probe_queue_full",
-    /// A probe of nobody known, or one that is none.
+    /// A probe was of nobody known, or malformed.
     ProbeUnknown = "probe_unknown",
     /// The system did not take an RTP or RTCP packet.
     MediaSendFailed = "media_send_failed",
@@ -59,27 +58,27 @@ reasons! {
     /// The kernel dropped packets of other POPs at a socket of the overlay: this process was behind.
     /// They are missing on their path, too, though it lost none.
     OverlaySocketFull = "overlay_socket_full",
-    /// A name to resolve while too many others were being resolved.
+    /// A name was to be resolved while too many others were being resolved.
     ResolverBusy = "resolver_busy",
     /// A stranger's datagram came while SIP messages were waiting.
     UdpUnknownSource = "udp_unknown_source",
-    /// SIP over TCP: more connections than `[limits] max_tcp_connections`.
+    /// SIP over TCP had more connections than `[limits] max_tcp_connections`.
     TcpConnectionRefused = "tcp_connection_refused",
-    /// SIP over TCP: a connection that was silent for too long.
+    /// A connection of SIP over TCP was silent for too long.
     TcpIdle = "tcp_idle",
-    /// SIP over TCP: a peer that does not read.
+    /// A peer of SIP over TCP does not read.
     TcpOutboxFull = "tcp_outbox_full",
-    /// SIP over TCP: a connection from an address of no trunk and no live call.
+    /// A connection of SIP over TCP came from an address of no trunk and no live call.
     TcpUnknownSource = "tcp_unknown_source",
     /// SIP over TLS: a handshake failed, or took too long. The log says why.
     TlsHandshakeFailed = "tls_handshake_failed",
-    /// SIP over TLS: too many unfinished handshakes with one address.
+    /// SIP over TLS had too many unfinished handshakes with one address.
     TlsHandshakesPending = "tls_handshakes_pending",
     /// SIP over UDP: the system did not take the message.
     UdpSendFailed = "udp_send_failed",
 }
 
-/// The counters, shared by the threads.
+/// The threads share these counters.
 #[derive(Debug, Clone, Default)]
 pub struct Drops(Arc<[AtomicU64; Reason::ALL.len()]>);
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use tracing_appender::non_blocking::{ErrorCounter, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::EnvFilter;
 
-/// Lines that may wait; about 2 MB.
+/// So many lines may wait, which is about 2 MB.
 const LINES_MAX: usize = 8_192;
 /// A process that ends at once waits so long for its last line to be taken.
 const LAST_WORD: Duration = Duration::from_millis(100);
@@ -34,7 +34,7 @@ pub fn start() -> WorkerGuard {
     guard
 }
 
-/// Lines that found no room.
+/// Returns lines that found no room.
 pub fn lost() -> u64 {
     LOST.get().map_or(0, |lost| u64::try_from(lost.dropped_lines()).unwrap_or(u64::MAX))
 }
@@ -45,7 +45,7 @@ pub fn abort(why: &str) -> ! {
     std::process::abort()
 }
 
-/// The same with an exit code.
+/// Does the same with an exit code.
 pub fn exit(why: &str, code: i32) -> ! {
     say(why);
     std::process::exit(code)

@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 
 use crate::clock::{Clock, rfc3339};
 
-/// What a leg received, from its beginning, and what is known of the rest of the way.
+/// Shows what a leg received, from its beginning, and what is known of the rest of the way.
 pub fn report(report: &QualityReport, clock: &Clock) -> Value {
     let mut value = json!({
         "codec": report.codec.map(Codec::name),
@@ -49,7 +49,7 @@ pub fn report(report: &QualityReport, clock: &Clock) -> Value {
     value
 }
 
-/// What the peer says in RTCP XR.
+/// Shows what the peer says in RTCP XR.
 fn remote(voip: VoipMetrics) -> Value {
     let share = |byte: u8| rounded(f64::from(byte) / 256.0);
     let mos = |tenths: u8| f64::from(tenths) / 10.0;
@@ -104,7 +104,7 @@ fn summarize(value: &mut Value, summary: &Summary, clock: &Clock) {
     add("worst", json!(worst.map(|worst| point(&worst, clock))));
 }
 
-/// A call that goes on, or when and why it ended.
+/// Shows a call that goes on, or when and why it ended.
 pub fn call(id: CallId, call: &CallTimeline, clock: &Clock) -> Value {
     json!({
         "call_id": id.to_string(),
@@ -114,7 +114,7 @@ pub fn call(id: CallId, call: &CallTimeline, clock: &Clock) -> Value {
     })
 }
 
-/// The leg's timeline, that of its stream from another POP (`hop`, empty in a call of one POP), oldest
+/// Shows the leg's timeline, that of its stream from another POP (`hop`, empty in a call of one POP), oldest
 /// point first, and the latest report.
 fn timeline(leg: &LegTimeline, clock: &Clock) -> Value {
     let points = |of: &Timeline| of.points().map(|of| point(&of, clock)).collect::<Vec<_>>();
@@ -165,12 +165,12 @@ fn millis(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1_000.0
 }
 
-/// To three digits behind the point.
+/// Rounds to three digits behind the point.
 fn rounded(value: f64) -> f64 {
     (value * 1_000.0).round() / 1_000.0
 }
 
-/// Share of the frames that were made up, if any were played here.
+/// Returns the share of the frames that were made up, if any were played here.
 #[expect(clippy::cast_precision_loss, reason = "a ratio")]
 fn ratio(concealed: u64, played: u64) -> Option<f64> {
     let all = concealed + played;

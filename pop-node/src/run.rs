@@ -24,7 +24,7 @@ use crate::sockets::{self, SipSocket};
 use crate::tls::{Credentials, rotation};
 use crate::{admin, bgp, cdr, control, link, media, reload, resolve, telemetry};
 
-/// Between the tasks and the signaling loop; a full one makes its sender wait.
+/// Queues of this size lie between the tasks and the signaling loop; a full one makes its sender wait.
 pub(crate) const EVENTS_MAX: usize = 1_024;
 /// A frame waits no longer for company. Twice as long would halve what headers add (QUIC and IP: 9 % of the bytes of
 /// G.711), and every call would hear the delay.
@@ -33,21 +33,20 @@ const FLUSH: Duration = Duration::from_millis(2);
 /// finds that the path takes more. The tag of a datagram that is passed on fits behind it.
 const DATAGRAM_BYTES: usize = 1_150;
 
-/// Why the POP does not run.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// Something `pop-node check` would have told.
+    /// `pop-node check` would have told of this.
     #[error(transparent)]
     Problem(#[from] Problem),
     #[error(transparent)]
     Link(#[from] link::StartError),
-    /// A control endpoint that is no address.
+    /// A control endpoint is no address.
     #[error("[control] endpoints cannot be used: {0}; list control nodes as \"host:port\"")]
     Control(#[from] tonic::transport::Error),
     /// The system refuses a thread, a task or a signal handler.
     #[error("the system refuses what a process needs: {0}; look at its limits (ulimit -a)")]
     System(#[from] std::io::Error),
-    /// Two POPs in one process.
+    /// Two POPs run in one process.
     #[error("metrics cannot be recorded: {0}; start one POP per process")]
     Metrics(#[from] metrics_exporter_prometheus::BuildError),
 }
@@ -58,7 +57,6 @@ impl From<sockets::BindError> for RunError {
     }
 }
 
-/// The sockets of the configuration.
 struct Bound {
     udp: Vec<std::net::UdpSocket>,
     tcp: Vec<(Transport, std::net::TcpListener)>,
@@ -82,7 +80,7 @@ fn bind(config: &Config) -> Result<Bound, sockets::BindError> {
     Ok(Bound { udp, tcp, overlay, admin, bmp })
 }
 
-/// What comes before any task is started.
+/// Does what comes before any task is started.
 fn prepare(config: &Config) -> Result<(Credentials, Bound), Problem> {
     proto::e164::E164::warm_up();
     let credentials = Credentials::load(config, SystemTime::now()).map_err(Problem::Tls)?;
@@ -97,7 +95,7 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
     let (prometheus, outbox) = (telemetry::install()?, start_outbox(&config)?);
     let tls = SipTls::new(Certificates::start(&config.sip_certificates).map_err(Problem::from)?);
 
-    // What must be known before the first packet: the view, as it was last seen.
+    // The view, as it was last seen, must be known before the first packet.
     let view = control::Copy::new(&config.data_dir).load();
     let pop = pop(&config, &credentials, view.clone(), clock);
 
@@ -339,7 +337,7 @@ pub(crate) fn control_settings(config: &Config, links: &link::Links) -> control:
     }
 }
 
-/// Told at the first SIGTERM or SIGINT; the second one ends the process at once.
+/// The receiver is told at the first SIGTERM or SIGINT; the second one ends the process at once.
 pub(crate) fn stop_signal(drain_seconds: u32) -> std::io::Result<oneshot::Receiver<Duration>> {
     let limit = Duration::from_secs(drain_seconds.into());
     let (stop, stopped) = oneshot::channel();

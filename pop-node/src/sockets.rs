@@ -14,7 +14,6 @@ const SIP_BUFFER_BYTES: usize = 4 << 20;
 pub const OVERLAY_BUFFER_BYTES: usize = 4 << 20;
 const TCP_BACKLOG: i32 = 256;
 
-/// Why a socket of the configuration could not be opened.
 #[derive(Debug, thiserror::Error)]
 #[error("[{table}] {key} {what} {problem}", problem = explain(source))]
 pub struct BindError {
@@ -51,7 +50,7 @@ fn socket(address: SocketAddr, kind: Type, protocol: Protocol) -> io::Result<Soc
     Ok(socket)
 }
 
-/// A non-blocking UDP socket with buffers of up to `buffer_bytes` (the system may allow less).
+/// Opens a non-blocking UDP socket with buffers of up to `buffer_bytes` (the system may allow less).
 pub fn udp(address: SocketAddr, buffer_bytes: usize) -> io::Result<std::net::UdpSocket> {
     let socket = socket(address, Type::DGRAM, Protocol::UDP)?;
     socket.set_send_buffer_size(buffer_bytes)?;
@@ -60,8 +59,8 @@ pub fn udp(address: SocketAddr, buffer_bytes: usize) -> io::Result<std::net::Udp
     Ok(socket.into())
 }
 
-/// Lets the kernel hold up to `bytes` that came for the socket at `address`: beyond the system's
-/// limit with CAP_NET_ADMIN, else as much as that allows, and the operator is told. What is granted.
+/// Lets the kernel hold up to `bytes` that came for the socket at `address`: beyond the system's limit with
+/// CAP_NET_ADMIN, else as much as that allows, and the operator is told. Returns what is granted.
 pub fn hold(socket: &impl AsFd, bytes: usize, address: SocketAddr) -> io::Result<usize> {
     setsockopt(socket, sockopt::RcvBufForce, &bytes)
         .or_else(|_| setsockopt(socket, sockopt::RcvBuf, &bytes))?;
@@ -79,7 +78,7 @@ pub fn hold(socket: &impl AsFd, bytes: usize, address: SocketAddr) -> io::Result
     Ok(granted)
 }
 
-/// A non-blocking TCP listener.
+/// Opens a non-blocking TCP listener.
 pub fn tcp(address: SocketAddr) -> io::Result<std::net::TcpListener> {
     let socket = socket(address, Type::STREAM, Protocol::TCP)?;
     // Connections of the process before us may still linger.

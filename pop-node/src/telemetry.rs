@@ -1,28 +1,25 @@
 //! Every metric of a POP: one table of names, kinds, units and meanings.
 //!
-//! Cores keep plain counters and know no metrics; [`crate::admin`] reads them at each scrape and
-//! sets what stands here. `pop_` is the prefix, base units, `_total` for counters.
+//! Cores keep plain counters and know no metrics; [`crate::admin`] reads them at each scrape and sets what
+//! stands here. `pop_` is the prefix, units are base units, and counters end in `_total`.
 
 use metrics::Unit;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 
-/// Grows or goes both ways.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Counter,
     Gauge,
-    /// A histogram, named by its buckets; `_sum` and `_count` stand beside them.
+    /// A histogram is named by its buckets; `_sum` and `_count` stand beside them.
     Buckets,
 }
 
-/// One row of the table.
 #[derive(Debug, Clone, Copy)]
 pub struct Metric {
     pub name: &'static str,
-    /// Grows or goes both ways.
     pub kind: Kind,
     pub unit: Unit,
-    /// Meaning, with the labels in braces.
+    /// This gives the meaning, with the labels in braces.
     pub help: &'static str,
 }
 
@@ -47,7 +44,6 @@ impl Metric {
     }
 }
 
-/// Labels of one series.
 type Labels<'a> = [(&'static str, &'a str)];
 
 fn owned(labels: &Labels<'_>) -> Vec<metrics::Label> {

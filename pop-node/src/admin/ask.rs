@@ -22,7 +22,7 @@ use crate::signaling::StatusRequest;
 /// A longer answer is refused: it has to pass as one message.
 const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 
-/// Calls of one page; they fit also with the longest names.
+/// A page has at most so many calls; they fit also with the longest names.
 const PAGE_MAX: usize = 500;
 
 const QUESTIONS_MAX: usize = 32;
@@ -62,7 +62,7 @@ async fn answer(
             false => Ok(said),
         });
         let refused = |refused| PopAnswer { refused, ..PopAnswer::default() };
-        // Nobody waits any more: fine.
+        // It is fine if nobody waits any more.
         let _ = answer.send(said.unwrap_or_else(refused));
     }
 }
@@ -118,7 +118,7 @@ fn keep_page(
     Ok(Some(last))
 }
 
-/// How one call sounds, or sounded; null if it is not known here.
+/// Returns how one call sounds, or sounded; null if it is not known here.
 async fn sound(
     id: CallId,
     signaling: &mpsc::Sender<StatusRequest>,
@@ -157,7 +157,7 @@ pub(crate) async fn on_paths(
         [report] if !about.peer.is_empty() => paths::words(report, now),
         _ => String::new(),
     };
-    // All of them together without their past: a mesh of 200 POPs fits.
+    // All of them go together without their past, so a mesh of 200 POPs fits.
     let document = match about.peer.is_empty() {
         true => paths::brief(&reports, now).to_string(),
         false => paths::page(&reports, now).to_string(),

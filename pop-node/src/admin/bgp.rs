@@ -17,7 +17,7 @@ pub(super) fn page(report: &Report, caches: Option<&Caches>) -> Value {
     })
 }
 
-/// What caches told, and until when it is believed.
+/// Returns what caches told, and until when it is believed.
 fn rpki(caches: &Caches, now: Instant) -> Value {
     let report = caches.report.borrow().clone();
     let cache = report.cache.and_then(|cache| caches.addresses.get(cache));

@@ -2,8 +2,8 @@
 //! watches the process, `/standing` for whoever sends calls there, `/status`, `/paths` and `/bgp` for people and tools (JSON), `/calls/ID` for
 //! how a call sounds.
 //!
-//! Read-only. Figures are read from the cores at each request, so an idle POP does nothing.
-//! Deliberately absent: TLS and users. Listen on loopback or a management network.
+//! The page is read-only. Figures are read from the cores at each request, so an idle POP does nothing. It
+//! deliberately has no TLS and no users. Listen on loopback or a management network.
 
 pub mod ask;
 mod bgp;
@@ -45,36 +45,31 @@ use crate::quality;
 use crate::signaling::{Status, StatusRequest};
 use crate::{control, media, telemetry as t};
 
-/// Connections at once; more wait in the backlog.
+/// So many connections are served at once; more wait in the backlog.
 const CONNECTIONS_MAX: usize = 32;
 /// A client sends its request within this.
 const REQUEST: Duration = Duration::from_secs(5);
 /// The loops answer within this, or the POP is not healthy.
 const ANSWER: Duration = Duration::from_secs(2);
 
-/// Everything the page shows.
 pub struct Page {
     pub pop: PopId,
     pub region: String,
     pub mesh: String,
-    /// Started with the process.
+    /// The clock started with the process.
     pub clock: Clock,
     pub prometheus: PrometheusHandle,
     pub signaling: mpsc::Sender<StatusRequest>,
     pub media: media::Handle,
-    /// The control plane's client.
     pub control: Arc<control::Shared>,
-    /// The paths to other POPs.
     pub links: crate::link::Links,
-    /// What routers tell, if there are any.
+    /// This holds what routers tell, if there are any.
     pub bgp: Option<crate::bgp::Handle>,
-    /// What the shell dropped.
     pub drops: Drops,
-    /// What the kernel dropped at sockets of media and of the overlay.
+    /// This holds what the kernel dropped at sockets of media and of the overlay.
     pub socket_drops: Arc<Mutex<media::SocketDrops>>,
 }
 
-/// What both loops said.
 struct Figures {
     status: Status,
     media: media::Status,
@@ -198,7 +193,7 @@ impl Page {
         }
     }
 
-    /// The paths to all POPs, or in words to one.
+    /// Shows the paths to all POPs, or in words those to one.
     async fn paths(&self, peer: &str) -> Response<Full<Bytes>> {
         let Some(reports) = self.links.paths().await else {
             return plain(StatusCode::SERVICE_UNAVAILABLE, "the process is ending\n".into());
@@ -228,7 +223,7 @@ impl Page {
         }
     }
 
-    /// What the legs of a call received, over time, also when it is over.
+    /// Shows what the legs of a call received, over time, also when it is over.
     async fn call(&self, id: &str) -> Response<Full<Bytes>> {
         let Some(id) = CallId::parse(id) else {
             let text = "a call id has 32 hexadecimal digits: see /status\n";
@@ -307,11 +302,11 @@ impl Page {
         up.chain(down).collect()
     }
 
-    /// A long table when there are many calls: read beside the runtime.
+    /// The table is long when there are many calls, so it is read beside the runtime.
     async fn count_socket_drops(&self) {
         let (sockets, drops) = (self.socket_drops.clone(), self.drops.clone());
         let look = move || sockets.lock().map_or(Ok(()), |mut sockets| sockets.count(&drops));
-        // No answer: the runtime is ending.
+        // No answer means that the runtime is ending.
         if let Ok(Err(error)) = tokio::task::spawn_blocking(look).await {
             tracing::warn!(%error, "cannot read the kernel's table of sockets");
         }
@@ -488,7 +483,7 @@ fn call((call, age): &(CallSummary, Duration)) -> Value {
     })
 }
 
-/// A guardian, whether it has the call as it is, and how old its capsule is.
+/// Returns a guardian, whether it has the call as it is, and how old its capsule is.
 fn guardian(guardian: &Guardian, now: Instant) -> Value {
     let age = guardian.since.map(|since| seconds(now.since(since)));
     json!({
@@ -516,7 +511,7 @@ fn ratio(lost: u64, received: u64) -> f64 {
     if expected == 0 { 0.0 } else { float(lost) / float(expected) }
 }
 
-/// Exact up to 2^53: no figure here comes near.
+/// The result is exact up to 2^53: no figure here comes near.
 #[expect(clippy::cast_precision_loss, reason = "exact up to 2^53")]
 fn float(value: u64) -> f64 {
     value as f64

@@ -12,7 +12,7 @@ pub(super) fn page(reports: &[PeerReport], now: Instant) -> Value {
     json!({ "peers": reports.iter().map(|report| peer(report, now)).collect::<Vec<_>>() })
 }
 
-/// Of all of them the path in use.
+/// Shows the path in use for each peer.
 pub(super) fn brief(reports: &[PeerReport], now: Instant) -> Value {
     let one = |report: &PeerReport| {
         let mut all = peer(report, now);
@@ -30,14 +30,14 @@ pub(super) fn brief(reports: &[PeerReport], now: Instant) -> Value {
     json!({ "peers": reports.iter().map(one).collect::<Vec<_>>() })
 }
 
-/// One, in sentences, and what changed lately, newest first.
+/// Describes one peer in sentences, and what changed lately, newest first.
 pub(super) fn words(report: &PeerReport, now: Instant) -> String {
     let changes = report.history(now).into_iter().map(|change| format!("  {change}\n"));
     let changes: String = changes.collect();
     format!("{}\n\nChanges, newest first:\n{changes}", report.explain(now).join("\n"))
 }
 
-/// All paths to a POP as they were at a moment.
+/// Shows all paths to a POP as they were at a moment.
 pub(super) fn moment(peer: &str, moment: &Moment, now: Instant) -> Value {
     json!({
         "peer": peer,
@@ -59,7 +59,7 @@ fn seen(path: &Seen) -> Value {
     })
 }
 
-/// The same in sentences.
+/// Says the same in sentences.
 pub(super) fn moment_words(peer: &str, moment: &Moment, now: Instant) -> String {
     let ago = seconds(now - moment.at);
     let mut text = match &moment.route {

@@ -10,7 +10,7 @@ use super::ask::ask;
 use super::seconds;
 use crate::signaling::StatusRequest;
 
-/// Legs from lost POPs whose peers have yet to follow, by trunk.
+/// Returns legs from lost POPs whose peers have yet to follow, by trunk.
 pub(super) async fn left(
     signaling: &mpsc::Sender<StatusRequest>,
     now: Instant,

@@ -103,7 +103,7 @@ fn audio(report: &TestReport) -> Option<String> {
     Some(format!("audio: {codec}, {sent} packets sent, {received} received, {lost} lost{sound}"))
 }
 
-/// What was found, and what to do about it.
+/// Returns what was found, and what to do about it.
 fn explain(report: &TestReport) -> (String, Option<&'static str>) {
     let peer = report.flow.map(|flow| flow.remote.to_string()).unwrap_or_default();
     let (status, phrase) = report.response.clone().unwrap_or_default();

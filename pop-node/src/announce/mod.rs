@@ -1,9 +1,8 @@
 //! `pop-node announce`: has routers announce the POP's own prefixes by how the POP is.
 //!
-//! A process of its own, for it must outlive the POP: what it watches is the POP's `/standing`. It speaks
-//! to ExaBGP, whose process it is, by standard output, or to FRR by `vtysh`, which is then asked
-//! whether it really announces them (`verify`).
-//! Deliberately absent: BGP of our own.
+//! It is a process of its own, for it must outlive the POP: what it watches is the POP's `/standing`. It
+//! speaks to ExaBGP, whose process it is, by standard output, or to FRR by `vtysh`, which is then asked
+//! whether it really announces them (`verify`). It deliberately speaks no BGP itself.
 
 mod verify;
 
@@ -28,43 +27,42 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use crate::clock::Clock;
 
-/// Between two looks at the POP, which has so long to answer.
+/// The POP is looked at so often, and has so long to answer.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// The same if it may have the addresses of a lost one: peers hear nothing until they are announced.
+/// It is looked at so often if it may have the addresses of a lost one: peers hear nothing until they are
+/// announced.
 const HEIR_LOOKS_EVERY: Duration = Duration::from_millis(250);
 const ANSWER_BYTES_MAX: usize = 4 << 10;
 /// FRR may have begun anew and lost what it was told: it is told again after so long.
 const TOLD_AGAIN: Duration = Duration::from_secs(30);
 /// So often it is told to withdraw at the end.
 const LAST_TRIES: u32 = 3;
-/// For vtysh to do what it is told.
+/// vtysh has so long to do what it is told.
 const VTYSH: Duration = Duration::from_secs(10);
-/// FRR's route map, which we define, for routes that go away.
+/// We define this route map in FRR for routes that go away.
 const LEAVING: &str = "voxmesh-leaving";
-/// What it says when it is to withdraw what is not announced: then there is nothing to do.
+/// vtysh says this when it is to withdraw what is not announced: then there is nothing to do.
 const NOT_THERE: &str = "Can't find static route";
-/// And about a file of its own that it does not need.
+/// vtysh says this about a file of its own that it does not need.
 const NO_FILE: &str = "Can't open configuration file";
 
 #[derive(Debug, Clone)]
 pub enum Router {
-    /// The ExaBGP that started this process; the next hop, if it is not the ExaBGP itself.
+    /// ExaBGP started this process. The address is the next hop, if that is not the ExaBGP itself.
     ExaBgp(Option<IpAddr>),
-    /// FRR, by this command.
+    /// FRR is reached by this command.
     Frr {
         asn: u32,
-        /// The program and its first arguments.
+        /// These are the program and its first arguments.
         vtysh: Vec<String>,
     },
 }
 
-/// What to announce, for whom.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// The POP's admin address.
     pub admin: SocketAddr,
     pub prefixes: Vec<Prefix>,
-    /// Prefixes of other POPs, announced while it has their addresses.
+    /// These are prefixes of other POPs, announced while it has their addresses.
     pub inherited: Vec<(PopId, Prefix)>,
     pub router: Router,
 }
@@ -141,12 +139,12 @@ pub async fn run(options: Options) -> Result<()> {
     bail!("the POP's prefixes could not be withdrawn: see above")
 }
 
-/// Prefixes that are announced together.
+/// These are prefixes that are announced together.
 struct Group {
-    /// The lost POP whose prefixes they are; `None`: our own.
+    /// The prefixes belong to this lost POP, or to us if it is `None`.
     of: Option<PopId>,
     prefixes: Vec<Prefix>,
-    /// What the router did last, and when it is told again in any case.
+    /// The router did this last. It is told again at `again` in any case.
     done: Option<Announcement>,
     again: Instant,
 }
@@ -162,7 +160,7 @@ impl Options {
 }
 
 impl Group {
-    /// What the router has taken.
+    /// Returns what the router has taken.
     fn told(&self) -> impl Iterator<Item = (Prefix, Announcement)> {
         self.prefixes.iter().filter_map(|prefix| Some((*prefix, self.done?)))
     }
@@ -195,7 +193,7 @@ impl Group {
     }
 }
 
-/// `fra1=198.51.100.0/24`, as `--inherit` has it.
+/// Parses `fra1=198.51.100.0/24`, as `--inherit` has it.
 pub fn inherited(text: &str) -> Result<(PopId, Prefix), String> {
     let (pop, prefix) = text.split_once('=').ok_or("write POP=PREFIX, as fra1=198.51.100.0/24")?;
     let pop = PopId::new(pop).map_err(|error| error.to_string())?;
@@ -209,7 +207,7 @@ fn input_ended() -> oneshot::Receiver<()> {
     std::thread::spawn(move || {
         let mut answers = [0; 4_096];
         while matches!(std::io::stdin().read(&mut answers), Ok(1..)) {}
-        // Nobody waits any more: fine.
+        // It is fine if nobody waits any more.
         _ = ended.send(());
     });
     told
@@ -222,7 +220,6 @@ async fn when(ended: &mut Option<oneshot::Receiver<()>>) {
     }
 }
 
-/// What the POP says of itself.
 async fn standing(admin: SocketAddr) -> Result<(Standing, Page)> {
     let socket = TcpStream::connect(admin).await?;
     let (mut sender, connection) =
@@ -241,7 +238,7 @@ async fn standing(admin: SocketAddr) -> Result<(Standing, Page)> {
     Ok((*known, page))
 }
 
-/// False if the router did not do it: it is told again. An error if it never will be.
+/// Returns false if the router did not do it: it is told again. An error means that it never will be done.
 async fn tell(router: &Router, prefixes: &[Prefix], wanted: Announcement) -> Result<bool> {
     match router {
         Router::ExaBgp(next_hop) => {
@@ -252,7 +249,7 @@ async fn tell(router: &Router, prefixes: &[Prefix], wanted: Announcement) -> Res
             Ok(true)
         }
         Router::Frr { asn, vtysh } => {
-            // Each by itself: vtysh leaves the rest when one fails.
+            // Each goes by itself: vtysh leaves the rest when one fails.
             let mut all = true;
             for prefix in prefixes {
                 if let Err(error) = run_vtysh(vtysh, &frr(prefix, *asn, wanted)).await {
@@ -265,7 +262,7 @@ async fn tell(router: &Router, prefixes: &[Prefix], wanted: Announcement) -> Res
     }
 }
 
-/// Commands of ExaBGP's API, one in each line.
+/// Returns commands of ExaBGP's API, one in each line.
 fn exabgp(prefixes: &[Prefix], next_hop: Option<IpAddr>, wanted: Announcement) -> String {
     let hop = next_hop.map_or("self".to_owned(), |hop| hop.to_string());
     let line = |prefix: &Prefix| match wanted {
@@ -278,7 +275,7 @@ fn exabgp(prefixes: &[Prefix], next_hop: Option<IpAddr>, wanted: Announcement) -
     prefixes.iter().map(line).collect()
 }
 
-/// Commands of FRR's configuration mode for one prefix.
+/// Returns commands of FRR's configuration mode for one prefix.
 fn frr(prefix: &Prefix, asn: u32, wanted: Announcement) -> Vec<String> {
     let mut commands = vec!["configure terminal".to_owned()];
     if wanted == Announcement::Leaving {
@@ -300,7 +297,7 @@ fn family(prefix: &Prefix) -> &'static str {
     if prefix.is_ipv6() { "ipv6" } else { "ipv4" }
 }
 
-/// What it printed on standard output.
+/// Returns what it printed on standard output.
 async fn run_vtysh(vtysh: &[String], commands: &[String]) -> Result<String> {
     let (program, first) = vtysh.split_first().context("no program")?;
     let mut command = tokio::process::Command::new(program);

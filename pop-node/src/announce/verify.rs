@@ -16,15 +16,15 @@ use super::{family, run_vtysh};
 
 /// FRR gets so long to act before it is asked; while something is wrong it is asked so often.
 const SETTLE: Duration = Duration::from_secs(2);
-/// Between questions while all is well.
+/// FRR is asked so often while all is well.
 const ASKED_AGAIN: Duration = Duration::from_secs(30);
 /// What stays wrong is said again after so long.
 const SAID_AGAIN: Duration = Duration::from_secs(60);
 
-/// What FRR was told of each prefix.
+/// This is what FRR was told of each prefix.
 pub(super) type Told = BTreeMap<Prefix, Announcement>;
 
-/// A sentence about a prefix: an error if it is not as FRR was told.
+/// This is a sentence about a prefix: an error if it is not as FRR was told.
 type Finding = Result<String, String>;
 
 /// Runs until the sender of `told` is gone.

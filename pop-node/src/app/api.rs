@@ -26,7 +26,7 @@ use crate::tls::Credentials;
 const BODY_BYTES_MAX: usize = 64 << 10;
 
 struct Api {
-    /// For the ids of calls.
+    /// The ids of calls are drawn from these.
     credentials: Credentials,
     errands: mpsc::Sender<Errand>,
 }

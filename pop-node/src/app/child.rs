@@ -20,7 +20,6 @@ const SETTLED: Duration = Duration::from_secs(10);
 /// A child gets so long to store its recordings and events.
 const GRACE: Duration = Duration::from_secs(6);
 
-/// Keeps the child running.
 pub struct Supervisor {
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
@@ -29,7 +28,7 @@ pub struct Supervisor {
 impl Supervisor {
     /// Starts the child with the POP's own file.
     pub fn start(file: &Path) -> io::Result<Self> {
-        // Asked now: once an upgrade has replaced the file, the system no longer tells its name.
+        // The name is asked now: once an upgrade has replaced the file, the system no longer tells its name.
         let program = std::env::current_exe()?;
         let (stop, stopped) = oneshot::channel();
         Ok(Self { stop, task: tokio::spawn(supervise(program, file.to_owned(), stopped)) })

@@ -26,7 +26,7 @@ use crate::link::stream::Outbox;
 use crate::media::{Order, Portless};
 use crate::{control, link};
 
-/// What other tasks bring to the loop.
+/// This holds what other tasks bring to the loop.
 pub(super) enum Errand {
     Request(Request, oneshot::Sender<Response>),
     Status(oneshot::Sender<Status>),
@@ -34,7 +34,7 @@ pub(super) enum Errand {
 }
 
 pub(super) struct Status {
-    /// Of the view; `None` before the first.
+    /// This is the view's revision, or `None` before the first view.
     pub(super) revision: Option<u64>,
     pub(super) links: Vec<PopId>,
     pub(super) programs: Vec<Summary>,
@@ -60,7 +60,7 @@ pub(super) struct Outputs {
     pub(super) drops: Drops,
 }
 
-/// The process last linked with at a peer, and the `stable_id` of its connection on each path.
+/// This holds the process last linked with at a peer, and the `stable_id` of its connection on each path.
 #[derive(Default)]
 struct Peer {
     instance: link::Instance,
@@ -75,10 +75,10 @@ pub(super) struct Driver {
     outputs: Outputs,
     peers: BTreeMap<PopId, Peer>,
     streams: BTreeMap<CallStream, Outbox>,
-    /// Requests of the calls API that wait for other nodes.
+    /// These are requests of the calls API that wait for other nodes.
     requests: BTreeMap<u64, oneshot::Sender<Response>>,
     last_request: u64,
-    /// For jobs that connect to nothing.
+    /// Jobs that connect to nothing use this.
     no_access: Arc<Access>,
 }
 
@@ -115,7 +115,8 @@ impl Driver {
             if timer.deadline() != due {
                 timer.as_mut().reset(due);
             }
-            // Not biased: frames that are due are made after every event, and no source may starve.
+            // The choice is not biased: frames that are due are made after every event, and no source may
+            // starve.
             tokio::select! {
                 _ = &mut self.inputs.stop => break,
                 () = &mut timer => {}
@@ -176,7 +177,7 @@ impl Driver {
 
     fn follow_link(&mut self, event: link::Event, now: Instant) {
         match event {
-            // Told late: it was replaced already.
+            // The news is late: the connection was replaced already.
             link::Event::Up { connection, .. } if connection.close_reason().is_some() => {}
             link::Event::Up { peer, path, connection, instance } => {
                 if self.peers.get(&peer).is_some_and(|known| known.instance != instance) {

@@ -11,9 +11,9 @@ use serde_json::Value;
 use crate::drops::{Drops, Reason};
 use crate::outbox::{Event, Outbox};
 
-/// Events that may wait for the disk.
+/// So many events may wait for the disk.
 const QUEUE_MAX: usize = 4_096;
-/// Events written at once.
+/// So many events are written at once.
 const BATCH_MAX: usize = 256;
 
 pub(super) struct Events {

@@ -19,9 +19,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 
-/// Connections at once; more wait in the backlog.
+/// So many connections are served at once; more wait in the backlog.
 const CONNECTIONS_MAX: usize = 256;
-/// For a handshake, the head of a request, and its body.
+/// A handshake, the head of a request, and its body may take so long.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 /// A connection is asked to end after this, and is closed after as long again.
 const LIFETIME: Duration = Duration::from_secs(300);

@@ -45,7 +45,7 @@ pub async fn run(config: Config, file: PathBuf) -> Result<()> {
     let (driver, control) = start(&config, file)?;
     tracing::info!(node = %config.id, admin = %config.admin, "running programs");
     let outputs = driver.run().await;
-    // First of all, so that the owners set their programs up elsewhere.
+    // The links close first, so that the owners set their programs up elsewhere.
     outputs.links.shutdown().await;
     tokio::join!(outputs.spool.stop(), outputs.events.flush(), control.shutdown());
     tracing::info!(node = %config.id, "runs no more programs");
@@ -114,7 +114,7 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
     Ok((Driver::new(node, clock, media, inputs, outputs), control))
 }
 
-/// With the view as it was last seen, so that it serves without a control plane.
+/// Makes the node with the view as it was last seen, so that it serves without a control plane.
 fn make_node(config: &Config, apps: &Apps, credentials: &Credentials, clock: Clock) -> Node {
     let settings = NodeConfig {
         id: config.id.clone(),

@@ -13,7 +13,7 @@ use super::driver::Errand;
 use super::http::{self, Response};
 
 pub(super) struct Stores {
-    /// By the place of a domain.
+    /// The stores are keyed by the place of a domain.
     open: BTreeMap<String, Store>,
     reader: Arc<Reader>,
     errands: mpsc::Sender<Errand>,

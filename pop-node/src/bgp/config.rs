@@ -8,9 +8,9 @@ use serde::Deserialize;
 
 use crate::config::ConfigError;
 
-/// Routers of one POP.
+/// One POP has at most so many routers.
 const ROUTERS_MAX: usize = 16;
-/// RPKI caches of one POP.
+/// One POP has at most so many RPKI caches.
 const CACHES_MAX: usize = 4;
 
 #[derive(Debug, Deserialize)]

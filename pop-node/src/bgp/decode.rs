@@ -3,8 +3,8 @@
 //! What ADD-PATH (RFC 7911) and the width of AS numbers mean in an UPDATE was agreed on in the OPEN
 //! messages that Peer-Up carries, so a decoder belongs to one session.
 //!
-//! In the shell, because the library links a clock. Only its BGP part is used: its BMP part refuses unknown types and
-//! knows no ADD-PATH.
+//! This lives in the shell, because the library links a clock. Only its BGP part is used: its BMP part
+//! refuses unknown types and knows no ADD-PATH.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -22,26 +22,25 @@ use pop_core::bgp::{
 
 use super::nlri::{HEADER_BYTES, OPEN, Sections, message};
 
-/// Neighbors of a router whose ADD-PATH is remembered.
+/// ADD-PATH is remembered for so many neighbors of a router.
 const NEIGHBORS_MAX: usize = 1_024;
-/// ASes of a path, and marks of a route.
+/// This limits the ASes of a path, and the marks of a route.
 const ASES_MAX: usize = 256;
 const COMMUNITIES_MAX: usize = 256;
-/// RFC 7854 §4.10: a local address and two ports.
+/// These bytes hold a local address and two ports (RFC 7854 §4.10).
 const PEER_UP_BYTES: usize = 20;
-/// RFC 7854 §4.4.
+/// RFC 7854 §4.4 defines this type.
 const SYS_NAME: u16 = 2;
-/// Characters of a router's name.
+/// A router's name has at most so many characters.
 const NAME_MAX: usize = 64;
 
-/// ADD-PATH by family: the neighbor sends several routes to a prefix, with ids.
+/// This says for each family whether the neighbor sends several routes to a prefix, with ids.
 #[derive(Debug, Clone, Copy, Default)]
 struct AddPath {
     ipv4: bool,
     ipv6: bool,
 }
 
-/// Decodes the frames of one session.
 #[derive(Debug, Default)]
 pub struct Decoder {
     add_path: BTreeMap<PeerKey, AddPath>,
@@ -53,8 +52,8 @@ pub struct Decoder {
 pub struct Malformed;
 
 impl Decoder {
-    /// What a frame says. Routes that nobody `wants` are counted only, and what is said of them
-    /// is not read.
+    /// Returns what a frame says. Routes that nobody `wants` are counted only, and what is said of them is
+    /// not read.
     pub fn decode(&mut self, frame: Frame, wants: impl Fn(&Prefix) -> bool) -> Message {
         let peer = frame.peer;
         self.read(frame, wants).unwrap_or(Message::Malformed { peer })
@@ -70,7 +69,7 @@ impl Decoder {
             (Kind::Initiation, _) => Ok(Message::Initiation { name: name(&body) }),
             (Kind::Termination, _) => Ok(Message::Termination),
             (Kind::PeerUp, Some(peer)) => self.peer_up(peer, body),
-            // Whatever the reason is.
+            // The reason does not matter.
             (Kind::PeerDown, Some(peer)) => Ok(Message::PeerDown { peer }),
             (Kind::RouteMonitoring, Some(peer)) => self.routes(peer, &body, wants),
             _ => Ok(Message::Other),
@@ -78,7 +77,7 @@ impl Decoder {
     }
 
     fn peer_up(&mut self, peer: PeerHeader, mut body: Bytes) -> Result<Message, Malformed> {
-        // Local address and ports (RFC 7854 §4.10), then the OPENs.
+        // The local address and the ports come before the OPENs (RFC 7854 §4.10).
         if body.len() < PEER_UP_BYTES {
             return Err(Malformed);
         }
@@ -122,8 +121,8 @@ impl Decoder {
     }
 }
 
-/// The attributes of an UPDATE that has only those we use: the library knows many others, and
-/// asserts what it thinks of them. It keeps what it cannot read as raw bytes.
+/// Parses the attributes of an UPDATE that has only those we use: the library knows many others, and asserts
+/// what it thinks of them. It keeps what it cannot read as raw bytes.
 fn parse(update: &[u8], width: &AsnLength) -> Result<Parsed, Malformed> {
     match parse_bgp_message(&mut Bytes::copy_from_slice(update), false, width) {
         Ok(BgpMessage::Update(update)) => {
@@ -135,7 +134,7 @@ fn parse(update: &[u8], width: &AsnLength) -> Result<Parsed, Malformed> {
     }
 }
 
-/// The next message, which must be an OPEN.
+/// Returns the next message, which must be an OPEN.
 fn open(body: &mut Bytes) -> Result<BgpOpenMessage, Malformed> {
     let length = HEADER_BYTES + message(body, OPEN)?.len();
     match parse_bgp_message(&mut body.split_to(length), false, &AsnLength::Bits16) {
@@ -148,7 +147,7 @@ const fn width(peer: &PeerHeader) -> AsnLength {
     if peer.short_asns { AsnLength::Bits16 } else { AsnLength::Bits32 }
 }
 
-/// RFC 7854 §4.4: sysName among the information TLVs.
+/// Finds sysName among the information TLVs (RFC 7854 §4.4).
 fn name(mut tlvs: &[u8]) -> Option<String> {
     loop {
         let (&[a, b, c, d], rest) = tlvs.split_first_chunk()?;
@@ -172,7 +171,7 @@ fn capabilities(open: &BgpOpenMessage) -> impl Iterator<Item = &CapabilityValue>
         .map(|capability| &capability.value)
 }
 
-/// RFC 6793 §3: a large one stands in a capability.
+/// A large AS number stands in a capability (RFC 6793 §3).
 fn asn(open: &BgpOpenMessage) -> u32 {
     let large = capabilities(open).find_map(|value| match value {
         CapabilityValue::FourOctetAs(large) => Some(large.asn),
@@ -181,7 +180,7 @@ fn asn(open: &BgpOpenMessage) -> u32 {
     large.unwrap_or_else(|| open.asn.to_u32())
 }
 
-/// RFC 7911 §4: by family, if the neighbor sends and the router takes it.
+/// A family has ADD-PATH if the neighbor sends it and the router takes it (RFC 7911 §4).
 fn add_path(sent: &BgpOpenMessage, received: &BgpOpenMessage) -> AddPath {
     let says = |open: &BgpOpenMessage, afi: Afi, not: AddPathSendReceive| {
         capabilities(open).any(|value| match value {
@@ -224,7 +223,7 @@ fn attributes(parsed: &Parsed, next_hop: Option<IpAddr>) -> Attributes {
     }
 }
 
-/// RFC 1997.
+/// RFC 1997 defines these communities.
 fn standard(community: ParsedCommunity) -> Community {
     Community::Standard(match community {
         ParsedCommunity::NoExport => 0xffff_ff01,

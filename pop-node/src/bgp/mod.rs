@@ -1,10 +1,10 @@
 //! The BMP station: TCP connections of the POP's own routers around [`pop_core::bgp::Bgp`], and
 //! connections to RPKI caches ([`rpki`]).
 //!
-//! A task for each connection reads, frames and decodes; one task owns the machine and passes
-//! hints on to the paths. Bounded: connections (one for each router of the configuration), bytes
-//! of a message, batches under way; a router that is too fast is read more slowly.
-//! Deliberately absent: TLS (BMP has none; routers and POP share a network), any word to a router.
+//! A task for each connection reads, frames and decodes; one task owns the machine and passes hints on to the
+//! paths. There are bounds on connections (one for each router of the configuration), bytes of a message, and
+//! batches under way; a router that is too fast is read more slowly. The station deliberately has no TLS (BMP
+//! has none; routers and POP share a network), and says no word to a router.
 
 mod config;
 mod decode;
@@ -34,9 +34,9 @@ pub use decode::{Decoder, Malformed};
 pub use rpki::Caches;
 pub use rtr::next_pdu;
 
-/// Between two lines of the log about refused connections.
+/// So much time passes between two lines of the log about refused connections.
 const REFUSED_EVERY: Duration = Duration::from_secs(60);
-/// Batches of messages that may wait.
+/// So many batches of messages may wait.
 const INPUTS_MAX: usize = 64;
 /// Who died without a word is noticed after three of these: BMP and RTR have no keep-alives.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
@@ -48,11 +48,11 @@ enum Input {
     Report(oneshot::Sender<Report>),
 }
 
-/// What was counted outside of the machine.
+/// This holds what was counted outside of the machine.
 #[derive(Debug, Default)]
 pub struct Counters {
     messages: AtomicU64,
-    /// Connections that ended, in the order of [`Hangup::NAMES`].
+    /// These count connections that ended, in the order of [`Hangup::NAMES`].
     hangups: [AtomicU64; Hangup::NAMES.len()],
 }
 
@@ -68,24 +68,22 @@ impl Counters {
         self.messages.load(Ordering::Relaxed)
     }
 
-    /// Ended connections, by reason.
+    /// Returns ended connections, by reason.
     pub fn hangups(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let counters = Hangup::NAMES.iter().zip(&self.hangups);
         counters.map(|(name, counter)| (*name, counter.load(Ordering::Relaxed)))
     }
 }
 
-/// For the admin page.
 #[derive(Clone)]
 pub struct Handle {
     inputs: mpsc::Sender<Input>,
     pub counters: Arc<Counters>,
-    /// RPKI caches, if there are any.
     pub caches: Option<Caches>,
 }
 
 impl Handle {
-    /// What is known, as of now; `None` while the process ends.
+    /// Returns what is known, as of now; `None` while the process ends.
     pub async fn report(&self) -> Option<Report> {
         let (answer, report) = oneshot::channel();
         self.inputs.send(Input::Report(answer)).await.ok()?;
@@ -127,14 +125,14 @@ struct Station {
     bgp: Bgp,
     clock: Clock,
     links: Links,
-    /// Addresses at the other ends of paths.
+    /// These are addresses at the other ends of paths.
     remotes: watch::Receiver<BTreeSet<IpAddr>>,
     peers: watch::Receiver<Vec<Peer>>,
     interest: watch::Sender<Arc<BTreeSet<IpAddr>>>,
     readers: BTreeMap<Session, AbortHandle>,
     sender: mpsc::Sender<Input>,
     counters: Arc<Counters>,
-    /// When the log was last told of a refused connection.
+    /// This holds when the log was last told of a refused connection.
     told_refused: Option<proto::time::Instant>,
 }
 
@@ -160,7 +158,7 @@ impl Station {
                 () = tokio::time::sleep_until(wake.into()) => {}
             }
             self.bgp.handle_timeout(self.clock.now());
-            // Those of one event together: media must not go from one dying path to the next.
+            // The hints of one event go together: media must not go from one dying path to the next.
             let mut hints = Vec::new();
             while let Some(event) = self.bgp.poll_event() {
                 match event {
@@ -183,7 +181,7 @@ impl Station {
         }
     }
 
-    /// Which addresses matter now.
+    /// Finds out which addresses matter now.
     fn look(&mut self) {
         let mut addresses = self.remotes.borrow_and_update().clone();
         for peer in self.peers.borrow_and_update().iter() {
@@ -234,7 +232,7 @@ impl Station {
                 self.close(session, why);
             }
             Input::Vrps(vrps) => self.bgp.set_vrps(vrps, now),
-            // Nobody waits any more: fine.
+            // It is fine if nobody waits any more.
             Input::Report(answer) => drop(answer.send(self.bgp.report(now))),
         }
     }

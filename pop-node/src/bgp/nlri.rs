@@ -8,21 +8,20 @@ use pop_core::bgp::{Nlri, Prefix};
 
 use super::decode::Malformed;
 
-/// Marker, length and type (RFC 4271 §4.1).
+/// The header holds marker, length and type (RFC 4271 §4.1).
 pub(super) const HEADER_BYTES: usize = 19;
 /// These are types of BGP messages.
 pub(super) const OPEN: u8 = 1;
 const UPDATE: u8 = 2;
-/// Attributes that are of use: AS_PATH, NEXT_HOP, COMMUNITIES, AS4_PATH, LARGE_COMMUNITIES.
+/// These attributes are of use: AS_PATH, NEXT_HOP, COMMUNITIES, AS4_PATH, LARGE_COMMUNITIES.
 const OF_USE: [u8; 5] = [2, 3, 8, 17, 32];
-/// RFC 4760 §3, §4.
+/// RFC 4760 §3 and §4 define these attributes.
 const MP_REACH: u8 = 14;
 const MP_UNREACH: u8 = 15;
-/// AFI and SAFI of IPv6 unicast; of IPv4 unicast, which may stand there, too.
+/// These are the AFI and SAFI of IPv6 unicast, and of IPv4 unicast, which may stand there, too.
 const IPV6_UNICAST: [u8; 3] = [0, 2, 1];
 const IPV4_UNICAST: [u8; 3] = [0, 1, 1];
 
-/// Some routes on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Section<'a> {
     pub(super) announced: bool,
@@ -30,18 +29,17 @@ pub(super) struct Section<'a> {
     routes: &'a [u8],
 }
 
-/// All routes of an UPDATE.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Sections<'a> {
     pub(super) all: Vec<Section<'a>>,
-    /// That of MP_REACH_NLRI (RFC 4760 §3), of IPv6 the global one (RFC 2545 §3).
+    /// The next hop is that of MP_REACH_NLRI (RFC 4760 §3), and of IPv6 the global one (RFC 2545 §3).
     pub(super) next_hop: Option<IpAddr>,
-    /// Attributes [`OF_USE`], each with its header.
+    /// These are attributes [`OF_USE`], each with its header.
     of_use: Vec<&'a [u8]>,
 }
 
 impl<'a> Sections<'a> {
-    /// Of a BGP message that is an UPDATE (RFC 4271 §4.3).
+    /// Splits a BGP message that is an UPDATE (RFC 4271 §4.3).
     pub(super) fn of(message: &'a [u8]) -> Result<Self, Malformed> {
         let mut rest = self::message(message, UPDATE)?;
         let mut sections = Self::default();
@@ -67,7 +65,7 @@ impl<'a> Sections<'a> {
         Ok(sections)
     }
 
-    /// An UPDATE with nothing but the attributes of use.
+    /// Returns an UPDATE with nothing but the attributes of use.
     pub(super) fn minimal(&self) -> Vec<u8> {
         let attributes = self.of_use.concat();
         // They were in a message with the same two lengths, so they fit.
@@ -103,7 +101,7 @@ impl<'a> Sections<'a> {
 }
 
 impl Section<'_> {
-    /// Visits each route; how many there are. With path ids if `add_path` (RFC 7911 §3).
+    /// Visits each route and returns their count. They have path ids if `add_path` (RFC 7911 §3).
     pub(super) fn each(
         &self,
         add_path: bool,
@@ -134,7 +132,7 @@ impl Section<'_> {
     }
 }
 
-/// What follows the header of a BGP message of this type (RFC 4271 §4.1), as long as it says it is.
+/// Returns what follows the header of a BGP message of this type (RFC 4271 §4.1), as long as it says it is.
 pub(super) fn message(bytes: &[u8], kind: u8) -> Result<&[u8], Malformed> {
     let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>().ok_or(Malformed)?;
     let [.., a, b, found] = *header;
@@ -157,7 +155,7 @@ fn array<'a, const N: usize>(bytes: &mut &'a [u8]) -> Result<&'a [u8; N], Malfor
     Ok(taken)
 }
 
-/// As many bytes as the two before them say.
+/// Returns as many bytes as the two before them say.
 fn length_16<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], Malformed> {
     let length = u16::from_be_bytes(*array(bytes)?);
     take(bytes, length.into())
@@ -175,7 +173,7 @@ mod tests {
         [&header[..], &gone, withdrawn, &about, attributes, announced].concat()
     }
 
-    /// `+` announced, `-` withdrawn, `#` path id.
+    /// `+` marks an announced route, `-` a withdrawn one, and `#` a path id.
     fn told(message: &[u8], [ipv4, ipv6]: [bool; 2]) -> Result<Vec<String>, Malformed> {
         let mut all = Vec::new();
         for section in Sections::of(message)?.all {
@@ -219,7 +217,7 @@ mod tests {
         for length in 0..message.len() {
             let mut cut = message.get(..length).unwrap().to_vec();
             assert_eq!(told(&cut, [false; 2]), Err(Malformed), "shorter than it says");
-            // Cut anywhere, and saying so: read, or refused.
+            // A message that is cut anywhere, and says so, is read or refused.
             if let Some(says) = cut.get_mut(16..18) {
                 says.copy_from_slice(&u16::try_from(length).unwrap().to_be_bytes());
             }
@@ -233,7 +231,7 @@ mod tests {
     #[test]
     fn only_attributes_of_use_are_passed_on() {
         let path = [0x40, 2, 6, 2, 1, 0, 0, 0xfd, 0xe8];
-        // LINK_STATE (29), twice as long as it says; its end is an unknown attribute.
+        // LINK_STATE (29) is twice as long as it says; its end is an unknown attribute.
         let link_state = [0x80, 29, 2, 1, 2, 0x80, 0xff, 0];
         let long = [0x50, 8, 0, 4, 0xff, 0xff, 0, 0];
         let message = update(&[], &[&path[..], &link_state, &long].concat(), &[8, 10]);

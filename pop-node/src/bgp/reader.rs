@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::{Counters, Decoder, Input};
 
-/// Bytes read at once: some 600 messages, a millisecond or two of parsing.
+/// So many bytes are read at once: some 600 messages, a millisecond or two of parsing.
 const READ_BYTES: usize = 64 << 10;
 
 pub(super) struct Reader {
@@ -25,7 +25,7 @@ pub(super) struct Reader {
     decoder: Decoder,
 }
 
-/// What was in the bytes of one read.
+/// This is what was in the bytes of one read.
 #[derive(Default)]
 struct Batch(Vec<Message>);
 

@@ -1,7 +1,7 @@
 //! Connections to RPKI caches around [`pop_core::bgp::Rtr`].
 //!
-//! One task, one connection at a time. What caches say goes to the station when it changed.
-//! Deliberately absent: TLS and SSH towards caches (RFC 8210 §9): they and POPs share a network.
+//! One task has one connection at a time. What caches say goes to the station when it changed. There is
+//! deliberately no TLS or SSH towards caches (RFC 8210 §9): they and POPs share a network.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -20,26 +20,25 @@ use super::{Input, keep_alive, rtr};
 use crate::backoff::Backoff;
 use crate::clock::Clock;
 
-/// For a connection to come about, and for a query to leave.
+/// A connection has so long to come about, and a query to leave.
 const CONNECT: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_secs(1);
-/// Between two rounds of all caches.
+/// So much time passes between two rounds of all caches.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 /// A connection that lasted so long was a good one: the next is not waited for.
 const GOOD: Duration = Duration::from_secs(60);
 const READ_BYTES: usize = 64 << 10;
 
-/// For the admin page.
 #[derive(Clone)]
 pub struct Caches {
-    /// In the order of the configuration.
+    /// They stand in the order of the configuration.
     pub addresses: Arc<[SocketAddr]>,
     pub report: watch::Receiver<RtrReport>,
     left: Arc<[AtomicU64; Leave::NAMES.len()]>,
 }
 
 impl Caches {
-    /// Connections that ended or did not come about, by reason.
+    /// Returns connections that ended or did not come about, by reason.
     pub fn left(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let counters = Leave::NAMES.iter().zip(self.left.iter());
         counters.map(|(name, counter)| (*name, counter.load(Ordering::Relaxed)))
@@ -78,9 +77,9 @@ struct Client {
     inputs: mpsc::Sender<Input>,
     told: watch::Sender<RtrReport>,
     caches: Caches,
-    /// What the station knows.
+    /// This is what the station knows.
     published: Arc<Vrps>,
-    /// Caches of which the log says that they are lost.
+    /// These are caches of which the log says that they are lost.
     lost: Vec<bool>,
 }
 
@@ -104,7 +103,7 @@ impl Client {
         }
     }
 
-    /// As long as there is something to say.
+    /// Talks as long as there is something to say.
     async fn talk(&mut self, cache: usize, address: SocketAddr) {
         loop {
             let before = self.rtr.report().told.map(|(_, at)| at);

@@ -16,7 +16,6 @@ const ERROR: u8 = 10;
 /// An error report carries the PDU it is about, and a text.
 const PDU_BYTES_MAX: usize = 64 << 10;
 
-/// As it goes over the wire.
 pub(super) fn encode(query: Query, version: u8) -> Vec<u8> {
     let version = RtrProtocolVersion::from_u8(version).unwrap_or_default();
     match query {
@@ -27,7 +26,7 @@ pub(super) fn encode(query: Query, version: u8) -> Vec<u8> {
     }
 }
 
-/// Takes the next PDU, and the version it is of; `None`: more bytes are needed.
+/// Takes the next PDU, and the version it is of; `None` means that more bytes are needed.
 pub fn next_pdu(buffer: &mut BytesMut) -> Result<Option<(u8, Pdu)>, Leave> {
     let Some([.., a, b, c, d]) = buffer.first_chunk::<HEADER_BYTES>() else { return Ok(None) };
     let length = u32::from_be_bytes([*a, *b, *c, *d]);
@@ -47,7 +46,7 @@ pub fn next_pdu(buffer: &mut BytesMut) -> Result<Option<(u8, Pdu)>, Leave> {
     Ok(Some((version, pdu)))
 }
 
-/// What the library refuses and must be understood: that there is news in a newer version than ours,
+/// Reads what the library refuses and must be understood: that there is news in a newer version than ours,
 /// before it is agreed on (RFC 8210 §7); and any error report, whatever its code and its text.
 fn told_anyway(bytes: &[u8]) -> Option<(u8, Pdu)> {
     let [version, kind, high, low, ..] = bytes else { return None };

@@ -9,8 +9,8 @@ use proto::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_secs(60);
 
-/// When the next line is due, and the records since the last one. By cause, with short codes apart:
-/// misdialled numbers must not hide an emergency call that failed.
+/// This holds when the next line is due, and the records since the last one. They are kept by cause, with
+/// short codes apart: misdialled numbers must not hide an emergency call that failed.
 #[derive(Default)]
 pub(super) struct Failures(BTreeMap<(EndCause, bool), (Instant, u64)>);
 
@@ -31,7 +31,7 @@ impl Failures {
         );
     }
 
-    /// If this record gets a line: how many of its kind got none since the last.
+    /// If this record gets a line, the result says how many of its kind got none since the last.
     fn due(&mut self, cdr: &Cdr) -> Option<u64> {
         match (cdr.cause, cdr.status) {
             (EndCause::CalleeHungUp | EndCause::CallerCancelled | EndCause::CallerHungUp, _)

@@ -31,17 +31,16 @@ use crate::drops::{Drops, Reason};
 use crate::outbox::{CALL_EGRESS_ENDED, CALL_ENDED, Event, Outbox};
 use crate::quality;
 
-/// Records that may wait for the disk: ten seconds of the busiest POP.
+/// So many records may wait for the disk: ten seconds of the busiest POP.
 const QUEUE_MAX: usize = 4_096;
-/// Records written at once.
+/// So many records are written at once.
 const BATCH_MAX: usize = 1_024;
 /// Records gather so long after a sync, so that a busy POP does not sync for each call.
 const GATHER: Duration = Duration::from_millis(20);
 
-/// A record on its way to the disk.
 struct Entry {
     line: String,
-    /// If an outbox wants it.
+    /// There is an event if an outbox wants it.
     event: Option<Event>,
 }
 
@@ -126,7 +125,7 @@ fn write_all(path: &Path, records: &Receiver<Entry>, drops: &Drops, outbox: &Out
             batch.push(entry.line);
             events.extend(entry.event);
         }
-        // First, so that a crash leaves no record in the file that the outbox has not seen.
+        // The events go first, so that a crash leaves no record in the file that the outbox has not seen.
         outbox.store(&events);
         let written = append(path, batch.concat().as_bytes());
         if let Err(error) = written {
@@ -206,7 +205,7 @@ fn to_json(cdr: &Cdr, clock: &Clock) -> Value {
     record
 }
 
-/// Which part of the call a POP has, in records and on the status page.
+/// Returns which part of the call a POP has, in records and on the status page.
 pub const fn role(role: CdrRole) -> &'static str {
     match role {
         CdrRole::Egress => "egress",

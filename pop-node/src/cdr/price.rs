@@ -6,13 +6,13 @@ use proto::prices::Amount;
 use proto::time::Duration;
 use serde_json::{Value, json};
 
-/// What a call cost; `None` if its trunk has no rate for it.
+/// Returns what a call cost, or `None` if its trunk has no rate for it.
 pub(super) fn of_call(cdr: &Cdr) -> Option<Value> {
     let (rate, talked) = (cdr.details.rate.as_ref()?, cdr.answered.map(|at| cdr.ended.since(at)));
     Some(to_json(rate, talked))
 }
 
-/// A rate, and what it comes to for a call; one that nobody answers is free.
+/// Returns a rate, and what it comes to for a call; one that nobody answers is free.
 pub(crate) fn to_json(rate: &CallRate, talked: Option<Duration>) -> Value {
     json!({
         "amount": talked.map_or(Amount(0), |talked| rate.cost(talked)).to_string(),

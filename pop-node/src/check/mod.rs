@@ -26,7 +26,7 @@ use crate::tls::{Credentials, TlsError};
 /// A control node that answers does so within this.
 const CONTROL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What keeps the POP from starting.
+/// This holds what keeps the POP from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum Problem {
     #[error(transparent)]
@@ -36,10 +36,10 @@ pub enum Problem {
          runs pop-node"
     )]
     DataDir { path: PathBuf, source: io::Error },
-    /// The secret of an outbox.
+    /// The secret of an outbox cannot be used.
     #[error("{0}")]
     Outbox(String),
-    /// A file that `[apps]` names.
+    /// A file that `[apps]` names cannot be used.
     #[error("{0}")]
     Apps(String),
     #[error(transparent)]
@@ -79,7 +79,7 @@ pub fn check(config: &Config, wall: SystemTime) -> Findings {
     findings
 }
 
-/// Addresses that could not be opened after a start or a restart.
+/// Returns addresses that could not be opened after a start or a restart.
 fn listeners(config: &Config) -> Vec<BindError> {
     let running = Running::find("pop", &config.data_dir);
     let sip = config.sip.iter().map(|l| (l.transport, l.address, sockets::sip(*l).err()));
@@ -162,7 +162,7 @@ fn half_advertised(config: &Config) -> Option<String> {
     })
 }
 
-/// SIP over a family that has no media address.
+/// Warns of SIP over a family that has no media address.
 fn deaf(config: &Config) -> Option<String> {
     let media = config.media_addresses;
     let is_deaf = |listen: &&SipListen| media.of_family(listen.address.ip()).is_none();
@@ -175,7 +175,7 @@ fn deaf(config: &Config) -> Option<String> {
     ))
 }
 
-/// What the POP needs of the network while its heir has its addresses.
+/// Says what the POP needs of the network while its heir has its addresses.
 fn heir(config: &Config) -> Option<String> {
     let heir = config.heir.as_ref()?;
     let moves = |listen: &SocketAddr| {
@@ -191,7 +191,7 @@ fn heir(config: &Config) -> Option<String> {
     })
 }
 
-/// Addresses of another POP that the kernel would not take.
+/// Returns addresses of another POP that the kernel would not take.
 fn inherited(heritage: &Heritage) -> Vec<String> {
     let sip = heritage.sip.iter().map(|(_, address)| address.ip());
     let addresses: BTreeSet<IpAddr> = sip.chain(heritage.media.all()).collect();

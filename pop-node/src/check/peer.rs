@@ -16,7 +16,7 @@ use crate::config::{Config, advertised_address};
 const TRIES: usize = 5;
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// A sentence on whether `peer` sees the addresses that carriers are told.
+/// Returns a sentence on whether `peer` sees the addresses that carriers are told.
 pub fn compare(config: &Config, peer: &str) -> Result<String, String> {
     let found =
         peer.to_socket_addrs().or_else(|_| (peer, Transport::Udp.default_port()).to_socket_addrs());

@@ -34,7 +34,7 @@ fn hosts(values: &[String], takes_name: bool) -> Option<Vec<Host>> {
     values.iter().map(|value| Host::parse(value).filter(&mut is_first)).collect()
 }
 
-/// The address among `hosts` that stands for `local`, if there is one.
+/// Returns the address among `hosts` that stands for `local`, if there is one.
 pub(crate) fn advertised_address(hosts: &[Host], local: IpAddr) -> Option<IpAddr> {
     hosts.iter().find_map(|host| match host {
         Host::Address(ip) if ip.is_ipv4() == local.is_ipv4() => Some(*ip),
@@ -43,7 +43,7 @@ pub(crate) fn advertised_address(hosts: &[Host], local: IpAddr) -> Option<IpAddr
 }
 
 impl Config {
-    /// Where carriers reach the POP, for the mesh's DNS.
+    /// Returns where carriers reach the POP, for the mesh's DNS.
     pub fn public_sip_addresses(&self) -> Vec<String> {
         let public = |listen: &SipListen| {
             let (local, port) = (listen.address.ip(), listen.address.port());
@@ -54,7 +54,7 @@ impl Config {
         self.sip.iter().map(public).filter(|at| seen.insert(*at)).map(|at| at.to_string()).collect()
     }
 
-    /// The host name of `[sip] advertise`.
+    /// Returns the host name of `[sip] advertise`.
     pub fn advertised_name(&self) -> Option<&str> {
         self.advertise.sip.iter().find_map(|host| match host {
             Host::Name(name) => Some(name.as_str()),

@@ -16,7 +16,6 @@ use crate::app::jobs::SpeechConfig;
 /// Unless the file says otherwise, the ports of a child are so far above those of its POP.
 const ABOVE: u16 = 100;
 
-/// As it is written.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct AppsFile {
@@ -34,25 +33,23 @@ pub(super) struct AppsFile {
     recording_keys: Vec<PathBuf>,
 }
 
-/// `[apps]`, checked.
 #[derive(Debug, Clone, Default)]
 pub struct Apps {
-    /// Where the calls API listens, if anywhere.
+    /// The calls API listens here, if anywhere.
     pub api: Option<SocketAddr>,
-    /// How programs reach it, without a slash at the end. Empty without an API.
+    /// Programs reach the API at this URL, which has no slash at the end. It is empty without an API.
     pub api_url: String,
     /// With one, the API speaks HTTPS.
     pub certificates: Vec<CertificateFiles>,
-    /// The directory of `file:` prompts.
+    /// This is the directory of `file:` prompts.
     pub prompts: Option<PathBuf>,
-    /// `[apps.speech]`
     pub speech: SpeechConfig,
-    /// Private keys with which the API opens recordings.
+    /// These are private keys with which the API opens recordings.
     pub recording_keys: Vec<PathBuf>,
     child: Option<Child>,
 }
 
-/// What a child does not share with its POP.
+/// This holds what a child does not share with its POP.
 #[derive(Debug, Clone)]
 struct Child {
     id: PopId,
@@ -145,14 +142,14 @@ impl AppsFile {
     }
 }
 
-/// `host:port` with the port of a child.
+/// Returns `host:port` with the port of a child.
 fn raise(address: &str) -> String {
     let (host, port) = address.rsplit_once(':').unwrap_or_default();
     format!("{host}:{}", port.parse::<u32>().unwrap_or_default() + u32::from(ABOVE))
 }
 
 impl Config {
-    /// The configuration of the node that runs programs by this file; `None` without `[apps]`.
+    /// Returns the configuration of the node that runs programs by this file, or `None` without `[apps]`.
     pub fn app_node(&self) -> Option<Self> {
         let apps = self.apps.as_ref()?;
         if !self.is_pop {

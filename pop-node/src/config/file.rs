@@ -26,7 +26,7 @@ pub(super) struct File {
     pub(super) apps: Option<AppsFile>,
 }
 
-/// The file of a host that only runs programs.
+/// This is the file of a host that only runs programs.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NodeFile {
@@ -116,12 +116,12 @@ pub(super) struct Sip {
     pub(super) probe_interval: u32,
 }
 
-/// As RFC 4028 §4 recommends.
+/// RFC 4028 §4 recommends this value.
 const fn session_expires() -> u32 {
     1_800
 }
 
-/// The least that RFC 4028 §5 allows.
+/// This is the least that RFC 4028 §5 allows.
 const fn min_session_expires() -> u32 {
     90
 }
@@ -143,7 +143,7 @@ pub(super) struct Media {
     pub(super) dscp: u8,
 }
 
-/// Expedited forwarding, as RFC 4594 §4.1 wants for voice.
+/// This is expedited forwarding, as RFC 4594 §4.1 wants for voice.
 const fn dscp() -> u8 {
     46
 }
@@ -155,7 +155,7 @@ pub(super) struct Overlay {
     pub(super) advertise: Option<OneOrMore>,
 }
 
-/// `"a"` or `["a", "b"]`.
+/// A value is written as `"a"` or `["a", "b"]`.
 #[derive(Clone, Deserialize)]
 #[serde(untagged)]
 pub(super) enum OneOrMore {

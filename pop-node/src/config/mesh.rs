@@ -54,7 +54,7 @@ pub(super) fn label(key: &'static str, value: &str) -> Result<String, ConfigErro
     })
 }
 
-/// Upstreams a POP can have.
+/// A POP can have so many upstreams.
 const UPSTREAMS_MAX: usize = proto::overlay::PathId::UPSTREAMS_MAX as usize;
 
 pub(super) fn upstreams(overlay: &Overlay) -> Result<Vec<SocketAddr>, ConfigError> {
@@ -105,7 +105,7 @@ pub(super) fn endpoints(values: Vec<String>) -> Result<Vec<String>, ConfigError>
     }
 }
 
-/// `host:port`, the host a name or an address.
+/// Accepts `host:port`, where the host is a name or an address.
 fn is_host_port(value: &str) -> bool {
     if let Ok(address) = value.parse::<SocketAddr>() {
         return address.port() != 0 && !address.ip().is_unspecified();

@@ -1,6 +1,6 @@
 //! The TOML file: bootstrap facts only (identity, addresses, certificates, control endpoints).
 //!
-//! Parsed once into types that cannot be wrong; every refusal is one sentence that names the
+//! The file is parsed once into types that cannot be wrong; every refusal is one sentence that names the
 //! field and the fix. Everything else is replicated state. No flags are merged over it.
 
 mod advertise;
@@ -29,35 +29,34 @@ use media::{media_addresses, media_dscp, media_ports, media_threads, opus_comple
 use mesh::{advertise, endpoints, heir, heritage, label, pop_id, upstreams};
 use sip::{liveness, sip_listen};
 
-/// One RTP and one RTCP port.
+/// A leg has one RTP and one RTCP port.
 const PORTS_PER_LEG: u32 = 2;
-/// Legs a call may have at one POP.
+/// A call may have so many legs at one POP.
 const LEGS_PER_CALL: u32 = 2;
 
-/// Why a configuration was refused: one sentence that names the field and the fix.
+/// Each refusal is one sentence that names the field and the fix.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     #[error("cannot read {path}: {source}; give an existing, readable file with --config")]
     Unreadable { path: PathBuf, source: std::io::Error },
-    /// Not TOML, an unknown or missing key, a wrong type.
+    /// The file is not TOML, or has an unknown or missing key, or a wrong type.
     #[error("{path} line {line}: {message}; see deploy/pop-node.toml for every key")]
     Toml {
         path: PathBuf,
         /// Lines are counted from 1.
         line: usize,
-        /// From the TOML reader, on one line.
+        /// The message comes from the TOML reader, on one line.
         message: String,
     },
-    /// A value that cannot be.
+    /// A value is impossible.
     #[error("[{table}] {key} {problem}; {fix}")]
     Value {
         table: &'static str,
         key: &'static str,
-        /// What is wrong with it.
         problem: String,
         fix: &'static str,
     },
-    /// All that was found, one sentence a line.
+    /// This holds all that was found, one sentence a line.
     #[error("{}", lines(.0))]
     All(Vec<ConfigError>),
 }
@@ -66,7 +65,6 @@ fn lines(errors: &[ConfigError]) -> String {
     errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
 }
 
-/// The mistakes of a file so far.
 struct Found(Vec<ConfigError>);
 
 impl Found {
@@ -77,18 +75,16 @@ impl Found {
         }
     }
 
-    /// The value, or a note of why there is none.
+    /// Returns the value, or notes why there is none.
     fn ok<T>(&mut self, checked: Result<T, ConfigError>) -> Option<T> {
         checked.map_err(|error| self.add(error)).ok()
     }
 }
 
-/// One SIP socket of ours.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SipListen {
-    /// UDP, TCP or TLS.
     pub transport: Transport,
-    /// Where; carriers see it in Via and Contact, unless another is advertised.
+    /// Carriers see this address in Via and Contact, unless another is advertised.
     pub address: SocketAddr,
 }
 
@@ -98,91 +94,88 @@ impl fmt::Display for SipListen {
     }
 }
 
-/// When a peer counts as gone, in seconds.
+/// These times, in seconds, say when a peer counts as gone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Liveness {
-    /// `[sip] session_expires`: the session timer we ask for and grant at most (RFC 4028).
+    /// `[sip] session_expires` is the session timer we ask for and grant at most (RFC 4028).
     pub session_expires: u32,
-    /// `[sip] min_session_expires`: shorter ones get 422.
+    /// Session timers shorter than `[sip] min_session_expires` get 422.
     pub min_session_expires: u32,
-    /// `[sip] probe_interval`: between questions to peers without session timers.
+    /// `[sip] probe_interval` is the time between questions to peers without session timers.
     pub probe_interval: u32,
 }
 
 #[derive(Debug, Clone)]
 pub struct TlsFiles {
-    /// The mesh's certificate authority.
+    /// This is the mesh's certificate authority.
     pub ca: PathBuf,
-    /// Our certificate, its chain after it.
+    /// The file holds our certificate, with its chain after it.
     pub cert: PathBuf,
     pub key: PathBuf,
 }
 
-/// One certificate that carriers are shown.
+/// This is one certificate that carriers are shown.
 #[derive(Debug, Clone, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CertificateFiles {
-    /// The certificate, its chain after it.
+    /// The file holds the certificate, with its chain after it.
     pub cert: PathBuf,
     pub key: PathBuf,
 }
 
-/// The whole file, checked.
 #[derive(Debug, Clone)]
 pub struct Config {
     pub id: PopId,
     pub region: String,
     pub mesh: String,
-    /// `[pop] data_dir`: view copy and CDRs.
+    /// `[pop] data_dir` holds the view copy and CDRs.
     pub data_dir: PathBuf,
-    /// `[pop] heir`: the POP that has our addresses when we are lost.
+    /// `[pop] heir` is the POP that has our addresses when we are lost.
     pub heir: Option<PopId>,
-    /// `[pop] residency`: capsules stay in the region.
+    /// With `[pop] residency`, capsules stay in the region.
     pub residency: bool,
-    /// `[[inherit]]`: POPs whose addresses we have then.
+    /// `[[inherit]]` names the POPs whose addresses we have then.
     pub inherit: Vec<Heritage>,
     pub sip: Vec<SipListen>,
     pub sip_certificates: Vec<CertificateFiles>,
-    /// `[sip] advertise` and `[media] advertise`
+    /// This holds `[sip] advertise` and `[media] advertise`.
     pub advertise: Advertise,
-    /// `[sip]`: how dead peers are found.
+    /// `[sip]` says how dead peers are found.
     pub liveness: Liveness,
-    /// `[media] address`: one, or one of each family.
+    /// `[media] address` gives one address, or one of each family.
     pub media_addresses: MediaAddresses,
-    /// `[media] ports`, first even, last odd; or from `[media] shared_port` a pair for each thread.
+    /// These are `[media] ports` (first even, last odd), or a pair for each thread from `[media]
+    /// shared_port`.
     pub media_ports: RangeInclusive<u16>,
-    /// `[media] opus_complexity`, 0 to 10; `None`: by load.
+    /// `[media] opus_complexity` is 0 to 10. With `None` the load decides.
     pub opus_complexity: Option<u8>,
     /// `[media] shared_port` is given: all legs use it.
     pub media_shared: bool,
-    /// `[media] threads`; by default as many as leave half of the cores to all the rest.
+    /// `[media] threads` is by default as many as leave half of the cores to all the rest.
     pub media_threads: u8,
     /// `[media] threads` is given: each stays on a core of its own.
     pub media_pinned: bool,
     pub media_dscp: u8,
-    /// `[overlay] listen`
-    /// One for each upstream.
+    /// `[overlay] listen` has one address for each upstream.
     pub overlay_listen: Vec<SocketAddr>,
-    /// `[overlay] advertise`: what other POPs dial, for each upstream.
+    /// `[overlay] advertise` is what other POPs dial, for each upstream.
     pub overlay_advertise: Vec<String>,
-    /// `[control] endpoints`, in the order they are tried.
+    /// `[control] endpoints` are tried in this order.
     pub control: Vec<String>,
     pub tls: TlsFiles,
-    /// `[admin] listen`
     pub admin: SocketAddr,
-    /// `[bgp]`: what routers tell of the upstreams.
+    /// With `[bgp]`, routers tell of the upstreams.
     pub bgp: Option<crate::bgp::Settings>,
-    /// `[[outbox]]`: where call records are delivered.
+    /// `[[outbox]]` says where call records are delivered.
     pub outbox: Vec<crate::outbox::Settings>,
     pub max_calls: u32,
-    /// `[limits] takeover_rate`: peers of a lost POP called over, for each trunk and second.
+    /// `[limits] takeover_rate` says how many peers of a lost POP are called over, for each trunk and second.
     pub takeover_rate: u32,
-    /// `[limits] drain_seconds`: how long calls get to move after SIGTERM.
+    /// `[limits] drain_seconds` says how long calls get to move after SIGTERM.
     pub drain_seconds: u32,
     pub max_tcp_connections: usize,
-    /// False for a node that only runs programs: it has neither SIP nor media ports.
+    /// This is false for a node that only runs programs: it has neither SIP nor media ports.
     pub is_pop: bool,
-    /// `[apps]`
     pub apps: Option<Apps>,
 }
 impl Config {
@@ -196,8 +189,8 @@ impl Config {
         Self::flawless(Self::examine_text(text, path))
     }
 
-    /// All mistakes of a file, and as much of it as can be understood. With mistakes, harmless
-    /// values stand in for the wrong ones: that is good for `check` to go on with, not for a start.
+    /// Returns all mistakes of a file, and as much of it as can be understood. With mistakes, harmless values
+    /// stand in for the wrong ones: that is good for `check` to go on with, not for a start.
     pub fn examine(path: &Path) -> (Option<Self>, Vec<ConfigError>) {
         match std::fs::read_to_string(path) {
             Ok(text) => Self::examine_text(&text, path),

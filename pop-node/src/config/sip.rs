@@ -68,7 +68,7 @@ impl Config {
     }
 }
 
-/// The order of the file: the first address of a transport is the one used towards carriers.
+/// Keeps the order of the file: the first address of a transport is the one used towards carriers.
 fn values_in_order(values: &[String], seen: &BTreeSet<SipListen>) -> Vec<SipListen> {
     let index = |listen: &SipListen| {
         let text = listen.to_string();

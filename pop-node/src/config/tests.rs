@@ -39,7 +39,7 @@ fn one_media_port_is_enough_for_any_number_of_calls() {
     assert_eq!(config.media_ports, 20_000..=20_003);
 }
 
-/// The example with its `[bgp]`, changed.
+/// Parses the example with its `[bgp]`, changed.
 fn with_bgp(from: &str, to: &str) -> Result<Config, ConfigError> {
     let keys = ["[bgp]", "bmp_", "routers = ", "upstreams = ", "drain_", "cost_", "rpki_"];
     let line = |line: &str| match line.strip_prefix("# ") {

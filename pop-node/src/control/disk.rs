@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use pop_core::view::View;
 
-/// The file `view` in the data directory.
+/// This is the file `view` in the data directory.
 #[derive(Debug, Clone)]
 pub struct Copy {
     path: PathBuf,
@@ -17,7 +17,7 @@ impl Copy {
         Self { path: data_dir.join("view") }
     }
 
-    /// The copy, or an empty view when there is none of use; why not, the log says.
+    /// Returns the copy, or an empty view when there is none of use; the log says why.
     pub fn load(&self) -> View {
         let bytes = match fs::read(&self.path) {
             Ok(bytes) => bytes,

@@ -15,13 +15,13 @@ use tonic::{Code, Status};
 use super::{Asked, Event, Node, Shared};
 use crate::backoff::Backoff;
 
-/// Between heartbeats. A POP expires after four that a majority of the control nodes misses.
+/// Heartbeats leave so often. A POP expires after four that a majority of the control nodes misses.
 pub(super) const INTERVAL: Duration = Duration::from_millis(500);
 /// A node that answers nothing for so long is left, and tried again.
 const SILENCE: Duration = Duration::from_secs(5);
-/// POPs named in one heartbeat; whoever misses more is cut off itself.
+/// One heartbeat names at most so many POPs; whoever misses more is cut off itself.
 const UNSEEN_MAX: usize = 256;
-/// Questions taken from one message; a node sends one in each.
+/// So many questions are taken from one message; a node sends one in each.
 const QUESTIONS_MAX: usize = 8;
 /// Later nobody waits for the answer.
 const ANSWER: Duration = Duration::from_secs(3);
@@ -60,7 +60,7 @@ pub(super) async fn run(
     }
 }
 
-/// Not a newer process: the cluster gave up on this epoch, and its process may register anew.
+/// There is no newer process: the cluster gave up on this epoch, and its process may register anew.
 pub(super) fn is_verdict(status: &Status) -> bool {
     status.metadata().get("voxmesh-verdict").is_some_and(|verdict| verdict == "fenced")
 }
@@ -152,7 +152,7 @@ fn renew(shared: &Shared, node: &Node, at: Option<Instant>, events: &mpsc::Sende
     // Without a majority there is none.
     let oldest = times.get(nodes.majority.saturating_sub(1));
     let until = oldest.map_or_else(Instant::now, |at| *at + HEARTBEAT_LEASE);
-    // A full queue: the loop is late, and hears of it by the next one.
+    // If the queue is full, the loop is late, and hears of it by the next one.
     let _ = events.try_send(Event::Lease(until));
 }
 

@@ -20,7 +20,7 @@ use super::roster::{Answered, Member, Roster};
 use super::{Event, Node, Nodes, REQUEST, Settings, Shared, heartbeat};
 use crate::tls::Credentials;
 
-/// Between two rounds of questions.
+/// So much time passes between two rounds of questions.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
 pub(super) struct Members {
@@ -31,7 +31,7 @@ pub(super) struct Members {
     endpoints: Vec<String>,
     roster: Roster,
     file: PathBuf,
-    /// The nodes in use and their heartbeat tasks, by address.
+    /// These are the nodes in use and their heartbeat tasks, by address.
     open: BTreeMap<String, (Arc<Node>, AbortHandle)>,
 }
 
@@ -107,7 +107,7 @@ impl Members {
         answered
     }
 
-    /// The node in use at this address, or a new one.
+    /// Returns the node in use at this address, or a new one.
     fn node(&self, at: &str) -> Option<Arc<Node>> {
         if let Some((node, _)) = self.open.get(at) {
             return Some(node.clone());
@@ -150,7 +150,7 @@ impl Members {
     }
 }
 
-/// The node's id, and the members if a majority confirms that they are other than `known`.
+/// Returns the node's id, and the members if a majority confirms that they are other than `known`.
 async fn ask(channel: Channel, known: Vec<Member>) -> Option<(u64, Option<Vec<Member>>)> {
     let is_news = |members: &Vec<Member>| !members.is_empty() && *members != known;
     let (id, members) = list(channel.clone(), ReadConsistency::Local).await?;

@@ -1,9 +1,9 @@
 //! Client of the control plane: registration, heartbeats to every node, a gap-proof watch.
 //!
-//! The POP never waits for it. The last view lies on disk, and calls are served from that copy
-//! when no control node answers. Nodes are tried in turn with jittered waits; each takes the
-//! same requests. Which nodes there are is learnt from them (`members`).
-//! Deliberately absent: any change but the POP's own registration.
+//! The POP never waits for it. The last view lies on disk, and calls are served from that copy when no
+//! control node answers. Nodes are tried in turn with jittered waits; each takes the same requests. Which
+//! nodes there are is learnt from them (`members`). The client deliberately changes nothing but the POP's own
+//! registration.
 
 mod disk;
 mod heartbeat;
@@ -34,7 +34,7 @@ use crate::tls::Credentials;
 
 pub use disk::Copy;
 
-/// To answer a TCP connect, and any unary request.
+/// A node has so long to answer a TCP connect, and any unary request.
 const REQUEST: Duration = Duration::from_secs(3);
 /// A connection without life is given up after this and [`KEEP_ALIVE_TIMEOUT`].
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
@@ -42,7 +42,7 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A node answers if it did so to a beat that is no older: the last one may be on its way yet.
 const ANSWERS: Duration = Duration::from_millis(2 * heartbeat::INTERVAL.as_millis() as u64 + 200);
 
-/// What the control plane tells the signaling loop.
+/// This holds what the control plane tells the signaling loop.
 #[derive(Debug)]
 pub enum Event {
     /// Our registration has this epoch.
@@ -53,20 +53,18 @@ pub enum Event {
     Lost,
     /// Until then no majority of the control nodes can have found this POP lost.
     Lease(std::time::Instant),
-    /// The whole view, built already.
+    /// This is the whole view, built already.
     Snapshot(Box<View>),
-    /// A change of the view, checked to follow the one before.
+    /// This is a change of the view, checked to follow the one before.
     View(ViewUpdate),
 }
 
-/// One control node as seen from here.
 #[derive(Debug)]
 pub struct Node {
-    /// Where it is dialed.
     pub endpoint: String,
     /// It answers heartbeats.
     pub heard: AtomicBool,
-    /// When the last beat that it answered was sent.
+    /// This holds when the last beat that it answered was sent.
     answered: Mutex<Option<std::time::Instant>>,
     channel: Channel,
 }
@@ -79,17 +77,16 @@ impl Node {
     }
 }
 
-/// The control nodes of the moment.
 #[derive(Debug, Default)]
 struct Nodes {
-    /// In the order in which they are tried.
+    /// They stand in the order in which they are tried.
     all: Vec<Arc<Node>>,
     voters: Vec<Arc<Node>>,
     /// So many voters decide.
     majority: usize,
 }
 
-/// A question of an operator, through a control node.
+/// This is a question of an operator, through a control node.
 #[derive(Debug)]
 pub struct Asked {
     pub question: PopQuestion,
@@ -97,28 +94,28 @@ pub struct Asked {
     pub answer: oneshot::Sender<PopAnswer>,
 }
 
-/// What the tasks share, with the signaling loop and the admin page.
+/// This holds what the tasks share, with the signaling loop and the admin page.
 #[derive(Debug)]
 pub struct Shared {
     nodes: channel::Sender<Nodes>,
-    /// `[control] endpoints`, as last read.
+    /// These are `[control] endpoints`, as last read.
     endpoints: channel::Sender<Vec<String>>,
-    /// Calls now: set by the signaling loop, sent in heartbeats.
+    /// The signaling loop sets the current count of calls, and heartbeats send it.
     pub calls: AtomicU32,
-    /// Revision of the view in use: likewise.
+    /// The revision of the view in use is set and sent likewise.
     pub revision: AtomicU64,
-    /// Epoch of our registration, 0 before the first of this process.
+    /// This is the epoch of our registration, 0 before the first of this process.
     pub epoch: AtomicU64,
     /// A watch feeds the view now.
     pub live: AtomicBool,
-    /// POPs that a path led to and none does now: this POP bears witness against them.
+    /// A path led to these POPs and none does now, so this POP bears witness against them.
     unseen: channel::Receiver<BTreeSet<PopId>>,
     registered: Notify,
     revocations: enroll::revocation::Revocations,
     asked: mpsc::Sender<Asked>,
-    /// The latest epoch of ours that a node calls outdated.
+    /// This is the latest epoch of ours that a node calls outdated.
     fenced: AtomicU64,
-    /// The latest epoch of ours that was found lost, though no newer process has our name.
+    /// This is the latest epoch of ours that was found lost, though no newer process has our name.
     lost: AtomicU64,
     fenced_anew: Notify,
 }
@@ -130,7 +127,6 @@ impl Shared {
         epoch != 0 && self.fenced.load(Ordering::Relaxed) >= epoch
     }
 
-    /// The control nodes of the moment, in the order in which they are tried.
     pub fn nodes(&self) -> Vec<Arc<Node>> {
         self.nodes.borrow().all.clone()
     }
@@ -140,7 +136,6 @@ impl Shared {
         self.endpoints.send_replace(endpoints);
     }
 
-    /// A channel to each control node.
     pub fn channels(&self) -> Vec<Channel> {
         self.nodes().iter().map(|node| node.channel.clone()).collect()
     }
@@ -150,7 +145,7 @@ impl Shared {
         !node.answers() && self.nodes().iter().any(|other| other.answers())
     }
 
-    /// The node to turn to after this one: the next that answers, else the next.
+    /// Returns the node to turn to after this one: the next that answers, else the next.
     fn after(&self, left: Option<&Node>) -> Option<Arc<Node>> {
         let mut nodes = self.nodes();
         let is_left = |node: &Arc<Node>| left.is_some_and(|left| left.endpoint == node.endpoint);
@@ -171,7 +166,7 @@ impl Shared {
         self.fenced_anew.notify_one();
     }
 
-    /// Returns when `epoch` is over; that an older one was is no news. True: it was found lost, and
+    /// Returns when `epoch` is over; that an older one was is no news. True means that it was found lost, and
     /// nobody else has the name.
     async fn until_over(&self, epoch: u64) -> bool {
         loop {
@@ -186,21 +181,19 @@ impl Shared {
     }
 }
 
-/// What the client needs to know once.
 #[derive(Debug)]
 pub struct Settings {
-    /// Our registration; its epoch is ignored.
+    /// This is our registration; its epoch is ignored.
     pub pop: Pop,
-    /// Control nodes to begin with.
+    /// The client begins with these control nodes.
     pub endpoints: Vec<String>,
-    /// For the disk copy.
+    /// The disk copy is kept here.
     pub data_dir: PathBuf,
-    /// POPs that a path led to and none does now.
+    /// A path led to these POPs and none does now.
     pub unseen: channel::Receiver<BTreeSet<PopId>>,
 }
 
 pub struct Client {
-    /// For the signaling loop and the admin page.
     pub shared: Arc<Shared>,
     watch: tokio::task::JoinHandle<()>,
     stop: Arc<Notify>,
@@ -272,9 +265,9 @@ fn node(endpoint: &str, credentials: &Credentials) -> Result<Node, tonic::transp
     })
 }
 
-/// What every control node's certificate carries.
+/// Returns what every control node's certificate carries.
 fn control_name() -> ServerName<'static> {
-    // A constant that is a DNS name; nothing verifies as the other one.
+    // The constant is a DNS name; nothing verifies as the other one.
     ServerName::try_from(CONTROL_DNS_NAME)
         .unwrap_or(ServerName::IpAddress(std::net::Ipv4Addr::UNSPECIFIED.into()))
 }
@@ -293,7 +286,7 @@ impl Register {
     async fn run(self, seed: u64) {
         let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5), seed);
         let epoch = loop {
-            // The same id until it is answered: a lost answer does not count twice.
+            // The id stays the same until it is answered: a lost answer does not count twice.
             let request_id = hex(&self.credentials.random::<16>());
             let epoch = self.until_answered(&request_id, &mut backoff).await;
             tracing::info!(epoch, "registered with the control plane");
@@ -347,7 +340,7 @@ impl Register {
     }
 }
 
-/// What a node answered, without the nested causes.
+/// Returns what a node answered, without the nested causes.
 fn said(status: &Status) -> String {
     format!("answered {:?}: {}", status.code(), status.message())
 }

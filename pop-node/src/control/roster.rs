@@ -1,21 +1,21 @@
 //! Which control nodes there are, and at which address this POP reaches each of them.
 //!
-//! A configured endpoint that answers as a member is used in place of that member's own address:
-//! the members may know each other by a network that POPs are not on. No member is dialed at two
-//! addresses, or it would count twice towards the lease. Deliberately absent: asking (`members`).
+//! A configured endpoint that answers as a member is used in place of that member's own address: the members
+//! may know each other by a network that POPs are not on. No member is dialed at two addresses, or it would
+//! count twice towards the lease. Asking is left to `members`.
 
 use std::collections::BTreeMap;
 
 use proto::control::{ClusterMember, MemberRole};
 use serde::{Deserialize, Serialize};
 
-/// More than any cluster has.
+/// This is more than any cluster has.
 const MEMBERS_MAX: usize = 64;
 
-/// The id of the node that answered at each address.
+/// This holds the id of the node that answered at each address.
 pub(super) type Answered = BTreeMap<String, u64>;
 
-/// A control node, as the cluster knows it.
+/// This is a control node, as the cluster knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Member {
     pub(super) id: u64,
@@ -24,7 +24,7 @@ pub(super) struct Member {
 }
 
 impl Member {
-    /// Those of a list that were not removed.
+    /// Returns those of a list that were not removed.
     pub(super) fn present(all: Vec<ClusterMember>) -> Vec<Self> {
         let present = all.into_iter().filter(|member| member.role() != MemberRole::Removed);
         let member = |member: ClusterMember| {
@@ -35,11 +35,11 @@ impl Member {
     }
 }
 
-/// What a POP has learnt; empty until a cluster has named its members.
+/// This is what a POP has learnt; it is empty until a cluster has named its members.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Roster {
     pub(super) members: Vec<Member>,
-    /// Where each member answered last.
+    /// This holds where each member answered last.
     reached: BTreeMap<u64, String>,
 }
 
@@ -56,8 +56,8 @@ impl Roster {
         self.reached = self.members.iter().filter_map(place).collect();
     }
 
-    /// The addresses to work with, those of `endpoints` first and in their order, and whether
-    /// the node there votes.
+    /// Returns the addresses to work with, those of `endpoints` first and in their order, and whether the
+    /// node there votes.
     pub(super) fn dialed(&self, endpoints: &[String]) -> Vec<(String, bool)> {
         let mut dialed = BTreeMap::new();
         if self.members.is_empty() {
@@ -75,14 +75,14 @@ impl Roster {
         dialed
     }
 
-    /// How many nodes are a majority of the voters.
+    /// Returns how many nodes are a majority of the voters.
     pub(super) fn majority(&self, endpoints: &[String]) -> usize {
         let voters = self.members.iter().filter(|member| member.votes).count();
         let voters = if self.members.is_empty() { endpoints.len() } else { voters };
         voters / 2 + 1
     }
 
-    /// The addresses to ask next: those in use, and wherever a silent member might be.
+    /// Returns the addresses to ask next: those in use, and wherever a silent member might be.
     pub(super) fn to_ask(&self, endpoints: &[String], answered: &Answered) -> Vec<String> {
         let is_silent = |member: &&Member| !answered.values().any(|id| *id == member.id);
         let silent: Vec<&Member> = self.members.iter().filter(is_silent).collect();

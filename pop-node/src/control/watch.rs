@@ -20,14 +20,13 @@ use crate::link::Peer;
 
 /// Nodes send progress every second; one that is silent for so long is left.
 const SILENCE: Duration = Duration::from_secs(5);
-/// Between looks whether the node answers heartbeats.
+/// So often the watch looks whether the node answers heartbeats.
 const LOOK: Duration = Duration::from_millis(100);
 /// The disk copy follows the view at this distance.
 const SAVE_AFTER: Duration = Duration::from_secs(1);
 /// A part of a snapshot is smaller.
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
 
-/// Why a stream was left.
 #[derive(Debug, thiserror::Error)]
 enum Left {
     #[error("{}", super::said(.0))]
@@ -48,22 +47,22 @@ enum Left {
     Closed,
 }
 
-/// The watch and its own copy of the view.
+/// This is the watch and its own copy of the view.
 pub(super) struct Watch {
     shared: Arc<Shared>,
     own: String,
-    /// Shared with the thread that writes the copy, while it does.
+    /// The view is shared with the thread that writes the copy, while it does.
     view: Arc<View>,
     events: mpsc::Sender<Event>,
     peers: watch::Sender<Vec<Peer>>,
     copy: Copy,
-    /// When the copy must be written; `None`: it is fresh.
+    /// The copy must be written at this time; `None` means that it is fresh.
     save_at: Option<tokio::time::Instant>,
-    /// The copy being written: at most one, the next one is of the latest view.
+    /// At most one copy is being written; the next one is of the latest view.
     saving: Option<JoinHandle<io::Result<()>>>,
-    /// Ask for a snapshot although we hold a view.
+    /// The watch asks for a snapshot although we hold a view.
     anew: bool,
-    /// A snapshot on its way.
+    /// This is a snapshot on its way.
     parts: Vec<Resource>,
 }
 
@@ -126,7 +125,7 @@ impl Watch {
             match &left {
                 Left::Closed => return,
                 Left::Gap(_) | Left::Behind { .. } => self.anew = true,
-                // REVISION_COMPACTED, or another cluster.
+                // This means REVISION_COMPACTED, or another cluster.
                 Left::Status(status) if status.code() == Code::OutOfRange => self.anew = true,
                 Left::Status(_)
                 | Left::Ended
@@ -214,14 +213,14 @@ impl Watch {
         self.anew = false;
         let mut view = View::default();
         view.apply(ViewUpdate::Snapshot { cluster_id, revision: theirs, resources })?;
-        // Built here, twice: the calls must not wait for that.
+        // The view is built here, twice: the calls must not wait for that.
         let theirs = Box::new(view.clone());
         self.view = Arc::new(view);
         self.pass_on(Event::Snapshot(theirs)).await
     }
 
     async fn apply(&mut self, update: ViewUpdate) -> Result<(), Left> {
-        // Copied only while the one before is being written.
+        // The view is copied only while the one before is being written.
         Arc::make_mut(&mut self.view).apply(update.clone())?;
         self.pass_on(Event::View(update)).await
     }
@@ -274,7 +273,7 @@ impl Watch {
     }
 }
 
-/// When the copy is written; at once if none is being.
+/// Returns when the copy is written; at once if none is being written.
 async fn written(saving: &mut Option<JoinHandle<io::Result<()>>>) -> io::Result<()> {
     let Some(task) = saving else { return Ok(()) };
     let saved = task.await;

@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use proto::e164::E164;
 
-/// A line that had the number.
+/// This is a line that had the number.
 pub(super) struct Found {
-    /// The id of the call, if it is certain that the person took part in it.
+    /// This is the id of the call, if it is certain that the person took part in it.
     pub(super) call: Option<String>,
 }
 
@@ -42,7 +42,7 @@ pub(super) fn mask(line: &mut [u8], number: &E164) -> Option<Found> {
     Some(Found { call })
 }
 
-/// Where the strings are that this key has, at any depth.
+/// Returns where the strings are that this key has, at any depth.
 fn values(line: &[u8], key: &str) -> Vec<Range<usize>> {
     let key = format!("\"{key}\":\"");
     let mut found = Vec::new();

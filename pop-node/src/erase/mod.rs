@@ -19,13 +19,13 @@ use serde::Serialize;
 
 use crate::outbox::Outbox;
 
-/// Erasures that run, or whose report is kept.
+/// So many erasures may run or have their report kept.
 const JOBS_MAX: usize = 8;
 /// So many ids of calls, and names of files, fit into one answer.
 const CALLS_MAX: usize = 20_000;
 const UNREAD_MAX: usize = 100;
 
-/// Runs erasures, each on a thread of its own.
+/// This runs erasures, each on a thread of its own.
 pub struct Eraser {
     data_dir: PathBuf,
     outbox: Outbox,
@@ -33,13 +33,12 @@ pub struct Eraser {
 }
 
 struct Job {
-    /// A hash of the request, so that the number is not kept.
+    /// This is a hash of the request, so that the number is not kept.
     key: u64,
     report: Arc<OnceLock<String>>,
 }
 
 impl Eraser {
-    /// For the files in this directory.
     pub fn new(data_dir: &Path, outbox: &Outbox) -> Self {
         Self { data_dir: data_dir.to_owned(), outbox: outbox.clone(), jobs: VecDeque::new() }
     }
@@ -78,11 +77,11 @@ impl Eraser {
 #[derive(Debug, Default, Serialize)]
 struct Report {
     files: u64,
-    /// Lines that had the number, and those that have it now.
+    /// These count the lines that had the number, and those that have it now.
     records: u64,
     left: u64,
     calls: BTreeSet<String>,
-    /// What may hold the number and could not be dealt with, and why.
+    /// This holds what may hold the number and could not be dealt with, and why.
     unread: BTreeSet<String>,
 }
 
@@ -101,7 +100,7 @@ fn erase(dir: &Path, outbox: &Outbox, number: &E164) -> Report {
     Report { files: proof.files, left: proof.left, ..pass.report }
 }
 
-/// One reading of all files.
+/// This is one reading of all files.
 struct Pass<'a> {
     number: &'a E164,
     overwrites: bool,

@@ -22,37 +22,37 @@ use crate::clock::Clock;
 use crate::drops::{Drops, Reason};
 use crate::media;
 
-/// Inputs that may wait: 40 ms of 200 peers at full rate.
+/// So many inputs may wait: 40 ms of 200 peers at full rate.
 pub(super) const INPUTS_MAX: usize = 4_096;
-/// Inputs taken before timers get their turn.
+/// So many inputs are taken before timers get their turn.
 const INPUTS_PER_TURN: usize = 256;
-/// Between looks at what media threads counted.
+/// What media threads counted is looked at so often.
 const COUNTS: Duration = Duration::from_millis(100);
-/// Between looks at which POPs are out of sight.
+/// So often the keeper looks which POPs are out of sight.
 const UNSEEN: Duration = Duration::from_millis(50);
-/// A change of a round trip that nobody hears.
+/// Nobody hears so small a change of a round trip.
 const TELL_MIN: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
 pub(super) enum Input {
     /// The connections with a POP are not what they were: the registry has them.
     Changed(PopId),
-    /// The other POPs of the view.
+    /// These are the other POPs of the view.
     Known(Vec<PopId>),
-    /// A probe for us, and the POP at the other end of the connection.
+    /// This holds a probe for us, and the POP at the other end of the connection.
     Probe(PopId, Bytes),
-    /// From an upstream of ours to an address.
+    /// Each hint is about the way from an upstream of ours to an address.
     Hints(Vec<(u8, IpAddr, Hint)>),
     Report(oneshot::Sender<Vec<PeerReport>>),
-    /// The paths to a POP at a moment.
+    /// This asks for the paths to a POP at a moment.
     Past(String, Instant, oneshot::Sender<Option<Moment>>),
 }
 
 #[derive(Clone)]
 pub(super) struct Known {
-    /// Addresses at the other ends of paths.
+    /// These are addresses at the other ends of paths.
     pub(super) remotes: watch::Receiver<BTreeSet<IpAddr>>,
-    /// POPs that a path led to and none does now.
+    /// A path led to these POPs and none does now.
     pub(super) unseen: watch::Receiver<BTreeSet<PopId>>,
 }
 
@@ -65,26 +65,26 @@ pub(super) struct Keeper {
     drops: Drops,
     inputs: mpsc::Receiver<Input>,
     peers: BTreeMap<PopTag, PopId>,
-    /// Those of the view.
+    /// These are the POPs of the view.
     known: Vec<PopId>,
-    /// The connections the paths know of.
+    /// These are the connections the paths know of.
     connected: BTreeMap<PopId, (Instance, BTreeMap<PathId, usize>)>,
     own_id: PopId,
-    /// Our upstream and their address, of each direct path.
+    /// This holds our upstream and their address, of each direct path.
     ways: BTreeMap<(PopId, PathId), (u8, IpAddr)>,
     hints: BTreeMap<(u8, IpAddr), Hint>,
     remotes: watch::Sender<BTreeSet<IpAddr>>,
     unseen: watch::Sender<BTreeSet<PopId>>,
-    /// When that was looked at.
+    /// That was last looked at then.
     looked: Instant,
-    /// Routes the media threads had no room for.
+    /// These are routes the media threads had no room for.
     held: BTreeMap<PopId, Route>,
     keys: BTreeMap<PopTag, Option<RelayKeys>>,
     /// The media threads have yet to get the keys of these peers.
     rekeyed: BTreeSet<PopId>,
-    /// Round trips the media threads know.
+    /// These are round trips the media threads know.
     told: BTreeMap<PopId, Duration>,
-    /// An answer of the media threads under way.
+    /// This is an answer of the media threads under way.
     counts: Option<oneshot::Receiver<Vec<PathCounts>>>,
 }
 
@@ -186,13 +186,13 @@ impl Keeper {
                     self.hint((upstream, address), hint);
                 }
             }
-            // Nobody waits any more: fine.
+            // It is fine if nobody waits any more.
             Input::Past(peer, at, answer) => drop(answer.send(self.paths.past(&peer, at))),
             Input::Report(answer) => drop(answer.send(self.paths.report(now))),
         }
     }
 
-    /// Whatever happened since the last look, in whatever order it was told.
+    /// Catches up with whatever happened since the last look, in whatever order it was told.
     fn compare(&mut self, peer: &PopId, now: Instant) {
         let (instance, ids) = self.registry.state(peer);
         if !ids.is_empty() {
@@ -239,7 +239,7 @@ impl Keeper {
         }
     }
 
-    /// Where a path that came up leads, and what is held against that.
+    /// Notes where a path that came up leads, and what is held against that.
     fn locate(&mut self, peer: PopId, path: PathId) {
         let connection = self.registry.get(&peer, path);
         let (Some((lower, higher)), Some(connection)) = (path.upstreams(), connection) else {
@@ -247,7 +247,7 @@ impl Keeper {
         };
         let ours = if self.own_id < peer { lower } else { higher };
         let way = (ours, connection.remote_address().ip().to_canonical());
-        // Also that nothing is: what was held against another address is no matter of this one.
+        // An empty hint is told, too: what was held against another address is no matter of this one.
         let hint = self.hints.get(&way).cloned().unwrap_or_default();
         self.paths.handle_hint(&peer, path, hint, self.clock.now());
         self.ways.insert((peer, path), way);
@@ -276,7 +276,7 @@ impl Keeper {
         }
     }
 
-    /// The keys with the far end of a probe, if it goes through a third POP.
+    /// Returns the keys with the far end of a probe, if it goes through a third POP.
     fn find_keys(&self, probe: &[u8], far_end: fn(Relayed) -> PopTag) -> Option<&RelayKeys> {
         let ends = Datagram::decode(probe).ok()?.header.relayed?;
         self.keys.get(&far_end(ends))?.as_ref()
@@ -305,13 +305,13 @@ impl Keeper {
         self.tell_round_trips();
     }
 
-    /// To the media threads, for their ratings; only what changed by more than a tenth.
+    /// Tells the media threads, for their ratings, only what changed by more than a tenth.
     fn tell_round_trips(&mut self) {
         for (peer, now) in self.paths.round_trips() {
             let told = self.told.get(peer);
             let same = told.is_some_and(|told| told.abs_diff(now) <= *told / 10 + TELL_MIN);
             let order = media::Order::RoundTrip(peer.clone(), now);
-            // Busy: next time.
+            // If they are busy, they are told next time.
             if !same && self.media.order(order).is_ok() {
                 self.told.insert(peer.clone(), now);
             }

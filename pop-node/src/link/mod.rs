@@ -2,12 +2,11 @@
 //! upstreams to each of the peer's, all kept warm. Each is a path: quinn has no multipath, and a handshake is too
 //! late for a call.
 //!
-//! The POP with the lower id dials, both greet; only then the path is up (a client without
-//! certificate sees its handshake succeed first). Who the peer is, its certificate says; it must be
-//! the POP dialed, of our mesh. Call signaling: one bidirectional stream per call, that moves when
-//! its path fails ([`stream`]). Media: datagrams, handed to the media thread. Probes: to the
-//! [`keeper`], which chooses the paths.
-//! Deliberately absent: what a message means, which path is best (the core).
+//! The POP with the lower id dials, both greet; only then the path is up (a client without certificate sees
+//! its handshake succeed first). Who the peer is, its certificate says; it must be the POP dialed, of our
+//! mesh. Call signaling has one bidirectional stream per call, that moves when its path fails ([`stream`]).
+//! Media travels in datagrams, handed to the media thread. Probes go to the [`keeper`], which chooses the
+//! paths. What a message means and which path is best are left to the core.
 
 mod keeper;
 mod peer;
@@ -37,15 +36,14 @@ use crate::media;
 use crate::tls::{Credentials, TlsError};
 pub use registry::Instance;
 
-/// Another POP, as the view names it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Peer {
     pub id: PopId,
-    /// Where its overlay is: `host:port` of each upstream, with commas between.
+    /// Its overlay is at the `host:port` of each upstream, with commas between.
     pub address: String,
 }
 
-/// What links tell the signaling loop.
+/// This holds what links tell the signaling loop.
 #[derive(Debug)]
 pub enum Event {
     /// A connection is up; an older one of the same path is replaced, and so are all that were
@@ -54,14 +52,14 @@ pub enum Event {
         peer: PopId,
         path: PathId,
         connection: quinn::Connection,
-        /// The process at the other end.
+        /// This is the process at the other end.
         instance: Instance,
     },
     /// A connection is gone.
     Down {
         peer: PopId,
         path: PathId,
-        /// `stable_id` of the connection: a newer one may already be up.
+        /// This is the `stable_id` of the connection: a newer one may already be up.
         connection: usize,
     },
     /// The peer opened a call stream; its events follow.
@@ -74,32 +72,30 @@ pub enum Event {
     Call { stream: CallStream, event: StreamEvent },
 }
 
-/// What all tasks of the links share.
 pub(crate) struct Context {
     own: PopId,
     own_tag: PopTag,
-    /// This process, to peers.
+    /// Peers know this process by it.
     instance: Instance,
     /// The key shares for all peers are made from this.
     relay_secret: [u8; 32],
     credentials: Credentials,
-    /// Of the moment: certificates change.
+    /// These are the settings of the moment, since certificates change.
     client: watch::Sender<quinn::ClientConfig>,
     max_calls: u32,
-    /// One for each upstream.
+    /// There is one for each upstream.
     endpoints: Vec<quinn::Endpoint>,
     registry: Arc<registry::Registry>,
     keeper: mpsc::Sender<keeper::Input>,
     events: mpsc::Sender<Event>,
     media: media::Handle,
     drops: Drops,
-    /// Call streams of peers that may go on with another QUIC stream.
+    /// These call streams of peers may go on with another QUIC stream.
     resumable: Mutex<stream::Resumable>,
-    /// Numbers the streams peers open.
+    /// This numbers the streams peers open.
     accepted: AtomicU64,
 }
 
-/// Our end of all links.
 #[derive(Clone)]
 pub struct Links {
     context: Arc<Context>,
@@ -162,14 +158,14 @@ impl Links {
         stream::open(self.context.clone(), stream)
     }
 
-    /// What is known of all paths, as of now; `None` while the process ends.
+    /// Returns what is known of all paths, as of now, or `None` while the process ends.
     pub async fn paths(&self) -> Option<Vec<PeerReport>> {
         let (answer, report) = oneshot::channel();
         self.context.keeper.send(keeper::Input::Report(answer)).await.ok()?;
         report.await.ok()
     }
 
-    /// The paths to a POP as they were at `at`; `None` in it: nothing is known from then.
+    /// Returns the paths to a POP as they were at `at`; `None` in it means that nothing is known from then.
     pub async fn past(&self, peer: &str, at: Instant) -> Option<Option<Moment>> {
         let (answer, moment) = oneshot::channel();
         let input = keeper::Input::Past(peer.to_owned(), at, answer);
@@ -177,7 +173,8 @@ impl Links {
         moment.await.ok()
     }
 
-    /// The best connection with a POP in sight. One of 0.1.0, known by having no keys, keeps no copies.
+    /// Returns the best connection with a POP in sight. One of 0.1.0, known by having no keys, keeps no
+    /// copies.
     pub(crate) fn connection_for_copies(&self, peer: &PopId) -> Option<quinn::Connection> {
         let registry = &self.context.registry;
         registry.relay_keys(peer).filter(|_| !self.known.unseen.borrow().contains(peer))?;
@@ -185,12 +182,12 @@ impl Links {
         connections.borrow().preferred().map(|(_, connection)| connection.clone())
     }
 
-    /// Addresses at the other ends of paths, as they become known.
+    /// Returns addresses at the other ends of paths, as they become known.
     pub fn remotes(&self) -> watch::Receiver<BTreeSet<IpAddr>> {
         self.known.remotes.clone()
     }
 
-    /// POPs that a path led to and none does now, as that changes.
+    /// Returns POPs that a path led to and none does now, as that changes.
     pub fn unseen(&self) -> watch::Receiver<BTreeSet<PopId>> {
         self.known.unseen.clone()
     }
@@ -222,7 +219,7 @@ impl Links {
     pub async fn shutdown(&self) {
         let endpoints = &self.context.endpoints;
         endpoints.iter().for_each(|e| e.close(peer::Close::Shutdown.code(), b"shutdown"));
-        // Until the last close frame left, but not for a peer that does not answer.
+        // This waits until the last close frame left, but not for a peer that does not answer.
         let grace = std::time::Duration::from_millis(500);
         let idle = async {
             for endpoint in endpoints {
@@ -249,23 +246,20 @@ fn replace(old: &quinn::Connection) {
     old.close(peer::Close::Replaced.code(), b"replaced");
 }
 
-/// What links need besides sockets and certificates.
 pub struct Settings {
     pub own: PopId,
-    /// Sizes windows and stream counts.
+    /// This sizes windows and stream counts.
     pub max_calls: u32,
-    /// Where the secret of stateless resets is kept.
+    /// The secret of stateless resets is kept here.
     pub data_dir: PathBuf,
-    /// To the signaling loop.
+    /// These go to the signaling loop.
     pub events: mpsc::Sender<Event>,
-    /// To the media thread.
     pub media: media::Handle,
     pub drops: Drops,
-    /// That of the media thread.
+    /// This is the clock of the media thread.
     pub clock: Clock,
 }
 
-/// Why links cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The socket is of no use to QUIC.
@@ -308,7 +302,7 @@ async fn dial_all(context: Arc<Context>, mut peers: watch::Receiver<Vec<Peer>>) 
     }
 }
 
-/// From each of our upstreams to each address of each peer.
+/// Lists the ways from each of our upstreams to each address of each peer.
 fn wanted(context: &Context, peers: &[Peer]) -> BTreeMap<(PopId, peer::Upstreams), String> {
     let higher = peers.iter().filter(|peer| peer.id > context.own);
     let addresses = higher.flat_map(|peer| {

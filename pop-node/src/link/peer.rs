@@ -23,19 +23,19 @@ use crate::backoff::Backoff;
 use crate::drops::Reason;
 use crate::tls::{IdentityError, identity_of};
 
-/// First byte of both greetings: the version of what follows.
+/// The first byte of both greetings is the version of what follows.
 const VERSION: u8 = 2;
-/// In its place from the child of a POP, which shows that POP's certificate. An older POP refuses
-/// it, and so never takes the child for a new process of its parent.
+/// The child of a POP, which shows that POP's certificate, sends this in place of the version. An older POP
+/// refuses it, and so never takes the child for a new process of its parent.
 const OF_CHILD: u8 = VERSION | 0x80;
-/// What the dialer says: version, its upstream, which of ours it dialed (several addresses may lead
-/// to one socket), its process.
+/// The dialer says the version, its upstream, which of ours it dialed (several addresses may lead to one
+/// socket), and its process.
 const HELLO_BYTES: usize = 3 + size_of::<Instance>();
-/// What is answered: version, the process.
+/// The answer holds the version and the process.
 const WELCOME_BYTES: usize = 1 + size_of::<Instance>();
-/// Addresses tried for one name.
+/// So many addresses are tried for one name.
 const ADDRESSES_MAX: usize = 8;
-/// Handshakes at once; more are refused before they cost anything.
+/// So many handshakes run at once; more are refused before they cost anything.
 const HANDSHAKES_MAX: usize = 64;
 /// From this many on, a peer must first prove its address (RFC 9000 §8.1).
 const HANDSHAKES_UNPROVEN_MAX: usize = 16;
@@ -46,7 +46,7 @@ const HANDSHAKE: Duration = Duration::from_secs(4);
 /// is the older one, and has to go.
 const REPLACED_PAUSE: Duration = Duration::from_secs(4);
 
-/// Application error codes of a close.
+/// These are the application error codes of a close.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Close {
     Shutdown = 0,
@@ -69,7 +69,6 @@ pub(super) fn is_of_one_path(code: VarInt) -> bool {
     [Close::Replaced, Close::Removed].iter().any(|close| code == close.code())
 }
 
-/// Why a connection is no link.
 #[derive(Debug, thiserror::Error)]
 enum LinkError {
     #[error("cannot be dialed: {0}")]
@@ -100,14 +99,13 @@ enum LinkError {
     Upstream(u8),
 }
 
-/// One way to a peer: our upstream, and which of its.
+/// One way to a peer pairs an upstream of ours with one of its.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Upstreams {
     pub(super) ours: u8,
     pub(super) theirs: u8,
 }
 
-/// A connection that is a link.
 struct Linked {
     peer: PopId,
     path: PathId,
@@ -260,7 +258,7 @@ pub(super) async fn answer(context: Arc<Context>, upstream: u8) {
         };
         let busy = HANDSHAKES_MAX - handshakes.available_permits() > HANDSHAKES_UNPROVEN_MAX;
         if busy && !incoming.remote_address_validated() {
-            // Fails only if it was validated.
+            // This fails only if it was validated.
             let _ = incoming.retry();
             continue;
         }
@@ -329,7 +327,7 @@ async fn read_greeting(
     }
 }
 
-/// The POP of our mesh that the certificate names. TLS has verified the chain.
+/// Returns the POP of our mesh that the certificate names. TLS has verified the chain.
 fn identify(context: &Context, connection: &Connection) -> Result<PopId, LinkError> {
     let shown = connection.peer_identity().ok_or(IdentityError::Missing)?;
     let chain =
@@ -349,7 +347,7 @@ fn holder(connection: &Connection) -> Option<Holder> {
     Holder::of(chain.first()?)
 }
 
-/// A task of its own, so that no datagram pays for it.
+/// This is a task of its own, so that no datagram pays for it.
 async fn close_when_revoked(context: Arc<Context>, connection: Connection) {
     let Some(holder) = holder(&connection) else { return };
     let peer = holder.identity.principal();
@@ -362,12 +360,12 @@ async fn close_when_revoked(context: Arc<Context>, connection: Connection) {
     }
 }
 
-/// Up, then datagrams and call streams until the connection breaks, then down.
+/// Reports the path up, serves datagrams and call streams until the connection breaks, and reports it down.
 async fn serve(context: &Arc<Context>, linked: Linked) {
     let Linked { peer, path, instance, keys, connection } = linked;
     let remote = connection.remote_address();
     tracing::info!(%peer, path = %Hop::direct(path), address = %remote, "path up");
-    // Closed before anybody hears of the new one: what is open is of the newest process.
+    // Old connections are closed before anybody hears of the new one: what is open is of the newest process.
     context.registry.up(&peer, path, &connection, instance, keys).iter().for_each(super::replace);
     let up = Event::Up { peer: peer.clone(), path, connection: connection.clone(), instance };
     let known = Input::Changed(peer.clone());

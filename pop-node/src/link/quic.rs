@@ -19,25 +19,25 @@ use crate::tls::Credentials;
 
 /// A silent connection is over after this. Calls go on over another one, or wait for one.
 const IDLE: Duration = Duration::from_secs(4);
-/// Often enough to survive two losses within [`IDLE`].
+/// This is often enough to survive two losses within [`IDLE`].
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
-/// Voice older than this queue is worth nothing: QUIC drops the oldest. 75 ms of 200 calls; half of
+/// Voice older than this queue is worth nothing: QUIC drops the oldest. It holds 75 ms of 200 calls; half of
 /// it was seen to overflow when the machine gave the sending task no core for 40 ms.
 const DATAGRAM_SEND_BYTES: usize = 128 << 10;
-/// Until the reading task runs.
+/// Datagrams wait here until the reading task runs.
 const DATAGRAM_RECEIVE_BYTES: usize = 256 << 10;
-/// One call, one direction, uncompressed with all headers.
+/// One call takes so much in one direction, uncompressed with all headers.
 const CALL_BYTES_PER_SECOND: u64 = 12_000;
-/// The longest round trip between regions that the window must cover, in ms.
+/// This is the longest round trip between regions that the window must cover, in ms.
 const RTT_MAX_MS: u64 = 500;
 /// Nobody sends voice again, so one acknowledgement for so many packets is enough, or one in 25 ms
 /// (draft-ietf-quic-ack-frequency). By default every second packet has one.
 const ACKNOWLEDGED: u32 = 20;
-/// Streams beyond one per call: of calls that just ended.
+/// So many streams beyond one per call are left for calls that just ended.
 const SPARE_STREAMS: u32 = 256;
 
-/// A window as wide as admission lets it be filled. Voice does not slow down when a packet is
-/// lost; admission and path choice answer congestion, not a shrinking window.
+/// The window is as wide as admission lets it be filled. Voice does not slow down when a packet is lost;
+/// admission and path choice answer congestion, not a shrinking window.
 #[derive(Debug, Clone)]
 struct PassThrough {
     window: u64,
@@ -93,7 +93,6 @@ fn transport(max_calls: u32) -> TransportConfig {
     transport
 }
 
-/// Settings for being dialed and for dialing.
 pub(super) struct Configs {
     pub(super) server: ServerConfig,
     pub(super) client: ClientConfig,
@@ -110,7 +109,6 @@ pub(super) fn configs(credentials: &Credentials, max_calls: u32) -> Result<Confi
     Ok(Configs { server, client })
 }
 
-/// The endpoint that answers and dials.
 pub(super) fn endpoint(
     server: ServerConfig,
     socket: std::net::UdpSocket,

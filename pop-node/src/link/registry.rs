@@ -9,10 +9,9 @@ use proto::overlay::PathId;
 use quinn::Connection;
 use tokio::sync::watch;
 
-/// A process, while it runs: 16 random bytes.
+/// A process is known by 16 random bytes while it runs.
 pub type Instance = [u8; 16];
 
-/// The connections with one POP.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Connections {
     instance: Instance,
@@ -22,19 +21,19 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
-    /// The process at the other end.
+    /// Returns the process at the other end.
     pub(super) const fn instance(&self) -> Instance {
         self.instance
     }
 
-    /// The one of the path that media takes, else any.
+    /// Returns the one of the path that media takes, else any.
     pub(super) fn preferred(&self) -> Option<(PathId, &Connection)> {
         let best = self.best.and_then(|best| self.paths.get_key_value(&best));
         best.or_else(|| self.paths.first_key_value()).map(|(path, held)| (*path, held))
     }
 }
 
-/// All of them. Its lock is held for a moment, never by a media thread.
+/// This holds all connections. Its lock is held for a moment, never by a media thread.
 #[derive(Debug, Default)]
 pub(crate) struct Registry(Mutex<BTreeMap<PopId, watch::Sender<Connections>>>);
 
@@ -44,7 +43,7 @@ impl Registry {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A connection is up. Those it replaces: the one of the same path, and all with a process
+    /// A connection is up. The result has those it replaces: the one of the same path, and all with a process
     /// before this one.
     pub(super) fn up(
         &self,
@@ -81,7 +80,7 @@ impl Registry {
         });
     }
 
-    /// The process at the other end and the `stable_id` of the connection of each path.
+    /// Returns the process at the other end and the `stable_id` of the connection of each path.
     pub(super) fn state(&self, peer: &PopId) -> (Instance, BTreeMap<PathId, usize>) {
         let peers = self.peers();
         let Some(held) = peers.get(peer) else { return Default::default() };
@@ -97,7 +96,7 @@ impl Registry {
         }
     }
 
-    /// The keys with the newest process of a peer. They outlast its connections.
+    /// Returns the keys with the newest process of a peer. They outlast its connections.
     pub(super) fn relay_keys(&self, peer: &PopId) -> Option<RelayKeys> {
         self.peers().get(peer)?.borrow().keys.clone()
     }
@@ -106,7 +105,7 @@ impl Registry {
         self.peers().get(peer)?.borrow().paths.get(&path).cloned()
     }
 
-    /// What becomes of the connections with a POP.
+    /// Follows what becomes of the connections with a POP.
     pub(super) fn watch(&self, peer: &PopId) -> watch::Receiver<Connections> {
         self.peers().entry(peer.clone()).or_default().subscribe()
     }

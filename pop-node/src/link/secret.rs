@@ -15,11 +15,11 @@ use quinn_proto::HashedConnectionIdGenerator;
 
 const BYTES: usize = 32;
 
-/// The content of `overlay.key` in the data directory.
+/// This is the content of `overlay.key` in the data directory.
 pub(super) struct Secret(Key);
 
 impl Secret {
-    /// The one on disk, or else `fresh`, which is written there. A POP also works without the file.
+    /// Uses the secret on disk, or else `fresh`, which is written there. A POP also works without the file.
     pub(super) fn keep(data_dir: &Path, fresh: [u8; BYTES]) -> Self {
         let path = data_dir.join("overlay.key");
         let kept = std::fs::read(&path).ok().filter(|kept| kept.len() == BYTES);

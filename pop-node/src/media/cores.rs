@@ -2,7 +2,7 @@
 
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
-/// The last `count` cores this process may use, which interrupts and others use least; none if there
+/// Returns the last `count` cores this process may use, which interrupts and others use least; none if there
 /// are not so many.
 pub(super) fn last(count: usize) -> Vec<usize> {
     let Ok(allowed) = sched_getaffinity(None) else { return Vec::new() };

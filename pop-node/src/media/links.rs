@@ -11,14 +11,14 @@ use quinn::{Connection, SendDatagramError};
 
 use crate::drops::{Drops, Reason};
 
-/// Between looks at what the paths take. QUIC finds that out in the first round trips of a connection.
+/// What the paths take is looked at so often. QUIC finds that out in the first round trips of a connection.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// One for each path.
+/// There is one connection for each path.
 #[derive(Default)]
 pub(super) struct Links {
     connections: BTreeMap<(PopId, PathId), Connection>,
-    /// When to look at what they take.
+    /// What they take is looked at next at this time.
     look: Instant,
 }
 

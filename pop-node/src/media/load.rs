@@ -6,15 +6,15 @@ use proto::time::Instant;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The CPU time of the thread that asks, second by second.
+/// This measures the CPU time of the thread that asks, second by second.
 #[derive(Debug, Default)]
 pub(super) struct Load {
     before: Option<(Instant, Duration)>,
 }
 
 impl Load {
-    /// The share of a core used since the last measurement, 0 to 1; `None` more often than once a
-    /// second, and where the system does not tell.
+    /// Returns the share of a core used since the last measurement, 0 to 1. It is `None` if asked more often
+    /// than once a second, and where the system does not tell.
     pub(super) fn measure(&mut self, now: Instant) -> Option<f64> {
         if self.before.is_some_and(|(at, _)| now - at < INTERVAL) {
             return None;
@@ -25,7 +25,7 @@ impl Load {
     }
 }
 
-/// Time on a core so far: the first number of the kernel's account, in ns.
+/// Reads the time on a core so far: the first number of the kernel's account, in ns.
 fn cpu() -> Option<Duration> {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
     text.split(' ').next()?.parse().ok().map(Duration::from_nanos)

@@ -1,14 +1,14 @@
 //! The media thread: RTP and RTCP sockets around [`pop_core::media::Media`].
 //!
-//! One thread of its own, one epoll, no runtime. It never blocks on anything but epoll, takes no
-//! lock of ours and logs nothing per packet. Orders and datagrams come over bounded queues with
-//! one wake-up per burst; datagrams leave by `quinn::Connection::send_datagram` directly.
+//! It is one thread of its own with one epoll and no runtime. It never blocks on anything but epoll, takes no
+//! lock of ours and logs nothing per packet. Orders and datagrams come over bounded queues with one wake-up
+//! per burst; datagrams leave by `quinn::Connection::send_datagram` directly.
 //!
-//! Threads share nothing. A call's [`Lane`](pop_core::media::Lane) names the thread; it is in the ids of its legs, in
-//! what POPs tell each other and in each datagram, so whoever has an order or a datagram knows where it belongs. Each
-//! thread has a shared port of its own: what `SO_REUSEPORT` spreads over the sockets of one port are addresses, not calls.
-//! io_uring was measured in place of epoll, and relayed no cheaper.
-//! Deliberately not here: what a packet means (the core), QUIC (`link`).
+//! Threads share nothing. A call's [`Lane`](pop_core::media::Lane) names the thread; it is in the ids of its
+//! legs, in what POPs tell each other and in each datagram, so whoever has an order or a datagram knows where
+//! it belongs. Each thread has a shared port of its own: what `SO_REUSEPORT` spreads over the sockets of one
+//! port are addresses, not calls. io_uring was measured in place of epoll, and relayed no cheaper. What a
+//! packet means is left to the core, and QUIC to `link`.
 
 mod cores;
 mod links;
@@ -47,15 +47,14 @@ pub use watch::{Finding, Watch};
 use crate::clock::Clock;
 use crate::drops::{Drops, Reason};
 
-/// Orders that may wait for the thread. A call needs about ten in its life.
+/// So many orders may wait for the thread. A call needs about ten in its life.
 const ORDERS_MAX: usize = 16_384;
-/// Datagrams that may wait: 40 ms of 200 calls in one direction without packing.
+/// So many datagrams may wait: 40 ms of 200 calls in one direction without packing.
 const DATAGRAMS_MAX: usize = 4_096;
 
-/// What the signaling loop tells the thread.
 #[derive(Debug)]
 pub enum Order {
-    /// From the call machine.
+    /// This comes from the call machine.
     Command(MediaCommand),
     /// A path came up.
     LinkUp(PopId, PathId, quinn::Connection),
@@ -69,7 +68,7 @@ pub enum Order {
     Route(PopId, Route),
     /// So long media for a POP and back is under way.
     RoundTrip(PopId, Duration),
-    /// Asks what was counted on the paths.
+    /// This asks what was counted on the paths.
     Paths(oneshot::Sender<Vec<PathCounts>>),
     Status(oneshot::Sender<Status>),
     Stop,
@@ -79,16 +78,14 @@ pub enum Order {
 #[derive(Debug)]
 pub struct Busy(pub Box<Order>);
 
-/// How other threads reach the media threads.
 #[derive(Clone)]
 pub struct Handle {
     inlets: Arc<[Inlet]>,
     drops: Drops,
 }
 
-/// The queues of one thread.
 struct Inlet {
-    /// Boxed: the ring has room for many orders and should not hold megabytes once each was used.
+    /// Orders are boxed: the ring has room for many orders and should not hold megabytes once each was used.
     orders: SyncSender<Box<Order>>,
     datagrams: Newest<(PopId, Bytes)>,
     wake: Arc<Wake>,
@@ -106,11 +103,11 @@ impl Inlet {
     }
 }
 
-/// One system call per burst: the flag is cleared by the thread before it reads the queues.
+/// A burst costs one system call: the flag is cleared by the thread before it reads the queues.
 struct Wake {
     waker: poll::Waker,
     pending: AtomicBool,
-    /// Turns of the thread so far.
+    /// This counts the turns of the thread so far.
     turns: AtomicU64,
 }
 
@@ -148,7 +145,7 @@ impl Handle {
                 self.all(|| Order::RelayKeys(peer.clone(), keys.clone()))
             }
             Order::Stop => self.all(|| Order::Stop),
-            // Asked of one by one.
+            // The threads are asked for these one by one.
             Order::Status(_) | Order::Paths(_) => Ok(()),
         }
     }
@@ -159,12 +156,12 @@ impl Handle {
         results.into_iter().collect()
     }
 
-    /// The thread of a lane.
+    /// Returns the thread of a lane.
     fn inlet(&self, lane: Lane) -> Option<&Inlet> {
         self.inlets.get(lane.thread(self.inlets.len()))
     }
 
-    /// Turns of each thread so far, for [`Watch`].
+    /// Returns turns of each thread so far, for [`Watch`].
     pub fn turns(&self) -> impl Iterator<Item = u64> {
         self.inlets.iter().map(|inlet| inlet.wake.turns.load(Ordering::Relaxed))
     }
@@ -188,7 +185,7 @@ impl Handle {
             for counts in answers {
                 status::add_paths(&mut sum, counts.await.unwrap_or_default());
             }
-            // Nobody waits any more: fine.
+            // It is fine if nobody waits any more.
             let _ = answer.send(sum);
         });
         Some(counts)
@@ -215,23 +212,22 @@ impl Handle {
     }
 }
 
-/// How the threads face carriers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Faces {
-    /// One RTP port (RTCP the next) at these addresses for all legs of the first thread, the next pair
-    /// for those of the next, instead of a pair for each leg.
+    /// All legs of the first thread use this RTP port (RTCP the next) at these addresses, and those of the
+    /// next thread the next pair, instead of a pair for each leg.
     pub shared: Option<(MediaAddresses, u16)>,
-    /// Differentiated services code point of RTP and RTCP.
+    /// This is the differentiated services code point of RTP and RTCP.
     pub dscp: u8,
-    /// How many threads, at least one. A call lives on one of them.
+    /// There are so many threads, at least one. A call lives on one of them.
     pub threads: u8,
     /// Each thread stays on a core of its own.
     pub pinned: bool,
 }
 
 impl Default for Faces {
-    /// One thread and a port pair for each leg; expedited forwarding (RFC 3246), as RFC 4594 §4.1
-    /// wants for voice.
+    /// The default is one thread and a port pair for each leg, with expedited forwarding (RFC 3246), as RFC
+    /// 4594 §4.1 wants for voice.
     fn default() -> Self {
         Self { shared: None, dscp: 46, threads: 1, pinned: false }
     }
@@ -291,7 +287,7 @@ fn start_one(
     let (orders, orders_in) = sync_channel(ORDERS_MAX);
     let (datagrams, datagrams_in) = newest::queue(DATAGRAMS_MAX);
     let inputs = thread::Inputs { orders: orders_in, datagrams: datagrams_in, wake: wake.clone() };
-    // Made where it runs: the kernel's message headers may not change threads.
+    // It is made where it runs: the kernel's message headers may not change threads.
     let run = move || {
         if let Some(core) = core {
             cores::stay_on(core);

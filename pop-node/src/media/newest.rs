@@ -6,14 +6,13 @@
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 
-/// Where other threads add.
 pub(super) struct Newest<T> {
     sender: Sender<T>,
-    /// The media thread's end, too: what is taken here makes room.
+    /// This is the media thread's end, too: what is taken here makes room.
     oldest: Receiver<T>,
 }
 
-/// A queue of at most `most`, and the media thread's end of it.
+/// Returns a queue of at most `most`, and the media thread's end of it.
 pub(super) fn queue<T>(most: usize) -> (Newest<T>, Receiver<T>) {
     let (sender, receiver) = bounded(most);
     (Newest { sender, oldest: receiver.clone() }, receiver)
@@ -25,7 +24,7 @@ impl<T> Newest<T> {
         let Err(full) = self.sender.try_send(item) else { return 0 };
         // If the media thread took all of them meanwhile, there is room as well.
         let oldest = self.oldest.try_recv().is_ok();
-        // Another link may have taken the room. One try: nobody goes round in circles here.
+        // Another link may have taken the room. There is one try: nobody goes round in circles here.
         let newest = self.sender.try_send(full.into_inner()).is_err();
         u64::from(oldest) + u64::from(newest)
     }

@@ -13,9 +13,9 @@ use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 use rustix::event::{EventfdFlags, Timespec, eventfd};
 
-/// Reports taken at once.
+/// So many reports are taken at once.
 const EVENTS_MAX: usize = 1_024;
-/// The data of the wake-up.
+/// This is the data of the wake-up.
 const WAKE: u64 = u64::MAX;
 
 pub(super) struct Poll {
@@ -23,7 +23,7 @@ pub(super) struct Poll {
     wake: Arc<OwnedFd>,
 }
 
-/// Room for the reports of one [`Poll::wait`]; stays in its thread.
+/// This is room for the reports of one [`Poll::wait`]; it stays in its thread.
 pub(super) struct Events(Vec<Event>);
 
 impl Events {
@@ -32,10 +32,10 @@ impl Events {
     }
 }
 
-/// Wakes [`Poll::wait`] from another thread.
+/// This wakes [`Poll::wait`] from another thread.
 pub(super) enum Waker {
     Thread(Arc<OwnedFd>),
-    /// In its place, the task that reads a [`Portless`](super::Portless).
+    /// This instead wakes the task that reads a [`Portless`](super::Portless).
     Task(Arc<tokio::sync::Notify>),
 }
 

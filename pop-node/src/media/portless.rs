@@ -17,10 +17,10 @@ use super::thread::Inputs;
 use super::{DATAGRAMS_MAX, Handle, Inlet, ORDERS_MAX, Order, Wake, newest, poll};
 use crate::drops::Drops;
 
-/// Orders, and datagrams, of one turn.
+/// One turn takes so many orders, and so many datagrams.
 const PER_TURN: usize = 64;
 
-/// The queues, and the connections that datagrams leave by.
+/// This holds the queues, and the connections that datagrams leave by.
 pub struct Portless {
     inputs: Inputs,
     woken: Arc<Notify>,
@@ -29,7 +29,7 @@ pub struct Portless {
 }
 
 impl Portless {
-    /// With the handle for the links.
+    /// Also returns the handle for the links.
     pub fn new(drops: Drops) -> (Self, Handle) {
         let woken = Arc::new(Notify::new());
         let waker = poll::Waker::Task(woken.clone());

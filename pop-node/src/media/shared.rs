@@ -15,28 +15,28 @@ use super::sockets::{PACKET_BYTES_MAX, Port, bind};
 use crate::drops::{Drops, Reason};
 use crate::sockets;
 
-/// Packets of one call of the kernel.
+/// One call of the kernel takes so many packets.
 const BATCH: usize = 64;
-/// What the kernel may hold for us: 100 ms of 2,000 calls. Less is granted where
-/// `net.core.rmem_max` says so.
+/// The kernel may hold so much for us: 100 ms of 2,000 calls. Less is granted where `net.core.rmem_max` says
+/// so.
 const SOCKET_BYTES: usize = 8 << 20;
-/// Tokens beyond those of legs: of the first address, and of that of the other family.
+/// These tokens lie beyond those of legs. They are for the first address, and for that of the other family.
 const RTP: u64 = u64::MAX - 1;
 const RTCP: u64 = u64::MAX - 2;
 const OTHER_RTP: u64 = u64::MAX - 3;
 const OTHER_RTCP: u64 = u64::MAX - 4;
 
-/// The sockets of all addresses, at most one of a family.
+/// These are the sockets of all addresses, at most one of a family.
 pub(super) struct Shared(Vec<Face>);
 
-/// The two sockets of an address.
+/// These are the two sockets of an address.
 struct Face {
     is_ipv4: bool,
     rtp: UdpSocket,
     rtcp: UdpSocket,
 }
 
-/// Which of them a token means: the place of the address, and the port.
+/// Returns which of them a token means: the place of the address, and the port.
 pub(super) fn port_of(token: u64) -> Option<(usize, Port)> {
     match token {
         RTP => Some((0, Port::Rtp)),
@@ -48,7 +48,7 @@ pub(super) fn port_of(token: u64) -> Option<(usize, Port)> {
 }
 
 impl Face {
-    /// RTP at `local`, RTCP at the next port.
+    /// Opens RTP at `local`, RTCP at the next port.
     fn open(local: SocketAddr, dscp: u8, poll: &Poll, tokens: (u64, u64)) -> io::Result<Self> {
         let (rtp, rtcp) = bind(local, dscp)?;
         sockets::hold(&rtp, SOCKET_BYTES, local)?;
@@ -66,7 +66,7 @@ impl Face {
 }
 
 impl Shared {
-    /// The same ports at all addresses. An error names the one that is taken.
+    /// Opens the same ports at all addresses. An error names the one that is taken.
     pub(super) fn open(
         addresses: MediaAddresses,
         port: u16,
@@ -84,19 +84,19 @@ impl Shared {
         Ok(Self(faces.collect::<io::Result<_>>()?))
     }
 
-    /// The socket of the address at this place.
+    /// Returns the socket of the address at this place.
     pub(super) fn socket(&self, place: usize, port: Port) -> Option<&UdpSocket> {
         self.0.get(place).map(|face| face.socket(port))
     }
 
-    /// The address that a packet leaves from: that of the family it goes to. Without one the kernel
+    /// Returns the address that a packet leaves from: that of the family it goes to. Without one the kernel
     /// refuses the packet, which is counted.
     fn place(&self, to: SocketAddr) -> usize {
         self.0.iter().position(|face| face.is_ipv4 == to.is_ipv4()).unwrap_or(0)
     }
 }
 
-/// A received packet: which buffer, its length, its source.
+/// A received packet is known by its buffer, its length and its source.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Received {
     pub(super) buffer: usize,
@@ -104,11 +104,11 @@ pub(super) struct Received {
     pub(super) source: SocketAddr,
 }
 
-/// Room for the packets of one call of the kernel, used again and again.
+/// This is room for the packets of one call of the kernel, used again and again.
 pub(super) struct Batch {
     pub(super) buffers: Vec<[u8; PACKET_BYTES_MAX]>,
     pub(super) received: Vec<Received>,
-    /// To be sent: which buffer, its length, where to.
+    /// Each packet to be sent has its buffer, its length and its destination here.
     pub(super) forward: Vec<(usize, usize, SocketAddr)>,
     headers_in: MultiHeaders<SockaddrStorage>,
     outbox: Outbox,
@@ -176,7 +176,7 @@ impl Batch {
     }
 }
 
-/// Room for one call of the kernel that sends.
+/// This is room for one call of the kernel that sends.
 struct Outbox {
     headers: MultiHeaders<SockaddrStorage>,
     to: Vec<Option<SockaddrStorage>>,

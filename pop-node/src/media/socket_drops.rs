@@ -11,26 +11,25 @@ use std::ops::RangeInclusive;
 
 use crate::drops::{Drops, Reason};
 
-/// Where the kernel tells, for IPv4 and IPv6.
+/// The kernel tells here, for IPv4 and IPv6.
 const TABLES: [&str; 2] = ["/proc/self/net/udp", "/proc/self/net/udp6"];
 
-/// All sockets that are looked at.
 #[derive(Debug)]
 pub struct SocketDrops(Vec<Sockets>);
 
-/// The last figures of the ports of one address.
+/// This holds the last figures of the ports of one address.
 #[derive(Debug)]
 struct Sockets {
-    /// What their drops count as.
+    /// Their drops count as this.
     reason: Reason,
-    /// The address as the kernel writes it.
+    /// This is the address as the kernel writes it.
     address: String,
     table: &'static str,
     ports: RangeInclusive<u16>,
     seen: BTreeMap<u16, u64>,
 }
 
-/// Hexadecimal, in 32-bit words of the machine's own order.
+/// Writes the address in hexadecimal, in 32-bit words of the machine's own order.
 fn written(address: IpAddr) -> String {
     let word = |bytes: &[u8]| {
         let bytes = bytes.first_chunk().copied().unwrap_or_default();
@@ -43,7 +42,7 @@ fn written(address: IpAddr) -> String {
 }
 
 impl SocketDrops {
-    /// Of the media sockets at these ports, and of the overlay's.
+    /// Watches the media sockets at these ports, and the overlay's.
     pub fn new(
         media: impl Iterator<Item = (IpAddr, RangeInclusive<u16>)>,
         overlay: &[SocketAddr],
@@ -61,7 +60,7 @@ impl SocketDrops {
             if ours.peek().is_none() {
                 continue;
             }
-            // Once for all of them: it is long when there are many calls.
+            // The table is read once for all of them: it is long when there are many calls.
             let text = std::fs::read_to_string(table)?;
             for sockets in ours {
                 drops.count_many(sockets.reason, sockets.update(&text));
@@ -78,11 +77,11 @@ impl Sockets {
         Self { reason, address: written(address), table, ports, seen: BTreeMap::new() }
     }
 
-    /// Drops since the last look.
+    /// Returns the drops since the last look.
     fn update(&mut self, table: &str) -> u64 {
         let now: BTreeMap<u16, u64> = table.lines().filter_map(|line| self.read(line)).collect();
         let new = |(port, drops): (&u16, &u64)| {
-            // Fewer than before: another socket has the port.
+            // If there are fewer than before, another socket has the port.
             let before = self.seen.get(port).filter(|before| *before <= drops);
             drops - before.copied().unwrap_or(0)
         };
@@ -91,7 +90,7 @@ impl Sockets {
         sum
     }
 
-    /// The port and its drops, if the line is of one of ours.
+    /// Returns the port and its drops, if the line is of one of ours.
     fn read(&self, line: &str) -> Option<(u16, u64)> {
         let mut words = line.split_ascii_whitespace();
         let (address, port) = words.nth(1)?.split_once(':')?;

@@ -8,14 +8,13 @@ use proto::id::LegId;
 
 use super::poll::Poll;
 
-/// Which of a leg's sockets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Port {
     Rtp,
     Rtcp,
 }
 
-/// Leg and port in one number: legs count up from process start, so it never runs over.
+/// Packs leg and port in one number: legs count up from process start, so it never runs over.
 fn token(leg: LegId, port: Port) -> u64 {
     leg.0.saturating_mul(2).saturating_add(u64::from(port == Port::Rtcp))
 }
@@ -24,8 +23,8 @@ pub(super) fn leg_of(token: u64) -> (LegId, Port) {
     (LegId(token / 2), if token.is_multiple_of(2) { Port::Rtp } else { Port::Rtcp })
 }
 
-/// An RTP packet over Ethernet is shorter, with room for what SRTP adds; longer ones are cut, and
-/// refused by the core. An odd number of cache lines: the headers of a batch share no set of a cache.
+/// An RTP packet over Ethernet is shorter, with room for what SRTP adds; longer ones are cut, and refused by
+/// the core. This is an odd number of cache lines: the headers of a batch share no set of a cache.
 pub(super) const PACKET_BYTES_MAX: usize = 25 * 64;
 
 /// Opens RTP at `local` and RTCP at the next port (RFC 3550 §11), both marked with `dscp`.

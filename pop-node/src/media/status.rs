@@ -3,22 +3,20 @@
 use pop_core::media::{Counters, LinkStats, PathCounts};
 use proto::id::PopId;
 
-/// What one thread does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ThreadFigures {
     pub legs: usize,
-    /// RTP packets received from legs.
+    /// This counts RTP packets received from legs.
     pub rtp_received: u64,
 }
 
-/// Figures of the media plane.
 #[derive(Debug, Default)]
 pub struct Status {
     pub counters: Counters,
-    /// Measured on media, by peer.
+    /// These are measured on media, by peer.
     pub links: Vec<(PopId, LinkStats)>,
     pub legs: usize,
-    /// libopus complexity in use, where it is lowest.
+    /// This is the libopus complexity in use, where it is lowest.
     pub opus_complexity: Option<u8>,
     pub threads: Vec<ThreadFigures>,
 }

@@ -32,7 +32,7 @@ use crate::drops::{Drops, Reason};
 
 const ORDERS_PER_TURN: usize = 256;
 const DATAGRAMS_PER_TURN: usize = 512;
-/// Batches of the shared port in one turn: others get theirs in between.
+/// One turn takes so many batches of the shared port: others get theirs in between.
 const BATCHES_PER_TURN: usize = 8;
 /// When the queue of events to the calls was full, it is tried again after this.
 const EVENTS_RETRY: Duration = Duration::from_millis(5);
@@ -60,22 +60,22 @@ pub(super) struct Thread {
     inputs: Inputs,
     output: Output,
     clock: Clock,
-    /// Read twice a turn: after waiting and after the packets.
+    /// The clock is read twice a turn: after waiting and after the packets.
     now: Instant,
     media: Media,
     sockets: Sockets,
-    /// Instead of sockets of legs.
+    /// These serve instead of sockets of legs.
     shared: Option<(Shared, Batch)>,
     dscp: u8,
-    /// RTP and RTCP made here that waits for the others of its turn: only on the shared ports.
+    /// RTP and RTCP made here waits for the others of its turn, but only on the shared ports.
     made: Vec<(Bytes, SocketAddr)>,
     links: Links,
     reports: Vec<(Bytes, SocketAddr)>,
-    /// Sockets with a packet, of this turn.
+    /// These sockets have a packet in this turn.
     ready: Vec<u64>,
-    /// An event the calls had no room for.
+    /// The calls had no room for this event.
     event: Option<MediaEvent>,
-    /// Legs whose ports other programs have: at most one entry a leg, its call waits for it.
+    /// Other programs have the ports of these legs. A leg has at most one entry, and its call waits for it.
     taken: VecDeque<MediaEvent>,
     buffer: Box<[u8; PACKET_BYTES_MAX]>,
     load: Load,
@@ -137,7 +137,7 @@ impl Thread {
     fn turn(&mut self) {
         self.now = self.clock.now();
         self.inputs.wake.turns.fetch_add(1, Ordering::Relaxed);
-        // Before the queues are read: what is queued after this wakes us again.
+        // The flag is cleared before the queues are read: what is queued after this wakes us again.
         let woken = self.inputs.wake.pending.swap(false, Ordering::AcqRel);
         let queued = std::mem::take(&mut self.more) || woken;
         if queued {
@@ -168,7 +168,7 @@ impl Thread {
         timer.into_iter().chain(retry).fold(PULSE, Duration::min)
     }
 
-    // 1. Orders.
+    // Part 1 carries out orders.
 
     fn take_orders(&mut self) {
         for _ in 0..ORDERS_PER_TURN {
@@ -196,10 +196,10 @@ impl Thread {
                 self.media.handle_round_trip(&peer, round_trip);
             }
             Order::Route(peer, route) => self.media.handle_route(&peer, &route),
-            // Nobody waits any more: fine.
+            // It is fine if nobody waits any more.
             Order::Paths(answer) => drop(answer.send(self.media.path_counts())),
             Order::Status(answer) => {
-                // Nobody waits any more: fine.
+                // It is fine if nobody waits any more.
                 let _ = answer.send(self.status());
             }
             Order::Stop => self.stopped = true,
@@ -237,7 +237,7 @@ impl Thread {
         }
     }
 
-    // 2. Packets of legs.
+    // Part 2 reads packets of legs.
 
     fn read_sockets(&mut self) {
         let now = self.now;
@@ -248,7 +248,7 @@ impl Thread {
         self.ready = ready;
     }
 
-    /// One packet; what more there is, epoll reports again.
+    /// Reads one packet; what more there is, epoll reports again.
     fn read_socket(&mut self, token: u64, now: Instant) {
         match shared::port_of(token) {
             Some((place, Port::Rtp)) => return self.read_shared_rtp(place, now),
@@ -256,7 +256,7 @@ impl Thread {
             None => {}
         }
         let (leg, port) = leg_of(token);
-        // Closed meanwhile by an order of this turn: nothing to read.
+        // If an order of this turn has closed it meanwhile, there is nothing to read.
         let Some(socket) = self.sockets.get(leg, port) else { return };
         // An error is "empty after all", or an ICMP error, which is taken off the socket by this.
         if let Ok((length, source)) = socket.recv_from(self.buffer.as_mut_slice()) {
@@ -264,8 +264,8 @@ impl Thread {
         }
     }
 
-    /// Batches: each is answered before the next is read, into the same buffers. While one is
-    /// answered the next gathers, so it is asked for without epoll between them.
+    /// Reads batches: each is answered before the next is read, into the same buffers. While one is answered
+    /// the next gathers, so it is asked for without epoll between them.
     fn read_shared_rtp(&mut self, place: usize, now: Instant) {
         let Some((sockets, batch)) = &mut self.shared else { return };
         let Some(socket) = sockets.socket(place, Port::Rtp) else { return };
@@ -314,7 +314,7 @@ impl Thread {
         }
     }
 
-    // 3. Datagrams of peers.
+    // Part 3 takes datagrams of peers.
 
     fn take_datagrams(&mut self) {
         let now = self.now;
@@ -325,7 +325,7 @@ impl Thread {
         self.more = true;
     }
 
-    // 5. Everything to send, then events.
+    // Part 5 sends everything, and then passes on events.
 
     fn transmit(&mut self) {
         while let Some(transmit) = self.media.poll_transmit() {

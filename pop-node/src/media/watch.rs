@@ -11,11 +11,11 @@ const STALLED: Duration = Duration::from_secs(1);
 /// each thread a core many times a second, so this is far from both; to end a process whose thread
 /// would have gone on costs every call a second, and those that nobody guards.
 const HUNG: Duration = Duration::from_secs(3);
-/// What one look adds at most: whoever looks has to run, too. So a process that was stopped, or that
+/// One look adds so much at most: whoever looks has to run, too. So a process that was stopped, or that
 /// hardly gets a core, does not blame its threads.
 const LOOK_MAX: Duration = Duration::from_millis(100);
 
-/// What was found of a thread, by its number.
+/// This says what was found of a thread, by its number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Finding {
     /// It stands still for a second.
@@ -24,11 +24,11 @@ pub enum Finding {
     Hung(usize),
 }
 
-/// Remembers the turns of all threads. Look at least each [`LOOK_MAX`].
+/// This remembers the turns of all threads. Look at least each [`LOOK_MAX`].
 #[derive(Debug, Default)]
 pub struct Watch {
     looked: Option<Instant>,
-    /// Turns, and for how long there were no more.
+    /// This holds each thread's turns, and for how long there were no more.
     threads: Vec<(u64, Duration)>,
 }
 
@@ -98,7 +98,7 @@ mod tests {
     fn a_process_that_stood_still_does_not_blame_its_threads() {
         let (mut now, mut threads) = (Instant::ZERO, Watch::default());
         watch(&mut threads, &mut now, LOOK);
-        // Stopped for an hour, then hardly ever on a core.
+        // The process is stopped for an hour, then hardly ever on a core.
         now += Duration::from_secs(3_600);
         for _ in 0..9 {
             assert_eq!(threads.look([1, 7].into_iter(), now), None);

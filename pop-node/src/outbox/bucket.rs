@@ -9,13 +9,13 @@ use super::Event;
 
 pub(super) struct Bucket {
     store: AmazonS3,
-    /// Ends in the name of the POP.
+    /// It ends in the name of the POP.
     prefix: String,
 }
 
 impl Bucket {
     pub(super) fn open(bucket: &str, prefix: &str) -> Result<Self> {
-        // Once, for a kept connection that was closed. Further attempts are the courier's.
+        // One retry is for a kept connection that was closed. Further attempts are the courier's.
         let retry = RetryConfig { max_retries: 1, ..RetryConfig::default() };
         Ok(Self { store: enroll::bucket::open(bucket, retry)?, prefix: prefix.to_owned() })
     }

@@ -12,7 +12,7 @@ use super::{Settings, directory, webhook};
 
 const PROBE_LIMIT: Duration = Duration::from_secs(5);
 
-/// What keeps the POP from starting: secrets that cannot be used.
+/// Returns what keeps the POP from starting: secrets that cannot be used.
 pub fn problems(all: &[Settings]) -> Vec<String> {
     let problem = |settings: &Settings| {
         let error = match &settings.target {
@@ -25,7 +25,7 @@ pub fn problems(all: &[Settings]) -> Vec<String> {
     all.iter().filter_map(problem).collect()
 }
 
-/// Destinations that are out of reach, and events that no destination will take.
+/// Returns destinations that are out of reach, and events that no destination will take.
 pub fn notes(all: &[Settings], data_dir: &Path) -> Vec<String> {
     let mut notes: Vec<String> = std::thread::scope(|scope| {
         let probes: Vec<_> =

@@ -9,7 +9,6 @@ use super::sink::Target;
 use super::{CALL_ENDED, KINDS};
 use crate::config::ConfigError;
 
-/// As it is written.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct OutboxFile {
@@ -30,7 +29,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Whether it takes any event of a node that runs programs.
+    /// Tells whether it takes any event of a node that runs programs.
     pub(crate) fn wants_programs(&self) -> bool {
         self.events.iter().any(|kind| !kind.starts_with("call."))
     }
@@ -40,7 +39,7 @@ impl Settings {
     }
 }
 
-/// Each table of the POP `pop`, or its mistake.
+/// Returns each table of the POP `pop`, or its mistake.
 pub(crate) fn settings(
     all: &[OutboxFile],
     pop: &str,

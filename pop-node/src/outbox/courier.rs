@@ -26,7 +26,7 @@ pub(super) fn start(queue: Arc<Queue>) -> io::Result<()> {
 
 struct Courier {
     queue: Arc<Queue>,
-    /// Opened anew after a failure.
+    /// The sink is opened anew after a failure.
     sink: Option<Sink>,
     delivered: u64,
     failures: u64,

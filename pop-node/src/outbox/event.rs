@@ -11,11 +11,11 @@ use serde_json::json;
 
 use crate::clock::rfc3339;
 
-/// The record to bill: one for each call.
+/// This is the record to bill: one for each call.
 pub const CALL_ENDED: &str = "call.ended";
-/// The record of the POP where a call left, or tried to.
+/// This is the record of the POP where a call left, or tried to.
 pub const CALL_EGRESS_ENDED: &str = "call.egress_ended";
-/// What `[[outbox]] events` may name.
+/// `[[outbox]] events` may name these.
 pub const KINDS: [&str; 7] = [
     CALL_ENDED,
     CALL_EGRESS_ENDED,
@@ -35,7 +35,7 @@ pub struct Event {
     #[serde(rename = "type")]
     pub(super) kind: String,
     pub(super) time: String,
-    /// All of it, as one line with its line feed.
+    /// This is all of it, as one line with its line feed.
     #[serde(skip)]
     pub(super) line: Bytes,
 }
@@ -53,7 +53,7 @@ impl Event {
         Self { id, kind: kind.to_owned(), time, line: line.into() }
     }
 
-    /// `None` for a line that is torn or damaged.
+    /// Returns `None` for a line that is torn or damaged.
     pub(super) fn read(line: Vec<u8>) -> Option<Self> {
         let head: Self = serde_json::from_slice(line.strip_suffix(b"\n")?).ok()?;
         Some(Self { line: line.into(), ..head })

@@ -30,21 +30,21 @@ pub use self::event::{CALL_EGRESS_ENDED, CALL_ENDED, Event, KINDS};
 use self::spool::Spool;
 use crate::telemetry as t;
 
-/// How long a stopping POP waits for its last events to leave.
+/// A stopping POP waits so long for its last events to leave.
 const FLUSH_LIMIT: Duration = Duration::from_secs(2);
 
-/// Where events are handed in. The default has no destination.
+/// Events are handed in here. The default has no destination.
 #[derive(Clone, Default)]
 pub struct Outbox {
     queues: Vec<Arc<Queue>>,
 }
 
-/// What producers share with the courier of one destination.
+/// This holds what producers share with the courier of one destination.
 struct Queue {
     settings: Settings,
     spool: Mutex<Spool>,
     stored: Notify,
-    /// Ends the courier's pause between two batches.
+    /// This ends the courier's pause between two batches.
     hurry: Notify,
     is_failing: AtomicBool,
     is_dropping: AtomicBool,
@@ -73,7 +73,7 @@ impl Outbox {
         Ok(Self { queues })
     }
 
-    /// Whether any destination takes this kind of event.
+    /// Tells whether any destination takes this kind of event.
     pub fn wants(&self, kind: &str) -> bool {
         self.queues.iter().any(|queue| queue.settings.wants(kind))
     }
@@ -155,7 +155,7 @@ impl Queue {
     }
 
     fn show_pending(&self) {
-        // Under the lock, so that an older value cannot overwrite a newer one.
+        // This happens under the lock, so that an older value cannot overwrite a newer one.
         let spool = self.spool();
         t::OUTBOX_PENDING.set_of("outbox", &self.settings.name, spool.pending_bytes() as f64);
     }

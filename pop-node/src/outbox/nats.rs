@@ -9,7 +9,7 @@ use async_nats::{ConnectOptions, HeaderMap, jetstream};
 use super::Event;
 use super::config::read_secret;
 
-/// For a connection, and for a whole batch.
+/// A connection, and a whole batch, may take so long.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(super) struct Nats {

@@ -19,7 +19,7 @@ pub(super) enum Target {
 }
 
 impl Target {
-    /// Events that are under way at once.
+    /// So many events are under way at once.
     pub(super) const fn batch_max(&self) -> usize {
         match self {
             Self::Webhook { .. } => 64,
@@ -34,7 +34,7 @@ impl Target {
     }
 }
 
-/// The events of a batch that a destination did not take, where it takes them one by one.
+/// These are the events of a batch that a destination did not take, where it takes them one by one.
 #[derive(Default)]
 pub(super) struct Refused {
     pub(super) events: Vec<Event>,
@@ -78,7 +78,8 @@ impl Sink {
     }
 }
 
-/// An error and its causes on one line. Some libraries quote their causes themselves; each is said once.
+/// Writes an error and its causes on one line. Some libraries quote their causes themselves; each is said
+/// once.
 pub(super) fn describe(error: &anyhow::Error) -> String {
     let mut line = error.to_string();
     for cause in error.chain().map(ToString::to_string) {

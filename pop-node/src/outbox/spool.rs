@@ -22,10 +22,10 @@ pub(super) struct Position {
     offset: u64,
 }
 
-/// The oldest events of the queue.
+/// These are the oldest events of the queue.
 pub(super) struct Batch {
     pub(super) events: Vec<Event>,
-    /// Lines among them that cannot be read.
+    /// So many lines among them cannot be read.
     pub(super) damaged: usize,
     pub(super) end: Position,
     /// No other event was waiting.
@@ -34,9 +34,9 @@ pub(super) struct Batch {
 
 pub(super) struct Spool {
     directory: PathBuf,
-    /// The length of each segment, by its number.
+    /// This holds the length of each segment, by its number.
     segments: BTreeMap<u64, u64>,
-    /// The highest number so far, and that segment if it is open for appending.
+    /// This holds the highest number so far, and that segment if it is open for appending.
     newest: u64,
     file: Option<File>,
     cursor: Position,
@@ -138,7 +138,7 @@ impl Spool {
         Ok(file)
     }
 
-    /// At most so many events, all of one segment; `None` if nothing waits.
+    /// Returns at most so many events, all of one segment, or `None` if nothing waits.
     pub(super) fn peek(&mut self, events_max: usize) -> io::Result<Option<Batch>> {
         let waiting =
             self.segments.iter().find(|(number, length)| self.delivered(**number) < **length);
@@ -185,7 +185,7 @@ impl Spool {
                 return Err(error);
             }
         }
-        // Written in place at a fixed length, which needs no space on a full disk.
+        // The cursor is written in place at a fixed length, which needs no space on a full disk.
         let path = self.directory.join("cursor");
         let mut file = OpenOptions::new().create(true).write(true).truncate(false).open(path)?;
         file.write_all(format!("{:020} {:020}\n", end.segment, end.offset).as_bytes())
@@ -202,7 +202,7 @@ mod tests {
         Event::new("test", id.into(), SystemTime::UNIX_EPOCH, &format!("\"{}\"", "x".repeat(bytes)))
     }
 
-    /// The ids of all that waits, with "?" for what is damaged.
+    /// Returns the ids of all that waits, with "?" for what is damaged.
     fn drain(spool: &mut Spool) -> String {
         let mut ids = String::new();
         while let Some(batch) = spool.peek(2).unwrap() {

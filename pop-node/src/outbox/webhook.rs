@@ -15,10 +15,10 @@ use tokio::task::JoinSet;
 use super::Event;
 use super::sink::Refused;
 
-/// For a whole request.
+/// A whole request may take so long.
 const PATIENCE: Duration = Duration::from_secs(15);
 const ANSWER_BYTES_MAX: usize = 64 << 10;
-/// The least that the specification allows.
+/// This is the least that the specification allows.
 const SECRET_BYTES_MIN: usize = 24;
 
 pub(super) struct Webhook {
@@ -37,7 +37,7 @@ impl Webhook {
     }
 
     pub(super) async fn post(&self, events: &[Event]) -> Result<Refused> {
-        // Read each time, so that a secret can be changed without a restart.
+        // The file is read each time, so that a secret can be changed without a restart.
         let keys = read_keys(&self.secret_file)?;
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_secs();
         let mut posts = JoinSet::new();
@@ -80,7 +80,7 @@ async fn send(client: &HttpClient, request: HttpRequest) -> Result<StatusCode> {
     Ok(head.status)
 }
 
-/// One secret a line. An error never shows what the file holds.
+/// The file has one secret a line. An error never shows what the file holds.
 pub(super) fn read_keys(path: &Path) -> Result<Vec<hmac::Key>> {
     let key = |line: &str| {
         let secret = STANDARD.decode(line.strip_prefix("whsec_").unwrap_or(line)).ok()?;

@@ -16,20 +16,20 @@ use tokio::time::Instant;
 use super::Query;
 use super::records::Records;
 
-/// Servers of one name that are looked up.
+/// So many servers of one name are looked up.
 const SERVERS_MAX: usize = 16;
-/// Addresses of one name, of each family: a POP may speak only one.
+/// One name gives at most so many addresses of each family: a POP may speak only one.
 const ADDRESSES_MAX: usize = 16;
-/// For all questions together: a caller hears nothing meanwhile. What was found by then is used.
+/// All questions together may take so long: a caller hears nothing meanwhile. What was found by then is used.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// For one question. It leaves the time to go on without its answer.
+/// One question may take so long. That leaves the time to go on without its answer.
 const LIMIT: Duration = Duration::from_secs(2);
 /// Few names have NAPTR records, and some name servers drop the question.
 const NAPTR_LIMIT: Duration = Duration::from_secs(1);
 
 type Found = Result<Vec<SocketAddr>, ResolveError>;
 
-/// The addresses of a name, in the order in which they are to be tried.
+/// Returns the addresses of a name, in the order in which they are to be tried.
 pub(super) async fn locate(dns: &Records, query: &Query) -> Found {
     let (host, deadline) = (absolute(&query.host), Instant::now() + TIMEOUT);
     if query.port != 0 {
@@ -75,7 +75,7 @@ async fn find_servers(dns: &Records, host: &str, transport: Transport) -> Option
     servers
 }
 
-/// The names of SRV records that NAPTR records give for a service, best first.
+/// Returns the names of SRV records that NAPTR records give for a service, best first.
 fn pointed_to(records: &[RData], service: &str) -> Vec<String> {
     let mut names = Vec::new();
     for record in records {
@@ -95,7 +95,7 @@ async fn get_srv(dns: &Records, name: &str) -> Option<Vec<SRV>> {
     Some(records.filter_map(|r| if let RData::SRV(srv) = r { Some(srv) } else { None }).collect())
 }
 
-/// By priority, and within one by lot according to the weights (RFC 2782).
+/// Orders servers by priority, and within one by lot according to the weights (RFC 2782).
 pub(super) fn draw(mut servers: Vec<SRV>, mut random: impl FnMut() -> u64) -> Vec<SRV> {
     // Weight 0 has a very small chance beside others, and an even one among its like.
     let lots = |server: &SRV| (u64::from(server.weight) * 1_000).max(1);

@@ -1,7 +1,7 @@
 //! Names of trunks to addresses (RFC 3263): `locate` says what is asked, `records` asks it.
 //!
-//! Addresses written as numbers never come here late: they are answered at once. Bounded:
-//! [`QUERIES_MAX`] at a time.
+//! Addresses written as numbers never come here late: they are answered at once. At most [`QUERIES_MAX`]
+//! queries run at a time.
 
 mod locate;
 mod records;
@@ -22,28 +22,26 @@ use crate::drops::{Drops, Reason};
 
 const QUERIES_MAX: usize = 256;
 
-/// A question of the call machine.
 #[derive(Debug, Clone)]
 pub struct Query {
     /// The answer repeats this number.
     pub number: u64,
-    /// A name, or an address.
+    /// This is a name, or an address.
     pub host: String,
-    /// 0: NAPTR and SRV, or the transport's own.
+    /// With 0 the port comes from NAPTR and SRV, or is the transport's own.
     pub port: u16,
-    /// For the SRV name.
+    /// The SRV name depends on this.
     pub transport: Transport,
 }
 
-/// Its answer, best address first.
+/// An answer has the best address first.
 #[derive(Debug)]
 pub struct Answer {
     pub number: u64,
-    /// The addresses, or why there are none.
     pub result: Result<Vec<SocketAddr>, ResolveError>,
 }
 
-/// Asks the name servers of the system.
+/// This asks the name servers of the system.
 #[derive(Clone)]
 pub struct Resolver {
     system: Arc<OnceCell<Records>>,
@@ -59,7 +57,7 @@ impl Resolver {
         Self { system: Arc::default(), queries, answers, drops }
     }
 
-    /// The answer of an address written as numbers, at once.
+    /// Returns the answer of an address written as numbers, at once.
     pub fn literal(query: &Query) -> Option<Answer> {
         let host = query.host.trim_start_matches('[').trim_end_matches(']');
         let address: IpAddr = host.parse().ok()?;
@@ -67,7 +65,7 @@ impl Resolver {
         Some(Answer { number: query.number, result: Ok(vec![SocketAddr::new(address, port)]) })
     }
 
-    /// Asks; the answer comes over the channel. `None` if one was taken on, else the refusal.
+    /// Asks; the answer comes over the channel. Returns `None` if one was taken on, else the refusal.
     pub fn ask(&self, query: Query) -> Option<Answer> {
         let Ok(permit) = self.queries.clone().try_acquire_owned() else {
             self.drops.count(Reason::ResolverBusy);
@@ -93,6 +91,6 @@ impl Resolver {
 }
 
 async fn build() -> Result<Records, NetError> {
-    // Reads a file or two, once.
+    // This reads a file or two, once.
     Ok(Records::new(TokioResolver::builder_tokio()?.build()?))
 }

@@ -13,17 +13,17 @@ use tokio::time::{Instant, timeout};
 const PATIENCE: Duration = Duration::from_millis(400);
 /// A question that found no answer is not asked again for so long.
 const RECHECK: Duration = Duration::from_secs(30);
-/// The same if there is no old answer either.
+/// The pause is so long if there is no old answer either.
 const RETRY: Duration = Duration::from_secs(2);
 /// Without a new answer an old one serves so long.
 const KEPT: Duration = Duration::from_secs(3 * 86_400);
-/// Questions remembered; the half that was answered longest ago makes room.
+/// So many questions are remembered; the half that was answered longest ago makes room.
 const QUESTIONS_MAX: usize = 32_768;
 
 type Question = (String, RecordType);
 
 struct Last {
-    /// `None` if there never was an answer.
+    /// This is `None` if there never was an answer.
     records: Option<Vec<RData>>,
     at: Instant,
     /// The question is under way or has failed: until then nobody asks it.
@@ -47,7 +47,7 @@ impl Records {
         self.0.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The records of a name, which may be none; `None` if nobody says within `limit`.
+    /// Returns the records of a name, which may be none, or `None` if nobody says within `limit`.
     pub(super) async fn get(
         &self,
         name: &str,
@@ -90,7 +90,7 @@ impl Records {
         Some(records)
     }
 
-    /// As if the time had passed after which failed questions are asked again.
+    /// Acts as if the time had passed after which failed questions are asked again.
     #[cfg(test)]
     pub(super) fn recheck(&self) {
         self.last().values_mut().for_each(|last| last.held_until = last.at);

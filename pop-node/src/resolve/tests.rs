@@ -86,7 +86,7 @@ fn naptr(order: u16, service: &str, name: &str) -> RData {
     RData::NAPTR(NAPTR::new(order, 0, flags, service, regexp, Name::from_ascii(name).unwrap()))
 }
 
-/// A resolver whose name server knows a carrier.
+/// Starts a resolver whose name server knows a carrier.
 async fn serve() -> (Resolver, Arc<Mutex<Zone>>) {
     let records = vec![
         ("carrier.example.", ip("127.0.0.2")),
@@ -225,7 +225,7 @@ async fn many_addresses_of_one_family_leave_room_for_the_other() {
 #[tokio::test]
 async fn what_was_found_serves_when_the_time_is_over() {
     let ((resolver, zone), (answers, mut answered)) = (serve().await, mpsc::channel(1));
-    // Known before, so that a busy machine cannot make this answer late, too.
+    // The name is known before, so that a busy machine cannot make this answer late, too.
     let dns = resolver.system.get().unwrap();
     dns.get("sbc.example.", RecordType::A, Duration::from_secs(60)).await.unwrap();
     zone.lock().unwrap().dropped = vec![RecordType::NAPTR, RecordType::SRV, RecordType::AAAA];

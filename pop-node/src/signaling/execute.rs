@@ -13,7 +13,7 @@ use crate::sockets::SipSocket;
 use crate::{media, sockets};
 
 impl Signaling {
-    /// Until there is none left, the turn's budget is used, or the media thread is behind.
+    /// Executes commands until there is none left, the turn's budget is used, or the media thread is behind.
     pub(super) fn execute(&mut self) {
         self.more = false;
         while let Some(order) = self.held.pop_front() {
@@ -43,7 +43,7 @@ impl Signaling {
                 }
             }
             PopCommand::CloseStream { stream } => {
-                // Finishes after what was sent.
+                // The stream finishes after what was sent.
                 self.streams.remove(&stream);
             }
             PopCommand::Media(command) => self.order(media::Order::Command(command)),

@@ -1,9 +1,9 @@
 //! The loop that owns the calls: next event → apply → execute commands → reset the timer.
 //!
-//! One task, one [`Pop`]; nothing else mutates it and nothing inside a turn waits. Priorities are
-//! numbered in [`Signaling::next`]. A turn executes at most [`COMMANDS_PER_TURN`] commands, so
-//! a burst of them cannot keep events from being read.
-//! Deliberately not here: what a message means (`pop_core::pop`), packets (`media`).
+//! One task owns one [`Pop`]; nothing else mutates it and nothing inside a turn waits. Priorities are
+//! numbered in [`Signaling::next`]. A turn executes at most [`COMMANDS_PER_TURN`] commands, so a burst of
+//! them cannot keep events from being read. What a message means is left to `pop_core::pop`, and packets to
+//! `media`.
 
 mod execute;
 mod gate;
@@ -38,7 +38,7 @@ use crate::{cdr, control, link, log, media, resolve, telemetry};
 pub use tcp::Tcp;
 pub use udp::Udp;
 
-/// Commands executed before other events get their turn.
+/// So many commands are executed before other events get their turn.
 const COMMANDS_PER_TURN: usize = 4_096;
 /// When the media thread was behind, its order is given again after this.
 const MEDIA_RETRY: Duration = Duration::from_millis(2);
@@ -55,43 +55,43 @@ const HUSH: Duration = Duration::from_millis(1_500);
 #[derive(Debug)]
 pub enum SipEvent {
     Message {
-        /// Where it came from.
         flow: Flow,
         bytes: Bytes,
     },
     /// A peer connected over TCP.
     Accepted {
-        /// Without a connection number yet.
+        /// The flow has no connection number yet.
         flow: Flow,
         socket: tokio::net::TcpStream,
     },
     /// A TLS connection came a step further.
     Tls {
-        /// With its connection number.
+        /// The flow has its connection number.
         flow: Flow,
         progress: Progress,
     },
     /// A TCP connection ended, or could not be opened.
     Closed {
-        /// With its connection number.
+        /// The flow has its connection number.
         flow: Flow,
     },
 }
 
-/// A question of the admin page.
+/// This is a question of the admin page.
 #[derive(Debug)]
 pub enum StatusRequest {
     Figures(oneshot::Sender<Status>),
-    /// What the legs of a call received; `None` if it is not here, and was not lately.
+    /// This asks what the legs of a call received; the answer is `None` if it is not here, and was not
+    /// lately.
     Call(CallId, oneshot::Sender<Option<CallTimeline>>),
-    /// Which way a call would go.
+    /// This asks which way a call would go.
     Route(RouteQuestion, oneshot::Sender<RouteAnswer>),
-    /// What is left to do of takeovers, by trunk.
+    /// This asks what is left to do of takeovers, by trunk.
     Takeovers(oneshot::Sender<BTreeMap<TrunkId, Backlog>>),
-    /// Gives up what is left of them, of one trunk or of all: how many halves ended; `None`: this POP
-    /// may have been found lost itself, and ends nobody's call.
+    /// This gives up what is left of them, of one trunk or of all. The answer is how many halves ended;
+    /// `None` means that this POP may have been found lost itself, and ends nobody's call.
     AbortTakeover(Option<TrunkId>, oneshot::Sender<Option<usize>>),
-    /// How far the test of a trunk with this id is; the order begins it.
+    /// This asks how far the test of a trunk with this id is; the order begins it.
     TestTrunk(
         TrunkId,
         String,
@@ -100,36 +100,34 @@ pub enum StatusRequest {
     ),
 }
 
-/// What the calls look like now.
 #[derive(Debug)]
 pub struct Status {
-    /// Of the view in use.
+    /// This is the revision of the view in use.
     pub revision: Revision,
-    /// Its cluster; empty: no view yet.
+    /// This names the view's cluster, and is empty while there is no view yet.
     pub cluster_id: String,
-    /// Trunks, routes and numbers in it.
+    /// These count the trunks, routes and numbers in the view.
     pub resources: (usize, usize, usize),
     pub calls: Vec<(CallSummary, Duration)>,
-    /// Calls not yet over.
+    /// So many calls are not yet over.
     pub active_calls: usize,
     /// The operator wants it to take no new calls; wants it empty.
     pub leaving: (bool, bool),
     pub counters: PopCounters,
     pub sip: SipCounters,
-    /// Calls that outlive their POP.
+    /// These figures are about calls that outlive their POP.
     pub guard: GuardFigures,
-    /// Lost POPs whose addresses are in use here.
+    /// These are lost POPs whose addresses are in use here.
     pub inherited: Vec<PopId>,
-    /// The trunks that this POP watches.
+    /// These are the trunks that this POP watches.
     pub trunks: Vec<(TrunkId, pop_core::health::TrunkHealth)>,
     pub tcp_connections: usize,
-    /// Peers with a link up, and its round trip by QUIC.
+    /// These are peers with a link up, and its round trip by QUIC.
     pub links: Vec<(PopId, Duration)>,
 }
 
-/// Where events come from.
 pub struct Inputs {
-    /// SIGTERM or SIGINT, with the time that calls get to move.
+    /// This tells of SIGTERM or SIGINT, with the time that calls get to move.
     pub stop: oneshot::Receiver<Duration>,
     pub control: mpsc::Receiver<control::Event>,
     pub link: mpsc::Receiver<link::Event>,
@@ -144,10 +142,9 @@ pub struct Inputs {
 pub struct Outputs {
     pub udp: Udp,
     pub tcp: Tcp,
-    /// What its connections need for TLS.
     pub tls: SipTls,
     pub media: media::Handle,
-    /// The links, to close them all.
+    /// The loop needs the links to close them all.
     pub links: link::Links,
     pub resolver: resolve::Resolver,
     pub cdr: cdr::Writer,
@@ -172,24 +169,23 @@ enum Event {
     Sip(SipEvent),
 }
 
-/// The loop and what it owns.
 pub struct Signaling {
     pop: Pop,
     clock: Clock,
     inputs: Inputs,
     outputs: Outputs,
-    /// By path: never without one.
+    /// The connections of a POP are kept by path, and no entry is without one.
     links: BTreeMap<PopId, BTreeMap<PathId, (quinn::Connection, link::Instance)>>,
-    /// The process last linked with, of each POP.
+    /// These are the process last linked with, of each POP.
     processes: BTreeMap<PopId, link::Instance>,
-    /// POPs the core was told to have no link to.
+    /// The core was told that there is no link to these POPs.
     missing: BTreeSet<PopId>,
     streams: BTreeMap<CallStream, Outbox>,
-    /// Orders the media thread had no room for; no command is executed before them.
+    /// The media thread had no room for these orders; no command is executed before them.
     held: VecDeque<media::Order>,
     /// Commands were left for the next turn.
     more: bool,
-    /// When heartbeats are told what is news to them.
+    /// Heartbeats are told at this time what is news to them.
     publish: Option<Instant>,
     /// This process did not run for a while: until it knows whether its calls are its own still,
     /// it says nothing.
@@ -199,7 +195,7 @@ pub struct Signaling {
 }
 
 impl Signaling {
-    /// Around a POP that has its view already, if there is one.
+    /// Builds the loop around a POP that has its view already, if there is one.
     pub fn new(pop: Pop, clock: Clock, inputs: Inputs, outputs: Outputs) -> Self {
         Self {
             pop,
@@ -250,29 +246,29 @@ impl Signaling {
         }
     }
 
-    /// The next event, most urgent first. SIP is last: it is the one source strangers can flood.
+    /// Waits for the next event, most urgent first. SIP is last: it is the one source strangers can flood.
     async fn next(&mut self) -> Event {
         let wake = self.wake();
         let (stopping, speaks) = (self.pop.is_stopping(), self.hushed.is_none());
         let inputs = &mut self.inputs;
         tokio::select! {
             biased;
-            // 1. The end.
+            // Priority 1 is the end.
             limit = &mut inputs.stop, if !stopping => Event::Stop(limit.unwrap_or_default()),
-            // 2. Timers: late ones make everything later.
+            // Priority 2 is timers: late ones make everything later.
             () = sleep_until(wake) => Event::Timer,
-            // 3. Routes and epochs before the calls that need them.
+            // Priority 3 is routes and epochs, which come before the calls that need them.
             Some(event) = inputs.control.recv() => Event::Control(event),
-            // 4. Calls of other POPs: already admitted there.
+            // Priority 4 is calls of other POPs, which are already admitted there.
             Some(event) = inputs.link.recv(), if speaks => Event::Link(event),
             Ok(()) = inputs.unseen.changed(), if speaks => Event::Unseen,
-            // 5. What media tells, and names that calls wait for.
+            // Priority 5 is what media tells, and names that calls wait for.
             Some(event) = inputs.media.recv(), if speaks => Event::Media(event),
             Some(answer) = inputs.resolved.recv(), if speaks => Event::Resolved(answer),
             Some(calls) = inputs.copied.recv(), if speaks => Event::Copied(calls),
-            // 6. People.
+            // Priority 6 is people.
             Some(request) = inputs.status.recv() => Event::Status(request),
-            // 7. Carriers, and whoever else sends to our SIP ports.
+            // Priority 7 is carriers, and whoever else sends to our SIP ports.
             Some(event) = inputs.sip.recv(), if speaks => Event::Sip(event),
         }
     }
@@ -318,7 +314,7 @@ impl Signaling {
             Event::Resolved(answer) => {
                 self.pop.handle_resolved(answer.number, answer.result, now);
             }
-            // Nobody waits any more: fine.
+            // It is fine if nobody waits any more.
             Event::Status(StatusRequest::Figures(answer)) => drop(answer.send(self.status(now))),
             Event::Status(StatusRequest::Call(call, answer)) => {
                 drop(answer.send(self.pop.timeline(call)));
@@ -340,7 +336,7 @@ impl Signaling {
             Event::Copied(calls) => self.pop.handle_records_copied(&calls, now),
             Event::Sip(event) => self.sip(event, now),
         }
-        // Also after other events: under load the timer alone could come late.
+        // Timers run also after other events: under load the timer alone could come late.
         let speaks = self.hushed.is_none();
         if speaks && self.pop.poll_timeout().is_some_and(|at| at <= now) {
             self.pop.handle_timeout(now);
@@ -362,7 +358,7 @@ impl Signaling {
             }
             control::Event::Lease(until) => {
                 let until = self.clock.instant(until);
-                // Said before the sleep: it says nothing of now.
+                // A lease that was given before the sleep says nothing of now.
                 if until > now {
                     self.hushed = None;
                 }
@@ -441,7 +437,7 @@ impl Signaling {
         instance: link::Instance,
         now: Instant,
     ) {
-        // Told late: it was replaced already, for instance by one with a newer process.
+        // The news is late: the connection was replaced already, for instance by one with a newer process.
         if connection.close_reason().is_some() {
             return;
         }
@@ -471,7 +467,7 @@ impl Signaling {
         }
     }
 
-    /// What heartbeats tell. Calls are counted one by one, so not after each event.
+    /// Updates what heartbeats tell. Calls are counted one by one, so not after each event.
     fn publish(&mut self) {
         let now = self.clock.now();
         if now < *self.publish.get_or_insert(now + PUBLISH_DELAY) {
@@ -527,7 +523,7 @@ impl Signaling {
     }
 }
 
-/// The shortest of a POP's paths.
+/// Returns the shortest round trip of a POP's paths.
 fn round_trip(
     (peer, paths): (&PopId, &BTreeMap<PathId, (quinn::Connection, link::Instance)>),
 ) -> (PopId, Duration) {
@@ -542,7 +538,7 @@ async fn sleep_until(at: Option<std::time::Instant>) {
     }
 }
 
-/// The epoch a view gives a POP; 0 if it does not name it.
+/// Returns the epoch a view gives a POP; 0 if it does not name it.
 pub fn epoch_in(view: &pop_core::view::View, own: &PopId) -> Epoch {
     Epoch(view.pop(own).map_or(0, |pop| pop.epoch))
 }

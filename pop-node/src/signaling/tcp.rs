@@ -1,8 +1,8 @@
 //! SIP over TCP and TLS (RFC 3261 §18.2.1): listeners, connections of peers, connections to peers.
 //!
-//! Bounded: connections in all, bytes of a message (by the framing), messages waiting to be sent
-//! per connection, and how long a silent or unread connection, or a handshake, lives.
-//! A TLS connection that a peer opened carries its own dialogs only: nothing proves whom it leads to.
+//! There are bounds on connections in all, bytes of a message (by the framing), messages waiting to be sent
+//! per connection, and how long a silent or unread connection, or a handshake, lives. A TLS connection that a
+//! peer opened carries its own dialogs only: nothing proves whom it leads to.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,31 +24,32 @@ use super::SipEvent;
 use crate::drops::{Drops, Reason};
 use crate::sip_tls::{Handshake, Progress, explain};
 
-/// What may wait for a peer to read. The loop can answer its whole queue before the connection's task runs
+/// So much may wait for a peer to read. The loop can answer its whole queue before the connection's task runs
 /// again, and the re-INVITEs of a takeover come by hundreds a second while we still connect.
 const OUTBOX_MAX: usize = 4_096;
 const OUTBOX_BYTES_MAX: usize = 2 << 20;
 /// Of all connections one address may hold this part: a scanner cannot shut carriers out.
 const SHARE_OF_ONE_SOURCE: usize = 4;
-/// Unfinished TLS handshakes with one address.
+/// One address may have so many unfinished TLS handshakes.
 const HANDSHAKES_MAX: usize = 64;
-/// Keeps the mapping of a NAT open. A connection that acknowledges nothing for twice as long is given up, or
-/// new calls would go into it for a quarter of an hour.
+/// This keeps the mapping of a NAT open. A connection that acknowledges nothing for twice as long is given
+/// up, or new calls would go into it for a quarter of an hour.
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
-/// Bytes read at once.
+/// So many bytes are read at once.
 const READ_BYTES: usize = 8 << 10;
-/// To connect, to shake hands, and to write what the peer should read: Timer B is not much longer.
+/// There is so much time to connect, to shake hands, and to write what the peer should read: Timer B is not
+/// much longer.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// A peer that never sent a whole message is given so long.
 const STRANGER_IDLE: Duration = Duration::from_secs(60);
 /// Carriers keep connections for a long time, and may be silent for as long.
 const IDLE: Duration = Duration::from_secs(3600);
-/// After bytes that cannot be framed: time for the answer to leave.
+/// After bytes that cannot be framed, the answer has so long to leave.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 
 pub struct Tcp {
     connections: BTreeMap<u64, Connection>,
-    /// The newest connection to a peer, by its [`reuse_key`].
+    /// This holds the newest connection to a peer, by its [`reuse_key`].
     by_remote: BTreeMap<Flow, u64>,
     next: u64,
     max: usize,
@@ -60,13 +61,12 @@ pub struct Tcp {
 struct Connection {
     flow: Flow,
     outbox: mpsc::Sender<Waiting>,
-    /// A permit for each byte that the outbox may still take.
+    /// This holds a permit for each byte that the outbox may still take.
     room: Arc<Semaphore>,
     handshake: Option<Handshake>,
     is_shaking_hands: bool,
 }
 
-/// A message in an outbox.
 struct Waiting {
     bytes: Bytes,
     _room: OwnedSemaphorePermit,
@@ -109,14 +109,13 @@ impl Tcp {
         Ok(())
     }
 
-    /// At one less; its connections go on.
+    /// Stops accepting at one listener; its connections go on.
     pub(super) fn close(&mut self, local: SocketAddr) {
         if let Some(acceptor) = self.listeners.remove(&local) {
             acceptor.abort();
         }
     }
 
-    /// How many there are.
     pub(super) fn connections(&self) -> usize {
         self.connections.len()
     }
@@ -144,8 +143,8 @@ impl Tcp {
         }
     }
 
-    /// Sends on the connection named, or on one to the same peer, or opens one. False: the
-    /// message cannot go.
+    /// Sends on the connection named, or on one to the same peer, or opens one. False means that the message
+    /// cannot go.
     pub(super) fn send(&mut self, flow: Flow, bytes: Bytes, handshake: Option<Handshake>) -> bool {
         let number = match flow.connection {
             0 => self.find(flow, handshake.as_ref()).or_else(|| self.open(flow, handshake)),
@@ -170,8 +169,8 @@ impl Tcp {
         false
     }
 
-    /// The flow of a connection, without its trunk if that uses a newer one by now: what becomes of the
-    /// old one then says nothing about the trunk.
+    /// Returns the flow of a connection, without its trunk if that uses a newer one by now: what becomes of
+    /// the old one then says nothing about the trunk.
     pub(super) fn attribute(&self, flow: Flow) -> Flow {
         let is_newest = self.by_remote.get(&reuse_key(flow)) == Some(&flow.connection);
         if is_newest { flow } else { Flow { trunk: TrunkTag::NONE, ..flow } }
@@ -240,7 +239,7 @@ async fn accept(
                 }
             }
             Err(error) => {
-                // Out of files, most likely: the next try must not spin.
+                // The process is most likely out of files: the next try must not spin.
                 tracing::warn!(%local, %error, "cannot accept SIP over TCP");
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
@@ -248,7 +247,7 @@ async fn accept(
     }
 }
 
-/// From the address carriers know, at a port of the system's choice.
+/// Connects from the address carriers know, at a port of the system's choice.
 async fn connect(local: SocketAddr, remote: SocketAddr) -> io::Result<TcpStream> {
     let socket = Socket::new(Domain::for_address(remote), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_nonblocking(true)?;
@@ -264,7 +263,7 @@ fn tune(socket: &TcpStream) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(2 * KEEP_ALIVE))
 }
 
-/// A connection, with or without TLS.
+/// A connection may be with or without TLS.
 trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}
@@ -281,12 +280,11 @@ struct Talk {
     handshake: Option<Handshake>,
 }
 
-/// Why a connection is left.
 enum End {
-    /// Closed by the peer, or given up by us.
+    /// It was closed by the peer, or given up by us.
     Closed,
     Broken(io::Error),
-    /// Cannot be framed any further; an answer may still leave.
+    /// It cannot be framed any further; an answer may still leave.
     Unframed,
 }
 
@@ -324,7 +322,7 @@ impl Talk {
         let _ = tune(&socket);
         let Some(handshake) = self.handshake.take() else { return Some(Box::new(socket)) };
         self.report(flow, Progress::Begun).await;
-        // Boxed, or the task of each plain connection would be as large as a handshake.
+        // The future is boxed, or the task of each plain connection would be as large as a handshake.
         let done = timeout(PATIENCE, Box::pin(handshake.perform(socket))).await;
         match done
             .unwrap_or_else(|late| Err(late.into()))
@@ -408,7 +406,7 @@ impl Talk {
             }
         }
         while framing.poll_pong() {
-            // RFC 5626 §4.4.1.
+            // RFC 5626 §4.4.1 asks for this answer to a keep-alive.
             write(wire, b"\r\n").await.map_err(|_| End::Closed)?;
         }
         Ok(some)

@@ -20,8 +20,8 @@ use crate::drops::{Drops, Reason};
 
 /// Received messages are cut from blocks of this size; only their own bytes stay in use.
 const BLOCK_BYTES: usize = 4 * MAX_MESSAGE_BYTES;
-/// Some 200 ms of a thousand calls a second, which is less than a peer waits before it repeats itself.
-/// The system grants `net.core.rmem_max` at most.
+/// This holds some 200 ms of a thousand calls a second, which is less than a peer waits before it repeats
+/// itself. The system grants `net.core.rmem_max` at most.
 const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 /// While fewer messages wait, the call machine judges each source: it may know one that the gate
 /// does not know yet.
@@ -29,7 +29,7 @@ const STRANGERS_MAX: usize = 16;
 /// A view may change thousands of times a second, and its trunks are copied no more often than this.
 const COPY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// All UDP sockets, by local address.
+/// This holds all UDP sockets, by local address.
 pub struct Udp {
     sockets: BTreeMap<SocketAddr, (Arc<UdpSocket>, AbortHandle)>,
     events: mpsc::Sender<SipEvent>,
@@ -86,7 +86,7 @@ impl Udp {
         }
     }
 
-    /// False if the system says that it cannot get there. A full buffer is a lost packet, as any
+    /// Returns false if the system says that it cannot get there. A full buffer is a lost packet, as any
     /// other on the way: SIP sends again.
     pub(super) fn send(&self, flow: Flow, bytes: &[u8]) -> bool {
         let Some((socket, _)) = self.sockets.get(&flow.local) else { return false };
@@ -126,7 +126,7 @@ async fn read(
                     return;
                 }
             }
-            // An ICMP error of something sent before: the socket is fine.
+            // This is an ICMP error of something sent before: the socket is fine.
             Err(error) => tracing::debug!(%local, %error, "receiving SIP"),
         }
     }

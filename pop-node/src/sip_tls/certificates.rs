@@ -23,7 +23,6 @@ use crate::telemetry;
 const SOON: i64 = 14 * 86_400;
 const METRIC_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A file that cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("[[sip.certificate]] {key} {path} {problem}")]
 pub struct CertificateError {
@@ -32,7 +31,7 @@ pub struct CertificateError {
     problem: String,
 }
 
-/// Shared by all handshakes.
+/// All handshakes share these.
 #[derive(Debug)]
 pub struct Certificates {
     files: Vec<CertificateFiles>,
@@ -42,7 +41,7 @@ pub struct Certificates {
 
 #[derive(Debug)]
 struct Loaded {
-    /// In the order of their files.
+    /// They stand in the order of their files.
     own: Vec<Own>,
     system_roots: Arc<RootCertStore>,
 }
@@ -98,7 +97,7 @@ impl Certificates {
         }
     }
 
-    /// A sentence for each certificate that peers refuse now or soon.
+    /// Returns a sentence for each certificate that peers refuse now or soon.
     pub fn describe_expiring(&self) -> Vec<String> {
         let loaded = self.loaded();
         let all = self.files.iter().zip(&loaded.own);
@@ -121,7 +120,7 @@ impl Certificates {
         self.loaded().system_roots.clone()
     }
 
-    /// The certificate with this name; without a name, the first.
+    /// Returns the certificate with this name; without a name, the first.
     pub(crate) fn find(&self, name: Option<&str>) -> Option<Arc<CertifiedKey>> {
         let loaded = self.loaded();
         let exact = loaded.own.iter().find(|own| name.is_none_or(|name| own.subject.has(name)));

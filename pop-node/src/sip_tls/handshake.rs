@@ -21,7 +21,6 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use super::names::Subject;
 use super::{Certificates, Policy};
 
-/// Our part in a handshake.
 #[derive(Clone)]
 pub(crate) enum Handshake {
     Client(Arc<Policy>),
@@ -32,7 +31,6 @@ pub(crate) enum Handshake {
     },
 }
 
-/// How far a TLS connection has come.
 #[derive(Debug)]
 pub enum Progress {
     /// There is no TCP connection yet.
@@ -41,11 +39,11 @@ pub enum Progress {
     Begun,
     /// The handshake is complete.
     Done(Session),
-    /// What is wrong, and the fix. With TLS 1.3 a peer refuses our certificate only after `Done`.
+    /// This says what is wrong, and the fix. With TLS 1.3 a peer refuses our certificate only after `Done`.
     Failed(String),
 }
 
-/// What a handshake showed of the peer.
+/// This holds what a handshake showed of the peer.
 #[derive(Debug)]
 pub struct Session {
     pub(super) chain: Vec<CertificateDer<'static>>,
@@ -56,7 +54,7 @@ pub struct Session {
 }
 
 impl Progress {
-    /// For the test of a trunk, should it end now.
+    /// Returns what to report for the test of a trunk, should it end now.
     pub(crate) fn describe(&self) -> Option<Result<String, String>> {
         Some(match self {
             Self::Connecting => return None,
@@ -76,7 +74,7 @@ impl Progress {
 }
 
 impl Handshake {
-    /// Whether a connection that was made by this one is as good as one made by the other.
+    /// Tells whether a connection that was made by this one is as good as one made by the other.
     pub(crate) fn satisfies(&self, other: &Self) -> bool {
         matches!((self, other), (Self::Client(ours), Self::Client(theirs)) if ours == theirs)
     }
@@ -182,7 +180,7 @@ pub(crate) fn explain(error: &io::Error) -> String {
     }
 }
 
-/// Checks a server against its trunk.
+/// This checks a server against its trunk.
 #[derive(Debug)]
 struct TrunkVerifier {
     policy: Arc<Policy>,
@@ -230,7 +228,8 @@ impl ServerCertVerifier for TrunkVerifier {
     }
 }
 
-/// Checks only that a client has the key of its certificate. `SipTls::review` says what that is good for.
+/// This checks only that a client has the key of its certificate. `SipTls::review` says what that is good
+/// for.
 #[derive(Debug)]
 struct KeyVerifier {
     asks: bool,

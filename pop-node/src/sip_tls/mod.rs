@@ -1,9 +1,9 @@
 //! TLS towards carriers: our certificates, and what theirs must prove. The mesh's own is [`crate::tls`].
 //!
-//! A peer that we dial is checked in the handshake, against its trunk. A peer that dials us only proves
-//! there that it has the key of its certificate, because its trunk is not known before its INVITE. That
-//! certificate is then checked against each trunk of its address, and again when they change.
-//! Deliberately not here: revocation lists, OCSP, and resumed sessions, which would outlive a trunk's roots.
+//! A peer that we dial is checked in the handshake, against its trunk. A peer that dials us only proves there
+//! that it has the key of its certificate, because its trunk is not known before its INVITE. That certificate
+//! is then checked against each trunk of its address, and again when they change. There are deliberately no
+//! revocation lists, no OCSP, and no resumed sessions, which would outlive a trunk's roots.
 
 mod certificates;
 mod handshake;
@@ -32,11 +32,11 @@ use policy::Policy;
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const LOGGED_MAX: usize = 100;
 
-/// What the signaling loop keeps of TLS.
+/// This holds what the signaling loop keeps of TLS.
 pub struct SipTls {
     certificates: Arc<Certificates>,
     policies: BTreeMap<TrunkTag, Arc<Policy>>,
-    /// By the number of their connection.
+    /// Peers are kept by the number of their connection.
     peers: BTreeMap<u64, Peer>,
     logged: BTreeSet<IpAddr>,
     logged_since: Instant,
@@ -55,7 +55,7 @@ struct Verdict {
     outcome: Result<(), String>,
 }
 
-/// Who is at the other end of a connection, by the trunks as they are now.
+/// This says who is at the other end of a connection, by the trunks as they are now.
 pub(crate) struct Review {
     pub(crate) peer: TlsPeer,
     /// A trunk wants a certificate that the peer was not asked for when it connected.
@@ -68,16 +68,16 @@ impl SipTls {
         Self { certificates, policies, peers, logged: BTreeSet::new(), logged_since: Instant::ZERO }
     }
 
-    /// The handshake with a peer that connects.
+    /// Returns the handshake with a peer that connects.
     pub(crate) fn answer(&self, remote: IpAddr, view: &View) -> Handshake {
         let asks = mutual_trunks(view, remote).next().is_some();
         Handshake::Server { certificates: self.certificates.clone(), asks }
     }
 
-    /// The handshake with the peer of a flow; `None` if no trunk says who that must be.
+    /// Returns the handshake with the peer of a flow, or `None` if no trunk says who that must be.
     pub(crate) fn dial(&mut self, flow: &Flow, view: &View) -> Option<Handshake> {
         let trunk = match flow.trunk {
-            // A response whose connection is gone.
+            // This is a response whose connection is gone.
             TrunkTag::NONE => TrunkTag::of(view.acl().trunk(flow.remote.ip())?),
             trunk => trunk,
         };

@@ -8,12 +8,11 @@ use rustls_pki_types::UnixTime;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// What is read of a certificate.
 #[derive(Debug)]
 pub(super) struct Subject {
     names: Vec<String>,
     pub(super) issuer: String,
-    /// In seconds since 1970.
+    /// The bounds are in seconds since 1970.
     validity: RangeInclusive<i64>,
 }
 
@@ -32,7 +31,7 @@ impl Subject {
         Some(Self { names, issuer: printable(&certificate.issuer().to_string()), validity })
     }
 
-    /// Whether it has this name or address.
+    /// Tells whether it has this name or address.
     pub(super) fn has(&self, wanted: &str) -> bool {
         let address = wanted.parse::<IpAddr>().ok().map(|ip| ip.to_string());
         self.names
@@ -40,7 +39,7 @@ impl Subject {
             .any(|name| name.eq_ignore_ascii_case(address.as_deref().unwrap_or(wanted)))
     }
 
-    /// Whether it has a wildcard for the first label of this name.
+    /// Tells whether it has a wildcard for the first label of this name.
     pub(super) fn covers(&self, wanted: &str) -> bool {
         let domain =
             wanted.split_once('.').map(|(_, domain)| domain).filter(|rest| rest.contains('.'));
@@ -56,12 +55,12 @@ impl Subject {
         self.validity.contains(&now())
     }
 
-    /// Negative once it has expired.
+    /// The result is negative once it has expired.
     pub(super) fn seconds_left(&self) -> i64 {
         self.validity.end().saturating_sub(now())
     }
 
-    /// What goes on from "the certificate".
+    /// Returns words that go on from "the certificate".
     pub(super) fn describe_validity(&self) -> String {
         match self.seconds_left() {
             left if left < 0 => format!("expired {} days ago", left / -86_400),

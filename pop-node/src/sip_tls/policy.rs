@@ -14,7 +14,7 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use super::Certificates;
 use super::names::Subject;
 
-/// The TLS options of a trunk, read once.
+/// This holds the TLS options of a trunk, read once.
 #[derive(Debug)]
 pub(crate) struct Policy {
     pub(super) options: TlsOptions,
@@ -39,7 +39,7 @@ impl Policy {
         Self { names: tls::names(trunk).map(str::to_owned).collect(), options, roots, certificates }
     }
 
-    /// Whether the trunk still says the same.
+    /// Tells whether the trunk still says the same.
     pub(super) fn is_of(&self, trunk: &Trunk) -> bool {
         *tls::of(trunk).unwrap_or(&TlsOptions::default()) == self.options
             && tls::names(trunk).eq(self.names.iter().map(String::as_str))

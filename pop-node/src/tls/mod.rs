@@ -27,27 +27,26 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use crate::clock::rfc3339;
 use crate::config::Config;
 
-/// ALPN of the overlay, version 1.
+/// This is the ALPN of the overlay, version 1.
 pub const ALPN: &[u8] = b"voxmesh/1";
 
-/// Why the certificate files cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A file cannot be read.
     #[error("[tls] {field} {path} cannot be read: {source}; correct the path or its permissions")]
     Unreadable {
-        /// Key in the TOML.
+        /// This is the key in the TOML.
         field: &'static str,
         path: PathBuf,
         source: std::io::Error,
     },
-    /// Not PEM, or not of the kind wanted.
+    /// A file is not PEM, or not of the kind wanted.
     #[error("[tls] {field} {path} holds no {wanted}; give the PEM file meshctl pki wrote")]
     Malformed {
-        /// Key in the TOML.
+        /// This is the key in the TOML.
         field: &'static str,
         path: PathBuf,
-        /// What should be in it.
+        /// The file should hold this.
         wanted: &'static str,
     },
     /// Key and certificate are not a pair.
@@ -59,12 +58,12 @@ pub enum TlsError {
          set the clock (NTP)"
     )]
     NotYetValid {
-        /// Key in the TOML.
+        /// This is the key in the TOML.
         field: &'static str,
         path: PathBuf,
-        /// RFC 3339.
+        /// The time is written as in RFC 3339.
         from: String,
-        /// RFC 3339.
+        /// The time is written as in RFC 3339.
         clock: String,
     },
     /// The clock is behind the certificate's validity.
@@ -73,28 +72,28 @@ pub enum TlsError {
          issue a new one (meshctl pki issue)"
     )]
     Expired {
-        /// Key in the TOML.
+        /// This is the key in the TOML.
         field: &'static str,
         path: PathBuf,
-        /// RFC 3339.
+        /// The time is written as in RFC 3339.
         until: String,
-        /// RFC 3339.
+        /// The time is written as in RFC 3339.
         clock: String,
     },
     /// Another authority issued it.
     #[error("[tls] cert {cert} was not issued by ca {ca} ({source}); give files of one mesh")]
     WrongAuthority { cert: PathBuf, ca: PathBuf, source: rustls::Error },
-    /// No usable identity in it.
+    /// The certificate has no usable identity.
     #[error("[tls] cert {cert} {source}; issue one with meshctl pki issue --kind pop")]
     NoIdentity { cert: PathBuf, source: IdentityError },
     /// The identity is not the configured one.
     #[error("[pop] {field} is \"{ours}\" but [tls] cert {cert} is for {theirs}; make them agree")]
     WrongIdentity {
-        /// Key in the TOML.
+        /// This is the key in the TOML.
         field: &'static str,
         ours: String,
         cert: PathBuf,
-        /// What the certificate says.
+        /// The certificate says this.
         theirs: String,
     },
     /// rustls refused the settings.
@@ -102,20 +101,19 @@ pub enum TlsError {
     Refused(#[from] rustls::Error),
 }
 
-/// Why a certificate names nobody.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
     #[error("is no X.509 certificate")]
     Certificate,
-    /// No URI among the subject's names, or more than one.
+    /// There is no URI among the subject's names, or more than one.
     #[error("does not name exactly one spiffe:// URI")]
     Missing,
-    /// A URI that is not of ours.
+    /// The URI is not one of ours.
     #[error("names a URI that is no identity of a mesh")]
     Malformed,
 }
 
-/// Our certificate, its key, and whom we trust.
+/// This is our certificate, its key, and whom we trust.
 #[derive(Clone)]
 pub struct Credentials {
     identity: Identity,
@@ -123,7 +121,7 @@ pub struct Credentials {
     roots: Arc<RootCertStore>,
     certified: Arc<CertifiedKey>,
     validity: Validity,
-    /// What control nodes are dialed with; shared by all clones, so that all follow a rotation.
+    /// Control nodes are dialed with this. All clones share it, so that all follow a rotation.
     dial: Arc<watch::Sender<Arc<rustls::ClientConfig>>>,
     revocations: Revocations,
 }
@@ -174,14 +172,14 @@ impl Credentials {
         &self.identity
     }
 
-    /// For dialing other POPs.
+    /// Returns the settings for dialing other POPs.
     pub fn overlay_client(&self) -> Result<rustls::ClientConfig, TlsError> {
         let mut config = client(&self.provider, &self.roots, &self.certified)?;
         config.alpn_protocols = vec![ALPN.to_vec()];
         Ok(config)
     }
 
-    /// For being dialed by other POPs.
+    /// Returns the settings for being dialed by other POPs.
     pub fn overlay_server(&self) -> Result<rustls::ServerConfig, TlsError> {
         let verifier =
             WebPkiClientVerifier::builder_with_provider(self.roots.clone(), self.provider.clone())
@@ -196,17 +194,16 @@ impl Credentials {
         Ok(config)
     }
 
-    /// For the control plane's API: the settings of the moment.
+    /// Returns the settings of the moment for the control plane's API.
     pub fn dial(&self) -> enroll::dial::Tls {
         enroll::dial::Tls { config: self.dial.subscribe(), revocations: self.revocations.clone() }
     }
 
-    /// Whom we trust no more; shared by all clones.
+    /// Returns whom we trust no more; all clones share that.
     pub fn revocations(&self) -> &Revocations {
         &self.revocations
     }
 
-    /// When our certificate is valid.
     pub const fn validity(&self) -> Validity {
         self.validity
     }
@@ -216,7 +213,7 @@ impl Credentials {
         self.dial.send_replace(newer.dial.borrow().clone());
     }
 
-    /// Random bytes from the operating system, through the TLS provider.
+    /// Draws random bytes from the operating system, through the TLS provider.
     pub fn random<const N: usize>(&self) -> [u8; N] {
         random_bytes(&self.provider)
     }
@@ -264,7 +261,7 @@ fn random_bytes<const N: usize>(provider: &CryptoProvider) -> [u8; N] {
     bytes
 }
 
-/// Who a peer's certificate says it is. The chain must have been verified by TLS before.
+/// Returns who a peer's certificate says it is. The chain must have been verified by TLS before.
 pub fn identity_of(leaf: &CertificateDer<'_>) -> Result<Identity, IdentityError> {
     let (_, certificate) =
         X509Certificate::from_der(leaf).map_err(|_| IdentityError::Certificate)?;

@@ -20,10 +20,10 @@ use url::{Origin, Position, Url};
 
 use super::{Access, sha256_hex};
 
-/// For one address; then the next is tried.
+/// One address gets so long; then the next is tried.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(3);
 const IDLE_MAX: usize = 256;
-/// Less than the five seconds after which Node and Uvicorn close a connection.
+/// This is less than the five seconds after which Node and Uvicorn close a connection.
 const IDLE_TIME: Duration = Duration::from_secs(4);
 /// With megabytes in the kernel, a peer that has stopped reading would be noticed minutes late.
 const UNSENT_BYTES_MAX: u32 = 32 << 10;
@@ -46,7 +46,7 @@ struct Connection {
 
 pub(super) struct Exchange<'a> {
     pub(super) url: &'a Url,
-    /// None: the operator has written this URL into the node's configuration.
+    /// `None` means that the operator has written this URL into the node's configuration.
     pub(super) access: Option<&'a Access>,
     pub(super) headers: Vec<(&'static str, String)>,
     /// With one it is a POST.
@@ -74,7 +74,7 @@ impl Answer {
 }
 
 impl Body {
-    /// A form with a WAV file in the field `name`.
+    /// Builds a form with a WAV file in the field `name`.
     pub(super) fn multipart(fields: &[(String, String)], name: &str, wav: &[u8]) -> Self {
         // No content holds its own hash.
         let boundary = sha256_hex(format!("{fields:?}{}", sha256_hex(wav)).as_bytes());

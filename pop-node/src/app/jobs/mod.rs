@@ -24,23 +24,21 @@ use self::socket::Socket;
 use self::speech::Speech;
 pub use self::speech::SpeechConfig;
 
-/// Reports that wait for the loop. Tasks wait when it is full.
+/// So many reports may wait for the loop. Tasks wait when the queue is full.
 const REPORTS_MAX: usize = 1024;
-/// Of one tenant: so many jobs that a caller waits for, and as many that nobody waits for. A voice
+/// One tenant may have so many jobs that a caller waits for, and as many that nobody waits for. A voice
 /// message counts once for each two seconds, which makes 128 MiB.
 const JOBS_MAX: usize = 4096;
 
-/// What the node's configuration says about jobs.
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub speech: SpeechConfig,
-    /// The directory of `file:` prompts.
+    /// This is the directory of `file:` prompts.
     pub prompts: Option<PathBuf>,
-    /// The directory in which spoken phrases are kept.
+    /// This is the directory in which spoken phrases are kept.
     pub cache: PathBuf,
 }
 
-/// A report, and whom it is for.
 #[derive(Debug)]
 pub struct Reported {
     pub program: u64,
@@ -61,13 +59,12 @@ struct Tools {
     prompts: Prompts,
 }
 
-/// Two, so that a receiver of notifications that is down takes no calls with it.
+/// There are two budgets, so that a receiver of notifications that is down takes no calls with it.
 struct Budget {
     awaited: Arc<Semaphore>,
     background: Arc<Semaphore>,
 }
 
-/// What the task of a job has.
 struct Task {
     program: u64,
     job: JobId,

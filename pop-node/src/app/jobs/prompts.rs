@@ -19,26 +19,26 @@ use super::webhook::Errand;
 use super::{Task, sha256_hex};
 
 pub(super) const FILE_BYTES_MAX: usize = 32 << 20;
-/// Each in memory and on the disk: two hours of sound.
+/// Memory and the disk each hold so much, which is two hours of sound.
 const BYTES_MAX: usize = 128 << 20;
 const ENTRIES_MAX: usize = 4096;
-/// Files that are held before they are decoded, and those that are decoded at once.
+/// These limit the files that are held before they are decoded, and those that are decoded at once.
 const DOWNLOADS_MAX: usize = 32;
 const DECODERS_MAX: usize = 2;
-/// Without `Cache-Control`, and after a failure of the server.
+/// A prompt stays fresh so long without `Cache-Control`, and after a failure of the server.
 const FRESH: Duration = Duration::from_secs(60);
 
 pub(super) struct Prompts {
     directory: Option<PathBuf>,
     phrases: PathBuf,
     entries: Mutex<BTreeMap<String, Entry>>,
-    /// By tenant, so that a slow server holds up nobody else.
+    /// Downloads are limited by tenant, so that a slow server holds up nobody else.
     downloads: Mutex<BTreeMap<String, Arc<Semaphore>>>,
     decoders: Semaphore,
 }
 
 struct Entry {
-    /// Locked while it loads.
+    /// The slot is locked while it loads.
     slot: Arc<tokio::sync::Mutex<Slot>>,
     bytes: usize,
     used: Instant,
@@ -47,12 +47,12 @@ struct Entry {
 #[derive(Default)]
 struct Slot {
     sound: Option<Sound>,
-    /// When the latest load ended, and how.
+    /// This holds when the latest load ended, and how.
     latest: Option<(Instant, Result<Sound, Fault>)>,
-    /// A server's `ETag`, or the time and size of a file.
+    /// This is a server's `ETag`, or the time and size of a file.
     version: Option<String>,
     fresh_until: Option<Instant>,
-    /// The only program that has said this phrase, while it is not on the disk.
+    /// This is the only program that has said this phrase, while it is not on the disk.
     said_by: Option<u64>,
 }
 
@@ -233,7 +233,7 @@ fn check_size(bytes: usize) -> Result<(), Fault> {
     }
 }
 
-/// How long an answer is used without asking again. None: it is not used again at all.
+/// Returns how long an answer is used without asking again, or `None` if it is not used again at all.
 fn lifetime(cache_control: &str) -> Option<Duration> {
     let age = |rule: &str| rule.trim().strip_prefix("max-age=")?.parse::<u32>().ok();
     let age = if cache_control.contains("no-cache") {

@@ -9,7 +9,7 @@ use app_core::job::{Fault, Reason};
 use pop_core::bgp::Prefix;
 use url::{Host, Url};
 
-/// What is not the internet, in IPv4 and within IPv6's 2000::/3 (tunnels that embed IPv4).
+/// These blocks are not the internet, in IPv4 and within IPv6's 2000::/3 (tunnels that embed IPv4).
 const INTERNAL: [&str; 12] = [
     "0.0.0.0/8",
     "10.0.0.0/8",
@@ -25,15 +25,14 @@ const INTERNAL: [&str; 12] = [
     "2002::/16",
 ];
 
-/// What the jobs of one app may do.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Access {
     pub tenant: String,
     /// The first signs requests.
     pub secrets: Vec<String>,
-    /// Names, `*.domain`, addresses and blocks.
+    /// These are names, `*.domain`, addresses and blocks.
     pub reach: Vec<String>,
-    /// The URLs that were stored with the app: their hosts and ports are in reach.
+    /// These are the URLs that were stored with the app: their hosts and ports are in reach.
     pub urls: Vec<String>,
 }
 
@@ -47,7 +46,7 @@ impl std::fmt::Debug for Access {
 }
 
 impl Access {
-    /// Whether any address of this host could be permitted; else not even DNS is asked.
+    /// Checks whether any address of this host could be permitted; else not even DNS is asked.
     pub(super) fn check_host(&self, url: &Url) -> Result<(), Fault> {
         if self.names(url) || self.reach.iter().any(|entry| parse_block(entry).is_some()) {
             return Ok(());
@@ -109,7 +108,7 @@ fn is_public(address: IpAddr) -> bool {
 mod tests {
     use super::*;
 
-    /// Only the judgement: nothing is looked up or dialled.
+    /// This tests only the judgement: nothing is looked up or dialled.
     #[test]
     fn the_address_behind_a_name_is_judged() {
         for (reach, url, address, permitted) in [

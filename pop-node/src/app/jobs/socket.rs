@@ -22,31 +22,32 @@ use super::Task;
 use super::http::{Io, blame};
 use super::webhook::authenticate;
 
-/// To open the socket, and for the bot to take a message.
+/// Opening the socket may take so long, and the bot has so long to take a message.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// For the bot's answer to our close: leaving with unread data would reset what it has not read.
+/// We wait so long for the bot's answer to our close: leaving with unread data would reset what it has not
+/// read.
 const FAREWELL: Duration = Duration::from_secs(2);
 /// A `clear` returns the marks of a whole minute at once.
 const QUEUED_MAX: usize = 8192;
-/// Six minutes of sound.
+/// This holds six minutes of sound.
 const MESSAGE_BYTES_MAX: usize = 4 << 20;
 
 type Connection = WebSocketStream<Box<dyn Io>>;
 
-/// The loop's end. Dropping it closes the socket once all is sent.
+/// This is the loop's end. Dropping it closes the socket once all is sent.
 pub(super) struct Socket {
     queue: mpsc::Sender<String>,
     flow: Arc<Flow>,
 }
 
-/// The task's end.
+/// This is the task's end.
 pub(super) struct Pump {
     queue: mpsc::Receiver<String>,
     flow: Arc<Flow>,
 }
 
 struct Flow {
-    /// How much more the program may be given to hold.
+    /// This counts how much more the program may be given to hold.
     room: Semaphore,
     overflowed: Notify,
 }

@@ -18,20 +18,19 @@ use url::Url;
 use super::http::{Body, Client, Exchange};
 use super::prompts::FILE_BYTES_MAX;
 
-/// With the wait for a turn.
+/// This includes the wait for a turn.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// Commands of each kind that run at once.
+/// So many commands of each kind run at once.
 const COMMANDS_MAX: usize = 4;
 const TRANSCRIPT_CHARS_MAX: usize = 2000;
 const ESPEAK: [&str; 7] = ["espeak-ng", "--stdin", "--stdout", "-b", "1", "-v", "{voice}"];
 
-/// `[apps.speech]`
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct SpeechConfig {
     say: Engine,
     transcribe: Engine,
-    /// The engine's voice for a document's `voice`, its `language`, or `default`.
+    /// This gives the engine's voice for a document's `voice`, its `language`, or `default`.
     voices: BTreeMap<String, String>,
 }
 
@@ -80,7 +79,7 @@ impl Speech {
         }
     }
 
-    /// All that decides how a phrase sounds.
+    /// Returns all that decides how a phrase sounds.
     pub(super) fn describe(&self, phrase: &Phrase) -> String {
         let Engine { command, url, model, .. } = &self.config.say;
         json!([command, url, model, self.voice(phrase), phrase.language, phrase.text]).to_string()
@@ -100,7 +99,7 @@ impl Speech {
         }
     }
 
-    /// A sound file.
+    /// Returns a sound file.
     pub(super) async fn say(&self, client: &Client, phrase: &Phrase) -> Result<Vec<u8>, Fault> {
         let (engine, voice) = (&self.config.say, self.voice(phrase));
         let said = async {
@@ -178,7 +177,7 @@ fn judge(engine: &str, outcome: Option<Result<Vec<u8>>>) -> Result<Vec<u8>, Faul
 async fn post(client: &Client, url: &str, key_file: Option<&Path>, body: Body) -> Result<Vec<u8>> {
     let mut headers = Vec::new();
     if let Some(file) = key_file {
-        // Read each time, so that a key can be changed without a restart.
+        // The file is read each time, so that a key can be changed without a restart.
         let key = tokio::fs::read_to_string(file).await.context("cannot read key_file")?;
         headers.push(("authorization", format!("Bearer {}", key.trim())));
     }

@@ -13,19 +13,19 @@ use url::{Position, Url, form_urlencoded};
 use super::http::{Answer, Body, Exchange, blame};
 use super::{Access, Task, sha256_hex};
 
-/// For one try with its redirects.
+/// One try with its redirects may take so long.
 const PATIENCE: Duration = Duration::from_secs(10);
 const UPLOAD_PATIENCE: Duration = Duration::from_secs(60);
 const REDIRECTS_MAX: usize = 5;
-/// Before each retry: while a caller waits, of a notification, and of a voice message.
+/// These pauses come before each retry: while a caller waits, of a notification, and of a voice message.
 const AWAITED_PAUSES_S: &[u64] = &[0];
 const NOTICE_PAUSES_S: &[u64] = &[1, 5, 30];
 const MESSAGE_PAUSES_S: &[u64] = &[1, 5, 30, 60, 300, 600, 900, 1800];
 
-/// A request with all its tries.
+/// This is a request with all its tries.
 pub(super) struct Errand {
     url: Url,
-    /// Those in the body.
+    /// These parameters go in the body.
     params: Vec<(String, String)>,
     body: Option<Body>,
     pub(super) headers: Vec<(&'static str, String)>,
@@ -177,7 +177,8 @@ impl Errand {
     }
 }
 
-/// The signature over the URL and the sorted form, and the password that the URL may have.
+/// Returns headers with the signature over the URL and the sorted form, and the password that the URL may
+/// have.
 pub(super) fn authenticate(
     access: &Access,
     url: &Url,

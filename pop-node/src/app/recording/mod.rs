@@ -19,9 +19,9 @@ mod writer;
 
 use crate::telemetry::RECORDING_DROPPED;
 
-/// Pieces that wait for the disk: 16 s of 250 recordings.
+/// So many pieces may wait for the disk, which is 16 s of 250 recordings.
 const QUEUE_MAX: usize = 4_096;
-/// How long a node that stops tries to upload. The rest stays for its next start.
+/// A node that stops tries to upload for so long. The rest stays for its next start.
 const STOP: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]

@@ -11,14 +11,15 @@ use enroll::seal::{Broken, PublicKey, Sealer, whole_segments};
 use proto::id::PopId;
 use proto::recording::{Format, Mark};
 
-/// Lines: the store, the part's name there, and the recording's length if the part has its end.
+/// The lines of this file hold the store, the part's name there, and the recording's length if the part has
+/// its end.
 pub(super) const ADDRESS: &str = "address";
 pub(super) const SOUND: &str = "sound";
 pub(super) const MARKS: &str = "marks";
 pub(super) const OPEN: &str = "open";
 /// A part is uploaded with one request, from memory. This is 70 minutes of G.711.
 const SOUND_BYTES_MAX: usize = 64 << 20;
-/// Empty lines that push the marks before them out of the sealer, which holds back a segment.
+/// These empty lines push the marks before them out of the sealer, which holds back a segment.
 const PUSH: [u8; 4_096] = [b'\n'; 4_096];
 
 pub(super) struct Part {

@@ -18,9 +18,9 @@ use crate::telemetry::{RECORDING_FAILURES, RECORDING_PENDING, RECORDING_STORED};
 
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(60);
-/// Parts that go to one store side by side. Each is in memory meanwhile.
+/// So many parts go to one store side by side. Each is in memory meanwhile.
 const AT_ONCE: usize = 4;
-/// What a directory is renamed to before it is removed, so that no half of one is uploaded again.
+/// This is what a directory is renamed to before it is removed, so that no half of one is uploaded again.
 const STORED: &str = "stored";
 
 struct Waiting {
@@ -33,7 +33,7 @@ struct Destination {
     store: Option<Store>,
     backoff: Backoff,
     retry: Instant,
-    /// Where the next attempt begins, so that parts which the store refuses hold up no others.
+    /// The next attempt begins here, so that parts which the store refuses hold up no others.
     refused: usize,
 }
 
@@ -59,7 +59,7 @@ pub(super) async fn run(dir: Arc<Path>, mut finished: Receiver<()>) {
     }
 }
 
-/// The finished parts for each store, the oldest first.
+/// Returns the finished parts for each store, the oldest first.
 fn scan(spool: &Path) -> BTreeMap<String, Vec<Waiting>> {
     let mut dirs: Vec<_> =
         fs::read_dir(spool).into_iter().flatten().flatten().map(|e| e.path()).collect();

@@ -20,7 +20,7 @@ use crate::telemetry::{RECORDING_GAPS, RECORDINGS};
 const FREE_BYTES_MIN: u64 = 256 << 20;
 /// A part that gets no piece for so long is finished. Its last piece was dropped.
 const IDLE: Duration = Duration::from_secs(90);
-/// Between two looks for such parts, and between two complaints in the log.
+/// So much time passes between two looks for such parts, and between two complaints in the log.
 const ROUND: Duration = Duration::from_secs(10);
 
 struct Open {
@@ -32,7 +32,7 @@ pub(super) struct Writer {
     dir: Arc<Path>,
     node: PopId,
     open: BTreeMap<RecordingId, Open>,
-    /// Wakes the uploader.
+    /// This wakes the uploader.
     finished: Sender<()>,
     gap_ms: BTreeMap<Cause, u64>,
     has_complained: bool,

@@ -31,30 +31,30 @@ use wire::{
     Malformed, NoHello, Step, is_path, next_message, read_failed, read_hello, write, write_failed,
 };
 
-/// Messages that may wait for the peer's flow control. A call sends about five in its life, and two a minute
-/// or more of how its leg is; a stream to or from a guardian has 256 at once.
+/// So many messages may wait for the peer's flow control. A call sends about five in its life, and two a
+/// minute or more of how its leg is; a stream to or from a guardian has 256 at once.
 const OUTBOX_MAX: usize = 512;
-/// Messages the peer has not confirmed: as long as paths fail, all are kept.
+/// So many messages may be unconfirmed by the peer: as long as paths fail, all are kept.
 const UNACKED_MAX: usize = 1_024;
 /// The peer must grant a stream, say hello, or take what was sent before the end, within this.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// So long a call stream waits for another path.
 const RESUME: Duration = Duration::from_secs(10);
-/// And so long while there is none at all.
+/// It waits so long while there is no path at all.
 const ALONE: Duration = Duration::from_secs(2);
-/// Code of resets and stops; the reason is in the messages.
+/// This is the code of resets and stops; the reason is in the messages.
 const ABANDONED: VarInt = VarInt::from_u32(1);
-/// Code of resets and stops of a QUIC stream whose call stream goes on elsewhere.
+/// This is the code of resets and stops of a QUIC stream whose call stream goes on elsewhere.
 const MOVED: VarInt = VarInt::from_u32(2);
 
 type Pair = (SendStream, RecvStream);
 
-/// Where our messages of one call stream go. Dropping it finishes the stream after them.
+/// Our messages of one call stream go here. Dropping it finishes the stream after them.
 #[derive(Debug, Clone)]
 pub struct Outbox(mpsc::Sender<CallMessage>);
 
 impl Outbox {
-    /// Never waits; false if the peer takes nothing any more: the stream is of no use.
+    /// Never waits. Returns false if the peer takes nothing any more: the stream is of no use.
     #[must_use]
     pub fn send(&self, message: CallMessage) -> bool {
         self.0.try_send(message).is_ok()
@@ -110,7 +110,7 @@ pub(super) async fn accept(context: Arc<Context>, stream: CallStream, mut pair: 
             let mut talk = Talk::new(context.clone(), stream, messages, connections);
             talk.number = key.number;
             let end = talk.answer(&mut resumptions, *begun).await;
-            // Before the QUIC stream ends: the peer may use its number no more.
+            // This comes before the QUIC stream ends: the peer may use its number no more.
             context.resumable().end(&key);
             while let Ok(mut late) = resumptions.try_recv() {
                 abandon(&mut late.pair);
@@ -124,20 +124,20 @@ fn abandon(pair: &mut Pair) {
     give_up(pair, ABANDONED);
 }
 
-/// Not by dropping it: that would finish it.
+/// Dropping the stream would not do, because that would finish it.
 fn give_up((send, receive): &mut Pair, code: VarInt) {
     let _ = send.reset(code);
     let _ = receive.stop(code);
 }
 
-/// How the call stream ended, to be closed in peace.
+/// This says how the call stream ended, to be closed in peace.
 struct Over(Option<Pair>, bool);
 
 impl Over {
     async fn close(self) {
         let Some((mut send, mut receive)) = self.0 else { return };
         if self.1 && send.finish().is_ok() {
-            // Until the peer has everything, or is gone.
+            // This waits until the peer has everything, or is gone.
             let _ = timeout(PATIENCE, send.stopped()).await;
         } else {
             let _ = send.reset(ABANDONED);
@@ -155,13 +155,13 @@ struct Talk {
     /// The outbox is dropped; what is left is to be sent.
     ending: bool,
     connections: watch::Receiver<Connections>,
-    /// The process at the other end.
+    /// This is the process at the other end.
     instance: Instance,
-    /// Sent, but for all we know not received.
+    /// These were sent, but for all we know not received.
     unacked: VecDeque<CallMessage>,
     acked: u32,
     received: u32,
-    /// QUIC streams tried so far: of two hellos the one with the higher number counts.
+    /// This counts the QUIC streams tried so far: of two hellos the one with the higher number counts.
     attempt: u32,
 }
 
@@ -291,7 +291,7 @@ impl Talk {
         connections.preferred().is_some() && connections.instance() != self.instance
     }
 
-    /// A QUIC stream on the preferred path, with both hellos said.
+    /// Opens a QUIC stream on the preferred path, with both hellos said.
     async fn connect(
         &mut self,
         first: bool,
@@ -323,7 +323,7 @@ impl Talk {
         }
     }
 
-    /// Opens and greets. `Err(true)`: worth another try.
+    /// Opens and greets. `Err(true)` means that it is worth another try.
     async fn reach(
         &mut self,
         first: bool,
@@ -335,7 +335,7 @@ impl Talk {
         let (send, receive) = attempt.0.as_mut().ok_or(true)?;
         self.greet(send).await.map_err(|_| true)?;
         if first {
-            // Nothing to be sent again: no need to wait a round trip.
+            // Nothing is to be sent again, so there is no need to wait a round trip.
             return attempt.succeed().map(|pair| (pair, buffer));
         }
         match read_hello(receive, &mut buffer).await {
@@ -370,7 +370,7 @@ impl Talk {
         Ok(())
     }
 
-    /// False if the peer says it has more than was sent, or less than it said before.
+    /// Returns false if the peer says it has more than was sent, or less than it said before.
     fn forget_acked(&mut self, received: u32) -> bool {
         let news = received.wrapping_sub(self.acked);
         let known = usize::try_from(news).is_ok_and(|news| news <= self.unacked.len());
@@ -381,7 +381,7 @@ impl Talk {
         known
     }
 
-    /// Until one side is through or the QUIC stream is of no use. Reading a chunk is cancel-safe;
+    /// Talks until one side is through or the QUIC stream is of no use. Reading a chunk is cancel-safe;
     /// writing is never cancelled.
     async fn talk(
         &mut self,
@@ -390,7 +390,7 @@ impl Talk {
         path: Option<PathId>,
         mut resumptions: Option<&mut mpsc::Receiver<Resumed>>,
     ) -> Step {
-        // What came with the hello.
+        // This takes what came with the hello.
         if let Err(step) = self.take_messages(&mut buffer, send).await {
             return step;
         }
@@ -452,7 +452,7 @@ impl Talk {
                         return Err(self.malformed());
                     }
                 }
-                // The answer to ours, said when the stream was new.
+                // This is the answer to ours, said when the stream was new.
                 Ok(Some(CallMessage { kind: Some(Kind::Hello(hello)) })) => {
                     if hello.received != self.acked && !self.forget_acked(hello.received) {
                         return Err(self.malformed());
@@ -480,14 +480,14 @@ impl Talk {
         Step::Broken
     }
 
-    /// After our last words: they may have to be said again on another path.
+    /// Runs after our last words: they may have to be said again on another path.
     async fn finished(
         &mut self,
         send: &mut SendStream,
         path: Option<PathId>,
         mut resumptions: Option<&mut mpsc::Receiver<Resumed>>,
     ) -> Finish {
-        // Fails only if the peer stopped it.
+        // This fails only if the peer stopped it.
         let _ = send.finish();
         let said = self.unacked.is_empty();
         let again = |needed: bool| if needed { Finish::Again } else { Finish::Done };
@@ -535,9 +535,9 @@ impl Talk {
     }
 }
 
-/// A QUIC stream that is not yet the call stream's. Given up, also when its time is over, it says
-/// that the call goes on: dropped as it is, it would be finished, and the peer would take that for
-/// the end of the call.
+/// This is a QUIC stream that is not yet the call stream's. Given up, also when its time is over, it says
+/// that the call goes on: dropped as it is, it would be finished, and the peer would take that for the end of
+/// the call.
 struct Attempt(Option<Pair>);
 
 impl Attempt {
@@ -554,7 +554,7 @@ impl Drop for Attempt {
     }
 }
 
-/// What became of our last words.
+/// This says what became of our last words.
 enum Finish {
     /// The peer has them, or nobody needs them.
     Done,

@@ -12,12 +12,12 @@ use tokio::time::Instant;
 use super::{MOVED, Pair, give_up};
 use crate::link::registry::Instance;
 
-/// Attempts that may wait for the task of a call stream.
+/// So many attempts may wait for the task of a call stream.
 const ATTEMPTS_MAX: usize = 4;
 /// A hello on its way for longer than this belongs to no connection that lives.
 const REMEMBERED: Duration = Duration::from_secs(15);
 
-/// A call stream: peer, its process, its number.
+/// A call stream is known by its peer, that peer's process, and its number.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Key {
     pub(super) peer: PopId,
@@ -25,14 +25,12 @@ pub(super) struct Key {
     pub(super) number: u64,
 }
 
-/// A QUIC stream for a call stream, with what came on it.
 pub(super) struct Resumed {
     pub(super) pair: Pair,
     pub(super) rest: BytesMut,
     pub(super) hello: StreamHello,
 }
 
-/// What a hello means.
 pub(super) enum Greeted {
     /// A call stream begins.
     New(Box<Resumed>, mpsc::Receiver<Resumed>),
@@ -40,7 +38,7 @@ pub(super) enum Greeted {
     GoesOn,
     /// A newer attempt came before this one; or too many wait.
     Late(Pair),
-    /// Of a process before this one, or of a call that is over.
+    /// The hello is of a process before this one, or of a call that is over.
     Unknown(Pair),
 }
 
@@ -50,7 +48,7 @@ struct Slot {
     task: Option<mpsc::Sender<Resumed>>,
 }
 
-/// The table. Those that ended stay for a while, so that none begins twice.
+/// Call streams that ended stay in this table for a while, so that none begins twice.
 #[derive(Default)]
 pub(in crate::link) struct Resumable {
     slots: HashMap<Key, Slot>,
@@ -103,7 +101,7 @@ impl Resumable {
     }
 }
 
-/// Of the attempts that wait the newest; the others are given up.
+/// Keeps the newest of the attempts that wait, and gives the others up.
 pub(super) fn newest(mut resumed: Resumed, waiting: &mut mpsc::Receiver<Resumed>) -> Resumed {
     while let Ok(newer) = waiting.try_recv() {
         give_up(&mut resumed.pair, MOVED);

@@ -13,7 +13,7 @@ use crate::link::peer;
 /// A longer message is refused: the stream fails.
 pub const MESSAGE_BYTES_MAX: u32 = 64 << 10;
 
-/// How a QUIC stream of a call stream ended.
+/// This says how a QUIC stream of a call stream ended.
 pub(super) enum Step {
     /// We dropped the outbox: everything was sent.
     Ours,
@@ -31,7 +31,7 @@ pub(super) async fn write(send: &mut SendStream, message: &CallMessage) -> Resul
     send.write_all(&message.encode_length_delimited_to_vec()).await
 }
 
-/// A connection that a path took with it; not one that a process closed at its end.
+/// Tells whether a path took the connection with it, rather than a process closing it at its end.
 pub(super) fn is_path(error: &ConnectionError) -> bool {
     match error {
         ConnectionError::TimedOut | ConnectionError::Reset | ConnectionError::LocallyClosed => true,
@@ -68,7 +68,7 @@ pub(super) enum NoHello {
     Other,
 }
 
-/// The first message, which must be a hello.
+/// Returns the first message, which must be a hello.
 pub(super) async fn read_hello(
     receive: &mut RecvStream,
     buffer: &mut BytesMut,
