@@ -351,7 +351,7 @@ fn a_pop_cut_off_from_the_control_plane_that_others_see_is_not_given_up() {
     nodes.blame(&["iad1"], "fra1");
     assert!(nodes.until(0, "fra1", true).is_some());
     assert_eq!(nodes.until_fenced(0, "fra1"), None, "one of two does not suffice");
-    // That lasts until they do not see it either, however long it has been expired.
+    // It is fenced only once they do not see it either, however long it has been expired.
     nodes.blame(&["sin1"], "fra1");
     assert!(nodes.until_fenced(0, "fra1").unwrap() <= 6);
 }

@@ -37,7 +37,7 @@ impl Liveness {
         }
     }
 
-    /// Returns pOPs that live as far as is known here, and were heard a moment ago.
+    /// Returns the POPs that live as far as is known here, and were heard a moment ago.
     pub(super) fn witnesses(&self, now: Instant) -> Witnesses<'_> {
         let lives = |known: &Known| {
             !known.runs_apps

@@ -83,7 +83,7 @@ impl<S: Store> State<S> {
         self.tables.put_meta(Meta::Conf, conf.encode_to_vec());
     }
 
-    /// Returns the newest commands the log may hold; 0 before the cluster's first.
+    /// Returns the level of the newest commands the log may hold; 0 before the cluster's first.
     pub fn feature_level(&self) -> u32 {
         u32::try_from(self.tables.meta_u64(Meta::FeatureLevel)).unwrap_or(u32::MAX)
     }
