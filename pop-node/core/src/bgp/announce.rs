@@ -32,7 +32,7 @@ macro_rules! standings {
 
 standings! {
     Serving = "serving",
-    /// Takes no new calls; those it has stay.
+    /// The POP takes no new calls; those it has stay.
     Cordoned = "cordoned",
     /// Its calls move to other POPs.
     Draining = "draining",
@@ -42,11 +42,10 @@ standings! {
     NoView = "no_view",
 }
 
-/// How the routes to the POP's prefixes are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Announcement {
     Announced,
-    /// There, for those who have no other way (65535:0, RFC 8326).
+    /// The routes are there, for those who have no other way (65535:0, RFC 8326).
     Leaving,
     Withdrawn,
 }
@@ -55,19 +54,19 @@ pub enum Announcement {
 pub struct Announcer {
     /// Nothing is known at first: routes are then left as they are.
     now_is: Option<Announcement>,
-    /// Withdrawn for the POP's sake: it must be steady first.
+    /// The routes were withdrawn for the POP's sake: it must be steady first.
     distrusted: bool,
-    /// Drained to the last call: one that is still ending does not bring the routes back.
+    /// The POP was drained to the last call: one that is still ending does not bring the routes back.
     emptied: bool,
-    /// Since when the POP says nothing; says that it is well; has no call.
+    /// These hold since when the POP says nothing, says that it is well, and has no call.
     silent: Option<Instant>,
     well: Option<Instant>,
     empty: Option<Instant>,
 }
 
 impl Announcer {
-    /// What the POP says, with its number of calls, or that it says nothing: how routes are to be;
-    /// `None`: as they are.
+    /// Takes what the POP says, if anything, with its number of calls. Returns how routes are to be, or
+    /// `None` to leave them as they are.
     pub fn look(&mut self, said: Option<(Standing, u64)>, now: Instant) -> Option<Announcement> {
         let since = |since: &mut Option<Instant>, holds: bool| {
             *since = if holds { since.or(Some(now)) } else { None };
@@ -107,7 +106,7 @@ mod tests {
 
     const OK: Option<(Standing, u64)> = Some((Standing::Serving, 7));
 
-    /// Looks once a second; how routes are after each, if that is known.
+    /// Looks once a second, and returns how routes are after each, if that is known.
     fn story(looks: &[(u32, Option<(Standing, u64)>)]) -> Vec<(u32, Announcement)> {
         let (mut announcer, mut now) = (Announcer::default(), Instant::from_millis(1_000_000));
         let mut told: Vec<(u32, Announcement)> = Vec::new();
@@ -149,10 +148,10 @@ mod tests {
         let drain =
             [(2, OK), (10, draining(3)), (1, draining(0)), (1, draining(1)), (9, draining(0))];
         assert_eq!(story(&drain), [(2, Announced), (10 + 2 + 3, Leaving), (6, Withdrawn)]);
-        // Called off when it is empty: it was never ill.
+        // The drain is called off when the POP is empty; it was never ill.
         let called_off = [&drain[..], &[(2, OK)]].concat();
         assert_eq!(story(&called_off).last(), Some(&(2, Announced)));
-        // An announcer that begins while it drains.
+        // An announcer begins while the POP drains.
         assert_eq!(story(&[(3, draining(2))]), [(3, Leaving)]);
         let straggler = [&drain[..], &[(2, draining(1))]].concat();
         assert_eq!(story(&straggler).last(), Some(&(8, Withdrawn)));

@@ -11,12 +11,12 @@ const HEADER_BYTES: usize = 6;
 const PEER_HEADER_BYTES: usize = 42;
 const VERSION: u8 = 3;
 
-/// Why a stream is not BMP, or no longer: the connection is of no more use.
+/// The stream is not BMP, or no longer, so the connection is of no more use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     #[error("a message of BMP version {0}, not 3")]
     Version(u8),
-    /// Shorter than its own header, or longer than any message.
+    /// The message is shorter than its own header, or longer than any message.
     #[error("a message of {0} bytes")]
     Length(u32),
     /// It ends within the per-peer header.
@@ -24,7 +24,7 @@ pub enum FrameError {
     NoPeer,
 }
 
-/// RFC 7854 §4.1: message types.
+/// RFC 7854 §4.1 defines these message types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     RouteMonitoring,
@@ -59,11 +59,11 @@ impl From<u8> for Kind {
     }
 }
 
-/// A BGP session of a router, as BMP names it.
+/// BMP names a router's BGP session by this.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PeerKey {
     pub address: IpAddr,
-    /// Tells routing instances apart.
+    /// This tells routing instances apart.
     pub distinguisher: u64,
 }
 
@@ -80,7 +80,7 @@ pub enum Rib {
     Unknown,
 }
 
-/// RFC 7854 §4.2. Its timestamp is left alone: routers fill in boot times; order is the stream's.
+/// RFC 7854 §4.2 defines it. Its timestamp is left alone: routers fill in boot times; order is the stream's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PeerHeader {
     pub key: PeerKey,
@@ -97,20 +97,20 @@ pub struct Frame {
     pub body: Bytes,
 }
 
-/// Cuts a stream into messages.
+/// This cuts a stream into messages.
 #[derive(Debug, Default)]
 pub struct Reassembly {
     buffer: BytesMut,
 }
 
 impl Reassembly {
-    /// To be filled at its end; drained by [`Self::next_frame`] before it is filled again, it never
-    /// holds more than [`MESSAGE_BYTES_MAX`] and what was read at once.
+    /// The caller fills the buffer at its end. If drained by [`Self::next_frame`] before it is filled again,
+    /// it never holds more than [`MESSAGE_BYTES_MAX`] and what was read at once.
     pub const fn buffer(&mut self) -> &mut BytesMut {
         &mut self.buffer
     }
 
-    /// The next message if it is complete.
+    /// Returns the next message if it is complete.
     pub fn next_frame(&mut self) -> Result<Option<Frame>, FrameError> {
         let Some(header) = self.buffer.first_chunk::<HEADER_BYTES>() else {
             // Garbage is known by its first byte.

@@ -7,8 +7,8 @@ use proto::time::{Duration, Instant};
 use super::message::Community;
 use super::prefix::Prefix;
 
-/// R that a new way costs at once, and when half of it is forgotten. Half of all unintelligible
-/// samples lie within 10 minutes of an update (Kushman et al., CCR 2007); then 0.3 is left.
+/// A new way costs this much R at once, and the cost has a half-life. Half of all unintelligible samples lie
+/// within 10 minutes of an update (Kushman et al., CCR 2007); then 0.3 is left.
 const CHANGED: f64 = 5.0;
 const CHANGED_HALF_LIFE: Duration = Duration::from_secs(150);
 /// For so long copies are worth it.
@@ -20,7 +20,7 @@ const FLAPPING: f64 = 4.0;
 /// A penalty of less R than this is ignored.
 const NOTHING: f64 = 0.25;
 
-/// How urgently a way is to be left.
+/// This says how urgently a way is to be left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum Drain {
     #[default]
@@ -37,11 +37,11 @@ pub enum Drain {
 pub enum Reason {
     /// There has been no route since then.
     Withdrawn(Instant),
-    /// RFC 8326.
+    /// RFC 8326 defines it.
     GracefulShutdown,
-    /// A community that the operator reads as "leave this".
+    /// The route has a community that the operator reads as "leave this".
     Drain(Community),
-    /// A community that the operator gave a price in R.
+    /// The route has a community that the operator gave a price in R.
     Cost(Community, f64),
     /// The route goes another way, since then.
     Changed(Instant),
@@ -105,7 +105,7 @@ impl Reason {
         }
     }
 
-    /// The same thing as before, though its figures may differ.
+    /// Returns whether it is the same thing as before, though its figures may differ.
     fn is_like(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Withdrawn(_), Self::Withdrawn(_))
@@ -116,7 +116,7 @@ impl Reason {
     }
 }
 
-/// What speaks against sending to an address by an upstream; nothing by default.
+/// This holds what speaks against sending to an address by an upstream, which is nothing by default.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Hint {
     pub risk: f64,
@@ -124,9 +124,9 @@ pub struct Hint {
     pub shaky: bool,
     /// A drained way is avoided while there is another.
     pub drain: Drain,
-    /// When the route became another one: what was measured before was measured elsewhere.
+    /// The route became another one then, so what was measured before was measured elsewhere.
     pub changed: Option<Instant>,
-    /// ASes between the upstream and the destination's own, both not counted; sorted.
+    /// These ASes lie between the upstream and the destination's own, which do not count. They are sorted.
     pub transit: Arc<[u32]>,
     pub reasons: Vec<Reason>,
 }
@@ -170,13 +170,13 @@ impl Hint {
         }
     }
 
-    /// Withdrawn, but so is everything else: then measurement decides, with copies for a while.
+    /// The route is withdrawn, but so is everything else: then measurement decides, with copies for a while.
     pub(super) fn withdrawn_everywhere(&mut self, since: Instant, now: Instant) {
         self.shaky |= now - since < SHAKY;
         self.reasons.push(Reason::Withdrawn(since));
     }
 
-    /// Not its origin's to announce; to be left only where another way is not so, too.
+    /// The route is not its origin's to announce. It is to be left only where another way is not so, too.
     pub(super) fn rpki_invalid(&mut self, origin: Option<u32>, prefix: Prefix, elsewhere: bool) {
         if elsewhere {
             self.drain = self.drain.max(Drain::Invalid);

@@ -8,9 +8,9 @@ use super::prefix::Prefix;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Community {
-    /// RFC 1997: an AS and a value of its.
+    /// It holds an AS and a value of that AS (RFC 1997).
     Standard(u32),
-    /// RFC 8092.
+    /// RFC 8092 defines it.
     Large(u32, u32, u32),
 }
 
@@ -49,27 +49,27 @@ impl std::str::FromStr for Community {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Nlri {
     pub prefix: Prefix,
-    /// Tells several routes to it apart (RFC 7911); else 0.
+    /// This tells several routes to it apart (RFC 7911), and is 0 otherwise.
     pub path_id: u32,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Attributes {
-    /// AS_PATH, nearest first; sets are part of it.
+    /// The nearest AS comes first, and sets are included.
     pub as_path: Vec<u32>,
-    /// Its last AS; none if a set is last (RFC 6811 §2), or there is no path.
+    /// This is its last AS. There is none if a set is last (RFC 6811 §2), or there is no path.
     pub origin: Option<u32>,
     pub next_hop: Option<IpAddr>,
     /// Large communities are included.
     pub communities: Vec<Community>,
 }
 
-/// An UPDATE (RFC 4271 §4.3) for IP unicast.
+/// This is an UPDATE (RFC 4271 §4.3) for IP unicast.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Update {
-    /// No longer reachable; those that nobody cares for may be missing.
+    /// These are no longer reachable; those that nobody cares for may be missing.
     pub withdrawn: Vec<Nlri>,
-    /// Reachable by `attributes`; those that nobody cares for may be missing.
+    /// These are reachable by `attributes`; those that nobody cares for may be missing.
     pub announced: Vec<Nlri>,
     /// All announced routes share these.
     pub attributes: Attributes,
@@ -98,10 +98,10 @@ pub enum Message {
     },
     /// It cannot be read: what it says is unknown.
     Malformed {
-        /// Of which session, if it is of one.
+        /// This names its session, if it has one.
         peer: Option<PeerHeader>,
     },
-    /// Statistics, mirrored messages, and what nobody knows.
+    /// This covers statistics, mirrored messages, and what nobody knows.
     Other,
 }
 

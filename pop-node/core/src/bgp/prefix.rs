@@ -11,7 +11,7 @@ pub struct Prefix {
 }
 
 impl Prefix {
-    /// The prefix of so many bits that covers `address`; `None` if it has fewer.
+    /// Returns the prefix of so many bits that covers `address`; `None` if it has fewer.
     pub fn new(address: IpAddr, length: u8) -> Option<Self> {
         let first = match address {
             IpAddr::V4(v4) => {
@@ -68,7 +68,7 @@ pub struct NotAPrefix;
 impl std::str::FromStr for Prefix {
     type Err = NotAPrefix;
 
-    /// As `192.0.2.0/24`; bits behind the length must be zero.
+    /// Reads `192.0.2.0/24`; bits behind the length must be zero.
     fn from_str(text: &str) -> Result<Self, NotAPrefix> {
         let (address, length) = text.split_once('/').ok_or(NotAPrefix)?;
         let address: IpAddr = address.parse().map_err(|_| NotAPrefix)?;

@@ -36,7 +36,7 @@ impl FeedState {
     }
 }
 
-/// One BGP session of a router with an upstream.
+/// This is one BGP session of a router with an upstream.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NeighborReport {
     pub address: IpAddr,
@@ -51,7 +51,7 @@ pub struct NeighborReport {
     pub downs: u64,
     /// The router sends only withdrawals, which mean nothing.
     pub made_up: bool,
-    /// Why nothing it tells is believed, since when.
+    /// This says why nothing it tells is believed, and since when.
     pub distrust: Option<(Distrust, Instant)>,
 }
 
@@ -63,7 +63,7 @@ pub struct RouterReport {
     /// The router connected or was lost then.
     pub since: Instant,
     pub messages: u64,
-    /// How often what it told of a neighbor was no longer believed, by reason.
+    /// This counts how often what it told of a neighbor was no longer believed, by reason.
     pub distrusts: BTreeMap<Distrust, u64>,
     pub ignored: BTreeMap<Ignored, u64>,
     /// These neighbors belong to no upstream.
@@ -73,18 +73,18 @@ pub struct RouterReport {
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct WayReport {
-    /// Of another POP, or of a carrier.
+    /// The address is that of another POP, or of a carrier.
     pub address: IpAddr,
     /// Upstreams are counted from zero.
     pub upstream: u8,
-    /// The route to it, or the one that there was.
+    /// This is the route to it, or the one that there was.
     pub prefix: Option<Prefix>,
     /// The router's own AS is left out.
     pub as_path: Vec<u32>,
     pub next_hop: Option<IpAddr>,
     /// The list is sorted.
     pub communities: Vec<Community>,
-    /// What RPKI says of the route's origin.
+    /// RPKI says this of the route's origin.
     pub validity: Validity,
     pub hint: Hint,
 }
@@ -92,12 +92,12 @@ pub struct WayReport {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Report {
     pub routers: Vec<RouterReport>,
-    /// What is known of each address, by each upstream.
+    /// There is one for each address and upstream.
     pub ways: Vec<WayReport>,
     pub addresses: usize,
-    /// How often the route of a way changed.
+    /// This counts how often the route of a way changed.
     pub route_changes: u64,
-    /// How often a way was left without route.
+    /// This counts how often a way was left without route.
     pub withdrawals: u64,
     pub at: Instant,
 }

@@ -13,11 +13,12 @@ use super::sense::Distrust;
 use super::station::{Hangup, Neighbor, Session};
 use super::table::{Learned, RoutePath, Table};
 
-/// Neighbors kept of one router, of those that are an upstream's.
+/// At most this many neighbors of upstreams are kept for one router.
 const NEIGHBORS_MAX: usize = 64;
 /// What a lost session told is held for so long: routers reconnect, and send all again.
 const HELD: Duration = Duration::from_secs(60);
-/// Between two times that a router is made to send all again. New addresses wait for company so long:
+/// A router is made to send all again at most this often. The next constant says how long new addresses wait
+/// for company.
 const ASK_AGAIN_EVERY: Duration = Duration::from_secs(300);
 pub(super) const ASK_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// A neighbor that was not spoken of for so long in a new session is none any more.
@@ -25,7 +26,7 @@ const RETOLD: Duration = Duration::from_secs(300);
 
 macro_rules! ignored {
     ($($(#[$doc:meta])* $name:ident = $label:literal,)+) => {
-        /// Why something of a router's was not used.
+        /// This says why something of a router's was not used.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Ignored {
             $($(#[$doc])* $name,)+
@@ -43,17 +44,17 @@ macro_rules! ignored {
 }
 
 ignored! {
-    /// RFC 8671: what the router sends.
+    /// The router sends these routes (RFC 8671).
     AdjRibOut = "adj_rib_out",
-    /// Routes of a neighbor that is not up: its AS is not known.
+    /// The routes come from a neighbor that is not up, so its AS is not known.
     BeforePeerUp = "before_peer_up",
-    /// Routes of a table that is not believed, until it is told anew.
+    /// The routes belong to a table that is not believed, until it is told anew.
     Distrusted = "distrusted",
-    /// RFC 9069: the router's choice among all neighbors.
+    /// The routes are the router's choice among all neighbors (RFC 9069).
     LocRib = "loc_rib",
-    /// A message that cannot be read: what it says is unknown.
+    /// A message cannot be read, so what it says is unknown.
     Malformed = "malformed",
-    /// A route to an address of interest, and no room for it.
+    /// There is no room for a route to an address of interest.
     NoRoom = "no_room",
     /// This covers statistics, mirrored messages and unknown types.
     Other = "other",
@@ -66,7 +67,7 @@ ignored! {
 pub(super) struct NeighborState {
     pub(super) upstream: u8,
     pub(super) asn: u32,
-    /// The router's AS there; `Some` while the BGP session is up.
+    /// The router's AS there is `Some` while the BGP session is up.
     pub(super) own_asn: Option<u32>,
     /// The router has mentioned the neighbor in this BMP session.
     told: bool,
@@ -100,7 +101,7 @@ impl NeighborState {
         [&mut self.pre, &mut self.post]
     }
 
-    /// What the router accepted, if it tells, for that is what it sends by; else what it received.
+    /// Returns what the router accepted, if it tells, for that is what it sends by; else what it received.
     pub(super) fn table(&self) -> &Table {
         if self.is_post() { &self.post } else { &self.pre }
     }
@@ -110,7 +111,7 @@ impl NeighborState {
         !self.post.is_empty()
     }
 
-    /// One of its tables, after the router's policy or before.
+    /// Returns one of its tables, after the router's policy or before.
     pub(super) const fn table_of(&self, post: bool) -> &Table {
         if post { &self.post } else { &self.pre }
     }
@@ -142,11 +143,12 @@ impl NeighborState {
 /// Each address has been of interest since its instant.
 pub(super) type Interest = BTreeMap<IpAddr, Instant>;
 
-/// What is to be judged anew: prefixes, because wide ones cover all addresses each time they are told.
+/// What is to be judged anew is kept as prefixes, because wide ones cover all addresses each time they are
+/// told.
 #[derive(Debug, Default)]
 pub(super) struct Dirty {
     touched: BTreeSet<Prefix>,
-    /// By upstream: of these nothing is known any more, what comes next is no change.
+    /// The keys are upstreams. Nothing is known of these prefixes any more, so what comes next is no change.
     forgotten: BTreeMap<u8, BTreeSet<Prefix>>,
 }
 
@@ -162,7 +164,7 @@ impl Dirty {
         }
     }
 
-    /// Ways of which nothing is known any more.
+    /// Returns ways of which nothing is known any more.
     pub(super) fn forgotten(&self, interest: &Interest) -> Vec<(IpAddr, u8)> {
         let of = |(upstream, prefixes): (&u8, &BTreeSet<Prefix>)| {
             let upstream = *upstream;
@@ -171,14 +173,14 @@ impl Dirty {
         self.forgotten.iter().flat_map(of).collect()
     }
 
-    /// All that is to be looked at.
+    /// Returns all that is to be looked at.
     pub(super) fn addresses(&self, interest: &Interest) -> Vec<IpAddr> {
         let forgotten = self.forgotten.values().flat_map(|prefixes| covered(prefixes, interest));
         covered(&self.touched, interest).into_iter().chain(forgotten).collect()
     }
 }
 
-/// Addresses that are covered, each once: wide prefixes come before those within them.
+/// Returns addresses that are covered, each once: wide prefixes come before those within them.
 fn covered(prefixes: &BTreeSet<Prefix>, interest: &Interest) -> Vec<IpAddr> {
     let mut all = Vec::new();
     let mut done = None;
@@ -205,7 +207,7 @@ pub(super) struct Router {
     pub(super) session: Option<Session>,
     /// The session began or ended then.
     pub(super) since: Instant,
-    /// Of the present session, or of the last one.
+    /// The present session, or the last one, began then.
     pub(super) began: Instant,
     introduced: bool,
     pub(super) name: Option<String>,
@@ -213,12 +215,12 @@ pub(super) struct Router {
     pub(super) messages: u64,
     pub(super) ignored: BTreeMap<Ignored, u64>,
     pub(super) distrusts: BTreeMap<Distrust, u64>,
-    /// Not told yet: of which neighbor, why.
+    /// These alarms are not told yet. Each names a neighbor and a reason.
     alarms: Vec<(IpAddr, Distrust)>,
-    /// To be made to send all again then, and why.
+    /// The router is to send all again then, for that reason.
     ask: Option<(Instant, Hangup)>,
     asked: Option<Instant>,
-    /// Neighbors that are no upstream's: for who wonders why nothing comes of them.
+    /// These neighbors are no upstream's. They are kept for whoever wonders why nothing comes of them.
     pub(super) unmapped: BTreeSet<IpAddr>,
 }
 
@@ -259,7 +261,7 @@ impl Router {
         }
     }
 
-    /// Neighbors that are not believed since the last time.
+    /// Returns neighbors that are not believed since the last time.
     pub(super) fn take_alarms(&mut self) -> Vec<(IpAddr, Distrust)> {
         std::mem::take(&mut self.alarms)
     }
@@ -273,7 +275,7 @@ impl Router {
         }
     }
 
-    /// The session to be closed, if it is time.
+    /// Returns the session to be closed, if it is time.
     pub(super) fn ask_again(&mut self, now: Instant) -> Option<(Session, Hangup)> {
         let (_, why) = self.ask.take_if(|(at, _)| *at <= now)?;
         let session = self.session?;
@@ -299,7 +301,7 @@ impl Router {
                 self.name = name.or(self.name.take());
                 return Ok(());
             }
-            // RFC 7854 §4.3: it is first, always.
+            // It is first, always (RFC 7854 §4.3).
             _ if !self.introduced => return Err(Hangup::NotIntroduced),
             Message::Termination => return Err(Hangup::Terminated),
             Message::Other => {
@@ -366,12 +368,12 @@ impl Router {
         let distrusted = neighbor.distrust;
         match what {
             What::Up(own_asn) => {
-                // Also twice in a row: everything comes anew.
+                // Everything comes anew, even twice in a row.
                 neighbor.tables_mut().into_iter().for_each(Table::begin);
                 (neighbor.since, neighbor.distrust) = (now, None);
                 (neighbor.own_asn, neighbor.told, neighbor.asn) = (Some(own_asn), true, peer.asn);
             }
-            // Also of a neighbor that never was up, again and again: then nothing is new.
+            // This also comes again and again for a neighbor that never was up; then nothing is new.
             What::Down => {
                 neighbor.down(now);
                 dirty.touch(neighbor.pre.prefixes().chain(neighbor.post.prefixes()));
@@ -409,7 +411,8 @@ impl Router {
     pub(super) fn settle(&mut self, now: Instant, dirty: &mut Dirty) {
         let connected = self.session.is_some();
         for neighbor in self.neighbors.values_mut() {
-            // Not since the session began: one that comes and goes would confirm nothing for ever.
+            // The wait does not count from the start of the session: one that comes and goes would confirm
+            // nothing for ever.
             let waited = neighbor.unconfirmed.map_or(Duration::ZERO, |since| now - since);
             let retold = connected && waited >= RETOLD;
             let gone = !connected && waited >= HELD;
@@ -440,7 +443,7 @@ impl Router {
         });
     }
 
-    /// What covers no address of interest any more, and what is gone for long.
+    /// Removes what covers no address of interest any more, and what is gone for long.
     pub(super) fn clean(&mut self, interest: &Interest, now: Instant, dirty: &mut Dirty) {
         let wanted = |prefix: &Prefix| interest.range(prefix.range()).next().is_some();
         for neighbor in self.neighbors.values_mut() {

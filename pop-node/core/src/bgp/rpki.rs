@@ -6,17 +6,17 @@ use std::sync::Arc;
 
 use super::prefix::Prefix;
 
-/// A Validated ROA Payload (RFC 6811 §2): this AS may originate the prefix, and longer ones up to so
+/// A Validated ROA Payload (RFC 6811 §2) says that this AS may originate the prefix, and longer ones up to so
 /// many bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Vrp {
     pub prefix: Prefix,
     pub max_length: u8,
-    /// By whom; 0: by nobody (RFC 6483 §4).
+    /// AS 0 means that nobody may originate it (RFC 6483 §4).
     pub asn: u32,
 }
 
-/// What RPKI says of a route's origin (RFC 6811 §2).
+/// RPKI says one of these of a route's origin (RFC 6811 §2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Validity {
     #[default]
@@ -27,7 +27,7 @@ pub enum Validity {
 }
 
 impl Validity {
-    /// As RFC 6811 calls it.
+    /// The names are those of RFC 6811.
     pub const fn name(self) -> &'static str {
         match self {
             Self::NotFound => "not found",
@@ -37,7 +37,7 @@ impl Validity {
     }
 }
 
-/// What caches said of addresses of interest.
+/// Caches said this of addresses of interest.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Vrps {
     all: BTreeSet<Vrp>,
@@ -47,7 +47,7 @@ pub struct Vrps {
 }
 
 impl Vrps {
-    /// None yet, of those that cover one of these addresses.
+    /// Begins an empty set for the records that cover one of these addresses.
     pub const fn new(complete: Arc<BTreeSet<IpAddr>>) -> Self {
         Self { all: BTreeSet::new(), complete }
     }
@@ -77,7 +77,8 @@ impl Vrps {
         }
     }
 
-    /// Of a route to `prefix`, by which `address` is reached, from the AS `origin`; `None`: from a set.
+    /// Judges a route to `prefix`, by which `address` is reached, from the AS `origin`. `None` stands for a
+    /// set.
     pub fn validity(&self, address: IpAddr, prefix: Prefix, origin: Option<u32>) -> Validity {
         if !self.complete.contains(&address) {
             return Validity::NotFound;
@@ -124,10 +125,10 @@ mod tests {
             ("192.0.2.0/24", 64_500, Validity::Valid),
             ("192.0.2.0/24", 64_501, Validity::Valid),
             ("192.0.2.0/24", 64_502, Validity::Invalid),
-            // Longer than anybody may announce.
+            // The prefix is longer than anybody may announce.
             ("192.0.2.0/25", 64_500, Validity::Invalid),
             ("192.0.0.0/16", 64_501, Validity::Invalid),
-            // Shorter than what anything is known of.
+            // The prefix is shorter than what anything is known of.
             ("192.0.0.0/15", 64_666, Validity::NotFound),
             ("0.0.0.0/0", 64_666, Validity::NotFound),
         ] {

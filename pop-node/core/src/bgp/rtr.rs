@@ -13,20 +13,20 @@ use proto::time::{Duration, Instant};
 
 use super::rpki::{Vrp, Vrps};
 
-/// Records kept, and changes of one answer: a few for each address of interest.
+/// This limits the records kept and the changes of one answer. Each address of interest needs a few.
 const VRPS_MAX: usize = 65_536;
 /// A cache that owes an answer, or more of it, and says nothing for so long is left.
 const SILENT: Duration = Duration::from_secs(60);
 /// An answer that is not over after so long never will be.
 const ANSWER_MAX: Duration = Duration::from_secs(600);
-/// Between two times that all is asked again for new addresses.
+/// All is asked again for new addresses at most this often.
 const ALL_AGAIN_EVERY: Duration = Duration::from_secs(10);
 /// A cache that knew version 0 only may have been replaced after so long.
 const OLD_FOR: Duration = Duration::from_secs(24 * 3_600);
-/// RFC 8210 §12: the cache does not know our version.
+/// The cache does not know our version (RFC 8210 §12).
 const UNSUPPORTED_VERSION: u16 = 4;
 
-/// When to ask again and how long to believe (RFC 8210 §6).
+/// This says when to ask again and how long to believe (RFC 8210 §6).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
     /// The cache is asked for changes after this long.
@@ -36,23 +36,23 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// In seconds, as far as the cache says; brought into the bounds of RFC 8210 §6.
+    /// Takes seconds, as far as the cache says, and brings them into the bounds of RFC 8210 §6.
     pub fn new(refresh: Option<u32>, expire: Option<u32>) -> Self {
         let seconds = |value: Option<u32>, default: u32, least: u32, most: u32| {
             Duration::from_secs(value.unwrap_or(default).clamp(least, most).into())
         };
         let expire = seconds(expire, 7_200, 600, 172_800);
-        // In time for another try before it is forgotten.
+        // The refresh comes in time for another try before it is forgotten.
         Self { refresh: seconds(refresh, 3_600, 1, 86_400).min(expire / 2), expire }
     }
 }
 
-/// What a cache says, as far as it matters.
+/// This holds what a cache says, as far as it matters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pdu {
-    /// Serial Notify: there is news.
+    /// Serial Notify says that there is news.
     Notify(State),
-    /// Cache Response: what was asked for follows.
+    /// Cache Response says that what was asked for follows.
     Response {
         session: u16,
     },
@@ -64,7 +64,7 @@ pub enum Pdu {
         state: State,
         timing: Timing,
     },
-    /// Cache Reset: it cannot tell what changed since.
+    /// Cache Reset says that it cannot tell what changed since.
     Reset,
     Error(u16),
     /// Router keys end up here.
@@ -86,7 +86,7 @@ pub enum Query {
     Since(State),
 }
 
-/// Why a connection to a cache is of no use any more.
+/// This says why a connection to a cache is of no use any more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Leave {
     /// The other end closed it, or it broke.
@@ -103,7 +103,7 @@ pub enum Leave {
     TooMany,
     #[error("cannot be reached")]
     Unreachable,
-    /// A PDU that nothing asked for, of another session or version.
+    /// A PDU came that nothing asked for, or of another session or version.
     #[error("a PDU that does not belong there (RFC 8210 §8)")]
     Unexpected,
     /// It speaks version 0 only: so do we, next time.
@@ -156,15 +156,14 @@ enum Phase {
     },
 }
 
-/// What is known, for people and metrics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RtrReport {
     pub cache: Option<usize>,
     pub version: u8,
-    /// What it told to the end, and when.
+    /// This holds what it told to the end, and when.
     pub told: Option<(State, Instant)>,
     pub records: usize,
-    /// When they are forgotten unless told anew.
+    /// They are forgotten then, unless told anew.
     pub expires: Option<Instant>,
 }
 
@@ -175,14 +174,14 @@ pub struct Rtr {
     /// The cache last completed an answer then.
     fresh: Option<Instant>,
     timing: Timing,
-    /// Which of the caches is, or was, connected, and its version of the protocol.
+    /// This says which of the caches is, or was, connected, and its version of the protocol.
     cache: usize,
     version: u8,
     /// What is known has been out of date since then.
     old: Option<Instant>,
     /// It answered in that version.
     agreed: bool,
-    /// What was told by it, in this or an earlier connection.
+    /// The cache told this, in this or an earlier connection.
     state: Option<State>,
     notified: Option<State>,
     phase: Phase,
@@ -217,7 +216,7 @@ impl Rtr {
         self.version
     }
 
-    /// Addresses that matter: all of them, each time.
+    /// Takes addresses that matter: all of them, each time.
     pub fn set_interest(&mut self, addresses: &Arc<BTreeSet<IpAddr>>, now: Instant) {
         self.interest = addresses.clone();
         self.catch_up(now);
@@ -245,7 +244,7 @@ impl Rtr {
         (self.phase, self.query) = (Phase::Away, None);
         match why {
             Leave::Version => self.version = 0,
-            // Perhaps because of what was asked.
+            // The query may have been the cause.
             Leave::Error(_) | Leave::Unexpected | Leave::TooMany => self.state = None,
             _ => {}
         }
@@ -281,7 +280,7 @@ impl Rtr {
         }
     }
 
-    /// The cache said this in that version. True if [`Self::vrps`] changed.
+    /// The cache said this in that version. Returns true if [`Self::vrps`] changed.
     pub fn handle(&mut self, version: u8, pdu: Pdu, now: Instant) -> Result<bool, Leave> {
         if !self.agree(version, pdu)? {
             return Ok(false);
@@ -320,7 +319,7 @@ impl Rtr {
         Ok(false)
     }
 
-    /// RFC 8210 §7: the first answer settles the version; false for what comes before it.
+    /// The first answer settles the version (RFC 8210 §7). Returns false for what comes before it.
     fn agree(&mut self, version: u8, pdu: Pdu) -> Result<bool, Leave> {
         match pdu {
             Pdu::Error(UNSUPPORTED_VERSION) if !self.agreed && self.version > 0 => {
@@ -358,7 +357,7 @@ impl Rtr {
         changed
     }
 
-    /// Forgets what is too old, also without a cache. True if [`Self::vrps`] changed.
+    /// Forgets what is too old, also without a cache. Returns true if [`Self::vrps`] changed.
     pub fn expire(&mut self, now: Instant) -> bool {
         let expired = self.expires().is_some_and(|at| at <= now);
         if expired {

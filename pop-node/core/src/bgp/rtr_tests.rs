@@ -42,7 +42,7 @@ impl World {
         world
     }
 
-    /// Connected to the first cache, which told serial 7 of session 1: one record.
+    /// The client is connected to the first cache, which told serial 7 of session 1: one record.
     fn told() -> Self {
         let mut world = Self::new();
         world.rtr.connect(0, world.now);
@@ -172,7 +172,7 @@ fn new_addresses_have_everything_asked_again_but_not_all_the_time() {
     world.wait(10).unwrap();
     assert_eq!(world.rtr.poll_query(), Some(Query::All));
     world.say(&[Pdu::Response { session: 1 }]);
-    // One more while it tells: not complete for that one.
+    // One more address comes while the cache tells, so the answer is not complete for that one.
     world.rtr.set_interest(&addresses(&[SIN, "198.51.100.1", "203.0.113.1"]), world.now);
     world.say(&[record("198.51.100.0/24", 64_500, true), end(1, 7)]);
     world.wait(10).unwrap();
@@ -185,7 +185,7 @@ fn new_addresses_have_everything_asked_again_but_not_all_the_time() {
 
 #[test]
 fn an_old_cache_is_spoken_to_in_its_version() {
-    // By an error report.
+    // The cache says so by an error report.
     let mut world = World::new();
     world.rtr.connect(0, world.now);
     assert_eq!(world.rtr.handle(0, Pdu::Error(4), world.now), Err(Leave::Version));
@@ -193,7 +193,7 @@ fn an_old_cache_is_spoken_to_in_its_version() {
     world.rtr.connect(0, world.now);
     assert_eq!((world.rtr.version(), world.rtr.poll_query()), (0, Some(Query::All)));
     assert_eq!(world.rtr.handle(0, Pdu::Error(4), world.now), Err(Leave::Error(4)), "no older one");
-    // Or by just answering so.
+    // Or it just answers so.
     let mut world = World::new();
     world.rtr.connect(0, world.now);
     assert_eq!(world.rtr.handle(0, Pdu::Notify(state(9, 9)), world.now), Ok(false), "too early");
@@ -210,7 +210,7 @@ fn a_cache_that_owes_an_answer_is_left() {
     world.rtr.disconnect(Leave::Silent);
     world.rtr.connect(0, world.now);
     world.say(&[Pdu::Response { session: 1 }]);
-    // A word each 30 s, and never an end.
+    // A word comes each 30 s, and never an end.
     let left = (0..30).try_for_each(|_| {
         world.wait(30)?;
         world.hear(record("233.252.0.0/24", 64_999, true))
@@ -228,7 +228,7 @@ fn what_does_not_belong_there_ends_the_session() {
         (&[Pdu::Response { session: 1 }], Leave::Unexpected),
         (&[Pdu::Reset], Leave::Unexpected),
         (&[Pdu::Error(2)], Leave::Error(2)),
-        // Another session than the one that changes were asked of.
+        // This is another session than the one that changes were asked of.
         (&[Pdu::Notify(state(1, 8)), Pdu::Response { session: 2 }], Leave::Unexpected),
         (&[Pdu::Notify(state(1, 8)), Pdu::Response { session: 1 }, end(2, 8)], Leave::Unexpected),
     ] {

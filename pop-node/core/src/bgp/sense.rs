@@ -16,10 +16,10 @@ const ROUTES_MIN: usize = 16;
 /// So many in ten are all of them.
 const ALL_OF_TEN: usize = 9;
 
-/// Why nothing that was told of a neighbor is believed.
+/// This says why nothing that was told of a neighbor is believed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Distrust {
-    /// A message that cannot be read: what it said is missing.
+    /// A message cannot be read, so what it said is missing.
     Malformed,
     OnlyWithdraws,
     /// The AS paths of all routes became longer or shorter at once.
@@ -69,10 +69,10 @@ impl Trait {
 pub(super) struct Sense {
     announced: u64,
     withdrawn: u64,
-    /// Withdrawals without an announcement between: since when, how many, how many there can be.
+    /// This tracks withdrawals without an announcement between: since when, how many, how many there can be.
     run: Option<(Instant, u64, u64)>,
     window: Option<Instant>,
-    /// Routes that changed within the window, and how many must have for the next look.
+    /// These count the routes that changed within the window, and how many must have for the next look.
     changes: usize,
     next_look: usize,
 }
@@ -96,7 +96,7 @@ impl Sense {
         self.announced
     }
 
-    /// Nothing but withdrawals since the session began?
+    /// Returns whether nothing but withdrawals came since the session began.
     pub(super) const fn is_made_up(&self) -> bool {
         self.announced == 0 && self.withdrawn >= MADE_UP
     }
@@ -106,7 +106,7 @@ impl Sense {
         self.changes += 1;
     }
 
-    /// A session that withdraws more than it ever announced, or does nothing else.
+    /// Returns whether the session withdraws more than it ever announced, or does nothing else.
     pub(super) fn only_withdraws(&self, now: Instant) -> bool {
         self.run.is_some_and(|(since, withdrawn, there)| {
             withdrawn >= MADE_UP && (withdrawn > there || now - since >= ENDLESS)
@@ -141,7 +141,7 @@ impl Sense {
         }
     }
 
-    /// True if a window ended: then routes are what they are now.
+    /// Returns true if a window ended: then routes are what they are now.
     pub(super) fn roll(&mut self, now: Instant) -> bool {
         let over = self.window.is_none_or(|since| now - since >= WINDOW);
         if over {

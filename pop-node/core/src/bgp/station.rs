@@ -17,16 +17,16 @@ use super::rpki::{Validity, Vrps};
 use super::sense::Distrust;
 use super::way::{Elsewhere, Outlook, Way};
 
-/// Addresses of interest; more are not looked at.
+/// Further addresses of interest are not looked at.
 const INTEREST_MAX: usize = 8_192;
 /// Time goes on at least so often.
 const TICK: Duration = Duration::from_secs(1);
-/// Addresses judged in one turn; more wait for the next one, which is due at once.
+/// This many addresses are judged in one turn; more wait for the next one, which is due at once.
 const JUDGED_MAX: usize = 128;
-/// Between looks for what is of no use any more.
+/// What is of no use any more is looked for at this interval.
 const CLEAN_EVERY: Duration = Duration::from_secs(60);
 
-/// A BGP neighbor of a router that is an upstream of ours.
+/// This is a BGP neighbor of a router that is an upstream of ours.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Neighbor {
     /// `None` matches the neighbor at any router.
@@ -45,7 +45,7 @@ pub struct Policy {
 #[derive(Debug, Clone, Default)]
 pub struct BgpConfig {
     pub routers: Vec<IpAddr>,
-    /// Of each upstream, in the order of our overlay addresses.
+    /// Each upstream has a list, in the order of our overlay addresses.
     pub upstreams: Vec<Vec<Neighbor>>,
     pub policy: Policy,
 }
@@ -53,7 +53,7 @@ pub struct BgpConfig {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Session(pub u64);
 
-/// Why a connection is closed, by us or because it is of no use.
+/// This says why a connection is closed, by us or because it is of no use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Hangup {
     #[error(transparent)]
@@ -109,13 +109,13 @@ impl Hangup {
 pub enum Event {
     /// Close this session; it is over for the station already.
     Close(Session, Hangup),
-    /// An alarm: what this router tells of this neighbor is not believed until it told all again.
+    /// This alarm says that what this router tells of this neighbor is not believed until it told all again.
     Distrusted { router: IpAddr, neighbor: IpAddr, why: Distrust },
     /// What speaks against sending to `address` by `upstream` is this now.
     Hint {
         /// Upstreams are counted from zero.
         upstream: u8,
-        /// Of another POP, or of a carrier.
+        /// The address is that of another POP, or of a carrier.
         address: IpAddr,
         hint: Hint,
     },
@@ -128,11 +128,11 @@ pub struct Bgp {
     interest: Interest,
     vrps: Arc<Vrps>,
     ways: BTreeMap<(IpAddr, u8), Way>,
-    /// Ways whose hint is to be told.
+    /// The hints of these ways are to be told.
     news: BTreeSet<(IpAddr, u8)>,
     closing: Vec<(Session, Hangup)>,
     alarms: Vec<Event>,
-    /// Addresses to be judged, and which was the last.
+    /// These hold the addresses to be judged, and which was the last.
     pending: BTreeSet<IpAddr>,
     judged: Option<IpAddr>,
     sessions: u64,
@@ -164,7 +164,7 @@ impl Bgp {
         }
     }
 
-    /// Addresses whose ways matter: all of them, each time.
+    /// Takes addresses whose ways matter: all of them, each time.
     pub fn set_interest(&mut self, addresses: &BTreeSet<IpAddr>, now: Instant) {
         let before = self.interest.len();
         self.interest.retain(|address, _| addresses.contains(address));
@@ -187,7 +187,7 @@ impl Bgp {
         }
     }
 
-    /// What RPKI says now: all of it, each time.
+    /// Takes what RPKI says now: all of it, each time.
     pub fn set_vrps(&mut self, vrps: Arc<Vrps>, now: Instant) {
         self.vrps = vrps;
         self.pending.extend(self.interest.keys());
@@ -311,7 +311,7 @@ impl Bgp {
         self.judge_some(now);
     }
 
-    /// Going round, so that who always has something new does not keep the others waiting.
+    /// Goes round, so that who always has something new does not keep the others waiting.
     fn judge_some(&mut self, now: Instant) {
         for _ in 0..JUDGED_MAX {
             let after = self.judged.map_or(Bound::Unbounded, Bound::Excluded);
@@ -356,7 +356,6 @@ impl Bgp {
         Elsewhere { reachable: !others.is_empty(), allowed }
     }
 
-    /// Everything that is known, as of now.
     pub fn report(&self, now: Instant) -> Report {
         Report {
             routers: self.routers.iter().map(|(address, r)| router_report(*address, r)).collect(),

@@ -15,7 +15,7 @@ use super::message::{Attributes, Community, Nlri};
 use super::prefix::Prefix;
 use super::sense::{Distrust, Sense, Trait};
 
-/// Routes kept of one table: a few for each address of interest.
+/// One table keeps at most this many routes, a few for each address of interest.
 const ROUTES_MAX: usize = 16_384;
 /// At most this many routes to one prefix are kept (RFC 7911).
 const PATHS_MAX: usize = 64;
@@ -27,7 +27,7 @@ const DUMP_MAX: Duration = Duration::from_secs(300);
 /// A route gone for so long is nobody's any more.
 const GONE_KEPT: Duration = Duration::from_secs(24 * 3_600);
 
-/// How a route goes, and a hash of that.
+/// This holds how a route goes, and a hash of that.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct RoutePath {
     pub(super) hash: u64,
@@ -38,7 +38,7 @@ pub(super) struct RoutePath {
 }
 
 impl RoutePath {
-    /// `own`: the router's AS, which FRR prepends in BMP to what the neighbor sent.
+    /// `own` is the router's AS, which FRR prepends in BMP to what the neighbor sent.
     pub(super) fn new(attributes: Attributes, own: u32) -> Self {
         let Attributes { mut as_path, origin, next_hop, mut communities } = attributes;
         let ours = as_path.iter().take_while(|asn| **asn == own).count();
@@ -110,7 +110,6 @@ impl Route {
     }
 }
 
-/// What became of a route that was announced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Learned {
     /// Nothing changed: routers repeat themselves.
@@ -123,7 +122,7 @@ pub(super) enum Learned {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Dump {
     Awaited,
-    /// Since `begun`; so many `routes` since `window`.
+    /// The dump has run since `begun`, and so many `routes` came since `window`.
     Running {
         begun: Instant,
         window: Instant,
@@ -135,7 +134,7 @@ enum Dump {
 #[derive(Debug)]
 pub(super) struct Table {
     routes: BTreeMap<Nlri, Route>,
-    /// How many of them have a prefix of this family (IPv6?) and length.
+    /// This counts the routes by family (true for IPv6) and prefix length.
     lengths: BTreeMap<(bool, u8), usize>,
     stale: usize,
     dump: Dump,
@@ -207,7 +206,7 @@ impl Table {
         Learned::Changed
     }
 
-    /// True if there was such a route. One that was never announced cannot go, nor can any from a
+    /// Returns true if there was such a route. One that was never announced cannot go, nor can any from a
     /// session that announced nothing.
     pub(super) fn withdraw(&mut self, nlri: &Nlri, now: Instant) -> bool {
         if self.sense.announced() == 0 {
@@ -224,7 +223,7 @@ impl Table {
         self.stale = 0;
     }
 
-    /// Why it is not to be believed any more, though the session goes on.
+    /// Returns why it is not to be believed any more, though the session goes on.
     pub(super) fn distrust(&mut self, now: Instant) -> Option<Distrust> {
         // What a session begins with has nothing to be compared with.
         if self.dump != Dump::Over {
@@ -247,7 +246,7 @@ impl Table {
         }
     }
 
-    /// Ends the dump if it is over: then what is forgotten, for the router told nothing true.
+    /// Ends the dump if it is over, and then returns what is forgotten, for the router told nothing true.
     pub(super) fn settle(&mut self, now: Instant) -> Option<Vec<Prefix>> {
         if self.dump == Dump::Over {
             self.roll(now);
@@ -278,7 +277,7 @@ impl Table {
         self.dump == Dump::Awaited
     }
 
-    /// What a session before told and this one did not.
+    /// Forgets what a session before told and this one did not.
     pub(super) fn forget_stale(&mut self) -> Vec<Prefix> {
         let stale = self.routes.extract_if(.., |_, route| route.stale);
         let gone = stale.map(|(nlri, _)| nlri.prefix).collect();
@@ -318,13 +317,13 @@ impl Table {
         self.routes.keys().map(|nlri| &nlri.prefix)
     }
 
-    /// The routes to exactly this prefix, also those that are gone.
+    /// Returns the routes to exactly this prefix, also those that are gone.
     pub(super) fn to(&self, prefix: Prefix) -> impl Iterator<Item = (&Nlri, &Route)> {
         let all = Nlri { prefix, path_id: 0 }..=Nlri { prefix, path_id: u32::MAX };
         self.routes.range(all)
     }
 
-    /// Those to any prefix that covers `address`.
+    /// Returns the routes to any prefix that covers `address`.
     pub(super) fn covering(&self, address: IpAddr) -> impl Iterator<Item = (&Nlri, &Route)> {
         let lengths = self.lengths.range((address.is_ipv6(), 0)..=(address.is_ipv6(), u8::MAX));
         let prefixes = lengths.filter_map(move |((_, bits), _)| Prefix::new(address, *bits));

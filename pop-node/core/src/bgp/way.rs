@@ -16,12 +16,12 @@ use super::rpki::{Validity, Vrps};
 use super::station::Policy;
 use super::table::{Route, RoutePath};
 
-/// ASes of a path that standbys are compared by.
+/// Standbys are compared by at most this many ASes of a path.
 const TRANSIT_MAX: usize = 16;
 /// This many withdrawals are remembered, to count flaps.
 const LOSSES_MAX: usize = 8;
 
-/// A route's place: router, neighbor, after its policy or before, destination.
+/// This holds a route's place: router, neighbor, after its policy or before, destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Place {
     router: IpAddr,
@@ -37,17 +37,17 @@ impl Place {
     }
 }
 
-/// What is known of sending to one address by one upstream.
+/// This is what is known of sending to one address by one upstream.
 #[derive(Debug, Default)]
 pub(super) struct Way {
-    /// Hash of the route, when it was last judged.
+    /// The route had this hash when it was last judged.
     hash: Option<u64>,
     pub(super) changed: Option<Instant>,
-    /// Withdrawn since, until everything is told again.
+    /// The route counts as withdrawn since then, until everything is told again.
     pub(super) gone: Option<Instant>,
-    /// The route it goes by, and how often that was withdrawn when it was last looked at.
+    /// This holds the route it goes by, and how often that was withdrawn when it was last looked at.
     used: Option<(Place, u32)>,
-    /// When a route it went by was withdrawn; others' withdrawals are no matter.
+    /// A route it went by was withdrawn at these times; others' withdrawals are no matter.
     losses: VecDeque<Instant>,
     prefix: Option<Prefix>,
     path: Option<Arc<RoutePath>>,
@@ -55,7 +55,7 @@ pub(super) struct Way {
     pub(super) hint: Hint,
 }
 
-/// What the ways to the same address by other upstreams are like.
+/// This holds what the ways to the same address by other upstreams are like.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Elsewhere {
     /// By one of them there is a route, or nothing is known against one.
@@ -71,7 +71,7 @@ pub(super) enum Outlook {
 }
 
 impl Outlook {
-    /// By the neighbors of `upstream`, as far as their routers began after `wanted`.
+    /// Judges by the neighbors of `upstream`, as far as their routers began after `wanted`.
     pub(super) fn of(
         routers: &BTreeMap<IpAddr, Router>,
         upstream: u8,
@@ -91,7 +91,7 @@ impl Outlook {
                     gone = gone.max(Some(route.since));
                     continue;
                 }
-                // The longest prefix, of these the shortest way.
+                // The longest prefix wins, and of these the shortest way.
                 let rank = |nlri: &Nlri, route: &Route| {
                     (nlri.prefix.length(), std::cmp::Reverse(route.path.as_path.len()))
                 };
@@ -114,7 +114,7 @@ impl Outlook {
 }
 
 impl Outlook {
-    /// What RPKI says of the route, if there is one. One without a path is the router's own.
+    /// Returns what RPKI says of the route, if there is one. One without a path is the router's own.
     pub(super) fn validity(&self, address: IpAddr, vrps: &Vrps) -> Validity {
         let Some((origin, prefix)) = self.origin() else { return Validity::NotFound };
         vrps.validity(address, prefix, origin)
@@ -234,7 +234,7 @@ impl Way {
     }
 }
 
-/// All but the destination's own, which all ways share.
+/// Returns all but the destination's own, which all ways share.
 fn transit(as_path: &[u32]) -> Arc<[u32]> {
     let Some((origin, between)) = as_path.split_last() else { return Arc::default() };
     let between: BTreeSet<u32> = between.iter().copied().filter(|asn| asn != origin).collect();

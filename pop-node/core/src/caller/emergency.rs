@@ -15,18 +15,18 @@ const GEOLOCATION: &str = "Geolocation";
 const CONTENT_ID: &str = "Content-ID";
 /// These are tried in order for urn:service:sos.
 const GENERAL_CODES: [&str; 4] = ["112", "911", "999", "000"];
-/// Of all location documents of a call. A setup between POPs may have 64 KiB.
+/// The limit is for all location documents of a call. A setup between POPs may have 64 KiB.
 const LOCATION_BYTES_MAX: usize = 24_576;
 
-/// Whether the call is treated as an emergency. Countries have many numbers for that (15, 117, 144), so every
-/// short code of up to three digits is, unless it is known to be something else.
+/// Returns whether the call is treated as an emergency. Countries have many numbers for that (15, 117, 144),
+/// so every short code of up to three digits is, unless it is known to be something else.
 pub fn is_emergency(caller: &Caller, called: &E164) -> bool {
     const INFORMATION: [&str; 7] = ["1211", "1311", "1411", "1511", "1611", "1811", "49115"];
     let short = called.short_code().is_some_and(|code| code.len() <= 3);
     !caller.service.is_empty() || short && !INFORMATION.contains(&called.digits())
 }
 
-/// The number that urn:service:sos stands for at this trunk; `None` if its country is in doubt.
+/// Returns the number that urn:service:sos stands for at this trunk; `None` if its country is in doubt.
 pub fn sos_number(view: &View, trunk: &Trunk, from: Option<&E164>) -> Option<E164> {
     let id = TrunkId::new(&trunk.trunk_id).ok()?;
     let dial = |code: &str| match trunk.default_region.as_str() {
@@ -95,8 +95,8 @@ fn to_part(document: &LocationDocument) -> Part {
     Part { headers, body: document.xml.clone().into() }
 }
 
-/// Our INVITE again without its location documents, if they may be why it got `status`. A call for help
-/// without a location is better than none.
+/// Returns our INVITE again without its location documents, if they may be why it got `status`. A call for
+/// help without a location is better than none.
 pub fn without_location(refused: &Request, status: u16) -> Option<Request> {
     if !matches!(status, 400 | 413 | 415 | 424 | 488 | 513)
         || !multipart::is_multipart(&refused.headers)

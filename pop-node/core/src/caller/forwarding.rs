@@ -9,10 +9,10 @@ use crate::sip::{HeaderName, Headers, NameAddr, Scheme, Text, Uri};
 
 const DIVERSION: &str = "Diversion";
 const HISTORY_INFO: &str = "History-Info";
-/// Entries of a header that are read. Telephone networks allow five forwardings.
+/// This many entries of a header are read. Telephone networks allow five forwardings.
 const ENTRIES_MAX: usize = 16;
 const UNKNOWN: (&str, &str) = ("unknown", "404");
-/// The reasons of Diversion with their causes (RFC 4458). The first match counts, either way.
+/// This pairs the reasons of Diversion with their causes (RFC 4458). The first match counts, either way.
 const REASONS: [(&str, &str); 12] = [
     UNKNOWN,
     ("unconditional", "302"),
@@ -33,7 +33,7 @@ fn by_reason(reason: &str) -> (&'static str, &'static str) {
     REASONS.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(reason)).unwrap_or(UNKNOWN)
 }
 
-/// The earliest first. Of the two headers the one that tells more counts, and privacy from both.
+/// The earliest comes first. Of the two headers the one that tells more counts, and privacy from both.
 pub(super) fn read(headers: &Headers, plan: DialPlan<'_>, hides_all: bool) -> Vec<Forwarding> {
     let (mut steps, mut others) = (read_diversion(headers, plan), read_history(headers, plan));
     if others.len() > steps.len() {
@@ -96,7 +96,7 @@ fn read_history(headers: &Headers, plan: DialPlan<'_>) -> Vec<Forwarding> {
     entries.iter().zip(entries.iter().skip(1)).filter_map(step).collect()
 }
 
-/// A forwarding as a trunk may see it.
+/// This is a forwarding as a trunk may see it.
 pub(super) struct Step<'a> {
     pub(super) uri: Uri,
     pub(super) reason: &'a str,

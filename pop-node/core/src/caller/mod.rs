@@ -22,9 +22,9 @@ pub use self::write::Introduction;
 use crate::sip::{Header, HeaderName, Headers, NameAddr};
 
 const REMOTE_PARTY_ID: &str = "Remote-Party-ID";
-/// Characters of a display name that are passed on.
+/// This many characters of a display name are passed on.
 const NAME_MAX: usize = 64;
-/// Of the signatures, and of the Geolocation headers. A setup between POPs may have 64 KiB.
+/// The limit is for the signatures, and for the Geolocation headers. A setup between POPs may have 64 KiB.
 const CARRIED_BYTES_MAX: usize = 8_192;
 
 fn options(trunk: &Trunk) -> &IdentityOptions {
@@ -42,19 +42,19 @@ fn values<'a>(headers: &'a Headers, name: &'a str) -> impl Iterator<Item = &'a B
     named.map(|header| &header.value)
 }
 
-/// The addresses in all lines of a header.
+/// Returns the addresses in all lines of a header.
 fn addresses<'a>(headers: &'a Headers, name: &'a str) -> impl Iterator<Item = NameAddr> {
     values(headers, name).flat_map(NameAddr::parse_list)
 }
 
-/// Whether Privacy has one of these values, whatever separates them.
+/// Returns whether Privacy has one of these values, whatever separates them.
 fn asks_privacy(headers: &Headers, wanted: &[&str]) -> bool {
     values(headers, "Privacy")
         .flat_map(|value| value.split(|byte| !byte.is_ascii_alphabetic()))
         .any(|word| wanted.iter().any(|wanted| word.eq_ignore_ascii_case(wanted.as_bytes())))
 }
 
-/// The `privacy` parameter of Remote-Party-ID and Diversion.
+/// Reads the `privacy` parameter of Remote-Party-ID and Diversion.
 fn is_private(address: &NameAddr) -> bool {
     address
         .params
@@ -66,7 +66,7 @@ fn to_proto(header: &Header) -> SipHeader {
     SipHeader { name: header.name.as_str().to_owned(), value: header.value.to_vec() }
 }
 
-/// These headers as they came, or none if the first is missing.
+/// Returns these headers as they came, or none if the first is missing.
 fn carry(headers: &Headers, [main, companion]: [&str; 2]) -> Vec<SipHeader> {
     if values(headers, main).next().is_none() {
         return Vec::new();

@@ -13,11 +13,11 @@ use crate::dialplan::DialPlan;
 use crate::sip::multipart::{self, Part};
 use crate::sip::{Headers, NameAddr, Request};
 
-/// Addresses of one header that are tried. RFC 3325 §9.1 allows two.
+/// This many addresses of one header are tried. RFC 3325 §9.1 allows two.
 const ADDRESSES_MAX: usize = 4;
 
 pub struct Identified {
-    /// The caller's number, also if it is withheld.
+    /// The number is here even if it is withheld.
     pub number: Option<E164>,
     /// This goes to the half where the call leaves.
     pub caller: Box<Caller>,
@@ -35,7 +35,7 @@ struct Party {
 pub fn identify(request: &mut Request, trunk: &Trunk) -> Identified {
     let from = request.headers.from();
     let mut caller = Box::<Caller>::default();
-    // Asked before and after the rules: they can withhold a caller, but not reveal one.
+    // This is asked before and after the rules: they can withhold a caller, but not reveal one.
     caller.withheld = from.as_ref().is_some_and(is_anonymous) || withholds(&request.headers);
     let hides_history = asks_privacy(&request.headers, &["history", "header"]);
     if let Some(rules) = header_rules(trunk) {
@@ -117,7 +117,7 @@ fn withholds(headers: &Headers) -> bool {
         || addresses(headers, REMOTE_PARTY_ID).any(|party| is_calling(&party) && is_private(&party))
 }
 
-/// RFC 3323 §4.1.1.3, and what gateways write instead.
+/// Matches the form of RFC 3323 §4.1.1.3, and what gateways write instead.
 fn is_anonymous(from: &NameAddr) -> bool {
     let user = from.uri.user().unwrap_or_default();
     ["anonymous", "restricted", "private", "withheld"]

@@ -12,7 +12,6 @@ use super::{
 use crate::dialplan::DialPlan;
 use crate::sip::{HeaderName, Headers, NameAddr, Request, Text, Uri};
 
-/// A caller, to be introduced to a trunk.
 pub struct Introduction<'a> {
     pub caller: &'a Caller,
     /// This is the number of `caller`, once checked.
@@ -68,7 +67,7 @@ impl Introduction<'_> {
         matches!(options(self.trunk).trust(), Trust::Out | Trust::Both)
     }
 
-    /// Whether the peer may know what is withheld. An emergency service must be able to call back.
+    /// Returns whether the peer may know what is withheld. An emergency service must be able to call back.
     fn is_confidant(&self) -> bool {
         self.is_trusted() || emergency::is_emergency(self.caller, self.called)
     }
@@ -126,7 +125,7 @@ impl Introduction<'_> {
     }
 }
 
-/// RFC 3323 §4.1.1.3
+/// RFC 3323 §4.1.1.3 defines it.
 fn anonymous() -> Uri {
     Uri::sip_host(Some("anonymous"), "anonymous.invalid", None)
 }
@@ -135,7 +134,7 @@ fn is_spelling_of(account: &str, number: &str) -> bool {
     number.ends_with(account.trim_start_matches(['+', '0']))
 }
 
-/// A display name as a quoted string (RFC 3261 §25.1), without what could break the line.
+/// Returns a display name as a quoted string (RFC 3261 §25.1), without what could break the line.
 fn quoted(display: &str) -> Option<Bytes> {
     let clean: String = display.chars().filter(|c| !c.is_control()).take(NAME_MAX).collect();
     let escaped = clean.replace('\\', "\\\\").replace('"', "\\\"");

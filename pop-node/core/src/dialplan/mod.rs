@@ -28,7 +28,7 @@ impl<'a> DialPlan<'a> {
         Self { options: options.unwrap_or(&DEFAULTS), region }
     }
 
-    /// The first of these formats that is set, else the general one.
+    /// Returns the first of these formats that is set, else the general one.
     fn format(self, special: &[NumberFormat]) -> NumberFormat {
         let set = special.iter().find(|format| **format != NumberFormat::Unspecified);
         set.copied().unwrap_or(self.options.format())

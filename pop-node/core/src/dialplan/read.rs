@@ -22,7 +22,7 @@ const FOREIGN_DIGITS: usize = 11;
 pub struct Dialled {
     /// The text has no escapes or parameters.
     pub text: String,
-    /// The digits of a `phone-context` that is a prefix. A domain says nothing that we could use.
+    /// These are the digits of a `phone-context` that is a prefix. A domain says nothing that we could use.
     context: Option<String>,
 }
 
@@ -41,7 +41,7 @@ impl Dialled {
     }
 }
 
-/// Without the separators that help people to read (RFC 3966 §5.1.1).
+/// Removes the separators that help people to read (RFC 3966 §5.1.1).
 fn compact(text: &str) -> String {
     text.replace(['-', '.', '(', ')', ' ', '/'], "")
 }
@@ -59,7 +59,7 @@ impl DialPlan<'_> {
         }
     }
 
-    /// The number that `from` reaches by dialling this at the trunk of that id.
+    /// Returns the number that `from` reaches by dialling this at the trunk of that id.
     pub fn resolve(
         self,
         dialled: &Dialled,
@@ -77,7 +77,7 @@ impl DialPlan<'_> {
         })
     }
 
-    /// What was dialled, without separators and tech prefix. 911 keeps its 9.
+    /// Returns what was dialled, without separators and tech prefix. 911 keeps its 9.
     fn strip(self, dialled: &Dialled) -> String {
         let text = compact(&dialled.text);
         match text.strip_prefix(self.options.strip_prefix.as_str()) {
@@ -152,7 +152,7 @@ impl DialPlan<'_> {
         Some(number)
     }
 
-    /// Whether `text`, read as `national`, is somebody else's number if a "+" is put in front.
+    /// Returns whether `text`, read as `national`, is somebody else's number if a "+" is put in front.
     fn is_ambiguous(self, text: &str, national: &E164) -> bool {
         text.len() > LOCAL_DIGITS
             && national.digits() != text
@@ -161,15 +161,15 @@ impl DialPlan<'_> {
             && !self.is_national(text, national)
     }
 
-    /// Whether `text` is just how the number is dialled in the trunk's country.
+    /// Returns whether `text` is just how the number is dialled in the trunk's country.
     fn is_national(self, text: &str, number: &E164) -> bool {
         let dialled = self.region.and_then(|region| dial_from(number, region));
         dialled.as_deref() == Some(text) && is_in_use(number)
     }
 }
 
-/// A local number that is valid where numbers begin with `context` (RFC 3966 §5.1.5): the rest of
-/// such a number, or what else one dials in that country.
+/// Reads a local number that is valid where numbers begin with `context` (RFC 3966 §5.1.5): the rest of such
+/// a number, or what else one dials in that country.
 fn read_in_context(text: &str, context: &str, is_routed: impl Fn(&E164) -> bool) -> Option<E164> {
     let is_number = text.starts_with(|c: char| c.is_ascii_digit());
     let (region, area) = split_country(context).filter(|_| is_number)?;

@@ -3,7 +3,7 @@ use proto::e164::E164;
 use super::*;
 use crate::sip::{HeaderName, Method, Request, Uri};
 
-/// From a country and options of `numbers`: "DE format=digits".
+/// Builds a trunk from a country and options of `numbers`: "DE format=digits".
 fn trunk(words: &str) -> Trunk {
     let mut trunk = Trunk::default();
     for word in words.split_whitespace() {

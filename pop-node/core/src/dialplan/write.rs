@@ -9,13 +9,13 @@ use super::DialPlan;
 use crate::sip::{HeaderName, NameAddr, Request, Scheme, Text, Uri};
 
 impl DialPlan<'_> {
-    /// The address of a caller at `host`.
+    /// Returns the address of a caller at `host`.
     pub fn caller_uri(self, number: &E164, host: &str, port: Option<u16>) -> Uri {
         let user = self.write(number, self.format(&[self.options.caller_format_out()]));
         self.with_number(Uri::sip_host(None, host, port), &user)
     }
 
-    /// A called number as the user part of a URI.
+    /// Returns a called number as the user part of a URI.
     pub fn write_called(self, called: &E164) -> String {
         let options = self.options;
         let extension = called.as_str().strip_prefix(options.extension_base.as_str());

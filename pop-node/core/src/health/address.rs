@@ -8,7 +8,7 @@ use super::{AddressState, Fault};
 /// Calls on trial become rarer by this factor at most.
 const TRIAL_FACTOR_MAX: u32 = 10;
 
-/// Something that an address did, or did not do.
+/// This is something that an address did, or did not do.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Sign {
     CallResponse(u16),

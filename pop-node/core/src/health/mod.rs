@@ -34,7 +34,7 @@ struct Watched {
     port: u32,
     transport: i32,
     rules: Rules,
-    /// `None` until the host is looked up.
+    /// This is `None` until the host is looked up.
     addresses: Option<BTreeMap<SocketAddr, Address>>,
     round: Option<Instant>,
     called: Instant,
@@ -65,14 +65,14 @@ impl Watched {
     }
 }
 
-/// The health of all trunks that this POP calls.
+/// This holds the health of all trunks that this POP calls.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     trunks: BTreeMap<TrunkId, Watched>,
     rounds: BTreeSet<(Instant, TrunkId)>,
-    /// Taken out before the POP returns to its shell.
+    /// These are taken out before the POP returns to its shell.
     changes: VecDeque<Change>,
-    /// Where in its interval the last new trunk begins, as a fraction of 2^64.
+    /// This says where in its interval the last new trunk begins, as a fraction of 2^64.
     phase: u64,
 }
 
@@ -115,7 +115,7 @@ impl Health {
         Instant::from_millis((now.as_millis() / SLOT_MS + 1 + slot) * SLOT_MS)
     }
 
-    /// Whether a call should try its other ways first.
+    /// Returns whether a call should try its other ways first.
     pub(crate) fn is_avoided(&self, trunk: &TrunkId, now: Instant) -> bool {
         let addresses = self.trunks.get(trunk).and_then(|watched| watched.addresses.as_ref());
         addresses.is_some_and(|all| !all.is_empty() && all.values().all(|a| a.is_avoided(now)))
@@ -155,7 +155,7 @@ impl Health {
         self.rounds.first().map(|(at, _)| *at)
     }
 
-    /// A trunk whose round is due: its host is to be looked up for [`Self::choose_pinged`].
+    /// Returns a trunk whose round is due: its host is to be looked up for [`Self::choose_pinged`].
     pub(crate) fn poll_round(&mut self, now: Instant) -> Option<TrunkId> {
         while self.next_round()? <= now {
             let (at, trunk) = self.rounds.pop_first()?;
@@ -172,7 +172,7 @@ impl Health {
         None
     }
 
-    /// Which of the addresses that a round has found get a ping.
+    /// Returns which of the addresses that a round has found get a ping.
     pub(crate) fn choose_pinged(
         &mut self,
         trunk: &TrunkId,

@@ -46,7 +46,6 @@ pub enum AddressState {
     Down(Fault),
 }
 
-/// What the addresses of a trunk come to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum TrunkState {
     /// This POP does not watch it, or has not heard it yet.
@@ -71,7 +70,6 @@ impl TrunkState {
     }
 }
 
-/// What one POP knows of a trunk.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct TrunkHealth {
     pub state: TrunkState,
@@ -112,6 +110,6 @@ impl fmt::Display for TrunkHealth {
 pub struct Change {
     pub trunk: TrunkId,
     pub address: SocketAddr,
-    /// Why it is down; `None` if it is back.
+    /// This says why it is down, and is `None` if it is back.
     pub fault: Option<Fault>,
 }

@@ -7,12 +7,11 @@ use super::choice::Candidate;
 use super::route::{Hop, Route};
 use crate::bgp::Reason;
 
-/// Why a route is as it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Why {
     First,
     Gone,
-    /// Silent for too long, or its connection broke.
+    /// The path was silent for too long, or its connection broke.
     Down,
     /// The operator or the upstream wants it empty.
     Drained,
@@ -20,9 +19,9 @@ pub enum Why {
     Better,
     /// There is more loss than copies can repair.
     Lossy,
-    /// Just switched: the old path goes on for a moment.
+    /// Media has just switched, and the old path goes on for a moment.
     Both,
-    /// Silent: a copy goes another way, in case.
+    /// The path is silent, so a copy goes another way, in case.
     Suspect,
     /// A repeat repairs the loss.
     SomeLoss,
@@ -59,9 +58,9 @@ pub struct Change {
     pub before: Option<Route>,
     pub route: Route,
     pub why: Why,
-    /// Why things are sent twice since then, or why not.
+    /// This says why things are sent twice since then, or why not.
     pub repaired: Why,
-    /// What was known of each path then.
+    /// This was known of each path then.
     pub candidates: Vec<Candidate>,
 }
 
@@ -83,7 +82,7 @@ pub struct PathReport {
     pub sending: Candidate,
     /// BGP holds this against the path.
     pub against: Vec<Reason>,
-    /// Measured here, on what comes from the peer: datagrams and probes.
+    /// This is measured here, on what comes from the peer: datagrams and probes.
     pub receiving: super::LinkStats,
     pub connected: bool,
     /// Nothing comes on it though it should.
@@ -95,24 +94,24 @@ pub struct PathReport {
 #[derive(Debug, Clone, PartialEq)]
 pub struct PeerReport {
     pub peer: PopId,
-    /// It and this one, in the order in which paths name their upstreams.
+    /// The peer and this POP stand in the order in which paths name their upstreams.
     pub ends: [PopId; 2],
     pub route: Option<Route>,
-    /// Why its last change came, since when.
+    /// This says why its last change came, and when.
     pub why: Option<(Why, Instant)>,
-    /// When its primary path became that one.
+    /// This change made its primary path the present one.
     pub moved: Option<Change>,
-    /// Why things are sent twice, or why not, since when.
+    /// This says why things are sent twice, or why not, and since when.
     pub repaired: Option<(Why, Instant)>,
-    /// Where media goes when the path in use falls silent, and the others do not.
+    /// Media goes here when the path in use falls silent, and the others do not.
     pub next: Option<Hop>,
-    /// Where copies go as soon as it does not answer in time.
+    /// Copies go here as soon as the path in use does not answer in time.
     pub beside: Option<Hop>,
-    /// What would be taken if it stays better, and when.
+    /// This path would be taken at that time if it stays better.
     pub contender: Option<(Hop, Instant)>,
     pub paths: Vec<PathReport>,
     /// The oldest change comes first.
     pub changes: Vec<Change>,
-    /// Counts the changes by reason.
+    /// This counts the changes by reason.
     pub totals: Vec<(Why, u64)>,
 }

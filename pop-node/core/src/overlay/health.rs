@@ -13,7 +13,7 @@ pub(super) const TRUSTED_AFTER: Duration = Duration::from_secs(3);
 pub enum Health {
     Good,
     Unmeasured,
-    /// Silent since: media goes on another path, too.
+    /// The path has been silent since then, and media goes on another path, too.
     Suspect(Instant),
     /// The path was given up then.
     Down(Instant),
@@ -70,7 +70,7 @@ impl HealthTracker {
         self.health = match self.health {
             Health::Unmeasured if measured && !silent => Health::Good,
             Health::Good if silent => Health::Suspect(now),
-            // A silence of its own: it is down after that one is long enough.
+            // This is a silence of its own: it is down after that one is long enough.
             Health::Suspect(_) if silent && heard_between => Health::Suspect(now),
             Health::Suspect(since) if silent && now - since >= DOWN_AFTER => Health::Down(now),
             Health::Suspect(_) if clear_for >= CLEARED_AFTER => Health::Good,

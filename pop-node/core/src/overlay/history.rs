@@ -13,14 +13,14 @@ use crate::bgp::Reason;
 const EVERY: Duration = Duration::from_secs(10);
 /// This many looks cover one hour.
 const LOOKS_MAX: usize = 360;
-/// Paths that have a number; more of them in an hour begin a new history.
+/// This many paths can have a number; more of them in an hour begin a new history.
 const HOPS_MAX: usize = 255;
 /// This number stands for no path.
 const NONE: u8 = u8::MAX;
-/// Of round trips: up to 3.2 s.
+/// With this unit, round trips of up to 3.2 s fit.
 const RTT_UNIT_US: u32 = 50;
 
-/// One look at all paths to a POP.
+/// A moment is one look at all paths to a POP.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Moment {
     pub at: Instant,
@@ -34,13 +34,13 @@ pub struct Seen {
     pub path: String,
     /// The state is a [`super::Health::name`].
     pub state: &'static str,
-    /// Round trip in µs; 0: not measured.
+    /// 0 means not measured.
     pub rtt_us: u32,
     /// This many of 10,000 were lost.
     pub loss: u16,
     /// This is R (G.107) times two.
     pub r: u8,
-    /// What BGP held against it, as [`Reason::name`].
+    /// BGP held these against it; each is a [`Reason::name`].
     pub against: Vec<&'static str>,
 }
 
@@ -56,14 +56,14 @@ struct Entry {
     against: u8,
 }
 
-/// One look; its entries come after those of the look before.
+/// The entries of a look come after those of the look before.
 #[derive(Debug, Clone, Copy)]
 struct Look {
     at: Instant,
     entries: u8,
     primary: u8,
     copy: u8,
-    /// In ms; 0: nothing is sent again.
+    /// The unit is ms; 0 means that nothing is sent again.
     again: u8,
     direct: u8,
 }
@@ -79,7 +79,7 @@ const _: () = assert!(Reason::NAMES.len() <= 8, "one bit each");
 impl Entry {
     fn of(hop: u8, path: &Candidate, reasons: &[Reason]) -> Self {
         let micros = |rtt: Duration| u32::try_from(rtt.as_micros()).unwrap_or(u32::MAX);
-        // Measured is never nothing.
+        // A measured round trip is never 0.
         let rtt = |rtt| (micros(rtt) / RTT_UNIT_US).clamp(1, u16::MAX.into()) as u16;
         let name = path.health.name();
         let state = STATES.iter().position(|state| *state == name).unwrap_or_default() as u8;
@@ -108,7 +108,7 @@ impl Entry {
     }
 }
 
-/// The looks at one POP, oldest first.
+/// This holds the looks at one POP, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct History {
     looks: VecDeque<Look>,
@@ -117,7 +117,7 @@ pub(super) struct History {
 }
 
 impl History {
-    /// Keeps a look, if it is time for one. `paths` with what BGP holds against each.
+    /// Keeps a look, if it is time for one. `paths` come with what BGP holds against each.
     pub(super) fn observe<'a>(
         &mut self,
         paths: impl Iterator<Item = (&'a Candidate, &'a [Reason])>,
@@ -160,7 +160,7 @@ impl History {
         u8::try_from(number).unwrap_or(NONE)
     }
 
-    /// The last look at or before `at`.
+    /// Returns the last look at or before `at`.
     pub(super) fn at(&self, at: Instant) -> Option<Moment> {
         let after = self.looks.iter().rev().take_while(|look| look.at > at).count();
         let index = self.looks.len().checked_sub(after + 1)?;
@@ -184,7 +184,7 @@ impl History {
 mod tests {
     use super::*;
 
-    /// One hour of ten paths to each of 200 POPs, as an upper bound: rings of a power of two.
+    /// The upper bound is one hour of ten paths to each of 200 POPs, in rings of a power of two.
     #[test]
     fn an_hour_of_a_large_mesh_takes_few_megabytes() {
         let (look, entry) = (size_of::<Look>(), size_of::<Entry>());

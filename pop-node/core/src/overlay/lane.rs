@@ -1,20 +1,20 @@
 //! Which datagrams of a lane have come, whatever way they took.
 
-/// Behind the newest by more than this is a restarted peer, or too late to be of use.
+/// A datagram further behind the newest comes from a restarted peer, or is too late to be of use.
 const REMEMBERED: u16 = 512;
-/// Ahead by more than this is a restarted peer.
+/// A datagram further ahead than this comes from a restarted peer.
 const DROPOUT_MAX: u16 = 30_000;
 const WORDS: usize = REMEMBERED as usize / 64;
 
 #[derive(Debug, Clone, Default)]
 pub struct LaneWindow {
     newest: Option<u16>,
-    /// Bit (n mod 512): sequence n was received.
+    /// Bit (n mod 512) says that sequence n was received.
     seen: [u64; WORDS],
 }
 
 impl LaneWindow {
-    /// False for a copy of one that has come before.
+    /// Returns false for a copy of one that has come before.
     pub fn is_new(&mut self, sequence: u16) -> bool {
         let Some(newest) = self.newest else {
             self.begin(sequence);
@@ -34,7 +34,7 @@ impl LaneWindow {
             return true;
         }
         if behind >= REMEMBERED {
-            // Later than half a second of full load: a copy then as well as a restart.
+            // It is later than half a second of full load, so it may be a copy as well as a restart.
             self.begin(sequence);
             return true;
         }
@@ -88,7 +88,7 @@ mod tests {
             let (mut lane, mut seen) = (LaneWindow::default(), BTreeSet::new());
             lane.is_new(1_000);
             seen.insert(1_000);
-            // Never further behind the newest than the window remembers.
+            // A datagram is never further behind the newest than the window remembers.
             let mut newest = 1_000_u16;
             for (n, step) in steps.iter().enumerate() {
                 let sequence = if n % 2 == 0 { newest + step / 8 } else { newest - step % 400 };

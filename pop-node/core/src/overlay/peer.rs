@@ -13,7 +13,7 @@ use crate::bgp::Hint;
 
 /// The send times of this many probes are remembered.
 const SENT_MAX: usize = 64;
-/// Reports of the far end remembered: 10 s of four a second, and more of a suspect.
+/// This many reports of the far end are remembered: 10 s of four a second, and more of a suspect.
 const TOLD_MAX: usize = 128;
 /// Loss is looked at over the last one of these that saw enough.
 const WINDOWS: [Duration; 4] = [
@@ -22,7 +22,7 @@ const WINDOWS: [Duration; 4] = [
     Duration::from_secs(4),
     Duration::from_secs(10),
 ];
-/// Datagrams that are enough: some 500 packets, or a few probes when there is nothing else.
+/// This many datagrams are enough: some 500 packets, or a few probes when there is nothing else.
 const ENOUGH: u32 = 100;
 /// Probes may come later than announced by this share, and by what follows.
 const PATIENCE: f64 = 1.4;
@@ -33,7 +33,7 @@ const REFUTES: Duration = Duration::from_millis(150);
 /// suspect is given up after twice as long: what is not fresh then died with it.
 const FRESH: Duration = Duration::from_millis(400);
 
-/// What the far end said of our direction.
+/// This holds what the far end said of our direction.
 #[derive(Debug, Clone, Copy)]
 struct Told {
     at: Instant,
@@ -47,17 +47,17 @@ pub(super) struct Path {
     /// We want to know this way through another POP; else only the peer does.
     pub(super) chosen: bool,
     pub(super) health: HealthTracker,
-    /// What speaks against it from outside of the measurements.
+    /// This speaks against it from outside of the measurements.
     pub(super) against: Hint,
     probes: PathStats,
-    /// Media that came since the path is up, as the media threads count it.
+    /// This media came since the path is up, as the media threads count it.
     media: LinkStats,
     media_before: LinkStats,
     pub(super) heard_at: Option<Instant>,
     expected_within: Duration,
     /// Nothing has come in time since then.
     pub(super) silent: Option<Instant>,
-    /// The probe to echo: sequence and when it came.
+    /// This holds the sequence of the probe to echo, and when it came.
     echo: Option<(u16, Instant)>,
     told: VecDeque<Told>,
     pub(super) used_by_peer: bool,
@@ -65,7 +65,7 @@ pub(super) struct Path {
     sent: VecDeque<(u16, Instant)>,
     sequence: u16,
     pub(super) next_probe: Instant,
-    /// Between probes, by the part the path plays.
+    /// The time between probes depends on the part the path plays.
     pub(super) interval: Duration,
 }
 
@@ -101,7 +101,7 @@ impl Path {
         *self = Self { against, media_before: media, media, health, ..Self::new(hop, now) };
     }
 
-    /// What BGP says of it. True if its route is another one: then what was measured of our
+    /// Takes what BGP says of it. Returns true if its route is another one: then what was measured of our
     /// direction was measured elsewhere. That it is there, and what comes from the peer, stays.
     pub(super) fn hold_against(&mut self, hint: Hint) -> bool {
         let another = hint.changed > self.against.changed;
@@ -115,7 +115,6 @@ impl Path {
         another
     }
 
-    // Receiving.
 
     pub(super) fn hear(&mut self, sequence: u16, sent_us: u32, probe: &Probe, now: Instant) {
         if !self.probes.receive(sequence, sent_us, now) {
@@ -134,7 +133,7 @@ impl Path {
         let sent = self.sent.iter().find(|(sequence, _)| *sequence == echoed);
         let Some(&(_, at)) = sent else { return };
         let sample = (now - at).saturating_sub(held);
-        // RFC 6298: an eighth of the difference.
+        // The estimate moves by an eighth of the difference (RFC 6298).
         self.rtt = Some(self.rtt.map_or(sample, |rtt| (rtt * 7 + sample) / 8));
     }
 
@@ -193,9 +192,8 @@ impl Path {
         }
     }
 
-    // Sending.
 
-    /// Sequence and echo of the next probe.
+    /// Returns the sequence and echo of the next probe.
     pub(super) fn send(&mut self, now: Instant) -> (u16, Option<(u16, u32)>) {
         self.sequence = self.sequence.wrapping_add(1);
         if self.sent.len() >= SENT_MAX {
@@ -237,7 +235,7 @@ impl Path {
         self.told.drain(..(old + 1).min(self.told.len().saturating_sub(1)));
     }
 
-    /// Lost share and bursts of what we sent, by the far end's reports.
+    /// Returns the lost share and bursts of what we sent, by the far end's reports.
     fn loss(&self, now: Instant) -> (f64, u32) {
         let Some(last) = self.told.back() else { return (0.0, 0) };
         let mut loss = 0.0;

@@ -10,10 +10,10 @@ use proto::id::PopId;
 
 const TAG_BYTES: usize = 10;
 
-/// What one process contributes to the keys that it has with another.
+/// One process contributes this to the keys that it has with another.
 pub type KeyShare = [u8; 32];
 
-/// The keys of two processes, one for each direction.
+/// Two processes have one key for each direction.
 #[derive(Debug, Clone)]
 pub struct RelayKeys {
     send: Box<hmac::Key>,
@@ -21,7 +21,7 @@ pub struct RelayKeys {
 }
 
 impl RelayKeys {
-    /// Our share for a peer. It is the same on all connections, and says nothing of those for others.
+    /// Returns our share for a peer. It is the same on all connections, and says nothing of those for others.
     pub fn share(secret: &[u8; 32], peer: &PopId) -> KeyShare {
         let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
         let mut share = KeyShare::default();
@@ -41,7 +41,7 @@ impl RelayKeys {
         [datagram, tag.as_ref().split_at(TAG_BYTES).0].concat().into()
     }
 
-    /// The datagram without its tag, if the peer made it.
+    /// Returns the datagram without its tag, if the peer made it.
     pub fn verify<'a>(&self, signed: &'a [u8]) -> Option<&'a [u8]> {
         let (datagram, tag) = signed.split_last_chunk::<TAG_BYTES>()?;
         let due = hmac::sign(&self.receive, datagram);

@@ -22,7 +22,7 @@ impl Hop {
 }
 
 impl std::fmt::Display for Hop {
-    /// `0-1`: our and their upstream as numbered by the POP with the lower id; or `via iad1`.
+    /// Writes `0-1`: our and their upstream as numbered by the POP with the lower id; or `via iad1`.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match (&self.via, self.path.upstreams()) {
             (Some(relay), _) => write!(f, "via {relay}"),
@@ -32,7 +32,6 @@ impl std::fmt::Display for Hop {
     }
 }
 
-/// How media for a POP is sent.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Route {
     /// Every datagram goes here.
@@ -41,6 +40,6 @@ pub struct Route {
     pub copy: Option<Hop>,
     /// Every datagram goes on the primary again, so much later.
     pub again: Option<Duration>,
-    /// For what we pass on for others, which takes one hop more at most: the best direct path.
+    /// What we pass on for others takes one hop more at most, so it goes on this, the best direct path.
     pub direct: Option<PathId>,
 }

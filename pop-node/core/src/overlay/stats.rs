@@ -15,29 +15,29 @@ const OUTAGE_US: u32 = 5_000_000;
 /// The shortest delay is forgotten after one to two of these: clocks drift, routes change.
 const SHORTEST_WINDOW: Duration = Duration::from_secs(30);
 
-/// Datagrams lost in a row that are a burst: more than concealment hides well.
+/// This many datagrams lost in a row are a burst, which is more than concealment hides well.
 const BURST: u16 = 3;
 
-/// What was measured on the datagrams of one path, or of all paths of a peer.
+/// The figures cover the datagrams of one path, or of all paths of a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LinkStats {
     pub received: u64,
-    /// Datagrams lost on the way to us, by sequence gaps; not those of outages of 5 s and more.
+    /// This counts datagrams lost on the way to us, by sequence gaps; not those of outages of 5 s and more.
     pub lost: u64,
-    /// How often three or more were lost in a row.
+    /// This counts how often three or more were lost in a row.
     pub bursts: u64,
-    /// Datagrams received twice on the same path.
+    /// This counts datagrams received twice on the same path.
     pub duplicate: u64,
     pub reordered: u64,
     pub sent: u64,
-    /// Interarrival jitter (as RFC 3550 A.8) by the send times in the datagrams.
+    /// Interarrival jitter (as RFC 3550 A.8) is measured by the send times in the datagrams.
     pub jitter: Duration,
-    /// How much longer than the shortest of late the one-way delay was for the last datagram.
+    /// The one-way delay of the last datagram was this much above the shortest of late.
     pub queueing: Duration,
 }
 
 impl LinkStats {
-    /// Counts added up; of jitter and queueing the longer.
+    /// Adds the counts up, and takes the longer jitter and queueing.
     #[must_use]
     pub fn with(self, other: Self) -> Self {
         Self {
@@ -53,12 +53,12 @@ impl LinkStats {
     }
 }
 
-/// Measures the datagrams received on one path.
+/// This measures the datagrams received on one path.
 #[derive(Debug, Clone, Default)]
 pub struct PathStats {
     totals: LinkStats,
     position: Option<Position>,
-    /// In µs, times 16 (RFC 3550 A.8).
+    /// The unit is µs times 16 (RFC 3550 A.8).
     jitter: u32,
     transit: Option<u32>,
     shortest: Shortest,
@@ -68,7 +68,7 @@ pub struct PathStats {
 struct Position {
     highest: u16,
     sent_us: u32,
-    /// Bit n: `highest - n` was received.
+    /// Bit n says that `highest - n` was received.
     seen: u64,
 }
 
@@ -122,7 +122,7 @@ impl PathStats {
             self.shortest = Shortest::default();
             return true;
         }
-        // Older than the window remembers: taken for late, the rarer harm.
+        // One that is older than the window remembers is taken for late, which is the rarer harm.
         let bit = 1_u64.checked_shl(u32::from(behind)).unwrap_or(0);
         if position.seen & bit != 0 {
             return false;
@@ -149,8 +149,8 @@ impl PathStats {
     }
 }
 
-/// How many bursts the missing one that is so far behind, less than 64, is in or between: without
-/// it, and once it came.
+/// Returns how many bursts the missing one that is so far behind, less than 64, is in or between: without it,
+/// and once it came.
 fn bursts_around(seen: u64, behind: u32) -> (u64, u64) {
     let older = seen.checked_shr(behind + 1).unwrap_or(0).trailing_zeros();
     let newer = seen.checked_shl(u64::BITS - behind).unwrap_or(0).leading_zeros().min(behind);
@@ -158,7 +158,7 @@ fn bursts_around(seen: u64, behind: u32) -> (u64, u64) {
     (burst(older + 1 + newer), burst(older) + burst(newer))
 }
 
-/// The shortest of late wrapping transit times: the minimum of this and the previous window.
+/// The shortest of late wrapping transit times is the minimum of this and the previous window.
 #[derive(Debug, Clone, Copy, Default)]
 struct Shortest {
     window: Option<(Instant, u32)>,
@@ -170,7 +170,7 @@ fn shorter(a: u32, b: u32) -> u32 {
 }
 
 impl Shortest {
-    /// How much `transit` is above the shortest.
+    /// Returns how much `transit` is above the shortest.
     fn above(&mut self, transit: u32, now: Instant) -> u32 {
         let (since, minimum) = self.window.unwrap_or((now, transit));
         if now - since > SHORTEST_WINDOW {

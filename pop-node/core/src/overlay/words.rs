@@ -9,7 +9,7 @@ use super::route::{Hop, Route};
 use crate::bgp::{Drain, Reason};
 
 impl PeerReport {
-    /// Which path carries media, why, which would be next, and how good each is.
+    /// Says which path carries media, why, which would be next, and how good each is.
     pub fn explain(&self, now: Instant) -> Vec<String> {
         let Some(route) = &self.route else {
             return vec![format!("No path to {} is up.", self.peer)];
@@ -84,7 +84,7 @@ impl PeerReport {
         }
     }
 
-    /// What moves media though the path in use works.
+    /// Says what moves media though the path in use works.
     fn outlook(&self, route: &Route, now: Instant) -> String {
         if let Some((hop, at)) = &self.contender {
             let returns = route.primary.via.is_some() && hop.via.is_none();
@@ -147,7 +147,7 @@ fn state(path: &PathReport, now: Instant) -> String {
         Health::Good if path.against.iter().any(|why| matches!(why, Reason::Withdrawn(_))) => {
             "still answers"
         }
-        // As the legend says.
+        // The limits are those of the legend.
         Health::Good if path.sending.r_factor() >= 80.0 => "good",
         Health::Good if path.sending.r_factor() >= 60.0 => "fair",
         Health::Good => "poor",
@@ -195,7 +195,7 @@ fn told(change: &Change) -> String {
     }
 }
 
-/// Why media left a path for another.
+/// Says why media left a path for another.
 fn moved_because(change: &Change) -> String {
     let to = &change.route.primary;
     let Some(from) = change.before.as_ref().map(|before| &before.primary) else {
@@ -232,7 +232,7 @@ fn is_repaired(route: &Route) -> bool {
     route.copy.is_some() || route.again.is_some()
 }
 
-/// What is sent twice, after "for 3 s".
+/// Says what is sent twice, after "for 3 s".
 fn repairs(route: &Route) -> String {
     match (&route.copy, route.again) {
         (Some(copy), _) => format!("each packet has also gone by {}", name(copy)),
@@ -253,7 +253,7 @@ fn after(again: Duration) -> String {
     format!("{} ms later", again.as_millis())
 }
 
-/// Why things are sent twice, or no longer.
+/// Says why things are sent twice, or no longer.
 fn repaired_because(why: Why, primary: &Hop) -> String {
     let primary = name(primary);
     match why {

@@ -12,7 +12,6 @@ use crate::view::View;
 /// A new call tries so many nodes of one app, which leaves room for the ways after it.
 pub(super) const NODES_MAX: usize = 4;
 
-/// Where a route leads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {
     Trunk(TrunkId),
@@ -53,8 +52,8 @@ impl fmt::Display for Target {
     }
 }
 
-/// All application nodes for a caller at `pop`, best first. Another host of the region comes before the
-/// POP's own, so that a bot keeps its socket when that host is lost. Equal nodes share the calls.
+/// Returns all application nodes for a caller at `pop`, best first. Another host of the region comes before
+/// the POP's own, so that a bot keeps its socket when that host is lost. Equal nodes share the calls.
 pub(crate) fn rank_nodes(view: &View, pop: &PopId, random: u64) -> Vec<PopId> {
     let region = view.pop(pop).map(|pop| &pop.region);
     let mut nodes: Vec<_> = view.app_nodes().collect();

@@ -13,7 +13,7 @@ use proto::time::{Duration, Instant};
 const REST: Duration = Duration::from_secs(600);
 /// A batch lasts at least so long: refusals come sooner than answers, and would fill a short one.
 const BATCH: Duration = Duration::from_secs(120);
-/// Most batches and rests; beyond, all measuring begins anew.
+/// With more batches and rests than this, all measuring begins anew.
 const GAUGES_MAX: usize = 200_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,7 +73,7 @@ pub(super) struct Subject {
 
 #[derive(Debug, Default)]
 struct Gauge {
-    /// When the batch begins; until then the trunk rests.
+    /// The batch begins at this time; until then the trunk rests.
     begins: Instant,
     calls: u64,
     sum: u64,
@@ -115,7 +115,7 @@ impl Gauges {
         rests.then_some(Shortfall { figure, mean, left: REST })
     }
 
-    /// By the floors as they are now: lowering one ends a rest.
+    /// Judges by the floors as they are now: lowering one ends a rest.
     pub(super) fn judge(
         &self,
         route: &str,

@@ -74,7 +74,7 @@ fn longest_prefix<'a>(view: &'a View, to: &E164) -> Option<&'a Route> {
     (least..=digits.len()).rev().find_map(|length| view.route_by_prefix(digits.get(..length)?))
 }
 
-/// Why a trunk that a rule names is not tried.
+/// This says why a trunk that a rule names is not tried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeftOut {
     NoHost,
@@ -86,7 +86,7 @@ pub enum LeftOut {
     Blocked,
 }
 
-/// A trunk that a rule names, and what gave it its place.
+/// This is a trunk that a rule names, and what gave it its place.
 #[derive(Debug, Clone)]
 pub struct Way {
     pub target: Target,
@@ -100,15 +100,14 @@ pub struct Way {
 
 #[derive(Debug, Clone, Default)]
 pub struct Plan {
-    /// All trunks of the rule, best first.
+    /// These are all trunks of the rule, best first.
     pub ways: Vec<Way>,
-    /// Those that are tried, each at its POPs.
+    /// These are tried, each at its POPs.
     pub candidates: Vec<Candidate>,
     /// Prices were compared, for a call of this length.
     pub compared: Option<Duration>,
 }
 
-/// A call that looks for a way.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Query<'a> {
     pub(crate) to: &'a E164,
@@ -120,7 +119,7 @@ pub(crate) struct Query<'a> {
     pub(crate) now: Instant,
 }
 
-/// What a call showed of its trunk.
+/// This is what a call showed of its trunk.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Sample {
     Answered,
@@ -128,7 +127,7 @@ pub(crate) enum Sample {
     Mos(f64),
 }
 
-/// What routing knows beside the view: the time of day, and how calls went.
+/// This is what routing knows beside the view: the time of day, and how calls went.
 #[derive(Debug, Default)]
 pub(crate) struct Router {
     /// This is the Unix time at `Instant::ZERO`.
@@ -223,8 +222,8 @@ impl Router {
     }
 }
 
-/// The trunks for a call that a program places, each at its POPs, best first. Floors of quality do not
-/// count, because only POPs measure them.
+/// Returns the trunks for a call that a program places, each at its POPs, best first. Floors of quality do
+/// not count, because only POPs measure them.
 pub fn ways_to_trunks(
     view: &View,
     to: &E164,
@@ -268,7 +267,7 @@ fn candidates(view: &View, ways: &[Way], query: Query<'_>) -> Vec<Candidate> {
     found
 }
 
-/// The POPs that reach a trunk, `local` first.
+/// Returns the POPs that reach a trunk, `local` first.
 pub(crate) fn pops_of(view: &View, trunk: &TrunkId, local: &PopId) -> Vec<PopId> {
     let named = view.trunk(trunk).into_iter().flat_map(|trunk| &trunk.pop_ids);
     let mut pops: Vec<PopId> = named.filter_map(|pop| PopId::new(pop).ok()).collect();

@@ -6,10 +6,10 @@ use proto::time::Duration;
 use super::Way;
 use crate::view::Policy;
 
-/// No whole number of minutes, so that coarse increments cost what they do on average.
+/// This is no whole number of minutes, so that coarse increments cost what they do on average.
 const CALL_SECONDS: u32 = 150;
 
-/// By priority, then drawn by weight without putting back (RFC 2782, "Weight").
+/// Orders by priority, then draws by weight without putting back (RFC 2782, "Weight").
 pub(super) fn by_weight(ways: &[RouteCandidate], random: u64) -> Vec<&RouteCandidate> {
     let mut left: Vec<&RouteCandidate> = ways.iter().collect();
     left.sort_by_key(|way| way.priority);
@@ -34,8 +34,8 @@ pub(super) fn by_weight(ways: &[RouteCandidate], random: u64) -> Vec<&RouteCandi
     drawn
 }
 
-/// The cheapest first inside each priority; equal ones stay as they were drawn. Gives the length of
-/// the call that was compared, or `None` if the currencies cannot be.
+/// Puts the cheapest first inside each priority; equal ones stay as they were drawn. Gives the length of the
+/// call that was compared, or `None` if the currencies cannot be.
 pub(super) fn by_price(ways: &mut [Way], policy: &Policy) -> Option<Duration> {
     let seconds = Some(policy.given.call_seconds).filter(|seconds| *seconds > 0);
     let length = Duration::from_secs(seconds.unwrap_or(CALL_SECONDS).into());
@@ -55,7 +55,7 @@ pub(super) fn by_price(ways: &mut [Way], policy: &Policy) -> Option<Duration> {
     Some(length)
 }
 
-/// The trunk to whose share a call belongs, if any.
+/// Returns the trunk to whose share a call belongs, if any.
 pub(super) fn draw_share(policy: &RoutePolicy, random: u64) -> Option<&str> {
     let mut end = 0;
     let drawn = policy.terms.iter().find(|terms| {

@@ -9,7 +9,7 @@ use proto::id::TrunkId;
 
 use crate::view::View;
 
-/// The short code with its country; `None` if `dialled` is none, or its country is in doubt.
+/// Returns the short code with its country; `None` if `dialled` is none, or its country is in doubt.
 pub fn short_code(
     view: &View,
     dialled: &str,

@@ -146,7 +146,7 @@ fn weights_share_and_zero_comes_last() {
 
 const BERLIN: &str = "+4930901820";
 
-/// Billed by the second.
+/// The rate is billed by the second.
 pub(crate) fn rate(prefix: &str, price: &str) -> Rate {
     let terms = RateTerms { first_seconds: 1, next_seconds: 1, ..RateTerms::default() };
     Rate {
@@ -166,7 +166,7 @@ pub(crate) fn list(trunk: &str, rates: &[Rate]) -> PriceList {
         .pack(rates.into())
 }
 
-/// Routes for Germany and its 112, over a, b and c in this order, and then d.
+/// Sets up routes for Germany and its 112, over a, b and c in this order, and then d.
 fn market(policy: &RoutePolicy, lists: &[PriceList]) -> View {
     let mut all = Vec::from(["a", "b", "c", "d"].map(|id| trunk(id, "192.0.2.1", &["fra1"])));
     all.extend(["49", "49112"].map(|prefix| {
@@ -181,7 +181,7 @@ fn market(policy: &RoutePolicy, lists: &[PriceList]) -> View {
     View::decode(&view(all).encode()).unwrap()
 }
 
-/// The names of the trunks, so many seconds after Thursday, 1 January 1970 began.
+/// Returns the names of the trunks, so many seconds after Thursday, 1 January 1970 began.
 fn tried(router: &Router, view: &View, to: &str, second: u64) -> String {
     let (to, local) = (&E164::parse_called(to).unwrap(), &PopId::new("fra1").unwrap());
     let now = Instant::from_millis(second * 1_000);

@@ -5,38 +5,38 @@ use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
 
-/// `o=` (RFC 8866 §5.2). The version grows with each change of the description.
+/// This is `o=` (RFC 8866 §5.2). The version grows with each change of the description.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Origin {
-    /// Login on the originating host, or `-`.
+    /// This is the login on the originating host, or `-`.
     pub username: String,
     pub id: u64,
     pub version: u64,
-    /// Address of the originator; only a name, never sent to.
+    /// The originator's address is only a name; nothing is sent to it.
     pub address: String,
 }
 
-/// `c=` (RFC 8866 §5.7): where media is sent to.
+/// `c=` (RFC 8866 §5.7) says where media is sent to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Connection {
-    /// A literal address. Unspecified (`0.0.0.0`) is the old way to say hold (RFC 3264 §8.4).
+    /// The unspecified address (`0.0.0.0`) is the old way to say hold (RFC 3264 §8.4).
     Address(IpAddr),
-    /// A host name, or whatever else is no address.
+    /// This is a host name, or whatever else is no address.
     Name(String),
 }
 
-/// `a=` (RFC 8866 §5.13): a property or a name with a value.
+/// `a=` (RFC 8866 §5.13) holds a property or a name with a value.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Attribute {
     pub name: String,
     pub value: Option<String>,
 }
 
-/// One `m=` section (RFC 8866 §5.14).
+/// This is one `m=` section (RFC 8866 §5.14).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MediaDescription {
     pub media: String,
-    /// Port; 0 means refused or switched off.
+    /// Port 0 means refused or switched off.
     pub port: u16,
     pub protocol: String,
     /// These are payload types for RTP, and opaque otherwise.
@@ -45,14 +45,14 @@ pub struct MediaDescription {
     pub attributes: Vec<Attribute>,
 }
 
-/// A whole description (RFC 8866 §5).
+/// This is a whole description (RFC 8866 §5).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionDescription {
     pub origin: Origin,
     pub name: String,
     pub connection: Option<Connection>,
     pub attributes: Vec<Attribute>,
-    /// `m=` sections, in order: an answer has one for each (RFC 3264 §6).
+    /// The `m=` sections keep their order, and an answer has one for each (RFC 3264 §6).
     pub media: Vec<MediaDescription>,
 }
 
@@ -75,18 +75,15 @@ impl Attribute {
     }
 }
 
-/// The first value of an attribute by name.
 pub(super) fn value<'a>(attributes: &'a [Attribute], name: &str) -> Option<&'a str> {
     attributes.iter().find(|a| a.name == name).and_then(|a| a.value.as_deref())
 }
 
 impl MediaDescription {
-    /// The first value of an attribute of this section.
     pub fn attribute(&self, name: &str) -> Option<&str> {
         value(&self.attributes, name)
     }
 
-    /// Whether a property is set in this section.
     pub fn has(&self, name: &str) -> bool {
         self.attributes.iter().any(|a| a.name == name)
     }
@@ -137,7 +134,7 @@ impl fmt::Display for SessionDescription {
 }
 
 impl SessionDescription {
-    /// Where the audio of this section is received; `None` if nowhere, or at a name.
+    /// Returns where the audio of this section is received; `None` if nowhere, or at a name.
     pub fn audio_at(&self, section: usize) -> Option<SocketAddr> {
         let media = self.media.get(section).filter(|media| media.port != 0)?;
         match media.connection.as_ref().or(self.connection.as_ref())? {

@@ -31,7 +31,7 @@ pub enum ParseError {
     /// `o=` is mandatory (RFC 8866 §5.2).
     #[error("the session description has no origin")]
     NoOrigin,
-    /// More bytes, sections, formats or attributes than we take.
+    /// There are more bytes, sections, formats or attributes than we take.
     #[error("the session description is too large")]
     TooLarge,
 }
@@ -139,7 +139,7 @@ fn origin(value: &str) -> Option<Origin> {
 
 fn connection(value: &str) -> Option<Connection> {
     let address = value.split_ascii_whitespace().nth(2)?;
-    // "224.2.1.1/127": TTL and count of multicast addresses.
+    // In "224.2.1.1/127", the TTL and count of multicast addresses follow the slash.
     let address = address.split('/').next().filter(|address| !address.is_empty())?;
     Some(match address.parse::<IpAddr>() {
         // An IPv4 address that is written as an IPv6 one is reached by IPv4 (RFC 5118 §4.9).

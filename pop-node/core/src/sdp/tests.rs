@@ -41,8 +41,8 @@ fn all(direction: Direction) -> Description {
     }
 }
 
-/// Each file: an offer, `----`, then what we make of it and our answer. `REWRITE=1` writes the
-/// lower part anew.
+/// Each file holds an offer, `----`, then what we make of it and our answer. `REWRITE=1` writes the lower
+/// part anew.
 #[test]
 fn scripts() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/sdp");
@@ -167,7 +167,7 @@ fn payload_types_and_sections_keep_their_meaning() {
     assert_eq!(session.section(), 1);
 }
 
-/// An offer of one policy, answered by another; what both then have.
+/// Answers an offer of one policy by another, and returns what both then have.
 #[allow(clippy::unwrap_in_result, reason = "only refusals are results here")]
 fn agreed(ours: Policy, theirs: Policy) -> Result<Option<Profile>, NegotiationError> {
     let other = Security::new(theirs, KeySource::new([8; 32]));
@@ -226,8 +226,8 @@ fn an_answer_must_name_a_line_of_the_offer() {
     assert_eq!(answer("UDP/TLS/RTP/SAVPF", ""), Err(NegotiationError::Encrypted));
 }
 
-/// Several answers to one offer (forks, then the final one): each is held against the lines that
-/// were sent, and one of no use changes nothing.
+/// One offer gets several answers (forks, then the final one): each is held against the lines that were sent,
+/// and one of no use changes nothing.
 #[test]
 fn forks_may_choose_different_lines() {
     let mut session = session_of(Policy::Offer);
@@ -406,7 +406,7 @@ fn comfort_noise_and_redundancy_are_agreed_on_when_offered_and_of_use() {
     assert_eq!(remote.redundant(Codec::Opus), Some(63));
 }
 
-/// A trunk whose link carries little: RFC 2198 is offered for Opus, with what we want of Opus.
+/// On a trunk whose link carries little, RFC 2198 is offered for Opus, with what we want of Opus.
 #[test]
 fn redundancy_of_opus_is_offered_where_wanted() {
     let opus = EncoderConfig { bitrate: 10_000, ..EncoderConfig::default() };
@@ -439,7 +439,7 @@ fn redundancy_of_opus_is_offered_where_wanted() {
     session.accept(&remote).unwrap();
     let again = parse(std::str::from_utf8(&session.offer(&what)).unwrap());
     assert!(again.media[0].formats.contains(&"98".to_owned()), "{:?}", again.media[0].formats);
-    // Nothing of it without Opus.
+    // None of it is offered without Opus.
     let plain = Description { codecs: vec![Codec::Pcmu], ..what };
     let text = String::from_utf8(session_of(Policy::Accept).offer(&plain).to_vec()).unwrap();
     assert!(!text.contains("red/"), "{text}");

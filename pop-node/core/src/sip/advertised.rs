@@ -7,10 +7,10 @@ use proto::profile::advertise::Host;
 
 use super::{Flow, TrunkTag, Uri};
 
-/// The hosts that stand for our addresses. Ports stay as they are.
+/// These hosts stand for our addresses. Ports stay as they are.
 #[derive(Debug, Default)]
 pub(crate) struct Advertised {
-    /// The addresses that they stand for. Those inherited from another POP are not among them.
+    /// The hosts stand for these addresses. Those inherited from another POP are not among them.
     pub(crate) own: Vec<IpAddr>,
     pub(crate) usual: Vec<Host>,
     pub(crate) by_trunk: BTreeMap<TrunkTag, Vec<Host>>,
@@ -22,7 +22,7 @@ impl Advertised {
         special.or_else(|| choose(&self.usual, local)).filter(|_| self.own.contains(&local))
     }
 
-    /// The address by which a trunk knows `local`.
+    /// Returns the address by which a trunk knows `local`.
     pub(crate) fn address(&self, trunk: TrunkTag, local: IpAddr) -> IpAddr {
         match self.host(trunk, local) {
             Some(Host::Address(address)) => *address,
@@ -30,7 +30,7 @@ impl Advertised {
         }
     }
 
-    /// Our end of a flow as its peer knows it.
+    /// Returns our end of a flow as its peer knows it.
     pub(crate) fn uri(&self, user: Option<&str>, flow: &Flow) -> Uri {
         let port = flow.local.port();
         match self.host(flow.trunk, flow.local.ip()) {

@@ -3,7 +3,6 @@
 /// Builds the enum, its names and the table from one list.
 macro_rules! reasons {
     ($($(#[$doc:meta])* $variant:ident = $name:literal;)+) => {
-        /// Why the endpoint dropped or answered a message by itself.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Reason {
             $($(#[$doc])* $variant,)+
@@ -23,41 +22,41 @@ macro_rules! reasons {
 }
 
 reasons! {
-    /// An ACK that belongs to no transaction and no 2xx of ours.
+    /// An ACK belongs to no transaction and no 2xx of ours.
     AckUnmatched = "ack_unmatched";
-    /// Answered 416: the scheme of the Request-URI is not sip, sips or tel.
+    /// The answer is 416: the scheme of the Request-URI is not sip, sips or tel.
     BadScheme = "bad_scheme";
     /// The answer is 505.
     BadVersion = "bad_version";
-    /// Answered 481: CANCEL for no INVITE transaction of ours.
+    /// The answer is 481: a CANCEL matches no INVITE transaction of ours.
     CancelUnmatched = "cancel_unmatched";
-    /// Answered 420: Require names an extension that we do not have.
+    /// The answer is 420: Require names an extension that we do not have.
     ExtensionRequired = "extension_required";
-    /// CR LF alone, a keep-alive over UDP.
+    /// CR LF came alone, which is a keep-alive over UDP.
     KeepAlive = "keep_alive";
-    /// Answered 482: the same request by another path (RFC 3261 §8.2.2.2).
+    /// The answer is 482: the same request came by another path (RFC 3261 §8.2.2.2).
     Merged = "merged";
-    /// A request that does not parse: answered 400 if it has a Via.
+    /// A request does not parse. It is answered 400 if it has a Via.
     MalformedRequest = "malformed_request";
-    /// A response that does not parse: dropped.
+    /// A response does not parse and is dropped.
     MalformedResponse = "malformed_response";
-    /// No start line of SIP at all: dropped.
+    /// The message has no SIP start line and is dropped.
     NotSip = "not_sip";
     /// There are too many transactions; the answer is 503.
     Overload = "overload";
     /// A response came from somebody whom the request did not go to.
     ResponseFromElsewhere = "response_from_elsewhere";
-    /// A response to no transaction of ours: dropped.
+    /// A response matches no transaction of ours and is dropped.
     ResponseUnmatched = "response_unmatched";
-    /// Answered 413 (the body) or 513 (the rest).
+    /// The answer is 413 (the body) or 513 (the rest).
     TooLarge = "too_large";
     /// Max-Forwards was 0; the answer is 483.
     TooManyHops = "too_many_hops";
-    /// A response with more than one Via, or none: dropped (RFC 3261 §8.1.3.3).
+    /// A response has more than one Via, or none, and is dropped (RFC 3261 §8.1.3.3).
     ViaCount = "via_count";
 }
 
-/// What the endpoint did since it began.
+/// The counts begin when the endpoint does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counters {
     /// Only requests that reach the transaction user count.
@@ -69,10 +68,10 @@ pub struct Counters {
     /// Both requests and responses count.
     pub retransmissions_sent: u64,
     pub retransmissions_received: u64,
-    /// Client transactions that ended by Timer B, F or the CANCEL guard.
+    /// This counts client transactions that ended by Timer B, F or the CANCEL guard.
     pub timeouts: u64,
     pub transport_errors: u64,
-    /// Final responses to INVITE that nobody acknowledged (Timer H or L).
+    /// This counts final responses to INVITE that nobody acknowledged (Timer H or L).
     pub acks_missing: u64,
     reasons: [u64; Reason::ALL.len()],
 }
@@ -98,7 +97,7 @@ impl Counters {
         self.reasons.get(reason as usize).copied().unwrap_or_default()
     }
 
-    /// Every reason with its count, in declaration order.
+    /// Returns every reason with its count, in declaration order.
     pub fn reasons(&self) -> impl Iterator<Item = (Reason, u64)> {
         Reason::ALL.iter().copied().zip(self.reasons.iter().copied())
     }

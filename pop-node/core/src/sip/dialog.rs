@@ -9,7 +9,7 @@ use super::text::Text;
 use super::uri::Uri;
 use super::value::{CSeq, NameAddr};
 
-/// Early until a 2xx, then confirmed (RFC 3261 §12).
+/// A dialog is early until a 2xx, then confirmed (RFC 3261 §12).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DialogState {
     /// A provisional response with a tag made it.
@@ -18,17 +18,17 @@ pub enum DialogState {
     Confirmed,
 }
 
-/// What identifies a dialog at one end (RFC 3261 §12).
+/// This identifies a dialog at one end (RFC 3261 §12).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DialogId {
     pub call_id: Text,
     pub local_tag: Text,
-    /// The peer's tag; empty for a peer of RFC 2543 times.
+    /// The tag is empty for a peer of RFC 2543 times.
     pub remote_tag: Text,
 }
 
 impl DialogId {
-    /// The dialog that a received request is meant for; `None` if it is outside of any.
+    /// Returns the dialog that a received request is meant for; `None` if it is outside of any.
     pub fn of_request(request: &Request) -> Option<Self> {
         Some(Self {
             call_id: request.headers.call_id()?,
@@ -37,7 +37,7 @@ impl DialogId {
         })
     }
 
-    /// The dialog that a received response belongs to; `None` without a To tag.
+    /// Returns the dialog that a received response belongs to; `None` without a To tag.
     pub fn of_response(response: &Response) -> Option<Self> {
         Some(Self {
             call_id: response.headers.call_id()?,
@@ -53,7 +53,6 @@ impl fmt::Debug for DialogId {
     }
 }
 
-/// Why a request or response does not fit a dialog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DialogError {
     /// CSeq is not above the last one: answer 500 (RFC 3261 §12.2.2).
@@ -64,14 +63,14 @@ pub enum DialogError {
     Missing(&'static str),
 }
 
-/// One side's view of a dialog: all of it is data, to be moved elsewhere if need be.
+/// One side's view of a dialog is plain data, so that it can move elsewhere.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Dialog {
     pub state: DialogState,
     pub call_id: Text,
-    /// Our address, with our tag: From of our requests.
+    /// Our address, with our tag, is the From of our requests.
     pub local: NameAddr,
-    /// The peer's address, with its tag if it has one: To of our requests.
+    /// The peer's address, with its tag if it has one, is the To of our requests.
     pub remote: NameAddr,
     /// This is our own Contact.
     pub contact: NameAddr,
@@ -83,7 +82,7 @@ pub struct Dialog {
     pub local_cseq: u32,
     /// The peer's last request had this CSeq.
     pub remote_cseq: Option<u32>,
-    /// Where a peer behind NAT is reached, whatever the next hop says.
+    /// A peer behind NAT is reached here, whatever the next hop says.
     pub mapped: Option<SocketAddr>,
 }
 
@@ -101,7 +100,7 @@ impl fmt::Debug for Dialog {
 }
 
 impl Dialog {
-    /// The dialog that our response to `request` makes (RFC 3261 §12.1.1).
+    /// Returns the dialog that our response to `request` makes (RFC 3261 §12.1.1).
     pub fn uas(
         request: &Request,
         local_tag: &Text,
@@ -123,8 +122,8 @@ impl Dialog {
         })
     }
 
-    /// The dialog that `response` to our `request` makes: 101 to 2xx with a To tag
-    /// (RFC 3261 §12.1.2). A peer that forgot its Contact is reached at the Request-URI.
+    /// Returns the dialog that `response` to our `request` makes: 101 to 2xx with a To tag (RFC 3261
+    /// §12.1.2). A peer that forgot its Contact is reached at the Request-URI.
     pub fn uac(request: &Request, response: &Response) -> Result<Self, DialogError> {
         let headers = &response.headers;
         let target = headers.contact().map_or_else(|| request.uri.clone(), |contact| contact.uri);
@@ -151,8 +150,8 @@ impl Dialog {
         }
     }
 
-    /// The next request of ours: Request-URI, Route, From, To, Call-ID, CSeq + 1, Max-Forwards,
-    /// Contact where it belongs. Not for ACK and CANCEL (RFC 3261 §12.2.1.1).
+    /// Builds the next request of ours: Request-URI, Route, From, To, Call-ID, CSeq + 1, Max-Forwards,
+    /// Contact where it belongs. It is not for ACK and CANCEL (RFC 3261 §12.2.1.1).
     pub fn request(&mut self, method: Method) -> Request {
         self.local_cseq = self.local_cseq.saturating_add(1);
         self.build(method, self.local_cseq)
@@ -165,7 +164,7 @@ impl Dialog {
         request.headers.set(HeaderName::CSeq, &cseq);
     }
 
-    /// The ACK to a 2xx for our INVITE with CSeq number `cseq` (RFC 3261 §13.2.2.4).
+    /// Returns the ACK to a 2xx for our INVITE with CSeq number `cseq` (RFC 3261 §13.2.2.4).
     pub fn ack(&self, cseq: u32) -> Request {
         self.build(Method::Ack, cseq)
     }
@@ -189,7 +188,7 @@ impl Dialog {
         request
     }
 
-    /// Request-URI and Route. A first hop without `lr` is a strict router: it wants its own URI in
+    /// Returns Request-URI and Route. A first hop without `lr` is a strict router: it wants its own URI in
     /// the request line and the target as last route (RFC 3261 §12.2.1.1).
     fn routing(&self) -> (Uri, Vec<NameAddr>) {
         match self.route_set.split_first() {
@@ -204,7 +203,7 @@ impl Dialog {
         }
     }
 
-    /// Our response to `request` within, or making, this dialog: with our tag, and from 101 to 2xx
+    /// Returns our response to `request` within, or making, this dialog: with our tag, and from 101 to 2xx
     /// with Contact, and Record-Route if it makes the dialog (RFC 3261 §12.1.1).
     pub fn respond(&self, request: &Request, status: u16) -> Response {
         let mut response = Response::to_request(request, status);
@@ -260,7 +259,7 @@ impl Dialog {
         }
     }
 
-    /// The URI whose address the next request is sent to: the first route, else the remote target
+    /// Returns the URI whose address the next request is sent to: the first route, else the remote target
     /// (RFC 3261 §8.1.2).
     pub fn next_hop(&self) -> &Uri {
         self.route_set.first().map_or(&self.remote_target, |route| &route.uri)
@@ -272,7 +271,7 @@ const fn is_target_refresh(method: &Method) -> bool {
     matches!(method, Method::Invite | Method::Update)
 }
 
-/// Record-Route as the UAC visits it (RFC 3261 §12.1.2).
+/// Returns Record-Route as the UAC visits it (RFC 3261 §12.1.2).
 fn reversed(mut routes: Vec<NameAddr>) -> Vec<NameAddr> {
     routes.reverse();
     routes

@@ -7,17 +7,17 @@ use sha2::{Digest, Sha256};
 
 use super::Uri;
 
-/// The transport under SIP (RFC 3261 §18).
+/// SIP runs over one of these (RFC 3261 §18).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Transport {
-    /// A byte stream; messages are framed by Content-Length.
+    /// Messages in the byte stream are framed by Content-Length.
     Tcp,
     Tls,
     Udp,
 }
 
 impl Transport {
-    /// The one by which a trunk is called.
+    /// Returns the transport by which a trunk is called.
     pub fn of(trunk: &proto::control::Trunk) -> Self {
         use proto::control::Transport as Stored;
         match trunk.transport() {
@@ -27,13 +27,13 @@ impl Transport {
         }
     }
 
-    /// The one of this name, in any case.
+    /// The case of the name is ignored.
     pub fn parse(name: &str) -> Option<Self> {
         let all = [Self::Tcp, Self::Tls, Self::Udp];
         all.into_iter().find(|transport| name.eq_ignore_ascii_case(transport.as_param()))
     }
 
-    /// The port of an address that names none (RFC 3261 §19.1.2).
+    /// Returns the port of an address that names none (RFC 3261 §19.1.2).
     pub const fn default_port(self) -> u16 {
         match self {
             Self::Tcp | Self::Udp => 5060,
@@ -41,7 +41,8 @@ impl Transport {
         }
     }
 
-    /// True if the transport retransmits by itself (RFC 3261 §17: no timers A, E, G; D, I, J, K zero).
+    /// Returns true if the transport retransmits by itself (RFC 3261 §17: no timers A, E, G; D, I, J, K
+    /// zero).
     pub const fn is_reliable(self) -> bool {
         matches!(self, Self::Tcp | Self::Tls)
     }
@@ -64,7 +65,7 @@ impl Transport {
     }
 }
 
-/// Stands for the id of a trunk where that would be too dear to copy.
+/// A tag stands for the id of a trunk where that would be too dear to copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TrunkTag(u64);
 
@@ -72,27 +73,28 @@ impl TrunkTag {
     /// The trunk is not known.
     pub const NONE: Self = Self(0);
 
-    /// The tag of a trunk. The hash is a strong one, so that nobody can name a trunk to pass for another.
+    /// Returns the tag of a trunk. The hash is a strong one, so that nobody can name a trunk to pass for
+    /// another.
     pub fn of(trunk: &TrunkId) -> Self {
         let hash = Sha256::digest(trunk.as_str().as_bytes());
         Self(hash.iter().take(8).fold(0, |tag, byte| tag << 8 | u64::from(*byte)))
     }
 }
 
-/// One direction of SIP traffic: our socket, the far address, and for TCP the connection.
+/// A flow is one direction of SIP traffic: our socket, the far address, and for TCP the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Flow {
     pub transport: Transport,
     pub local: SocketAddr,
     pub remote: SocketAddr,
-    /// TCP connection number given by the shell; 0 for UDP, or "reuse or open one to `remote`".
+    /// The shell numbers TCP connections. 0 stands for UDP, or for "reuse or open one to `remote`".
     pub connection: u64,
-    /// Whose settings say what the peer is told of us, and what its certificate must prove.
+    /// This trunk's settings say what the peer is told of us, and what its certificate must prove.
     pub trunk: TrunkTag,
 }
 
 impl Flow {
-    /// A flow of no particular trunk or connection.
+    /// Returns a flow of no particular trunk or connection.
     pub const fn new(transport: Transport, local: SocketAddr, remote: SocketAddr) -> Self {
         Self { transport, local, remote, connection: 0, trunk: TrunkTag::NONE }
     }
@@ -101,17 +103,17 @@ impl Flow {
         Self::new(Transport::Udp, local, remote)
     }
 
-    /// A TCP flow for which the shell shall reuse or open a connection.
+    /// Returns a TCP flow for which the shell shall reuse or open a connection.
     pub const fn tcp(local: SocketAddr, remote: SocketAddr) -> Self {
         Self::new(Transport::Tcp, local, remote)
     }
 
-    /// True if this flow is plain and the other one is not.
+    /// Returns true if this flow is plain and the other one is not.
     pub fn is_weaker_than(&self, other: &Self) -> bool {
         other.transport == Transport::Tls && self.transport != Transport::Tls
     }
 
-    /// Where the peer takes new connections, given the next hop of its dialog. What we dialed once
+    /// Returns where the peer takes new connections, given the next hop of its dialog. What we dialed once
     /// can be dialed again, but the port that a peer came from cannot.
     pub fn listening_address(&self, hop: &Uri) -> SocketAddr {
         match self.connection {
@@ -120,7 +122,7 @@ impl Flow {
         }
     }
 
-    /// The flow to the next hop of a dialog once the connection is gone. The transport stays.
+    /// Returns the flow to the next hop of a dialog once the connection is gone. The transport stays.
     #[must_use]
     pub fn redial(&self, hop: &Uri) -> Self {
         let named = hop.host_ip().filter(|ip| ip.is_ipv4() == self.local.is_ipv4());
@@ -132,7 +134,7 @@ impl Flow {
         hop.port.unwrap_or(self.transport.default_port())
     }
 
-    /// True if an error on `failed` concerns messages that were sent on `self`.
+    /// Returns true if an error on `failed` concerns messages that were sent on `self`.
     pub fn is_hit_by(&self, failed: &Self) -> bool {
         let is_same = match (self.connection, failed.connection) {
             // Each trunk has a TLS connection of its own.

@@ -9,26 +9,26 @@ use super::header::HeaderName;
 use super::lex;
 use super::parse::MAX_MESSAGE_BYTES;
 
-/// Longest start line and headers; RFC 4475's longest valid message has 3.5 KiB of them.
+/// This limits start line and headers; RFC 4475's longest valid message has 3.5 KiB of them.
 const MAX_HEAD_BYTES: usize = 32 * 1024;
 
-/// Why a stream cannot be read further. The shell hands [`FramingError::head`] to the endpoint like
-/// a message (which gets its 400, 413 or 513 there), then closes the connection.
+/// The stream cannot be read further. The shell hands [`FramingError::head`] to the endpoint like a message
+/// (which gets its 400, 413 or 513 there), then closes the connection.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FramingError {
     /// Content-Length is missing, no number, or two differ.
     #[error("no usable Content-Length")]
     ContentLength { head: Bytes },
-    /// A message longer than [`MAX_MESSAGE_BYTES`], or headers without end.
+    /// A message is longer than [`MAX_MESSAGE_BYTES`], or its headers do not end.
     #[error("message too large")]
     TooLarge {
-        /// Start line and headers, if they were complete.
+        /// This holds start line and headers, if they were complete.
         head: Bytes,
     },
 }
 
 impl FramingError {
-    /// What came before the fault; empty if there is nothing that could be answered.
+    /// Returns what came before the fault; empty if there is nothing that could be answered.
     pub const fn head(&self) -> &Bytes {
         match self {
             Self::ContentLength { head } | Self::TooLarge { head } => head,
@@ -36,11 +36,11 @@ impl FramingError {
     }
 }
 
-/// The receive side of one TCP connection.
+/// This is the receive side of one TCP connection.
 #[derive(Debug, Default)]
 pub struct Stream {
     buffer: BytesMut,
-    /// Bytes of the buffer known to hold no end of headers.
+    /// This many bytes of the buffer are known to hold no end of headers.
     searched: usize,
     pongs: usize,
     broken: bool,
@@ -58,7 +58,7 @@ impl Stream {
         }
     }
 
-    /// The next whole message, if there is one. After an error the stream yields nothing more.
+    /// Returns the next whole message, if there is one. After an error the stream yields nothing more.
     #[expect(clippy::should_implement_trait, reason = "it is fed between calls: no iterator")]
     pub fn next(&mut self) -> Option<Result<Bytes, FramingError>> {
         if self.broken || !self.skip_keep_alive() {
@@ -79,8 +79,8 @@ impl Stream {
         owed
     }
 
-    /// CR LF CR LF between messages is a ping; a single CR LF is a pong, or stray (§7.5).
-    /// False while the buffer may hold half of one.
+    /// CR LF CR LF between messages is a ping; a single CR LF is a pong, or stray (§7.5). Returns false while
+    /// the buffer may hold half of one.
     fn skip_keep_alive(&mut self) -> bool {
         const PING: &[u8] = b"\r\n\r\n";
         while self.searched == 0 {
@@ -124,7 +124,7 @@ impl Stream {
         Some(Ok(self.buffer.split_to(total).freeze()))
     }
 
-    /// Length of start line and headers with their empty line; remembers how far it looked.
+    /// Returns the length of start line and headers with their empty line, and remembers how far it looked.
     fn find_head(&mut self) -> Option<usize> {
         let from = self.searched;
         let fresh = self.buffer.get(from..)?;
@@ -149,7 +149,7 @@ impl Stream {
     }
 }
 
-/// The Content-Length among the header lines; `None` if missing, malformed or contradictory.
+/// Returns the Content-Length among the header lines; `None` if missing, malformed or contradictory.
 fn content_length(head: &[u8]) -> Option<usize> {
     let mut found = None;
     let mut lines = head.split(|byte| *byte == b'\n').peekable();

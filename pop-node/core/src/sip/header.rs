@@ -12,7 +12,7 @@ use super::value::{CSeq, NameAddr, RAck, SessionExpires, Via};
 /// Builds the enum, the table of spellings, and the compact forms from one list.
 macro_rules! header_names {
     ($($(#[$doc:meta])* $variant:ident = $name:literal $(, $compact:literal)?;)+) => {
-        /// A header name. Names compare without case (RFC 3261 §7.3.1).
+        /// Names compare without case (RFC 3261 §7.3.1).
         #[derive(Clone)]
         pub enum HeaderName {
             $($(#[$doc])* $variant,)+
@@ -29,7 +29,7 @@ macro_rules! header_names {
                 }
             }
 
-            /// The variant for a spelling, long or compact (RFC 3261 §7.3.3).
+            /// Returns the variant for a spelling, long or compact (RFC 3261 §7.3.3).
             fn known(name: &[u8]) -> Option<Self> {
                 $(if name.eq_ignore_ascii_case($name.as_bytes())
                     $(|| name.eq_ignore_ascii_case($compact.as_bytes()))? {
@@ -42,103 +42,103 @@ macro_rules! header_names {
 }
 
 header_names! {
-    /// Via, the way back (RFC 3261 §20.42).
+    /// Via records the way back (RFC 3261 §20.42).
     Via = "Via", "v";
-    /// Route, proxies still to visit (RFC 3261 §20.34).
+    /// Route lists the proxies still to visit (RFC 3261 §20.34).
     Route = "Route";
-    /// Record-Route, proxies that want to stay in the dialog (RFC 3261 §20.30).
+    /// Record-Route lists the proxies that want to stay in the dialog (RFC 3261 §20.30).
     RecordRoute = "Record-Route";
-    /// Max-Forwards (RFC 3261 §20.22).
+    /// RFC 3261 §20.22 defines it.
     MaxForwards = "Max-Forwards";
-    /// From (RFC 3261 §20.20).
+    /// RFC 3261 §20.20 defines it.
     From = "From", "f";
-    /// To (RFC 3261 §20.39).
+    /// RFC 3261 §20.39 defines it.
     To = "To", "t";
-    /// Call-ID (RFC 3261 §20.8).
+    /// RFC 3261 §20.8 defines it.
     CallId = "Call-ID", "i";
-    /// CSeq (RFC 3261 §20.16).
+    /// RFC 3261 §20.16 defines it.
     CSeq = "CSeq";
-    /// Contact (RFC 3261 §20.10).
+    /// RFC 3261 §20.10 defines it.
     Contact = "Contact", "m";
-    /// Content-Length (RFC 3261 §20.14).
+    /// RFC 3261 §20.14 defines it.
     ContentLength = "Content-Length", "l";
-    /// Content-Type (RFC 3261 §20.15).
+    /// RFC 3261 §20.15 defines it.
     ContentType = "Content-Type", "c";
-    /// Content-Encoding (RFC 3261 §20.12).
+    /// RFC 3261 §20.12 defines it.
     ContentEncoding = "Content-Encoding", "e";
-    /// Content-Disposition (RFC 3261 §20.11).
+    /// RFC 3261 §20.11 defines it.
     ContentDisposition = "Content-Disposition";
-    /// Allow (RFC 3261 §20.5).
+    /// RFC 3261 §20.5 defines it.
     Allow = "Allow";
-    /// Accept (RFC 3261 §20.1).
+    /// RFC 3261 §20.1 defines it.
     Accept = "Accept";
-    /// Supported (RFC 3261 §20.37).
+    /// RFC 3261 §20.37 defines it.
     Supported = "Supported", "k";
-    /// Require (RFC 3261 §20.32).
+    /// RFC 3261 §20.32 defines it.
     Require = "Require";
-    /// Proxy-Require (RFC 3261 §20.29).
+    /// RFC 3261 §20.29 defines it.
     ProxyRequire = "Proxy-Require";
-    /// Unsupported (RFC 3261 §20.40).
+    /// RFC 3261 §20.40 defines it.
     Unsupported = "Unsupported";
-    /// Expires (RFC 3261 §20.19).
+    /// RFC 3261 §20.19 defines it.
     Expires = "Expires";
-    /// Retry-After (RFC 3261 §20.33).
+    /// RFC 3261 §20.33 defines it.
     RetryAfter = "Retry-After";
-    /// Reason (RFC 3326).
+    /// RFC 3326 defines it.
     Reason = "Reason";
-    /// Warning (RFC 3261 §20.43).
+    /// RFC 3261 §20.43 defines it.
     Warning = "Warning";
-    /// User-Agent (RFC 3261 §20.41).
+    /// RFC 3261 §20.41 defines it.
     UserAgent = "User-Agent";
-    /// Server (RFC 3261 §20.35).
+    /// RFC 3261 §20.35 defines it.
     Server = "Server";
-    /// Subject (RFC 3261 §20.36).
+    /// RFC 3261 §20.36 defines it.
     Subject = "Subject", "s";
-    /// Date (RFC 3261 §20.17).
+    /// RFC 3261 §20.17 defines it.
     Date = "Date";
-    /// Timestamp (RFC 3261 §20.38).
+    /// RFC 3261 §20.38 defines it.
     Timestamp = "Timestamp";
-    /// WWW-Authenticate (RFC 3261 §20.44).
+    /// RFC 3261 §20.44 defines it.
     WwwAuthenticate = "WWW-Authenticate";
-    /// Authorization (RFC 3261 §20.7).
+    /// RFC 3261 §20.7 defines it.
     Authorization = "Authorization";
-    /// Proxy-Authenticate (RFC 3261 §20.27).
+    /// RFC 3261 §20.27 defines it.
     ProxyAuthenticate = "Proxy-Authenticate";
-    /// Proxy-Authorization (RFC 3261 §20.28).
+    /// RFC 3261 §20.28 defines it.
     ProxyAuthorization = "Proxy-Authorization";
-    /// RSeq (RFC 3262).
+    /// RFC 3262 defines it.
     RSeq = "RSeq";
-    /// RAck (RFC 3262).
+    /// RFC 3262 defines it.
     RAck = "RAck";
-    /// Session-Expires (RFC 4028).
+    /// RFC 4028 defines it.
     SessionExpires = "Session-Expires", "x";
-    /// Min-SE (RFC 4028).
+    /// RFC 4028 defines it.
     MinSe = "Min-SE";
-    /// P-Asserted-Identity (RFC 3325).
+    /// RFC 3325 defines it.
     PAssertedIdentity = "P-Asserted-Identity";
-    /// P-Preferred-Identity (RFC 3325).
+    /// RFC 3325 defines it.
     PPreferredIdentity = "P-Preferred-Identity";
-    /// Privacy (RFC 3323).
+    /// RFC 3323 defines it.
     Privacy = "Privacy";
-    /// Refer-To (RFC 3515).
+    /// RFC 3515 defines it.
     ReferTo = "Refer-To", "r";
-    /// Referred-By (RFC 3892).
+    /// RFC 3892 defines it.
     ReferredBy = "Referred-By", "b";
-    /// Replaces (RFC 3891).
+    /// RFC 3891 defines it.
     Replaces = "Replaces";
-    /// Event (RFC 6665).
+    /// RFC 6665 defines it.
     Event = "Event", "o";
-    /// Identity (RFC 8224).
+    /// RFC 8224 defines it.
     Identity = "Identity", "y";
 }
 
 impl HeaderName {
-    /// From any spelling. `name` must be a token; see [`HeaderName::is_valid`].
+    /// Takes any spelling. `name` must be a token; see [`HeaderName::is_valid`].
     pub fn new(name: &str) -> Self {
         Self::known(name.as_bytes()).unwrap_or_else(|| Self::Other(Text::from(name)))
     }
 
-    /// True if `name` can be a header name at all.
+    /// Returns true if `name` can be a header name at all.
     pub fn is_valid(name: &[u8]) -> bool {
         lex::is_token(name)
     }
@@ -147,12 +147,13 @@ impl HeaderName {
         Self::known(name.as_bytes()).unwrap_or(Self::Other(name))
     }
 
-    /// Headers that we split into one entry per value, so that the topmost is the first entry.
+    /// Returns true for headers that we split into one entry per value, so that the topmost is the first
+    /// entry.
     pub(super) const fn is_address_list(&self) -> bool {
         matches!(self, Self::Contact | Self::RecordRoute | Self::Route | Self::Via)
     }
 
-    /// Headers of which a second one makes the message ambiguous (RFC 4475 §3.3.8).
+    /// Returns true for headers of which a second one makes the message ambiguous (RFC 4475 §3.3.8).
     pub(super) const fn is_single(&self) -> bool {
         matches!(self, Self::CSeq | Self::CallId | Self::From | Self::To | Self::MaxForwards)
     }
@@ -172,14 +173,14 @@ impl fmt::Debug for HeaderName {
     }
 }
 
-/// One header line: name and value, unfolded and trimmed.
+/// The value is unfolded and trimmed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Header {
     pub name: HeaderName,
     pub value: Bytes,
 }
 
-/// Headers in order. Via, Route, Record-Route and Contact have one entry per value.
+/// The order is kept. Via, Route, Record-Route and Contact have one entry per value.
 ///
 /// The typed getters return `None` for a header that is missing or does not parse; for a message
 /// that came out of [`fn@super::parse`] Via, From, To, Call-ID and CSeq are there and sound.
@@ -198,12 +199,12 @@ impl Headers {
         self.get_all(name).next()
     }
 
-    /// The first value of `name` as text; `None` if it is not UTF-8.
+    /// Returns the first value of `name` as text; `None` if it is not UTF-8.
     pub fn get_str(&self, name: &HeaderName) -> Option<&str> {
         std::str::from_utf8(self.get(name)?).ok()
     }
 
-    /// All values of `name`, in order, one per line.
+    /// Returns all values of `name`, in order, one per line.
     pub fn get_all<'a>(&'a self, name: &HeaderName) -> impl Iterator<Item = &'a Bytes> {
         self.entries.iter().filter(move |entry| same(&entry.name, name)).map(|entry| &entry.value)
     }
@@ -307,14 +308,14 @@ impl Headers {
         SessionExpires::parse(self.get(&HeaderName::SessionExpires)?).ok()
     }
 
-    /// Min-SE in seconds; what does not fit counts as the longest (RFC 4028 §5).
+    /// Returns Min-SE in seconds; what does not fit counts as the longest (RFC 4028 §5).
     pub fn min_se(&self) -> Option<u32> {
         let value = self.get_str(&HeaderName::MinSe)?;
         let seconds: u64 = lex::number(value.split(';').next()?.trim().as_bytes())?;
         Some(u32::try_from(seconds).unwrap_or(u32::MAX))
     }
 
-    /// The first Contact, unless it is `*`.
+    /// Returns the first Contact, unless it is `*`.
     pub fn contact(&self) -> Option<NameAddr> {
         parse_contact(self.get(&HeaderName::Contact)?).ok()?
     }
@@ -338,25 +339,25 @@ impl Headers {
         self.get_all(name).filter_map(|value| NameAddr::parse(value).ok()).collect()
     }
 
-    /// Max-Forwards; values above 255 count as 255 (RFC 3261 §20.22).
+    /// Returns Max-Forwards; values above 255 count as 255 (RFC 3261 §20.22).
     pub fn max_forwards(&self) -> Option<u8> {
         let hops: u64 = lex::number(self.get(&HeaderName::MaxForwards)?)?;
         Some(u8::try_from(hops).unwrap_or(u8::MAX))
     }
 
-    /// Media type of the body in lower case, without parameters: `application/sdp`.
+    /// Returns the media type of the body in lower case, without parameters: `application/sdp`.
     pub fn content_type(&self) -> Option<String> {
         let value = self.get_str(&HeaderName::ContentType)?;
         let bare = value.split(';').next().unwrap_or_default();
         Some(bare.chars().filter(|c| !c.is_whitespace()).collect::<String>().to_ascii_lowercase())
     }
 
-    /// Expires in seconds; what does not fit counts as the largest (RFC 3261 §20.19).
+    /// Returns Expires in seconds; what does not fit counts as the largest (RFC 3261 §20.19).
     pub fn expires(&self) -> Option<u32> {
         self.seconds(&HeaderName::Expires)
     }
 
-    /// Retry-After in seconds, comment and parameters ignored.
+    /// Returns Retry-After in seconds, ignoring comment and parameters.
     pub fn retry_after(&self) -> Option<u32> {
         self.seconds(&HeaderName::RetryAfter)
     }
@@ -368,20 +369,20 @@ impl Headers {
         (!digits.is_empty()).then(|| lex::number(digits).unwrap_or(u32::MAX))
     }
 
-    /// The comma-separated tokens of all lines of `name` (Require, Supported, Allow…).
+    /// Returns the comma-separated tokens of all lines of `name` (Require, Supported, Allow…).
     pub fn tokens(&self, name: &HeaderName) -> Vec<Text> {
         self.get_all(name)
             .flat_map(|value| lex::list(value).filter_map(|item| Text::slice(value, item).ok()))
             .collect()
     }
 
-    /// True if one of the tokens of `name` is `token`, case ignored.
+    /// Returns true if one of the tokens of `name` is `token`, case ignored.
     pub fn has_token(&self, name: &HeaderName, token: &str) -> bool {
         self.tokens(name).iter().any(|item| item.eq_ignore_ascii_case(token))
     }
 }
 
-/// Cheap comparison: known names by variant, others by text.
+/// Compares known names by variant, which is cheap, and others by text.
 fn same(a: &HeaderName, b: &HeaderName) -> bool {
     match (a, b) {
         (HeaderName::Other(a), HeaderName::Other(b)) => a.eq_ignore_ascii_case(b),
@@ -397,7 +398,7 @@ pub(super) fn parse_contact(value: &Bytes) -> Result<Option<NameAddr>, Malformed
     NameAddr::parse(value).map(Some).map_err(|_| Malformed::Contact)
 }
 
-/// Bytes for a header value. Line breaks become spaces, so a value cannot smuggle in a header.
+/// Line breaks become spaces, so a value cannot smuggle in a header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeaderValue(Bytes);
 

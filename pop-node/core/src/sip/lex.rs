@@ -10,7 +10,7 @@ pub(super) fn is_token(bytes: &[u8]) -> bool {
     !bytes.is_empty() && bytes.iter().copied().all(is_token_byte)
 }
 
-/// Linear white space inside an unfolded value.
+/// Matches linear white space inside an unfolded value.
 pub(super) const fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\r' | b'\n')
 }
@@ -89,7 +89,7 @@ pub(super) fn split_once_outside(bytes: &[u8], separator: u8) -> Option<(&[u8], 
     }
 }
 
-/// The elements of a comma-separated list, trimmed, empty ones left out.
+/// Returns the elements of a comma-separated list, trimmed, empty ones left out.
 pub(super) fn list(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = Some(bytes);
     std::iter::from_fn(move || {
@@ -104,7 +104,7 @@ pub(super) fn list(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     .filter(|item| !item.is_empty())
 }
 
-/// A decimal number; `None` if not digits only or too large.
+/// Returns a decimal number; `None` if not digits only or too large.
 pub(super) fn number<T: TryFrom<u64>>(bytes: &[u8]) -> Option<T> {
     if bytes.is_empty() {
         return None;

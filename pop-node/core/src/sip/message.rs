@@ -13,7 +13,7 @@ use super::value::CSeq;
 
 macro_rules! methods {
     ($($(#[$doc:meta])* $variant:ident = $name:literal;)+) => {
-        /// A request method. Case matters (RFC 3261 §7.1).
+        /// Case matters (RFC 3261 §7.1).
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Method {
             $($(#[$doc])* $variant,)+
@@ -37,33 +37,33 @@ macro_rules! methods {
 }
 
 methods! {
-    /// RFC 3261 §13
+    /// RFC 3261 §13 defines it.
     Ack = "ACK";
-    /// RFC 3261 §15
+    /// RFC 3261 §15 defines it.
     Bye = "BYE";
-    /// RFC 3261 §9
+    /// RFC 3261 §9 defines it.
     Cancel = "CANCEL";
-    /// RFC 6086
+    /// RFC 6086 defines it.
     Info = "INFO";
-    /// RFC 3261 §13
+    /// RFC 3261 §13 defines it.
     Invite = "INVITE";
-    /// RFC 3428
+    /// RFC 3428 defines it.
     Message = "MESSAGE";
-    /// RFC 6665
+    /// RFC 6665 defines it.
     Notify = "NOTIFY";
-    /// RFC 3261 §11
+    /// RFC 3261 §11 defines it.
     Options = "OPTIONS";
-    /// RFC 3262
+    /// RFC 3262 defines it.
     Prack = "PRACK";
-    /// RFC 3903
+    /// RFC 3903 defines it.
     Publish = "PUBLISH";
-    /// RFC 3515
+    /// RFC 3515 defines it.
     Refer = "REFER";
-    /// RFC 3261 §10
+    /// RFC 3261 §10 defines it.
     Register = "REGISTER";
-    /// RFC 6665
+    /// RFC 6665 defines it.
     Subscribe = "SUBSCRIBE";
-    /// RFC 3311
+    /// RFC 3311 defines it.
     Update = "UPDATE";
 }
 
@@ -93,7 +93,7 @@ pub enum Message {
 }
 
 impl Message {
-    /// The wire form; Content-Length is written from the body.
+    /// Content-Length is written from the body.
     pub fn serialize(&self) -> Bytes {
         match self {
             Self::Request(request) => request.serialize(),
@@ -116,18 +116,17 @@ impl Message {
     }
 }
 
-/// A request. `Debug` shows no numbers and no body.
+/// `Debug` shows no numbers and no body.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Request {
     pub method: Method,
     pub uri: Uri,
-    /// Headers; Content-Length is derived from the body when writing.
+    /// Content-Length is derived from the body when writing.
     pub headers: Headers,
     pub body: Bytes,
 }
 
 impl Request {
-    /// A request with nothing but a start line.
     pub const fn new(method: Method, uri: Uri) -> Self {
         Self { method, uri, headers: Headers::new(), body: Bytes::new() }
     }
@@ -137,7 +136,7 @@ impl Request {
         set_body(&mut self.headers, &mut self.body, content_type, body);
     }
 
-    /// True if the request belongs to a dialog: To has a tag (RFC 3261 §12.2.2).
+    /// Returns true if the request belongs to a dialog: To has a tag (RFC 3261 §12.2.2).
     pub fn is_in_dialog(&self) -> bool {
         self.headers.to_tag().is_some()
     }
@@ -150,26 +149,26 @@ impl Request {
     }
 }
 
-/// A response. `Debug` shows no numbers and no body.
+/// `Debug` shows no numbers and no body.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Response {
     /// The code is between 100 and 699.
     pub status: u16,
     /// The phrase may hold any bytes.
     pub reason: Bytes,
-    /// Headers; Content-Length is derived from the body when writing.
+    /// Content-Length is derived from the body when writing.
     pub headers: Headers,
     pub body: Bytes,
 }
 
 impl Response {
-    /// A response with nothing but a status line and the standard reason phrase.
+    /// Returns a response with nothing but a status line and the standard reason phrase.
     pub const fn new(status: u16) -> Self {
         let reason = Bytes::from_static(reason_phrase(status).as_bytes());
         Self { status, reason, headers: Headers::new(), body: Bytes::new() }
     }
 
-    /// The response to `request`: Via, From, To, Call-ID, CSeq and Timestamp of a 100 are copied
+    /// Returns the response to `request`: Via, From, To, Call-ID, CSeq and Timestamp of a 100 are copied
     /// (RFC 3261 §8.2.6). To gets no tag: see [`Response::with_to_tag`].
     pub fn to_request(request: &Request, status: u16) -> Self {
         let mut response = Self::new(status);
@@ -190,7 +189,7 @@ impl Response {
         response
     }
 
-    /// The same with our tag on To, unless To has one already (RFC 3261 §8.2.6.2).
+    /// Puts our tag on To, unless To has one already (RFC 3261 §8.2.6.2).
     #[must_use]
     pub fn with_to_tag(mut self, tag: &Text) -> Self {
         if let Some(to) = self.headers.to()
@@ -230,7 +229,7 @@ impl Response {
         self.status >= 200
     }
 
-    /// The method of the request it answers, from CSeq.
+    /// Returns the method of the request it answers, from CSeq.
     pub fn method(&self) -> Option<Method> {
         self.headers.cseq().map(|cseq: CSeq| cseq.method)
     }
@@ -291,7 +290,7 @@ fn debug_rest(f: &mut fmt::Formatter<'_>, headers: &Headers, body: &Bytes) -> fm
     write!(f, ", {} headers, {} B body)", headers.len(), body.len())
 }
 
-/// The standard reason phrase (RFC 3261 §21 and later).
+/// Returns the standard reason phrase (RFC 3261 §21 and later).
 pub const fn reason_phrase(status: u16) -> &'static str {
     match status {
         100 => "Trying",

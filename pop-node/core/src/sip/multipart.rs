@@ -11,9 +11,9 @@ use super::parse::split_part;
 use super::{Event, Method, lex};
 
 const SDP: &str = "application/sdp";
-/// A location object (RFC 4119).
+/// This is the type of a location object (RFC 4119).
 pub const PIDF: &str = "application/pidf+xml";
-/// Signaling of the telephone network (RFC 3204). Gateways say the same in headers.
+/// These types carry signaling of the telephone network (RFC 3204). Gateways say the same in headers.
 const TUNNELLED: [&str; 3] = ["application/isup", "application/qsig", "application/gtd"];
 /// Further parts, and those nested deeper, are skipped.
 const PARTS_MAX: usize = 16;
@@ -26,7 +26,7 @@ pub struct Part {
 }
 
 impl Part {
-    /// Whether it has this media type, given in lower case.
+    /// Returns whether it has this media type, given in lower case.
     pub fn is(&self, media_type: &str) -> bool {
         self.headers.content_type().is_some_and(|own| own == media_type)
     }
@@ -45,7 +45,7 @@ impl Part {
             .is_some_and(|handling| handling.eq_ignore_ascii_case(wanted))
     }
 
-    /// Not, for one, the description of an early session (RFC 3959).
+    /// The description of an early session (RFC 3959), for one, does not count.
     fn is_session(&self) -> bool {
         let disposition = self.headers.get_str(&HeaderName::ContentDisposition);
         let disposition = disposition.and_then(|value| value.split(';').next());
@@ -128,7 +128,7 @@ pub fn pack(headers: &mut Headers, body: &mut Bytes, others: &[Part]) {
     *body = out.into();
 }
 
-/// Whether the body is of any multipart type. All count as mixed (RFC 2046 §5.1.7).
+/// Returns whether the body is of any multipart type. All count as mixed (RFC 2046 §5.1.7).
 pub fn is_multipart(headers: &Headers) -> bool {
     headers.content_type().is_some_and(|media_type| media_type.starts_with("multipart/"))
 }
@@ -148,7 +148,7 @@ fn collect(whole: &Part, depth: usize, parts: &mut Vec<Part>) {
     }
 }
 
-/// What stands between the delimiters. Bare line feeds and a missing last delimiter are tolerated.
+/// Returns what stands between the delimiters. Bare line feeds and a missing last delimiter are tolerated.
 fn split<'a>(body: &'a [u8], boundary: &[u8]) -> Vec<&'a [u8]> {
     let mut pieces = Vec::new();
     let (mut start, mut at) = (None, 0);

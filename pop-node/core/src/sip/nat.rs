@@ -11,13 +11,13 @@ use proto::control::Nat;
 use super::{Dialog, Flow, HeaderName, Method, Request, Transport};
 
 impl Dialog {
-    /// Where the next request goes; `None` if the next hop has only a name.
+    /// Returns where the next request goes; `None` if the next hop has only a name.
     pub fn next_address(&self) -> Option<SocketAddr> {
         self.mapped.or_else(|| self.next_hop().socket_addr())
     }
 
-    /// The flow of the next request, in a dialog that began on `flow`. A connection is kept for the whole
-    /// dialog, because the port that a peer connected from is not the one it names.
+    /// Returns the flow of the next request, in a dialog that began on `flow`. A connection is kept for the
+    /// whole dialog, because the port that a peer connected from is not the one it names.
     pub fn next_flow(&self, flow: Flow) -> Flow {
         let is_usable = |remote: &SocketAddr| {
             flow.transport == Transport::Udp && remote.is_ipv4() == flow.local.is_ipv4()
@@ -54,7 +54,7 @@ impl Dialog {
         let named = contact.as_ref().unwrap_or(&self.remote_target).socket_addr();
         let source = flow.remote;
         let is_inner = |named: SocketAddr| named.ip() != source.ip() && !is_public(named.ip());
-        // RFC 3581 §3: who asks for rport listens where it sends from.
+        // Who asks for rport listens where it sends from (RFC 3581 §3).
         let listens = || headers.via().is_some_and(|via| via.params.has("rport"));
         let is_hidden = named != Some(source)
             && headers.get_all(&HeaderName::Via).count() == 1
@@ -79,7 +79,7 @@ impl Dialog {
     }
 }
 
-/// Whether the internet routes to this address (RFC 6890).
+/// Returns whether the internet routes to this address (RFC 6890).
 fn is_public(address: IpAddr) -> bool {
     match address.to_canonical() {
         IpAddr::V4(ip) => {

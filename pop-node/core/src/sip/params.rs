@@ -8,7 +8,7 @@ use super::lex::{self, trim};
 use super::parse::Malformed;
 use super::text::Text;
 
-/// Ordered parameters. Names compare without case; values keep their quotes and escapes.
+/// Parameters keep their order. Names compare without case; values keep their quotes and escapes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Params(Vec<(Text, Option<Text>)>);
 
@@ -20,7 +20,7 @@ impl Params {
         Self(Vec::new())
     }
 
-    /// The value of `name`; `Some("")` for a parameter without one.
+    /// Returns the value of `name`; `Some("")` for a parameter without one.
     pub fn get(&self, name: &str) -> Option<&str> {
         let (_, value) = self.0.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))?;
         Some(value.as_ref().map_or("", Text::as_str))
@@ -31,7 +31,7 @@ impl Params {
         Some(value.clone().unwrap_or_default())
     }
 
-    /// True if `name` is present, with or without a value.
+    /// Returns true if `name` is present, with or without a value.
     pub fn has(&self, name: &str) -> bool {
         self.get(name).is_some()
     }
@@ -73,7 +73,7 @@ impl Params {
             if params.len() == MAX_PARAMS {
                 return Err(Malformed::TooManyParameters);
             }
-            // Mostly one, and dialogs keep it.
+            // There is mostly one parameter, and dialogs keep it.
             params.reserve_exact(1);
             params.push(parse_one(whole, item)?);
         }

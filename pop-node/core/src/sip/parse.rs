@@ -15,13 +15,12 @@ use super::text::Text;
 use super::uri::Uri;
 use super::value::{CSeq, NameAddr, Via};
 
-/// Longest message that is read (RFC 3261 §18.1.1: at least 65,535 bytes).
+/// No longer message is read (RFC 3261 §18.1.1: at least 65,535 bytes).
 pub const MAX_MESSAGE_BYTES: usize = 65_536;
 
-/// Most headers in one message, each value of Via, Route, Record-Route and Contact counted.
+/// A message has at most this many headers. Each value of Via, Route, Record-Route and Contact counts.
 pub const MAX_HEADERS: usize = 256;
 
-/// What is wrong with a message or a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
     #[error("body too large")]
@@ -51,14 +50,14 @@ pub enum Malformed {
     /// A header line has no name or no colon.
     #[error("malformed header line")]
     HeaderLine,
-    /// Host or port of a URI or Via.
+    /// The host or port of a URI or Via is wrong.
     #[error("malformed host or port")]
     HostOrPort,
     #[error("malformed Max-Forwards")]
     MaxForwards,
     #[error("missing {0}")]
     Missing(&'static str),
-    /// An address in a header other than those named here.
+    /// An address is wrong in a header other than those named here.
     #[error("malformed address")]
     NameAddr,
     #[error("not a SIP message")]
@@ -89,7 +88,7 @@ pub enum Malformed {
 }
 
 impl Malformed {
-    /// The status of the answer to a request with this fault.
+    /// Returns the status of the answer to a request with this fault.
     pub const fn status(self) -> u16 {
         match self {
             Self::BodyTooLarge => 413,
@@ -100,15 +99,14 @@ impl Malformed {
     }
 }
 
-/// Why a message does not parse, and the answer that is due.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{malformed}")]
 pub struct ParseError {
     /// Only the first fault is reported.
     pub malformed: Malformed,
-    /// True if the message was a response: never answered.
+    /// A response is never answered.
     pub is_response: bool,
-    /// The response that is due: none to a response, an ACK, or what has no Via.
+    /// No answer is due to a response, an ACK, or what has no Via.
     pub answer: Option<Box<Response>>,
 }
 
@@ -122,7 +120,7 @@ pub fn parse(bytes: &Bytes, transport: Transport) -> Result<Message, ParseError>
     }
     let mut section = read_headers(bytes, rest);
     if bytes.len() > MAX_MESSAGE_BYTES {
-        // §21.4.11, §21.5.7: is it the body, or the message without it?
+        // The status depends on whether the body or the rest is too large (§21.4.11, §21.5.7).
         let head = bytes.len().saturating_sub(section.body.len());
         let is_body = head <= MAX_MESSAGE_BYTES && !section.body.is_empty();
         section.fault = Some(if is_body { Malformed::BodyTooLarge } else { Malformed::TooLarge });
@@ -140,7 +138,7 @@ pub fn parse(bytes: &Bytes, transport: Transport) -> Result<Message, ParseError>
     })
 }
 
-/// The start line; CR LF before it is skipped (§7.5).
+/// Returns the start line; CR LF before it is skipped (§7.5).
 fn first_line(bytes: &Bytes) -> (&[u8], &[u8]) {
     let mut rest: &[u8] = bytes;
     while let [b'\r' | b'\n', tail @ ..] = rest {
@@ -149,7 +147,7 @@ fn first_line(bytes: &Bytes) -> (&[u8], &[u8]) {
     take_line(rest).unwrap_or((rest, &[]))
 }
 
-/// Up to the line feed, without it and without a carriage return before it.
+/// Takes the bytes up to the line feed, without it and without a carriage return before it.
 fn take_line(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (line, rest) = lex::split_once(bytes, b'\n')?;
     Some((line.strip_suffix(b"\r").unwrap_or(line), rest))
@@ -162,7 +160,7 @@ fn looks_like_request(line: &[u8]) -> bool {
         && last.get(..4).is_some_and(|head| head.eq_ignore_ascii_case(b"SIP/"))
 }
 
-/// Headers as read, the first fault among them, and what follows the empty line.
+/// This holds the headers as read, the first fault among them, and what follows the empty line.
 struct Section<'a> {
     headers: Headers,
     content_length: Option<usize>,
@@ -176,7 +174,7 @@ impl Section<'_> {
     }
 }
 
-/// The headers and the content of one part of a body. Lines that are no headers are skipped.
+/// Returns the headers and the content of one part of a body. Lines that are no headers are skipped.
 pub(super) fn split_part(part: &Bytes) -> (Headers, Bytes) {
     let section = read_headers(part, part);
     (section.headers, part.slice_ref(section.body))
@@ -206,7 +204,7 @@ fn read_headers<'a>(whole: &'a Bytes, bytes: &'a [u8]) -> Section<'a> {
     }
 }
 
-/// Length of the lines that begin with white space (§7.3.1).
+/// Returns the length of the lines that begin with white space (§7.3.1).
 fn end_of_folded(bytes: &[u8]) -> usize {
     let mut rest = bytes;
     while let [b' ' | b'\t', ..] = rest {
@@ -283,7 +281,7 @@ fn request(
     check_version(version)?;
     let method = Method::parse_part(whole, method)?;
     let uri = Uri::parse_part(whole, uri)?;
-    // §19.1.1: headers in a Request-URI are not allowed.
+    // Headers in a Request-URI are not allowed (§19.1.1).
     if uri.headers.is_some() {
         return Err(Malformed::Uri);
     }
@@ -332,7 +330,7 @@ fn check_version(version: &[u8]) -> Result<(), Malformed> {
     }
 }
 
-/// What every message must have (§8.1.1), in the order in which faults are reported.
+/// Checks what every message must have (§8.1.1), in the order in which faults are reported.
 fn check_common(headers: &Headers) -> Result<CSeq, Malformed> {
     let via = headers.get(&HeaderName::Via).ok_or(Malformed::Missing("Via"))?;
     Via::parse(via).map_err(|_| Malformed::Via)?;
@@ -347,7 +345,7 @@ fn check_common(headers: &Headers) -> Result<CSeq, Malformed> {
     CSeq::parse(headers.get(&HeaderName::CSeq).ok_or(Malformed::Missing("CSeq"))?)
 }
 
-/// What a request must have right if it is there. Max-Forwards may be absent (RFC 2543).
+/// Checks what a request must have right if it is there. Max-Forwards may be absent (RFC 2543).
 fn check_request(headers: &Headers) -> Result<(), Malformed> {
     for value in headers.get_all(&HeaderName::Contact) {
         parse_contact(value)?;
@@ -368,7 +366,7 @@ fn body(whole: &Bytes, section: &Section<'_>, transport: Transport) -> Result<By
     let length = match (section.content_length, transport) {
         (Some(length), _) => length,
         (None, Transport::Udp) => all.len(),
-        // §20.14: a stream cannot be cut without it.
+        // A stream cannot be cut without it (§20.14).
         (None, Transport::Tcp | Transport::Tls) => return Err(Malformed::ContentLength),
     };
     if length > MAX_MESSAGE_BYTES {
@@ -378,7 +376,7 @@ fn body(whole: &Bytes, section: &Section<'_>, transport: Transport) -> Result<By
     Ok(whole.slice_ref(body))
 }
 
-/// The refusal of a faulty request, from whatever headers could be read.
+/// Returns the refusal of a faulty request, from whatever headers could be read.
 fn answer(line: &[u8], headers: &Headers, malformed: Malformed) -> Option<Box<Response>> {
     let is_ack = line.starts_with(b"ACK ");
     if is_ack || !headers.has(&HeaderName::Via) {

@@ -9,14 +9,13 @@ use bytes::Bytes;
 
 use super::parse::Malformed;
 
-/// Immutable text, cheap to clone: a slice of the datagram it came from.
+/// The text is immutable and cheap to clone, being a slice of the datagram it came from.
 ///
 /// Invariant: the bytes are valid UTF-8.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Text(Bytes);
 
 impl Text {
-    /// Text that lives as long as the program.
     pub const fn from_static(text: &'static str) -> Self {
         Self(Bytes::from_static(text.as_bytes()))
     }
@@ -28,7 +27,7 @@ impl Text {
         }
     }
 
-    /// The part `part` of `whole`, without copying. `part` must be a subslice of `whole`.
+    /// Returns the part `part` of `whole`, without copying. `part` must be a subslice of `whole`.
     pub(super) fn slice(whole: &Bytes, part: &[u8]) -> Result<Self, Malformed> {
         Self::from_bytes(whole.slice_ref(part))
     }

@@ -16,14 +16,12 @@ use super::text::Text;
 pub enum Scheme {
     Sip,
     Sips,
-    /// `tel:` (RFC 3966)
+    /// RFC 3966 defines it.
     Tel,
-    /// Anything else; legal in From and To, answered 416 in a Request-URI.
+    /// Any other scheme is legal in From and To, but is answered 416 in a Request-URI.
     Other(Text),
 }
 
-/// A parsed URI.
-///
 /// For `tel:` the number is in `user`; for other schemes all that follows the colon is.
 /// `Debug` hides the user part, `Display` is the wire form.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -33,7 +31,7 @@ pub struct Uri {
     pub user: Option<Text>,
     /// Only old phones send a password.
     pub password: Option<Text>,
-    /// Host name, IPv4 address or bracketed IPv6 address; empty for `tel:` and others.
+    /// This is a host name, IPv4 address or bracketed IPv6 address. It is empty for `tel:` and others.
     pub host: Text,
     pub port: Option<u16>,
     pub params: Params,
@@ -42,7 +40,6 @@ pub struct Uri {
 }
 
 impl Uri {
-    /// A SIP URI for an address of ours or of a peer.
     pub fn sip(user: Option<&str>, address: SocketAddr) -> Self {
         let host = match address.ip() {
             IpAddr::V4(ip) => ip.to_string(),
@@ -51,7 +48,6 @@ impl Uri {
         Self::sip_host(user, &host, Some(address.port()))
     }
 
-    /// A SIP URI for a host name.
     pub fn sip_host(user: Option<&str>, host: &str, port: Option<u16>) -> Self {
         Self {
             scheme: Scheme::Sip,
@@ -64,7 +60,7 @@ impl Uri {
         }
     }
 
-    /// The same with `;transport=` set, unless that is UDP, the default.
+    /// Sets `;transport=`, unless that is UDP, the default.
     #[must_use]
     pub fn with_transport(mut self, transport: Transport) -> Self {
         if transport != Transport::Udp {
@@ -78,21 +74,21 @@ impl Uri {
         self.user.as_deref()
     }
 
-    /// User part with escapes resolved and telephone parameters (`;phone-context=…`) cut off.
+    /// Returns the user part with escapes resolved and telephone parameters (`;phone-context=…`) cut off.
     pub fn user_unescaped(&self) -> Option<String> {
         let user = self.user.as_deref()?;
         let bare = user.split(';').next().unwrap_or_default();
         Some(unescape(bare))
     }
 
-    /// The `phone-context` of the number (RFC 3966 §5.1.5), which a SIP URI has in its user part.
+    /// Returns the `phone-context` of the number (RFC 3966 §5.1.5), which a SIP URI has in its user part.
     pub fn phone_context(&self) -> Option<String> {
         let mut in_user = self.user()?.split(';').skip(1).filter_map(|param| param.split_once('='));
         let in_user = in_user.find(|(name, _)| name.eq_ignore_ascii_case("phone-context"));
         in_user.map(|(_, value)| value).or(self.params.get("phone-context")).map(unescape)
     }
 
-    /// True for urn:service:sos and its sub-services, such as sos.fire (RFC 5031).
+    /// Returns true for urn:service:sos and its sub-services, such as sos.fire (RFC 5031).
     pub fn is_sos(&self) -> bool {
         const SERVICE_BYTES_MAX: usize = 128;
         let service = self.user().filter(|service| service.len() <= SERVICE_BYTES_MAX);
@@ -101,22 +97,21 @@ impl Uri {
             && top.is_some_and(|top| top.eq_ignore_ascii_case("service:sos"))
     }
 
-    /// The host as an address, if it is one.
     pub fn host_ip(&self) -> Option<IpAddr> {
         parse_ip(&self.host).map(|ip| ip.to_canonical())
     }
 
-    /// Host and port (default 5060; 5061 for sips) as an address, if the host is one.
+    /// Returns the host and port (default 5060; 5061 for sips) as an address, if the host is one.
     pub fn socket_addr(&self) -> Option<SocketAddr> {
         Some(SocketAddr::new(self.host_ip()?, self.port_or_default()))
     }
 
-    /// The port, or the default of the scheme (RFC 3261 §19.1.2).
+    /// Returns the port, or the default of the scheme (RFC 3261 §19.1.2).
     pub fn port_or_default(&self) -> u16 {
         self.port.unwrap_or_else(|| self.transport().unwrap_or(Transport::Udp).default_port())
     }
 
-    /// The `transport` parameter, if it is one that we speak; of `sips:` always TLS.
+    /// Returns the `transport` parameter, if it is one that we speak. For `sips:` it is always TLS.
     pub fn transport(&self) -> Option<Transport> {
         match self.scheme {
             Scheme::Sips => Some(Transport::Tls),
@@ -124,7 +119,7 @@ impl Uri {
         }
     }
 
-    /// True if a proxy that put this into Record-Route is a loose router (RFC 3261 §16.12).
+    /// Returns true if a proxy that put this into Record-Route is a loose router (RFC 3261 §16.12).
     pub fn is_loose_router(&self) -> bool {
         self.params.has("lr")
     }
@@ -209,7 +204,7 @@ fn parse_sip(whole: &Bytes, scheme: Scheme, rest: &[u8]) -> Result<Uri, Malforme
     })
 }
 
-/// `host [":" port]`, spaces around the colon allowed as in Via (RFC 3261 §25.1).
+/// Parses `host [":" port]`, spaces around the colon allowed as in Via (RFC 3261 §25.1).
 pub(super) fn parse_host_port(
     whole: &Bytes,
     bytes: &[u8],

@@ -13,13 +13,13 @@ use super::parse::Malformed;
 use super::text::Text;
 use super::uri::{self, Uri};
 
-/// `"Display" <uri>;params`: From, To, Contact, Route, Record-Route and their like.
+/// From, To, Contact, Route, Record-Route and their like have the form `"Display" <uri>;params`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NameAddr {
-    /// Display name as written, with its quotes if it had any.
+    /// The display name is kept as written, with its quotes if it had any.
     pub display: Option<Bytes>,
     pub uri: Uri,
-    /// Header parameters (`tag`, `expires`, `q`…), not those of the URI.
+    /// These are header parameters (`tag`, `expires`, `q`…), not those of the URI.
     pub params: Params,
 }
 
@@ -34,12 +34,12 @@ impl NameAddr {
         self
     }
 
-    /// The tag of From or To (RFC 3261 §19.3); an empty one counts as none.
+    /// Returns the tag of From or To (RFC 3261 §19.3); an empty one counts as none.
     pub fn tag(&self) -> Option<Text> {
         self.params.get_text("tag").filter(|tag| !tag.is_empty())
     }
 
-    /// The display name without quotes and escapes.
+    /// Returns the display name without quotes and escapes.
     pub fn display_name(&self) -> Option<String> {
         let raw = self.display.as_ref()?;
         let [b'"', inner @ .., b'"'] = raw.as_ref() else {
@@ -102,8 +102,8 @@ impl NameAddr {
     }
 }
 
-/// Quoted, or words. More is accepted than tokens, since UTF-8 and dots without quotes are common;
-/// the separators of the grammar are not (RFC 4475 §3.1.2.15).
+/// A display name is quoted, or consists of words. More is accepted than tokens, since UTF-8 and dots without
+/// quotes are common; the separators of the grammar are not (RFC 4475 §3.1.2.15).
 fn is_display_name(display: &[u8]) -> bool {
     match display {
         [] => true,
@@ -127,7 +127,7 @@ fn find_closing_quote(bytes: &[u8]) -> Option<usize> {
     })
 }
 
-/// One hop of the way back (RFC 3261 §20.42).
+/// A Via is one hop of the way back (RFC 3261 §20.42).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Via {
     pub transport: Text,
@@ -136,11 +136,11 @@ pub struct Via {
     pub params: Params,
 }
 
-/// RFC 3261 §8.1.1.7: a branch that begins so is unique across space and time.
+/// A branch that begins so is unique across space and time (RFC 3261 §8.1.1.7).
 pub(super) const MAGIC_COOKIE: &str = "z9hG4bK";
 
 impl Via {
-    /// The Via we put on a request: asks for symmetric response routing (RFC 3581).
+    /// The Via we put on a request asks for symmetric response routing (RFC 3581).
     pub fn ours(flow: &Flow, branch: Text) -> Self {
         let mut params = Params::new();
         params.set("branch", Some(branch));
@@ -153,7 +153,7 @@ impl Via {
         Self { transport, host: Text::from(host), port: Some(flow.local.port()), params }
     }
 
-    /// The branch, if it identifies a transaction by itself (RFC 3261 §17.2.3).
+    /// Returns the branch, if it identifies a transaction by itself (RFC 3261 §17.2.3).
     pub fn branch(&self) -> Option<Text> {
         self.params
             .get_text("branch")
@@ -174,9 +174,9 @@ impl Via {
         asked || differs
     }
 
-    /// Where a response to a request with this stamped Via goes over UDP, or over a new TCP
-    /// connection (RFC 3261 §18.2.2, RFC 3581 §4). `maddr` is not honoured: it would let anyone
-    /// aim our responses.
+    /// Returns where a response to a request with this stamped Via goes over UDP, or over a new TCP
+    /// connection (RFC 3261 §18.2.2, RFC 3581 §4). `maddr` is not honoured: it would let anyone aim our
+    /// responses.
     pub fn response_address(&self, source: SocketAddr) -> SocketAddr {
         let rport = self.params.get("rport").and_then(|port| lex::number(port.as_bytes()));
         SocketAddr::new(source.ip(), rport.or(self.port).unwrap_or(5060))
@@ -201,7 +201,7 @@ impl Via {
     }
 }
 
-/// CSeq: number and method (RFC 3261 §20.16).
+/// RFC 3261 §20.16 defines it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CSeq {
     pub number: u32,
@@ -219,7 +219,7 @@ impl CSeq {
     }
 }
 
-/// RAck: which reliable provisional response a PRACK is for (RFC 3262 §7.2).
+/// RAck says which reliable provisional response a PRACK is for (RFC 3262 §7.2).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RAck {
     pub rseq: u32,
@@ -236,17 +236,17 @@ impl RAck {
     }
 }
 
-/// Who refreshes a session: the client or the server of the transaction that says so.
+/// A session is refreshed by the client or the server of the transaction that says so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Refresher {
     Uac,
     Uas,
 }
 
-/// Session-Expires (RFC 4028 §4).
+/// RFC 4028 §4 defines it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionExpires {
-    /// The session interval; what does not fit counts as the longest.
+    /// An interval that does not fit counts as the longest.
     pub seconds: u32,
     pub refresher: Option<Refresher>,
 }

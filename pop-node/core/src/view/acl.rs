@@ -7,27 +7,27 @@ use std::net::IpAddr;
 use proto::control::Trunk;
 use proto::id::TrunkId;
 
-/// Source addresses and CIDR blocks of all trunks. The longest block wins; of equal ones the first
-/// trunk by id. Kept trunk by trunk: a change costs what that trunk has, a search one step for each
-/// length of block in use.
+/// This holds the source addresses and CIDR blocks of all trunks. The longest block wins; of equal ones the
+/// first trunk by id. They are kept trunk by trunk: a change costs what that trunk has, a search one step for
+/// each length of block in use.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Acl {
-    /// By length, longest first, then by network.
+    /// Blocks are sorted by length, longest first, then by network.
     blocks: BTreeMap<Reverse<u32>, BTreeMap<Network, BTreeSet<TrunkId>>>,
-    /// Literal addresses we call out to, and how many trunks have them: not callers, but no
-    /// strangers either.
+    /// These are literal addresses we call out to, and how many trunks have them. They are not callers, but
+    /// no strangers either.
     hosts: BTreeMap<IpAddr, u32>,
 }
 
-/// Family, and the leading bits of an address.
+/// This holds the family and the leading bits of an address.
 type Network = (bool, u128);
 
-/// An address block (CIDR, RFC 4632), IPv4 or IPv6.
+/// This is an address block (CIDR, RFC 4632), IPv4 or IPv6.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Block {
     address: u128,
     v6: bool,
-    /// Counted in the IPv6 space: 96 more for IPv4.
+    /// The length is counted in the IPv6 space: 96 more for IPv4.
     length: u32,
 }
 
@@ -67,12 +67,12 @@ impl Acl {
         }
     }
 
-    /// The first of the trunks that call from `source`.
+    /// Returns the first of the trunks that call from `source`.
     pub fn trunk(&self, source: IpAddr) -> Option<&TrunkId> {
         self.trunks(source).find_map(BTreeSet::first)
     }
 
-    /// The trunks of each block that has `source`, the longest block first.
+    /// Returns the trunks of each block that has `source`, the longest block first.
     pub fn trunks(&self, source: IpAddr) -> impl Iterator<Item = &BTreeSet<TrunkId>> {
         let (address, v6) = bits(source);
         self.blocks.iter().filter_map(move |(Reverse(length), networks)| {
@@ -80,7 +80,7 @@ impl Acl {
         })
     }
 
-    /// Whether the address is of a trunk, calling or called.
+    /// Returns whether the address is of a trunk, calling or called.
     pub fn knows(&self, source: IpAddr) -> bool {
         self.hosts.contains_key(&source.to_canonical()) || self.trunk(source).is_some()
     }
@@ -98,7 +98,7 @@ fn bits(address: IpAddr) -> (u128, bool) {
 }
 
 impl Block {
-    /// An address, or an address and a prefix length; `None` if it is neither.
+    /// Reads an address, or an address and a prefix length; `None` if it is neither.
     pub fn parse(text: &str) -> Option<Self> {
         let (address, length) = match text.trim().split_once('/') {
             Some((address, length)) => (address, Some(length.parse::<u32>().ok()?)),
@@ -115,13 +115,13 @@ impl Block {
         Self { address, v6, length: 128 }
     }
 
-    /// Whether the address lies in it; IPv4 in IPv6 counts as IPv4.
+    /// Returns whether the address lies in it; IPv4 in IPv6 counts as IPv4.
     pub fn contains(&self, source: IpAddr) -> bool {
         let (source, v6) = bits(source);
         v6 == self.v6 && self.network(source) == self.network(self.address)
     }
 
-    /// Of an address of its family, the bits that count.
+    /// Returns the bits that count of an address of its family.
     fn network(&self, address: u128) -> Network {
         (self.v6, address.checked_shr(128 - self.length).unwrap_or(0))
     }

@@ -15,10 +15,10 @@ use super::{View, ViewUpdate};
 const MARK: &[u8; 8] = b"vxview\x00\x01";
 const HASH_BYTES: usize = 32;
 
-/// Why a disk copy is of no use: begin without one.
+/// The disk copy is of no use, and the POP begins without one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DiskError {
-    /// Not a copy of a view, or of another version.
+    /// The file is not a copy of a view, or of another version.
     #[error("this is not a view of a version we read")]
     Mark,
     /// The copy is torn or damaged.
@@ -29,7 +29,7 @@ pub enum DiskError {
     Content,
 }
 
-/// A field that no `WatchResponse` has, so every release reads past it.
+/// Returns a field that no `WatchResponse` has, so every release reads past it.
 fn release_field() -> Vec<u8> {
     let mut field = Vec::new();
     prost::encoding::string::encode(1_000, &env!("CARGO_PKG_VERSION").to_owned(), &mut field);

@@ -55,9 +55,9 @@ pub struct View {
     pops: BTreeMap<PopId, Pop>,
     trunks: BTreeMap<TrunkId, Trunk>,
     routes: BTreeMap<RouteId, Route>,
-    /// Routes again, by prefix; of several with the same prefix the first by id counts.
+    /// This indexes the routes by prefix; of several with the same prefix the first by id counts.
     prefixes: BTreeMap<String, BTreeSet<RouteId>>,
-    /// By route, of those that have one.
+    /// The keys are the routes that have a policy.
     policies: BTreeMap<String, Policy>,
     prices: Prices,
     numbers: BTreeMap<String, Number>,
@@ -85,7 +85,7 @@ impl View {
     fn event(&mut self, event: Event) -> Result<(), Gap> {
         let (held, follows) = (self.revision, Revision(event.prev_revision));
         if Revision(event.revision) <= held {
-            // Seen already: a watch may begin with what we have.
+            // The event was seen already: a watch may begin with what we have.
             return Ok(());
         }
         if follows != held {
@@ -200,17 +200,17 @@ impl View {
         }
     }
 
-    /// The history the revision belongs to; empty before the first snapshot.
+    /// Returns the history the revision belongs to; empty before the first snapshot.
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
     }
 
-    /// What we hold; 0 before the first snapshot.
+    /// The revision is 0 before the first snapshot.
     pub fn revision(&self) -> Revision {
         self.revision
     }
 
-    /// Resources left out because their key does not parse.
+    /// Counts the resources left out because their key does not parse.
     pub fn skipped(&self) -> u64 {
         self.skipped
     }
@@ -261,7 +261,7 @@ impl View {
         &self.prices
     }
 
-    /// A number of the inventory, by `+` and digits.
+    /// Returns a number of the inventory, by `+` and digits.
     pub fn number(&self, e164: &str) -> Option<&Number> {
         self.numbers.get(e164)
     }
@@ -270,7 +270,7 @@ impl View {
         self.numbers.len()
     }
 
-    /// The certificates that no longer count.
+    /// Returns the certificates that no longer count.
     pub fn revoked(&self) -> &Revoked {
         &self.revoked
     }

@@ -9,7 +9,7 @@ use proto::control::{PriceList, PriceListKey, RateTerms};
 use proto::e164::E164;
 use proto::prices::{Amount, Prefix, Rate};
 
-/// What the lists of a trunk say of a number.
+/// The lists of a trunk say this of a number.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Quote {
     Priced(CallRate),
@@ -27,13 +27,13 @@ impl Quote {
     }
 }
 
-/// By trunk, the list that begins last first. Copies of a view share the tables.
+/// For each trunk, the list that begins last comes first. Copies of a view share the tables.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Prices(BTreeMap<String, Vec<Arc<Table>>>);
 
 #[derive(Debug, PartialEq)]
 struct Table {
-    /// As it came, for the copy on disk.
+    /// The list is kept as it came, for the copy on disk.
     list: PriceList,
     terms: Vec<RateTerms>,
     /// The rows are sorted by prefix.
@@ -108,7 +108,7 @@ impl Prices {
         self.0.values().flatten().map(|table| &table.list)
     }
 
-    /// By the longest prefix that has a rate at that time. A short code needs one of its own.
+    /// Quotes by the longest prefix that has a rate at that time. A short code needs one of its own.
     pub fn quote(&self, trunk_id: &str, to: &E164, unix_ms: u64) -> Quote {
         let Some(tables) = self.0.get(trunk_id) else { return Quote::Unpriced };
         // The lists before one are gone once it is stored, even if our clock says that it is early.

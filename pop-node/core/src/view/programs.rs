@@ -32,49 +32,49 @@ impl Programs {
 }
 
 impl View {
-    /// An application node. [`View::pop`] knows none of them.
+    /// Returns an application node. [`View::pop`] knows none of them.
     pub fn app_node(&self, id: &PopId) -> Option<&Pop> {
         self.programs.nodes.get(id)
     }
 
-    /// All application nodes by id, expired and cordoned ones too.
+    /// Returns all application nodes by id, expired and cordoned ones too.
     pub fn app_nodes(&self) -> impl Iterator<Item = (&PopId, &Pop)> {
         self.programs.nodes.iter()
     }
 
-    /// A POP or an application node.
+    /// Returns a POP or an application node.
     pub fn member(&self, id: &PopId) -> Option<&Pop> {
         self.pop(id).or_else(|| self.app_node(id))
     }
 
-    /// All POPs, then all application nodes.
+    /// Returns all POPs, then all application nodes.
     pub fn members(&self) -> impl Iterator<Item = (&PopId, &Pop)> {
         self.pops().chain(self.app_nodes())
     }
 
-    /// An app or a menu.
+    /// Returns an app or a menu.
     pub fn app(&self, app_id: &str) -> Option<&App> {
         self.programs.apps.get(app_id)
     }
 
-    /// A domain of recordings.
+    /// Returns a domain of recordings.
     pub fn domain(&self, domain_id: &str) -> Option<&Domain> {
         self.programs.domains.get(domain_id)
     }
 
-    /// The token of the calls API that has this text.
+    /// Returns the token of the calls API that has this text.
     pub fn app_token(&self, text: &str) -> Option<&AppToken> {
         let hash = Sha256::digest(text);
         let token = self.programs.tokens.get(&proto::apps::token_id(hash.as_slice()))?;
         (token.secret_sha256 == hash.as_slice()).then_some(token)
     }
 
-    /// Whether a program of this tenant may show this number as the caller's.
+    /// Returns whether a program of this tenant may show this number as the caller's.
     pub fn may_show(&self, tenant: &str, e164: &str) -> bool {
         self.number(e164).is_some_and(|number| tenant.is_empty() || number.tenant == tenant)
     }
 
-    /// Whether a program of this tenant may ring this number by its routes.
+    /// Returns whether a program of this tenant may ring this number by its routes.
     pub fn may_ring(&self, tenant: &str, e164: &str) -> bool {
         let mut given = self.programs.grants.get(tenant).into_iter().flat_map(|g| &g.destinations);
         tenant.is_empty()
@@ -82,7 +82,7 @@ impl View {
             || given.any(|prefix| e164.starts_with(prefix))
     }
 
-    /// Whether a program of this tenant may ring anybody through this trunk by naming it.
+    /// Returns whether a program of this tenant may ring anybody through this trunk by naming it.
     pub fn may_use_trunk(&self, tenant: &str, trunk_id: &str) -> bool {
         let mut given = self.programs.grants.get(tenant).into_iter().flat_map(|g| &g.trunk_ids);
         tenant.is_empty() || given.any(|id| id == trunk_id)
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
     use crate::view::ViewUpdate;
 
-    /// As a node has it that started from its disk.
+    /// Returns the view as a node has it that started from its disk.
     fn view_of(kinds: Vec<Kind>) -> View {
         let resources = kinds.into_iter().map(|kind| Resource { kind: Some(kind) }).collect();
         let (mut view, cluster_id) = (View::default(), "c".to_owned());

@@ -8,7 +8,7 @@ fn what_cannot_be_read_makes_a_table_worthless_until_it_is_told_anew() {
     let mut world = World::settled();
     world.withdraw(FIRST, Rib::AdjInPre, "233.252.0.0/24");
     assert_eq!(world.against(0), "0.0 drained withdrawn");
-    // Of whom nobody cares, or nobody can tell.
+    // Nobody cares whose message it is, or nobody can tell.
     world.say(Message::Malformed { peer: None });
     world.say(Message::Malformed { peer: Some(peer("198.51.100.77", Rib::AdjInPre)) });
     world.say(Message::Malformed { peer: Some(peer(FIRST, Rib::AdjOut)) });
@@ -42,7 +42,7 @@ fn what_cannot_be_read_makes_a_table_worthless_until_it_is_told_anew() {
     world.wait(20);
     assert_eq!((world.router().state, world.hint(0).transit.len()), (FeedState::Up, 2));
     assert_eq!(world.against(0), "0.0", "nothing to compare it with");
-    // Once in five minutes at most, and forgiven if the BGP session begins anew before.
+    // The router is asked once in five minutes at most, and forgiven if the BGP session begins anew before.
     world.say(malformed);
     world.wait(200);
     assert_eq!(world.closed.len(), 1);
@@ -61,7 +61,7 @@ fn a_peer_up_that_cannot_be_read_is_no_neighbor_without_routes() {
     assert_eq!(world.router().state, FeedState::Up);
 }
 
-/// Twenty addresses, a /32 to each by both neighbors, everything told.
+/// Sets up twenty addresses, a /32 to each by both neighbors, everything told.
 fn many(path: &[u32]) -> World {
     let mut world = wide(20);
     for n in 0..20 {
@@ -69,7 +69,7 @@ fn many(path: &[u32]) -> World {
             world.announce(neighbor, &format!("233.252.0.{n}/32"), path);
         }
     }
-    // No window that this is a change in.
+    // The wait leaves no window that this is a change in.
     world.wait(700);
     assert_eq!(world.router().state, FeedState::Up);
     world
@@ -81,7 +81,7 @@ fn routes_that_all_change_at_once_are_not_believed() {
     for (then, many_of, expected) in [
         ([65_002, 64_500, 666].as_slice(), 20, Some(Distrust::OriginsChanged)),
         (&[65_002, 64_500, 7, 8, 64_999], 20, Some(Distrust::LengthsChanged)),
-        // Another way of the same length, or some of them: that happens.
+        // It happens that routes take another way of the same length, or that some of them change.
         (&[65_002, 64_501, 64_999], 20, None),
         (&[65_002, 64_500, 666], 12, None),
     ] {
@@ -99,7 +99,7 @@ fn routes_that_all_change_at_once_are_not_believed() {
             assert_eq!(world.closed.last(), Some(&Hangup::Distrusted));
         }
     }
-    // One by one, in an hour: the network changes.
+    // When routes change one by one in an hour, it is the network that changes.
     let mut world = many(&path);
     for n in 0..20 {
         world.announce(FIRST, &format!("233.252.0.{n}/32"), &[65_002, 64_500, 666]);
@@ -111,7 +111,7 @@ fn routes_that_all_change_at_once_are_not_believed() {
 #[test]
 fn a_table_that_begins_to_do_nothing_but_withdraw_is_not_believed() {
     let other = Update { withdrawn_total: 1, ..Update::default() };
-    // More than it ever announced.
+    // It withdraws more than it ever announced.
     let mut world = World::settled();
     world.withdraw(FIRST, Rib::AdjInPre, "233.252.0.0/24");
     for _ in 0..98 {

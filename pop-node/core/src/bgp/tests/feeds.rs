@@ -55,7 +55,7 @@ fn a_feed_that_comes_and_goes_confirms_nothing() {
     let mut world = World::settled();
     world.withdraw(FIRST, Rib::AdjInPre, "233.252.0.0/24");
     assert_eq!(world.against(0), "0.0 drained withdrawn");
-    // A router that dies again before it has told anything.
+    // The router dies again before it has told anything.
     for _ in 0..9 {
         world.bgp.disconnect(world.session.unwrap(), world.now);
         world.wait(7);
@@ -82,7 +82,7 @@ fn a_drain_ends_with_the_table_that_asked_for_it() {
     let mut world = World::settled();
     let path: &[u32] = &[OWN, 65_002, 64_500, 64_999];
     world.announce_with(FIRST, Rib::AdjInPre, "233.252.0.0/24", path, ["65535:0"].as_slice());
-    // So long that nothing else has the way looked at again.
+    // The wait is so long that nothing else has the way looked at again.
     world.wait(3_600);
     assert!(world.against(0).contains("drained"), "{}", world.against(0));
     world.bgp.disconnect(world.session.unwrap(), world.now);
@@ -161,7 +161,7 @@ fn new_addresses_of_interest_make_routers_send_all_again() {
     assert_eq!(world.against(0), "0.0");
     world.interest(&["233.252.1.1"]);
     assert_eq!((known(&world), world.router().neighbors[0].routes), (2, 1));
-    // No more than once in five minutes.
+    // The router is asked no more than once in five minutes.
     world.interest(&["233.252.1.1", SIN]);
     world.wait(270);
     assert_eq!(world.closed.len(), 1);
@@ -184,7 +184,7 @@ fn a_dump_is_over_when_messages_become_few() {
     assert!(!world.router().neighbors[0].settled);
     world.wait(11);
     assert!(world.router().neighbors[0].settled);
-    // A full table that never rests.
+    // This full table never rests.
     let mut world = World::new();
     world.connect();
     world.up(FIRST);

@@ -15,10 +15,10 @@ use super::*;
 
 const ROUTER: &str = "192.0.2.254";
 const OWN: u32 = 65_001;
-/// Neighbors by upstream.
+/// Each upstream has one neighbor.
 const FIRST: &str = "198.51.100.1";
 const SECOND: &str = "203.0.113.1";
-/// Another POP's address.
+/// This is another POP's address.
 const SIN: &str = "233.252.0.1";
 
 fn ip(text: &str) -> IpAddr {
@@ -38,7 +38,7 @@ fn nlri(prefix: &str) -> Nlri {
     Nlri { prefix: prefix.parse().unwrap(), path_id: 0 }
 }
 
-/// The station, its time, and what it told last of each way.
+/// This holds the station, its time, and what it told last of each way.
 struct World {
     bgp: Bgp,
     now: Instant,
@@ -74,7 +74,7 @@ impl World {
         world
     }
 
-    /// Both neighbors up, a route by each, everything told.
+    /// Both neighbors are up, each has a route, and everything is told.
     fn settled() -> Self {
         let mut world = Self::new();
         world.connect();
@@ -173,7 +173,7 @@ impl World {
         self.hints.get(&(upstream, ip(SIN))).cloned().unwrap_or_default()
     }
 
-    /// In words: what speaks against an upstream.
+    /// Says in words what speaks against an upstream.
     fn against(&self, upstream: u8) -> String {
         let hint = self.hint(upstream);
         let reasons: Vec<&str> = hint.reasons.iter().map(Reason::name).collect();

@@ -148,7 +148,7 @@ fn what_the_router_accepted_counts_before_what_it_received() {
     assert_eq!(world.against(0), "0.0 drained withdrawn");
 }
 
-/// Addresses of interest `233.252.0.0` and up, and a default route to all of them.
+/// Sets up addresses of interest `233.252.0.0` and up, and a default route to all of them.
 pub(super) fn wide(addresses: u8) -> World {
     let mut world = World::settled();
     let all: Vec<String> = (0..addresses).map(|n| format!("233.252.0.{n}")).collect();

@@ -31,7 +31,7 @@ fn a_stolen_route_is_left_for_an_upstream_that_has_another() {
     world.allow(&[("233.252.0.0/24", 24, OWNER)]);
     assert_eq!((world.validity(0), world.validity(1)), (Validity::Valid, Validity::Valid));
     assert_eq!((world.against(0).as_str(), world.against(1).as_str()), ("0.0", "0.0"));
-    // More specific, so the first upstream sends there.
+    // The route is more specific, so the first upstream sends there.
     world.announce(FIRST, "233.252.0.0/25", &[OWN, 65_002, THIEF]);
     assert_eq!(world.validity(0), Validity::Invalid);
     let hint = world.hint(0);
@@ -45,7 +45,7 @@ fn a_stolen_route_is_left_for_an_upstream_that_has_another() {
     assert_eq!((world.validity(0), world.hint(0).drain), (Validity::Valid, Drain::No));
 }
 
-/// Also if what RPKI says is wrong: then it says so of all.
+/// This holds also if what RPKI says is wrong: then it says so of all.
 #[test]
 fn what_is_not_allowed_by_any_upstream_is_left_to_measurement() {
     let mut world = World::settled();

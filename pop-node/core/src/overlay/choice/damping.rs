@@ -6,7 +6,7 @@ use proto::time::{Duration, Instant};
 
 use crate::overlay::Hop;
 
-/// No switch for the better sooner than this after the last one.
+/// No switch for the better comes sooner than this after the last one.
 const DWELL_MIN: Duration = Duration::from_secs(15);
 const DWELL_MAX: Duration = Duration::from_secs(300);
 /// Going back to a path within this is a flap.
@@ -48,7 +48,7 @@ impl Default for Damping {
 }
 
 impl Damping {
-    /// The earliest time of a switch for the better.
+    /// Returns the earliest time of a switch for the better.
     pub(super) fn free_at(&self) -> Instant {
         self.switched.map_or(Instant::ZERO, |at| at + self.dwell)
     }

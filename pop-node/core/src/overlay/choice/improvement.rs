@@ -35,7 +35,7 @@ impl Better {
         self.0.get(&path.hop).is_some_and(|since| now - *since >= after)
     }
 
-    /// The one that is ripe first, and when.
+    /// Returns the one that is ripe first, and when.
     pub(super) fn first(&self) -> Option<(&Hop, Instant)> {
         let (hop, since) = self.0.iter().min_by_key(|(_, since)| **since)?;
         Some((hop, *since + BETTER_FOR))
@@ -61,14 +61,14 @@ impl Candidate {
         much && (shorter || cleaner || safer) || self.spares_relay(than)
     }
 
-    /// As good, without another POP's processor and bandwidth, and with less that can fail.
+    /// The path is as good, without another POP's processor and bandwidth, and with less that can fail.
     fn spares_relay(&self, than: &Self) -> bool {
         let direct = self.hop.via.is_none() && than.hop.via.is_some();
         direct && self.score() >= than.score() - AS_GOOD_R
     }
 
-    /// It is to be left, but not for `other`, which loses far more. Half of what drives media here,
-    /// so that none goes back and forth.
+    /// It is to be left, but not for `other`, which loses far more. The limit is half of what drives media
+    /// here, so that none goes back and forth.
     pub(super) fn is_refuge_from(&self, other: &Self) -> bool {
         other.loss > JOINT_LOSS_MAX / 2.0 && self.loss < other.loss / 2.0
     }

@@ -30,11 +30,12 @@ use damping::Damping;
 use improvement::Better;
 use repair::{Repair, Step};
 
-/// Mouth to ear without the path between the POPs: packets, access on both sides, playout.
+/// This is the delay from mouth to ear without the path between the POPs: packets, access on both sides,
+/// playout.
 const REST_OF_THE_WAY: Duration = Duration::from_millis(100);
-/// R that another POP between costs: its processor and one more thing that can fail.
+/// Another POP between costs this much R, for its processor and one more thing that can fail.
 const RELAY_COST: f64 = 1.5;
-/// R by which a standby is less wanted for each upstream it shares with the primary.
+/// A standby loses this much R for each upstream it shares with the primary.
 const SHARED_UPSTREAM: f64 = 6.0;
 /// Each AS that two paths share in transit costs this.
 const SHARED_TRANSIT: f64 = 2.0;
@@ -43,7 +44,7 @@ const BOTH_FOR: Duration = Duration::from_millis(300);
 /// A repeat comes one packet later: behind most bursts, before playout.
 const AGAIN_AFTER: Duration = Duration::from_millis(20);
 
-/// What is known of a path in the direction we send.
+/// This describes a path in the direction we send.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Candidate {
     pub hop: Hop,
@@ -57,15 +58,15 @@ pub struct Candidate {
     pub rtt: Option<Duration>,
     /// The far end measures this.
     pub jitter: Duration,
-    /// One-way delay above the shortest of late.
+    /// This is the one-way delay above the shortest of late.
     pub queueing: Duration,
-    /// Share of datagrams lost in the last seconds, 0 to 1.
+    /// This is the share of datagrams lost in the last seconds, 0 to 1.
     pub loss: f64,
-    /// Runs of three or more lost, in the last 10 s.
+    /// This counts runs of three or more lost, in the last 10 s.
     pub bursts: u32,
-    /// R that speaks against it: BGP, cost, the operator.
+    /// BGP, cost and the operator hold this much R against it.
     pub risk: f64,
-    /// Something happened to its route lately: worth a copy.
+    /// Something happened to its route lately, so it is worth a copy.
     pub shaky: bool,
     /// The operator or the upstream wants it empty, or its route is gone.
     pub drain: Drain,
@@ -74,7 +75,7 @@ pub struct Candidate {
 }
 
 impl Candidate {
-    /// R (G.107) of a G.711 call over this path alone.
+    /// Returns R (G.107) of a G.711 call over this path alone.
     pub fn r_factor(&self) -> f64 {
         let half = self.rtt.unwrap_or(Duration::from_millis(300)) / 2;
         let delay = REST_OF_THE_WAY + half + self.queueing + self.jitter * 2;
@@ -90,7 +91,7 @@ impl Candidate {
         matches!((self.health, self.drain), (Health::Good, Drain::No))
     }
 
-    /// How much it is to be preferred when none carries: heard, and the less doubtful the more.
+    /// Returns how much it is to be preferred when none carries: heard, and the less doubtful the more.
     const fn makeshift(&self) -> u8 {
         match self.health {
             _ if !self.heard => 0,
@@ -105,13 +106,13 @@ impl Candidate {
         self.rtt.unwrap_or(Duration::MAX / 4) / 2 + self.queueing
     }
 
-    /// How much less it is wanted beside `primary`: what it shares may fail for both.
+    /// Returns how much less it is wanted beside `primary`: what it shares may fail for both.
     fn shared_with(&self, primary: &Hop, transit: &[u32]) -> f64 {
         let upstreams = match (self.hop.path.upstreams(), primary.path.upstreams()) {
             (Some((a, b)), Some((c, d))) => {
                 SHARED_UPSTREAM * (f64::from(u8::from(a == c)) + f64::from(u8::from(b == d)))
             }
-            // Through another POP: our upstream may be the same.
+            // Through another POP, our upstream may be the same.
             (Some(_), None) | (None, Some(_)) => SHARED_UPSTREAM,
             (None, None) => SHARED_UPSTREAM * 2.0,
         };
@@ -120,16 +121,16 @@ impl Candidate {
     }
 }
 
-/// The decision for one POP, over time.
+/// This holds the decision for one POP, over time.
 #[derive(Debug, Clone, Default)]
 pub struct Choice {
     route: Option<Route>,
     repair: Repair,
     damping: Damping,
     better: Better,
-    /// The path left last, which carries copies until then.
+    /// The path left last carries copies until then.
     both: Option<(Hop, Instant)>,
-    /// Why things are sent twice, or why not.
+    /// This says why things are sent twice, or why not.
     repaired: Option<Why>,
 }
 
@@ -138,12 +139,12 @@ impl Choice {
         self.route.as_ref()
     }
 
-    /// Why things are sent twice now, or why not.
+    /// Returns why things are sent twice now, or why not.
     pub const fn repaired(&self) -> Option<Why> {
         self.repaired
     }
 
-    /// The path that would be taken if it stays better until then.
+    /// Returns the path that would be taken if it stays better until then.
     pub fn contender(&self) -> Option<(&Hop, Instant)> {
         let (hop, ripe) = self.better.first()?;
         Some((hop, ripe.max(self.damping.free_at())))
@@ -158,7 +159,7 @@ impl Choice {
         self.better.forget(hop, primary);
     }
 
-    /// Decides anew. `Some` if the route changed, with the reason.
+    /// Decides anew. Returns `Some` if the route changed, with the reason.
     pub fn decide(&mut self, candidates: &[Candidate], now: Instant) -> Option<Why> {
         let switched = self.primary(candidates, now);
         let primary = self.route.as_ref()?.primary.clone();
@@ -186,7 +187,7 @@ impl Choice {
                 // What was not heard since the primary went silent may have died with it.
                 let heard = || others().filter(|other| other.fresh && other.carries());
                 let copied = heard().find(|other| route.copy.as_ref() == Some(&other.hop));
-                // Any that is less in doubt.
+                // Any path that is less in doubt will do.
                 let less = |other: &&Candidate| other.makeshift() > current.makeshift();
                 let any = || makeshift(others()).filter(less);
                 let to = successor(copied, best(heard())).or_else(|| best(others()));
@@ -238,7 +239,7 @@ impl Choice {
         self.repair = Repair::default();
     }
 
-    /// The primary if it is direct; else the one before, for as long as it carries.
+    /// Returns the primary if it is direct; else the one before, for as long as it carries.
     fn direct(&self, candidates: &[Candidate], primary: &Hop) -> Option<PathId> {
         if primary.via.is_none() {
             return Some(primary.path);
@@ -250,7 +251,7 @@ impl Choice {
         chosen.map(|candidate| candidate.hop.path)
     }
 
-    /// Copies and repeats, with the reason for them.
+    /// Returns copies and repeats, with the reason for them.
     fn redundancy(
         &mut self,
         candidates: &[Candidate],
@@ -288,7 +289,7 @@ fn best<'a>(candidates: impl Iterator<Item = &'a Candidate>) -> Option<&'a Candi
     carrying.max_by(|a, b| a.score().total_cmp(&b.score()).then(b.hop.cmp(&a.hop)))
 }
 
-/// Where to go from one that is to be left: of those that work the one that is least to be left,
+/// Returns where to go from one that is to be left: of those that work the one that is least to be left,
 /// unless it loses far more.
 fn refuge<'a>(
     current: &Candidate,
@@ -302,8 +303,8 @@ fn refuge<'a>(
     })
 }
 
-/// Who follows a path that is given up: where the copies went, for it is known to carry, unless another one
-/// that is heard is far better. Copies choose by what shares least, however bad it is.
+/// Returns who follows a path that is given up: where the copies went, for it is known to carry, unless
+/// another one that is heard is far better. Copies choose by what shares least, however bad it is.
 fn successor<'a>(
     copied: Option<&'a Candidate>,
     best: Option<&'a Candidate>,
@@ -314,7 +315,7 @@ fn successor<'a>(
     if copied.zip(best).is_some_and(far_better) { best } else { copied.or(best) }
 }
 
-/// The best of those that do not carry: any that is heard, else any.
+/// Returns the best of those that do not carry: any that is heard, else any.
 fn makeshift<'a>(candidates: impl Iterator<Item = &'a Candidate>) -> Option<&'a Candidate> {
     let worth = |c: &Candidate| (c.makeshift(), std::cmp::Reverse(c.drain));
     candidates.max_by(|a, b| {
@@ -323,7 +324,7 @@ fn makeshift<'a>(candidates: impl Iterator<Item = &'a Candidate>) -> Option<&'a 
     })
 }
 
-/// The best that shares least with the primary.
+/// Returns the best that shares least with the primary.
 fn standby<'a>(candidates: &'a [Candidate], primary: &Hop) -> Option<&'a Candidate> {
     let current = candidates.iter().find(|candidate| candidate.hop == *primary);
     let transit = current.map_or(&[][..], |current| &current.transit);
@@ -332,7 +333,8 @@ fn standby<'a>(candidates: &'a [Candidate], primary: &Hop) -> Option<&'a Candida
     others.max_by(|a, b| worth(a).total_cmp(&worth(b)).then(b.hop.cmp(&a.hop)))
 }
 
-/// What shares least with the primary, however good it is otherwise: it is heard when the primary is not.
+/// Returns what shares least with the primary, however good it is otherwise: it is heard when the primary is
+/// not.
 fn witness<'a>(
     candidates: impl Iterator<Item = &'a Candidate>,
     primary: &Candidate,
@@ -345,7 +347,7 @@ fn witness<'a>(
     })
 }
 
-/// Where copies go when the primary is silent: whatever silences it may silence what shares something
+/// Returns where copies go when the primary is silent: whatever silences it may silence what shares something
 /// with it, and what was not heard since. Anything is better than nothing.
 fn beside_silence<'a>(candidates: &'a [Candidate], primary: &Candidate) -> Option<&'a Candidate> {
     let others = || candidates.iter().filter(|c| c.hop != primary.hop);
@@ -355,16 +357,16 @@ fn beside_silence<'a>(candidates: &'a [Candidate], primary: &Candidate) -> Optio
     proven.or_else(hoped).or_else(|| makeshift(fresh()))
 }
 
-/// Where copies go as soon as the path in use does not answer in time.
+/// Returns where copies go as soon as the path in use does not answer in time.
 pub(super) fn beside(candidates: &[Candidate], primary: &Hop) -> Option<Hop> {
     let current = candidates.iter().find(|candidate| candidate.hop == *primary)?;
     let others = || candidates.iter().filter(|c| c.hop != *primary);
-    // Which of them was heard last is chance as long as nothing is silent.
+    // Returns which of them was heard last is chance as long as nothing is silent.
     let copy = witness(others(), current).or_else(|| makeshift(others().filter(|c| c.heard)));
     copy.map(|copy| copy.hop.clone())
 }
 
-/// Where media goes when the path in use falls silent for good, if all others stay as they are.
+/// Returns where media goes when the path in use falls silent for good, if all others stay as they are.
 pub(super) fn next(candidates: &[Candidate], route: &Route) -> Option<Hop> {
     let current = candidates.iter().find(|candidate| candidate.hop == route.primary)?;
     let others = || candidates.iter().filter(|c| c.hop != route.primary);
@@ -376,7 +378,7 @@ pub(super) fn next(candidates: &[Candidate], route: &Route) -> Option<Hop> {
     next.or_else(|| makeshift(others().filter(|c| c.heard))).map(|next| next.hop.clone())
 }
 
-/// The standby and the witness of `primary`, mostly one, for who schedules probes.
+/// Returns the standby and the witness of `primary`, mostly one, for who schedules probes.
 pub(super) fn watched(candidates: &[Candidate], primary: &Hop) -> [Option<Hop>; 2] {
     let current = candidates.iter().find(|candidate| candidate.hop == *primary);
     let witness = current.and_then(|current| witness(candidates.iter(), current));

@@ -8,7 +8,7 @@ use super::Candidate;
 const AGAIN: f64 = 0.005;
 /// From here on only another path helps.
 const COPY: f64 = 0.02;
-/// Bursts in the last 10 s that repeats would not survive.
+/// Repeats would not survive this many bursts in the last 10 s.
 const BURSTS: u32 = 2;
 /// Less is taken only after so long below half of the limit.
 const QUIET: Duration = Duration::from_secs(10);
@@ -24,7 +24,7 @@ pub(super) enum Step {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Repair {
     step: Step,
-    /// When the present step was last needed.
+    /// The present step was last needed then.
     needed: Instant,
 }
 

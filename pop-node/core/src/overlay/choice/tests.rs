@@ -25,7 +25,7 @@ fn path(lower: u8, higher: u8, rtt_ms: u64) -> Candidate {
     }
 }
 
-/// Four paths: 0-0 is the shortest, 1-1 shares nothing with it.
+/// Returns four paths: 0-0 is the shortest, 1-1 shares nothing with it.
 fn four() -> Vec<Candidate> {
     vec![path(0, 0, 60), path(0, 1, 80), path(1, 0, 80), path(1, 1, 90)]
 }
@@ -43,14 +43,14 @@ fn where_nothing_was_heard_since_the_primary_went_silent_nobody_goes() {
     assert_eq!(run(&mut choice, &paths, 1_800, 1_900), ["1800 1-0 down"]);
 }
 
-/// The route in words: primary, + copy, * again.
+/// Returns the route in words: primary, + copy, * again.
 fn words(choice: &Choice) -> String {
     let route = choice.route().unwrap();
     let copy = route.copy.as_ref().map_or(String::new(), |hop| format!(" + {hop}"));
     format!("{}{copy}{}", route.primary, if route.again.is_some() { " *" } else { "" })
 }
 
-/// Decides ten times a second until `to`; each change as "ms route why".
+/// Decides ten times a second until `to`, and returns each change as "ms route why".
 fn run(choice: &mut Choice, paths: &[Candidate], from: u64, to: u64) -> Vec<String> {
     let times = (from..to).step_by(100);
     let changes = times.filter_map(|ms| {
@@ -91,7 +91,7 @@ fn loss_is_repaired_step_by_step_and_repairs_end_slowly() {
     run(&mut choice, &paths, 0, 1_000);
     paths[0].loss = 0.01;
     assert_eq!(run(&mut choice, &paths, 1_000, 3_000), ["1000 0-0 * some_loss"]);
-    // R falls by less than four: repaired, not left.
+    // R falls by less than four, so the path is repaired, not left.
     paths[0].loss = 0.021;
     assert_eq!(run(&mut choice, &paths, 3_000, 4_000), ["3000 0-0 + 1-1 loss"]);
     paths[0].loss = 0.0;
@@ -144,7 +144,7 @@ fn good_and_bad_in_turns_is_followed_less_often_than_it_changes() {
     run(&mut choice, &paths, 0, 1_000);
     let mut switches = 0;
     for second in 1..600_u64 {
-        // Twenty seconds of each: long enough to look better for five.
+        // Twenty seconds of each are long enough to look better for five.
         let bad = second % 40 < 20;
         paths[0].loss = if bad { 0.15 } else { 0.0 };
         paths[1].rtt = Some(Duration::from_millis(if bad { 80 } else { 400 }));
@@ -152,7 +152,7 @@ fn good_and_bad_in_turns_is_followed_less_often_than_it_changes() {
         let changes = run(&mut choice, &paths, second * 1_000, second * 1_000 + 1_000);
         switches += changes.iter().filter(|c| why.iter().any(|w| c.ends_with(w))).count();
     }
-    // Twenty-nine changes of fortune.
+    // Fortune changes twenty-nine times.
     assert!((1..=18).contains(&switches), "{switches}");
 }
 
@@ -189,13 +189,13 @@ fn a_path_that_is_down_is_left_for_any_that_is_heard() {
     down(&mut paths[0], 1_000, false);
     paths[1].health = Health::Unmeasured;
     assert_eq!(run(&mut choice, &paths, 1_000, 2_000), ["1000 0-1 down"]);
-    // Heard again, but not trusted yet: better than silence. There it stays.
+    // It is heard again, but not trusted yet, which is better than silence. There it stays.
     down(&mut paths[0], 1_000, true);
     down(&mut paths[1], 2_000, false);
     assert_eq!(run(&mut choice, &paths, 2_000, 3_000), ["2000 0-0 down"]);
     down(&mut paths[1], 2_000, true);
     assert_eq!(run(&mut choice, &paths, 3_000, 4_000), ["3000 0-0 + 0-1 suspect"]);
-    // Also one that is to be left.
+    // That holds also for one that is to be left.
     paths[1].drain = Drain::Asked;
     paths[1].health = Health::Good;
     assert_eq!(run(&mut choice, &paths, 4_000, 5_000), ["4000 0-1 down"]);
@@ -268,10 +268,10 @@ fn media_returns_from_another_pop_to_a_direct_path_that_is_as_good() {
     assert_eq!(run(&mut choice, &first, 0, 1_000), ["0 via iad1 first"]);
     // The direct one loses a little, and goes on so.
     assert!(run(&mut choice, &paths(60, 0.015), 1_000, 60_000).is_empty());
-    // Longer by 6 ms, which nobody hears.
+    // It is longer by 6 ms, which nobody hears.
     let changes = run(&mut choice, &paths(66, 0.0), 60_000, 70_000);
     assert_eq!(changes, ["65000 0-0 + via iad1 better", "65300 0-0 clean"]);
-    // Not for the same little difference back again, nor for a greater one.
+    // Media does not go back for the same little difference, nor for a greater one.
     for (second, rtt_ms) in (70..600).zip([50, 66, 120].into_iter().cycle()) {
         assert!(
             run(&mut choice, &paths(rtt_ms, 0.0), second * 1_000, second * 1_000 + 1_000)
@@ -292,7 +292,7 @@ fn a_direct_path_that_is_good_and_bad_in_turns_is_damped() {
         let changes = run(&mut choice, &paths, second * 1_000, second * 1_000 + 1_000);
         switches += changes.iter().filter(|change| change.ends_with("better")).count();
     }
-    // Twenty-nine changes of fortune.
+    // Fortune changes twenty-nine times.
     assert!((1..=10).contains(&switches), "{switches}");
 }
 
@@ -344,7 +344,7 @@ fn a_path_without_a_route_is_left_for_one_that_is_merely_drained() {
     run(&mut choice, &paths, 0, 1_000);
     paths.iter_mut().for_each(|path| path.drain = Drain::Withdrawn);
     assert!(run(&mut choice, &paths, 1_000, 2_000).is_empty(), "none is better");
-    // The slowest, but it still carries.
+    // It is the slowest, but it still carries.
     paths[2].drain = Drain::Asked;
     assert_eq!(
         run(&mut choice, &paths, 2_000, 3_000),

@@ -29,7 +29,7 @@ const DECIDE: Duration = Duration::from_millis(100);
 const DECIDE_IDLE: Duration = Duration::from_secs(1);
 /// Being called later than asked for by this means that this process was not running.
 const OVERSLEPT: Duration = Duration::from_millis(15);
-/// Other POPs that a pair is tried through.
+/// A pair is tried through at most this many other POPs.
 const RELAYS_MAX: usize = 3;
 /// One that the peer chose is kept for so long after its last probe.
 const RELAY_FORGOTTEN: Duration = Duration::from_secs(10);
@@ -43,12 +43,12 @@ pub struct PathsConfig {
     pub seed: u64,
 }
 
-/// What the shell does for the paths.
+/// The shell does these for the paths.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PathCommand {
     /// Send this on the direct path `path` to `to`.
     Probe {
-        /// The POP at the other end of the connection.
+        /// This POP is at the other end of the connection.
         to: PopId,
         path: PathId,
         bytes: Bytes,
@@ -152,8 +152,8 @@ impl Paths {
         self.choose_relays(now);
     }
 
-    /// Something outside of the measurements speaks against a path, or no longer does. Decided on
-    /// when time has come, which is now: what comes together is looked at together.
+    /// Something outside of the measurements speaks against a path, or no longer does. It is decided on when
+    /// time has come, which is now: what comes together is looked at together.
     pub fn handle_hint(&mut self, peer: &PopId, path: PathId, hint: Hint, now: Instant) {
         let Some(state) = self.peers.get_mut(peer) else { return };
         if let Some(known) = state.paths.get_mut(&path) {
@@ -164,7 +164,7 @@ impl Paths {
         }
     }
 
-    /// What media threads counted: datagrams sent to the peer, and received on each path.
+    /// Takes what media threads counted: datagrams sent to the peer, and received on each path.
     pub fn handle_media(
         &mut self,
         peer: &PopId,
@@ -195,7 +195,8 @@ impl Paths {
         }
     }
 
-    /// A probe: `from` is who made it, `via` the POP that passed it on. False if nobody known made it.
+    /// Takes a probe: `from` is who made it, `via` the POP that passed it on. Returns false if nobody known
+    /// made it.
     pub fn handle_probe(
         &mut self,
         from: &PopId,
@@ -268,7 +269,7 @@ impl Paths {
         }
     }
 
-    /// Whatever comes first after this process did not run: what is late now, it made late.
+    /// Runs first after a pause of this process, which is to blame for what is late now.
     fn wake(&mut self, now: Instant) {
         let Some(planned) = self.planned.filter(|planned| now - *planned > OVERSLEPT) else {
             return;

@@ -26,14 +26,14 @@ pub(super) struct Peer {
     pub(super) paths: BTreeMap<PathId, Path>,
     pub(super) choice: Choice,
     pub(super) why: Option<(Why, Instant)>,
-    /// The last change of the primary path.
+    /// This is the last change of the primary path.
     pub(super) moved: Option<Change>,
-    /// Since when things are sent twice as they are, or not.
+    /// Things have been sent twice as they are now, or not, since then.
     pub(super) repaired: Instant,
     pub(super) changes: VecDeque<Change>,
     pub(super) history: History,
     pub(super) totals: BTreeMap<Why, u64>,
-    /// Datagrams of media sent, as last counted, and when that grew, or what came did.
+    /// These hold the last count of media datagrams sent, and when that or the count received grew.
     pub(super) sent: u64,
     pub(super) calls_at: Option<Instant>,
     pub(super) full_report: Instant,
@@ -41,7 +41,7 @@ pub(super) struct Peer {
     pub(super) decide: Instant,
     /// Which paths are late was looked at then.
     pub(super) listened: Instant,
-    /// When the peer sent the newest of the probes that came, in µs of its clock.
+    /// This says when the peer sent the newest of the probes that came, in µs of its clock.
     pub(super) newest_word: Option<u32>,
     /// A probe came from this process, whenever that was.
     pub(super) reached: bool,

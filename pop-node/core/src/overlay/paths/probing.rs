@@ -10,21 +10,22 @@ use crate::overlay::choice::{Candidate, watched};
 use crate::overlay::health::Health;
 use crate::overlay::peer::Path;
 
-/// Between probes of the path that carries calls; of its standby; of a suspect, and of all beside it.
+/// This interval is for the path that carries calls. The next are for its standby, and for a suspect and all
+/// beside it.
 const FAST: Duration = Duration::from_millis(25);
 const STANDBY: Duration = Duration::from_millis(50);
 const SUSPECT: Duration = Duration::from_millis(100);
-/// Without calls: of the path they would take.
+/// Without calls, the path that they would take is probed at this interval.
 const IDLE: Duration = Duration::from_millis(250);
 /// Any other path is probed at this interval.
 const SLOW: Duration = Duration::from_secs(1);
-/// Peers with calls from which on fast probes become rarer, so that they cost no more together.
+/// From this many peers with calls on, fast probes become rarer, so that they cost no more together.
 const FAST_PEERS: u32 = 30;
-/// Between reports of all paths; in between probes speak of those in use.
+/// All paths are reported at this interval; in between probes speak of those in use.
 const FULL_REPORT: Duration = Duration::from_millis(250);
 
 impl Paths {
-    /// Marks the paths that fell silent while another one is heard. True if there are new ones.
+    /// Marks the paths that fell silent while another one is heard. Returns true if there are new ones.
     pub(super) fn listen(&mut self, peer: &PopId, now: Instant) -> bool {
         let Some(state) = self.peers.get_mut(peer) else { return false };
         state.listened = now;
@@ -74,7 +75,7 @@ impl Paths {
         let Some(path) = self.peers.get_mut(peer).and_then(|state| state.paths.get_mut(&id)) else {
             return;
         };
-        // Up to a fifth earlier than announced, so that probes of many do not march in step.
+        // A probe goes up to a fifth earlier than announced, so that probes of many do not march in step.
         path.next_probe = now + interval.mul_f64(1.0 - 0.2 * spread);
         let (path_sequence, echo) = path.send(now);
         let via = path.hop.via.clone();
@@ -104,7 +105,7 @@ impl Paths {
     }
 
     fn next_random(&mut self) -> f64 {
-        // Xorshift: enough to spread probes.
+        // Xorshift is enough to spread probes.
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;
         self.random ^= self.random << 17;
@@ -112,7 +113,7 @@ impl Paths {
     }
 }
 
-/// How often each path is probed: by the part it plays.
+/// Sets how often each path is probed, by the part it plays.
 pub(super) fn set_intervals(peer: &mut Peer, candidates: &[Candidate], busy: u32, now: Instant) {
     let calls = peer.has_calls(now);
     let crowd = (busy / FAST_PEERS).max(1);
@@ -145,7 +146,7 @@ pub(super) fn set_intervals(peer: &mut Peer, candidates: &[Candidate], busy: u32
     }
 }
 
-/// What the peer is told of its paths.
+/// Returns what the peer is told of its paths.
 fn reports(peer: &Peer, full: bool) -> Vec<Heard> {
     let route = peer.choice.route();
     let used = |path: &Path| route.is_some_and(|route| route.primary == path.hop);

@@ -10,12 +10,12 @@ use crate::overlay::explain::{PathReport, PeerReport};
 use crate::overlay::history::Moment;
 
 impl Paths {
-    /// How often this process was found not to have run when it should have.
+    /// Returns how often this process was found not to have run when it should have.
     pub const fn oversleeps(&self) -> u64 {
         self.oversleeps
     }
 
-    /// The round trip of the path in use to each POP, where it is measured.
+    /// Returns the round trip of the path in use to each POP, where it is measured.
     pub fn round_trips(&self) -> impl Iterator<Item = (&PopId, Duration)> {
         self.peers.iter().filter_map(|(id, peer)| {
             let primary = peer.choice.route()?.primary.path;
@@ -23,18 +23,18 @@ impl Paths {
         })
     }
 
-    /// POPs that a path led to and none does now, by what came and by connections that broke.
+    /// Returns POPs that a path led to and none does now, by what came and by connections that broke.
     pub fn unseen(&self, now: Instant) -> impl Iterator<Item = &PopId> {
         self.peers.iter().filter(move |(_, peer)| peer.is_unseen(now)).map(|(id, _)| id)
     }
 
-    /// The paths to a POP as they were at `at`; `None` if nothing is known from then.
+    /// Returns the paths to a POP as they were at `at`; `None` if nothing is known from then.
     pub fn past(&self, peer: &str, at: Instant) -> Option<Moment> {
         let (_, peer) = self.peers.iter().find(|(id, _)| id.as_str() == peer)?;
         peer.history.at(at)
     }
 
-    /// Everything about the paths to one POP, or to all.
+    /// Returns everything about the paths to one POP, or to all.
     pub fn report(&self, now: Instant) -> Vec<PeerReport> {
         self.peers.iter().map(|(id, peer)| report(&self.config.own, id, peer, now)).collect()
     }

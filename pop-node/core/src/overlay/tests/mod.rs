@@ -12,13 +12,13 @@ use super::*;
 
 mod words;
 
-/// One path, both directions alike.
+/// Both directions of the path are alike.
 #[derive(Debug, Clone)]
 struct Wire {
     delay: Duration,
-    /// Of 10,000.
+    /// This many of 10,000 are lost.
     loss: u32,
-    /// Of 10,000, those that come 5 ms late and are overtaken.
+    /// This many of 10,000 come 5 ms late and are overtaken.
     reorder: u32,
     /// Nothing passes from POP 0, from POP 1.
     dead: [bool; 2],
@@ -30,7 +30,6 @@ enum Packet {
     Media { path_sequence: u16, lane_sequence: u16, made: u64 },
 }
 
-/// Media as one end sends and receives it.
 #[derive(Default)]
 struct End {
     route: Option<Route>,
@@ -39,7 +38,7 @@ struct End {
     sent: u64,
     window: LaneWindow,
     received: BTreeMap<PathId, PathStats>,
-    /// When something new arrived last, the longest wait, and how much arrived.
+    /// This holds when something new arrived last, the longest wait, and how much arrived.
     last: Option<Instant>,
     gap: Duration,
     arrived: u64,
@@ -53,7 +52,7 @@ struct World {
     pops: [Paths; 2],
     ends: [End; 2],
     wires: BTreeMap<PathId, Wire>,
-    /// Passes on what is for the other; its wire is the whole way.
+    /// This POP passes on what is for the other; its wire is the whole way.
     relay: Option<PopId>,
     flying: BTreeMap<(Instant, u64), (usize, PathId, Packet)>,
     count: u64,
@@ -291,7 +290,7 @@ fn a_clean_link_carries_nothing_twice_and_stays_for_an_hour_of_noise() {
     let mut world = World::new(7, &two_disjoint());
     for minute in 0..60_u64 {
         for (n, wire) in world.wires.values_mut().enumerate() {
-            // Ten percent more or less.
+            // The noise is ten percent more or less.
             let noise = (minute * 7 + u64::try_from(n).unwrap() * 3) % 5;
             wire.delay = Duration::from_millis(18 + noise + 5 * u64::try_from(n).unwrap());
         }
@@ -307,7 +306,7 @@ fn a_dead_path_costs_a_tenth_of_a_second_in_both_directions() {
     let mut gaps = Vec::new();
     for seed in 0..40 {
         let mut world = World::new(seed, &two_disjoint());
-        // At any moment between two probes.
+        // It happens at any moment between two probes.
         world.run(Duration::from_millis(1_000 + seed * 3));
         world.reset();
         world.wires.get_mut(&id(0, 0)).unwrap().dead = [true; 2];
@@ -507,7 +506,7 @@ fn hints_that_come_together_are_decided_on_together() {
     assert_eq!(world.primary(0), "0-0");
     let (peer, now) = (world.ids[1].clone(), world.now);
     let drained = crate::bgp::Hint { drain: crate::bgp::Drain::Asked, ..Default::default() };
-    // Both ways of the upstream; between them media would go from one to the other.
+    // This takes both ways of the upstream; between them media would go from one to the other.
     for path in [id(0, 0), id(0, 1)] {
         world.pops[0].handle_hint(&peer, path, drained.clone(), now);
     }
@@ -535,7 +534,7 @@ fn what_was_measured_on_a_route_says_nothing_about_the_next_one() {
     let seen = path(&world);
     assert_eq!((seen.rtt, seen.loss, seen.bursts, seen.health), (None, 0.0, 0, Health::Good));
     world.reset();
-    // Not the mean of both ways: 16 ms more at once, also if a probe was under way.
+    // It is not the mean of both ways: 16 ms more at once, also if a probe was under way.
     let mut first = None;
     for _ in 0..100 {
         world.run(Duration::from_millis(5));
@@ -572,7 +571,7 @@ fn the_view_of_any_moment_of_the_last_hour_is_kept() {
     assert_eq!(states(&now), ["down", "good"]);
     assert_eq!(now.route.unwrap().primary.to_string(), "1-1");
     assert_eq!(world.pops[0].past("sin1", Instant::ZERO), None);
-    // An hour of them, no more.
+    // An hour of them is kept, no more.
     for minute in 2..80 {
         world.pops[0].handle_timeout(cut + Duration::from_secs(60 * minute));
     }
@@ -589,7 +588,7 @@ fn probes_of_an_idle_pair_are_few() {
     world.run(Duration::from_secs(13));
     world.probe_bytes = 0;
     world.run(Duration::from_secs(10));
-    // Both POPs together; a mesh of 200 has 199 pairs at each.
+    // This counts both POPs together; a mesh of 200 has 199 pairs at each.
     let bits_per_second = world.probe_bytes * 8 / 10 / 2;
     assert!(bits_per_second * 199 < 12_000_000, "{bits_per_second}");
 }
@@ -650,7 +649,7 @@ fn a_mesh_of_two_hundred_costs_a_pop_less_than_twelve_megabits() {
                 if let PathCommand::Probe { bytes: probe, .. } = command
                     && now >= Instant::from_millis(3_000)
                 {
-                    // IPv4, UDP and QUIC around it: 28 and some 30.
+                    // IPv4 and UDP add 28 bytes, and QUIC some 30.
                     bytes += probe.len() + 58;
                 }
             }
@@ -672,7 +671,7 @@ proptest! {
     }
 }
 
-/// Which POPs POP `n` does not see.
+/// Returns which POPs POP `n` does not see.
 fn unseen(world: &World, n: usize) -> Vec<&str> {
     world.pops[n].unseen(world.now).map(PopId::as_str).collect()
 }
@@ -683,7 +682,7 @@ fn a_pop_is_out_of_sight_when_no_path_brings_anything() {
     let mut world = World::new(1, &[(one, wire(10)), (two, wire(40))]);
     assert_eq!(unseen(&world, 0), [""; 0]);
     let cut = |world: &mut World, path, dead| world.wires.get_mut(&path).unwrap().dead = dead;
-    // One of two paths: no.
+    // Losing one of two paths is not enough.
     cut(&mut world, one, [true; 2]);
     world.run(Duration::from_secs(5));
     assert_eq!(unseen(&world, 0), [""; 0]);

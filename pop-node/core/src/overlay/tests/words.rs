@@ -5,7 +5,7 @@ use std::path::Path;
 use super::*;
 use crate::bgp::{Drain, Hint, Reason};
 
-/// Two upstreams on each side, and a third POP that can pass media on.
+/// There are two upstreams on each side, and a third POP that can pass media on.
 fn world() -> World {
     let relay: PopId = "iad1".parse().unwrap();
     let wires = [(id(0, 0), wire(20)), (id(1, 1), wire(25)), (PathId::via(&relay), wire(60))];
@@ -19,7 +19,7 @@ fn world() -> World {
     world
 }
 
-/// `explain` and `history` of the first POP.
+/// Reads `explain` and `history` of the first POP.
 fn read(world: &World, file: &str) {
     let report = world.pops[0].report(world.now).into_iter().find(|r| r.peer == world.ids[1]);
     let report = report.unwrap();

@@ -13,24 +13,24 @@ use crate::sdp::description::{
 };
 use crate::srtp::{Crypto, Profile};
 
-/// Dynamic payload types (RFC 3551 §6).
+/// These payload types are dynamic (RFC 3551 §6).
 const DYNAMIC: std::ops::RangeInclusive<u8> = 96..=127;
 
-/// What one of our descriptions shall say.
+/// One of our descriptions shall say this.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
     /// The preferred codec comes first.
     pub codecs: Vec<Codec>,
-    /// Whether we take telephone events (RFC 4733).
+    /// We take telephone events (RFC 4733).
     pub telephone_event: bool,
-    /// Whether comfort noise (RFC 3389) is of use to us.
+    /// Comfort noise (RFC 3389) is of use to us.
     pub comfort_noise: bool,
     pub direction: Direction,
-    /// Milliseconds of audio per packet we would like.
+    /// We would like this many milliseconds of audio per packet.
     pub ptime_ms: u32,
-    /// What we want to receive of Opus.
+    /// We want to receive Opus with these settings.
     pub opus: EncoderConfig,
-    /// Whether redundant audio (RFC 2198) of Opus is offered; it is answered in any case.
+    /// Redundant audio (RFC 2198) of Opus is offered; it is answered in any case.
     pub redundant: bool,
 }
 
@@ -38,37 +38,37 @@ pub struct Description {
 pub struct LocalSession {
     /// The `o=` line carries this id.
     pub id: u64,
-    /// Where we receive RTP; RTCP one port above.
+    /// We receive RTP here, and RTCP one port above.
     pub address: IpAddr,
     pub port: u16,
     codecs: BTreeMap<Codec, u8>,
-    /// The same in our last offer; an answer does not change these.
+    /// Our last offer had these payload types; an answer does not change them.
     offered_codecs: BTreeMap<Codec, u8>,
-    /// What the other party of the call says of codecs that are only relayed.
+    /// The other party of the call says this of codecs that are only relayed.
     pub(crate) fmtp: BTreeMap<Relayed, String>,
-    /// Maps clock rates to payload types.
+    /// This maps clock rates to payload types.
     telephone_events: BTreeMap<u32, u8>,
-    /// The same in our last offer; an answer does not change these.
+    /// Our last offer had these payload types; an answer does not change them.
     offered_events: BTreeMap<u32, u8>,
     /// Redundant audio of Opus has this payload type.
     redundant: Option<u8>,
     offered_redundant: Option<u8>,
     used: BTreeSet<u8>,
-    /// Which section of `sent` is in use.
+    /// This section of `sent` is in use.
     section: usize,
     security: Security,
-    /// `o=` address: of the POP where the session began (RFC 3264 §8).
+    /// The `o=` address is that of the POP where the session began (RFC 3264 §8).
     origin: String,
-    /// The last one sent, as it was: parsed it takes four times the room.
+    /// The last description is kept as it was sent, because parsed it takes four times the room.
     sent: Option<Bytes>,
 }
 
-/// A session as it goes on at another POP. Keys are not in it: the next offer has new ones.
+/// With this a session goes on at another POP. Keys are not in it: the next offer has new ones.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Carried {
     /// We sent this description last.
     pub sent: SessionDescription,
-    /// Which of its sections is in use.
+    /// This section of `sent` is in use.
     pub section: usize,
     /// Media is encrypted so, and has to be.
     pub encrypted: Option<Profile>,
@@ -77,10 +77,10 @@ pub struct Carried {
 }
 
 impl LocalSession {
-    /// Before any description. `id` should be random.
+    /// `id` should be random.
     pub fn new(id: u64, address: IpAddr, port: u16, security: Security) -> Self {
         Self {
-            // Kept below 2^62: some peers read it as a signed number.
+            // The id is kept below 2^62: some peers read it as a signed number.
             id: id >> 2,
             address,
             port,
@@ -99,7 +99,7 @@ impl LocalSession {
         }
     }
 
-    /// What another POP needs to go on; `None` before the first description.
+    /// Returns what another POP needs to go on; `None` before the first description.
     pub fn carry(&self) -> Option<Carried> {
         let mut sent = self.sent()?;
         let section = self.section;
@@ -137,7 +137,7 @@ impl LocalSession {
     /// sections, at our own address.
     pub fn resume(&mut self, carried: Carried) {
         let Carried { mut sent, section, encrypted, secure_profile } = carried;
-        // Our own words: the payload types in them keep their meaning (RFC 3264 §8.3.2).
+        // These are our own words: the payload types in them keep their meaning (RFC 3264 §8.3.2).
         if let Ok(own) = RemoteMedia::from_answer(&sent, section) {
             self.learn(&own);
             for format in &own.codecs {
@@ -175,7 +175,7 @@ impl LocalSession {
         &self.security
     }
 
-    /// An offer (RFC 3264 §5, §8).
+    /// Returns an offer (RFC 3264 §5, §8).
     pub fn offer(&mut self, what: &Description) -> Bytes {
         let first = self.security.protocol();
         let mut sections = self.sent().map_or(Vec::new(), |sent| sent.media);
@@ -211,8 +211,8 @@ impl LocalSession {
         };
     }
 
-    /// The numbers our last offer gave telephone events: what comes may have them although the
-    /// answer named others, or none (RFC 3264 §6.1).
+    /// Returns the numbers our last offer gave telephone events: what comes may have them although the answer
+    /// named others, or none (RFC 3264 §6.1).
     pub fn offered_telephone_events(&self) -> impl Iterator<Item = TelephoneEvent> {
         let events = self.offered_events.iter();
         events.map(|(&clock_rate, &payload_type)| TelephoneEvent { payload_type, clock_rate })
@@ -222,12 +222,12 @@ impl LocalSession {
         self.offered_codecs.get(&codec).copied()
     }
 
-    /// The same of redundant audio of Opus; `None` if the last offer had none.
+    /// Returns the number our last offer gave redundant audio of Opus, if it had any.
     pub const fn offered_redundant(&self) -> Option<u8> {
         self.offered_redundant
     }
 
-    /// An answer to `offer`, whose usable section is `remote` (RFC 3264 §6).
+    /// Returns an answer to `offer`, whose usable section is `remote` (RFC 3264 §6).
     pub fn answer(
         &mut self,
         offer: &SessionDescription,
@@ -369,7 +369,7 @@ impl LocalSession {
         }
     }
 
-    /// Redundant audio of Opus, if that is to be offered; its payload type.
+    /// Adds redundant audio of Opus, if that is to be offered, and returns its payload type.
     fn add_redundant(&mut self, media: &mut MediaDescription, what: &Description) -> Option<u8> {
         let carried = what.codecs.contains(&Codec::Opus).then_some(&Codec::Opus);
         let format = *carried.filter(|_| what.redundant).and_then(|c| self.codecs.get(c))?;
@@ -397,7 +397,7 @@ impl LocalSession {
     }
 }
 
-/// What of the offer goes with our codec: comfort noise at its clock, redundant audio of it.
+/// Adds what of the offer goes with our codec: comfort noise at its clock, redundant audio of it.
 fn add_agreed(section: &mut MediaDescription, remote: &RemoteMedia, what: &Description) {
     let Some(&codec) = what.codecs.first() else { return };
     if let Some(number) =
@@ -411,7 +411,7 @@ fn add_agreed(section: &mut MediaDescription, remote: &RemoteMedia, what: &Descr
     }
 }
 
-/// Redundant audio that carries nothing but one format (RFC 2198 §5).
+/// Adds redundant audio that carries nothing but one format (RFC 2198 §5).
 fn add_redundant(section: &mut MediaDescription, number: u8, codec: Codec, format: u8) {
     let channels = if codec.channels() == 1 { "" } else { "/2" };
     add_format(section, number, &format!("red/{}{channels}", codec.clock_rate()));

@@ -8,7 +8,6 @@ use crate::media::{Direction, TelephoneEvent};
 use crate::sdp::description::{Connection, MediaDescription, SessionDescription, value};
 use crate::srtp::Crypto;
 
-/// A codec with the payload type the peer gave it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Negotiated {
     pub codec: Codec,
@@ -16,39 +15,39 @@ pub struct Negotiated {
     pub fmtp: Option<String>,
 }
 
-/// A format of redundant audio (RFC 2198).
+/// This is a format of redundant audio (RFC 2198).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Redundant {
     pub payload_type: u8,
-    /// The clock, the one of what it carries.
+    /// The clock is that of what it carries.
     pub clock_rate: u32,
-    /// Payload types of what it carries (`a=fmtp:121 0/0`); empty: not said.
+    /// It carries these payload types (`a=fmtp:121 0/0`). The list is empty if the peer did not say.
     pub carries: Vec<u8>,
 }
 
-/// Where media goes that is described by a host name (RFC 8866 §5.7).
+/// Media that is described by a host name goes here (RFC 8866 §5.7).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NamedHost {
     pub host: String,
     pub port: u16,
-    /// Where RTCP goes; the unspecified address stands for that of the host.
+    /// The unspecified address stands for that of the host.
     pub rtcp: Option<SocketAddr>,
 }
 
-/// The audio stream of a peer's offer or answer.
+/// This is the audio stream of a peer's offer or answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemoteMedia {
     /// The `m=` sections are counted from 0.
     pub section: usize,
-    /// Codecs we carry, in the peer's order; never empty.
+    /// These are the codecs we carry, in the peer's order. The list is never empty.
     pub codecs: Vec<Negotiated>,
-    /// Telephone-event formats (RFC 4733), in the peer's order.
+    /// Telephone-event formats (RFC 4733) are in the peer's order.
     pub telephone_events: Vec<TelephoneEvent>,
-    /// Comfort noise (RFC 3389) at 8 kHz, if the peer takes it.
+    /// This is the payload type of comfort noise (RFC 3389) at 8 kHz, if the peer takes it.
     pub comfort_noise: Option<u8>,
-    /// Formats of redundant audio (RFC 2198), in the peer's order.
+    /// Formats of redundant audio (RFC 2198) are in the peer's order.
     pub redundant: Vec<Redundant>,
-    /// Where the peer wants RTP; `None`: nowhere (`0.0.0.0`, RFC 3264 §8.4), or at a name.
+    /// The peer wants RTP here. `None` means nowhere (`0.0.0.0`, RFC 3264 §8.4), or at a name.
     pub rtp: Option<SocketAddr>,
     pub named: Option<Box<NamedHost>>,
     pub rtcp: Option<SocketAddr>,
@@ -56,22 +55,23 @@ pub struct RemoteMedia {
     pub rtcp_mux: bool,
     /// The peer wants VoIP metrics (`a=rtcp-xr`, RFC 3611 §5.2).
     pub rtcp_xr: bool,
-    /// The one SSRC the peer says it sends (`a=ssrc`, RFC 5576 §4.1); `None` if it names several.
+    /// This is the one SSRC the peer says it sends (`a=ssrc`, RFC 5576 §4.1), or `None` if it names several.
     pub ssrc: Option<u32>,
-    /// As the **peer** sees it (RFC 3264 §5.1).
+    /// The direction is as the **peer** sees it (RFC 3264 §5.1).
     pub direction: Direction,
-    /// Milliseconds of audio per packet the peer wants.
+    /// The peer wants this many milliseconds of audio per packet.
     pub ptime_ms: Option<u32>,
     pub max_ptime_ms: Option<u32>,
     /// The section is of the profile SAVP: without keys it is of no use.
     pub secure: bool,
-    /// Keys of the peer that we understand (RFC 4568), in its order; empty: media is plain.
+    /// These are the keys of the peer that we understand (RFC 4568), in its order. Without any, media is
+    /// plain.
     pub crypto: Vec<Crypto>,
-    /// All payload types of the section: ours must not collide with them.
+    /// Our payload types must not collide with any of the section's.
     pub payload_types: Vec<u8>,
 }
 
-/// Why a description is of no use to us: 488 in an answer (RFC 3261 §21.4.26).
+/// A description that is of no use to us is answered 488 (RFC 3261 §21.4.26).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NegotiationError {
     /// Media is encrypted in a way we do not speak, as DTLS-SRTP.
@@ -117,7 +117,7 @@ impl NegotiationError {
 }
 
 impl RemoteMedia {
-    /// The first audio section of an offer that we can use; with `encrypted`, of those with keys.
+    /// Returns the first audio section of an offer that we can use; with `encrypted`, of those with keys.
     pub fn from_offer(
         offer: &SessionDescription,
         encrypted: bool,
@@ -138,7 +138,7 @@ impl RemoteMedia {
         Err(error)
     }
 
-    /// The section of an answer that answers ours.
+    /// Returns the section of an answer that answers ours.
     pub fn from_answer(
         answer: &SessionDescription,
         section: usize,
@@ -210,13 +210,13 @@ impl RemoteMedia {
         })
     }
 
-    /// The telephone-event format that goes with a codec: of its clock rate if there is one.
+    /// Returns the telephone-event format that goes with a codec: of its clock rate if there is one.
     pub fn telephone_event(&self, codec: Codec) -> Option<TelephoneEvent> {
         let fitting = self.telephone_events.iter().find(|e| e.clock_rate == codec.clock_rate());
         fitting.or(self.telephone_events.first()).copied()
     }
 
-    /// The payload type of redundant audio that carries nothing but a codec.
+    /// Returns the payload type of redundant audio that carries nothing but a codec.
     pub fn redundant(&self, codec: Codec) -> Option<u8> {
         let format = self.format(codec)?.payload_type;
         let fits = |red: &&Redundant| {
@@ -235,7 +235,6 @@ impl RemoteMedia {
                 .all(|(a, b)| a.codec == b.codec && (!a.codec.is_relayed() || a.fmtp == b.fmtp))
     }
 
-    /// The format of a codec, if the peer has it.
     pub fn format(&self, codec: Codec) -> Option<&Negotiated> {
         self.codecs.iter().find(|n| n.codec == codec)
     }
@@ -248,7 +247,7 @@ fn is_host_name(text: &str) -> bool {
         && text.bytes().any(|b| b.is_ascii_alphabetic())
 }
 
-/// `a=ptime` or `a=maxptime`, kept to what a packet can reasonably hold.
+/// Returns `a=ptime` or `a=maxptime`, kept to what a packet can reasonably hold.
 fn milliseconds(
     name: &str,
     description: &SessionDescription,
@@ -258,13 +257,13 @@ fn milliseconds(
     text.split('.').next()?.parse().ok().filter(|ms| (5..=120).contains(ms))
 }
 
-/// `a=rtcp-xr:voip-metrics …` of the section, else of the session.
+/// Looks for `a=rtcp-xr:voip-metrics …` of the section, else of the session.
 fn wants_voip_metrics(description: &SessionDescription, media: &MediaDescription) -> bool {
     let said = media.attribute("rtcp-xr").or_else(|| value(&description.attributes, "rtcp-xr"));
     said.is_some_and(|formats| formats.split_ascii_whitespace().any(|f| f == "voip-metrics"))
 }
 
-/// The SSRC of `a=ssrc:1234 cname:…` lines, when they all name the same one.
+/// Returns the SSRC of `a=ssrc:1234 cname:…` lines, when they all name the same one.
 fn ssrc(media: &MediaDescription) -> Option<u32> {
     let lines = media.attributes.iter().filter(|a| a.name == "ssrc");
     let mut named = lines.map(|a| a.value.as_deref()?.split(' ').next()?.parse().ok());
@@ -272,7 +271,7 @@ fn ssrc(media: &MediaDescription) -> Option<u32> {
     named.all(|other| other == Some(first)).then_some(first)
 }
 
-/// `a=rtcp:53020` or `a=rtcp:53020 IN IP4 126.16.64.4` (RFC 3605), else the next port.
+/// Reads `a=rtcp:53020` or `a=rtcp:53020 IN IP4 126.16.64.4` (RFC 3605), else takes the next port.
 fn rtcp_address(media: &MediaDescription, rtp: SocketAddr, mux: bool) -> Option<SocketAddr> {
     if mux {
         return Some(rtp);
@@ -286,8 +285,8 @@ fn rtcp_address(media: &MediaDescription, rtp: SocketAddr, mux: bool) -> Option<
     named.or_else(|| Some(SocketAddr::new(rtp.ip(), rtp.port().checked_add(1)?)))
 }
 
-/// The direction attribute of the section, else of the session, else sendrecv (RFC 8866 §6.7).
-/// An unspecified address takes away receiving (RFC 3264 §8.4).
+/// Returns the direction attribute of the section, else of the session, else sendrecv (RFC 8866 §6.7). An
+/// unspecified address takes away receiving (RFC 3264 §8.4).
 fn peer_direction(
     description: &SessionDescription,
     media: &MediaDescription,
@@ -361,7 +360,7 @@ impl Formats {
     }
 }
 
-/// The value of `a=rtpmap:<type> …` or `a=fmtp:<type> …`.
+/// Returns the value of `a=rtpmap:<type> …` or `a=fmtp:<type> …`.
 fn numbered<'a>(media: &'a MediaDescription, name: &str, payload_type: u8) -> Option<&'a str> {
     media.attributes.iter().filter(|a| a.name == name).find_map(|a| {
         let (number, rest) = a.value.as_deref()?.split_once(' ')?;

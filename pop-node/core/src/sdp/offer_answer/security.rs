@@ -14,19 +14,19 @@ pub enum Policy {
     Require,
 }
 
-/// The keys of one leg over its whole life.
+/// This holds the keys of one leg over its whole life.
 #[derive(Debug, Clone)]
 pub struct Security {
     policy: Policy,
     source: KeySource,
-    /// Lines of our last offer: any answer to it is held against these, whatever an earlier one
-    /// (of another fork) came to.
+    /// Any answer to our last offer is held against these lines of it, whatever an earlier one (of another
+    /// fork) came to.
     sent: Vec<Crypto>,
     /// That offer was of the profile SAVP.
     sent_secure: bool,
     /// Some offer was answered: later ones repeat what came of it.
     settled: bool,
-    /// The tag of the line agreed on, and the keys.
+    /// This holds the tag of the line agreed on, and the keys.
     agreed: Option<(u32, SrtpKeys)>,
     /// Media was encrypted at the POP where the session began, with keys that stayed there: it
     /// must be here, too.
@@ -34,7 +34,7 @@ pub struct Security {
 }
 
 impl Security {
-    /// Of a leg that nothing was said about; `source` is its own.
+    /// Nothing was said about the leg yet; `source` is its own.
     pub const fn new(policy: Policy, source: KeySource) -> Self {
         Self {
             policy,
@@ -53,7 +53,7 @@ impl Security {
         self.settled = encrypted.is_none();
     }
 
-    /// What was agreed on; `None`: media is plain.
+    /// Returns the agreed keys, or `None` if media is plain.
     pub fn keys(&self) -> Option<&SrtpKeys> {
         self.agreed.as_ref().map(|(_, keys)| keys)
     }
@@ -74,7 +74,7 @@ impl Security {
         if self.insists() { "RTP/SAVP" } else { "RTP/AVP" }
     }
 
-    /// The lines of an offer of the profile `protocol`, which is made plain if there are none: the
+    /// Returns the lines of an offer of the profile `protocol`, which is made plain if there are none: the
     /// line agreed on with the same key, or all we offer, the same until somebody answered.
     pub(super) fn offer(&mut self, protocol: &mut String) -> Vec<Crypto> {
         let plain = self.owed.is_none()
@@ -98,9 +98,9 @@ impl Security {
         self.sent.clone()
     }
 
-    /// The line that answers an offer: the first of its lines, as the peer prefers it (RFC 4568
-    /// §5.1.2). None if it is plain. A peer that says its key again hears ours again; one with a
-    /// new key may be another device, which knows nothing of our packet index.
+    /// Returns the line that answers an offer: the first of its lines, as the peer prefers it (RFC 4568
+    /// §5.1.2). There is none if it is plain. A peer that says its key again hears ours again; one with a new
+    /// key may be another device, which knows nothing of our packet index.
     pub(super) fn answer(&mut self, remote: &RemoteMedia) -> Option<Crypto> {
         self.settled = true;
         self.owed = None;
@@ -116,8 +116,8 @@ impl Security {
         Some(Crypto { tag: theirs.tag, key: send })
     }
 
-    /// The peer's answer to our lines (RFC 4568 §5.1.3): one of them with its own key, or, if our
-    /// offer did not insist, none. An answer that is of no use changes nothing.
+    /// Takes the peer's answer to our lines (RFC 4568 §5.1.3): one of them with its own key, or, if our offer
+    /// did not insist, none. An answer that is of no use changes nothing.
     pub(super) fn accept(&mut self, remote: &RemoteMedia) -> Result<(), NegotiationError> {
         let agreed = match remote.crypto.first() {
             None if self.insists() || self.owed.is_some() || self.sent_secure || remote.secure => {

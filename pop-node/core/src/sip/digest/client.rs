@@ -6,16 +6,16 @@
 use super::{Algorithm, Answer, AuthParams, Credentials, Qop};
 use crate::sip::{HeaderName, Headers, Request, Response};
 
-/// How often one request is sent again for challenges: two realms, and a stale nonce of each.
+/// One request is sent again at most this often, which covers two realms and a stale nonce of each.
 pub const RETRIES_MAX: u8 = 4;
 /// More realms are not answered in one request.
 const REALMS_MAX: usize = 4;
 pub(in crate::sip) const CREDENTIALS: [HeaderName; 2] =
     [HeaderName::Authorization, HeaderName::ProxyAuthorization];
-/// The headers that ask for them, in the same order.
+/// These headers ask for the credentials, in the same order.
 const CHALLENGES: [HeaderName; 2] = [HeaderName::WwwAuthenticate, HeaderName::ProxyAuthenticate];
 
-/// What a realm asks, read from its challenge or from our answer to it.
+/// What a realm asks is read from its challenge or from our answer to it.
 struct Challenge {
     header: HeaderName,
     realm: String,
@@ -43,8 +43,8 @@ impl Challenge {
         })
     }
 
-    /// One for each realm, with its strongest algorithm. A forking proxy puts both kinds into one response
-    /// (RFC 3261 §16.7).
+    /// Reads one challenge for each realm, with its strongest algorithm. A forking proxy puts both kinds into
+    /// one response (RFC 3261 §16.7).
     fn read_all(headers: &Headers, names: &[HeaderName; 2]) -> Vec<Self> {
         let mut all: Vec<Self> = Vec::new();
         for (name, header) in names.iter().zip(&CREDENTIALS) {
@@ -64,8 +64,8 @@ impl Challenge {
     }
 }
 
-/// `request` with answers to a 401 or 407, and to all challenges before it; its CSeq is unchanged. `None` if
-/// nothing can be answered, or the password was refused. `cnonce` must be fresh.
+/// Returns `request` with answers to a 401 or 407, and to all challenges before it; its CSeq is unchanged.
+/// Returns `None` if nothing can be answered, or the password was refused. `cnonce` must be fresh.
 pub fn authorize(
     request: &Request,
     challenge: &Response,
@@ -107,7 +107,7 @@ fn sign(request: &mut Request, challenges: &[Challenge], credentials: &Credentia
     }
     let uri = request.uri.to_string();
     for challenge in challenges.iter().take(REALMS_MAX) {
-        // RFC 7616 §3.4: the same count twice is a replay.
+        // The same count twice is a replay (RFC 7616 §3.4).
         let nc = format!("{:08x}", challenge.count.saturating_add(1));
         let answer = Answer {
             algorithm: challenge.algorithm,

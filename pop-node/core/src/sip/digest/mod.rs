@@ -21,21 +21,21 @@ use super::uri::Uri;
 pub enum Verdict {
     /// There are none for our realm, so the request is challenged.
     Missing,
-    /// Right user and password, but the nonce is old, used or of a former life: challenge with
+    /// User and password are right, but the nonce is old, used or of a former life: challenge with
     /// stale=true.
     Stale,
     Valid {
         username: String,
     },
-    /// Wrong user or password: challenge, or refuse.
+    /// The user or password is wrong, so the request is challenged or refused.
     Wrong,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Algorithm {
-    /// RFC 2617, still what most carriers speak.
+    /// Most carriers still speak this one (RFC 2617).
     Md5,
-    /// RFC 8760.
+    /// RFC 8760 defines it.
     Sha256,
 }
 
@@ -74,7 +74,7 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// The UAS side: writes challenges and checks answers.
+/// The UAS side writes challenges and checks answers.
 #[derive(Debug)]
 pub struct Verifier<'a> {
     realm: &'a str,
@@ -88,7 +88,7 @@ impl<'a> Verifier<'a> {
         Self { realm, nonces, algorithms }
     }
 
-    /// With these hashes instead of SHA-256 and MD5; an empty list changes nothing.
+    /// Uses these hashes instead of SHA-256 and MD5; an empty list changes nothing.
     #[must_use]
     pub fn with_algorithms(mut self, algorithms: Vec<Algorithm>) -> Self {
         if !algorithms.is_empty() {
@@ -97,7 +97,7 @@ impl<'a> Verifier<'a> {
         self
     }
 
-    /// 401 to `request` with a WWW-Authenticate for each hash, best first (RFC 8760 §2.4).
+    /// Returns 401 to `request` with a WWW-Authenticate for each hash, best first (RFC 8760 §2.4).
     pub fn challenge(&mut self, request: &Request, stale: bool, now: Instant) -> Response {
         let mut response = Response::to_request(request, 401);
         let nonce = self.nonces.issue(now);
@@ -158,7 +158,7 @@ impl<'a> Verifier<'a> {
         let Some(algorithm) = Algorithm::from_param(params.get("algorithm").as_deref()) else {
             return false;
         };
-        // An answer to another challenge than ours (RFC 8760 §2.4: no bidding down).
+        // This answers another challenge than ours (RFC 8760 §2.4: no bidding down).
         if !self.algorithms.contains(&algorithm) {
             return false;
         }
@@ -184,7 +184,7 @@ impl<'a> Verifier<'a> {
     }
 }
 
-/// The users that a request claims to be of. Nothing is verified.
+/// Returns the users that a request claims to be of. Nothing is verified.
 pub(crate) fn claimed_users(request: &Request) -> Vec<String> {
     let answers = request.headers.get_all(&HeaderName::Authorization);
     answers.filter_map(|value| AuthParams::parse(value)?.get("username")).collect()
@@ -206,7 +206,7 @@ impl std::fmt::Debug for Credentials {
     }
 }
 
-/// What a response hash is made of (RFC 7616 §3.4).
+/// A response hash is made of these (RFC 7616 §3.4).
 struct Answer<'a> {
     algorithm: Algorithm,
     username: &'a str,
@@ -233,7 +233,7 @@ impl Answer<'_> {
             Some(Qop { nc, cnonce }) => {
                 hash(&format!("{a1}:{}:{nc}:{cnonce}:auth:{a2}", self.nonce))
             }
-            // RFC 2069 style, for servers that offer no qop.
+            // Servers that offer no qop get the form of RFC 2069.
             None => hash(&format!("{a1}:{}:{a2}", self.nonce)),
         }
     }
@@ -283,7 +283,7 @@ impl AuthParams {
         self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone())
     }
 
-    /// True without qop (RFC 2069), or if `auth` is among the choices.
+    /// Returns true without qop (RFC 2069), or if `auth` is among the choices.
     fn offers_auth(&self) -> bool {
         self.get("qop").is_none_or(|qop| {
             qop.split(',').any(|choice| choice.trim().eq_ignore_ascii_case("auth"))
@@ -336,7 +336,7 @@ mod tests {
         authorize(&request(Method::Invite), challenge, credentials, "c0ffee").expect("answer")
     }
 
-    /// RFC 7616 §3.9.1 and RFC 2617 §3.5.
+    /// The examples are from RFC 7616 §3.9.1 and RFC 2617 §3.5.
     #[test]
     fn rfc7616_computes_the_published_examples() {
         let mut answer = Answer {

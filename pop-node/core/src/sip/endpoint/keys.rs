@@ -8,8 +8,8 @@ use crate::sip::message::{Method, Request, Response};
 use crate::sip::text::Text;
 use crate::sip::value::Via;
 
-/// Text that is ordered by its hash first. A search among 100,000 transactions then reads the text
-/// of one, and not that of each key on its way, which is a cache miss each.
+/// This text is ordered by its hash first. A search among 100,000 transactions then reads the text of one,
+/// and not that of each key on its way, which is a cache miss each.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Hashed(u64, Text);
 
@@ -21,20 +21,20 @@ impl From<Text> for Hashed {
     }
 }
 
-/// Client transactions: the branch we made, and the method (a CANCEL shares its INVITE's branch).
+/// A client transaction is found by our branch and the method, as a CANCEL shares its INVITE's branch.
 pub(super) type ClientKey = (Hashed, Method);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ServerKey {
-    /// Branch with the magic cookie, sent-by, method.
+    /// The branch has the magic cookie.
     Branch { branch: Hashed, sent_by: String, method: Method },
-    /// RFC 2543 clients: Request-URI, From tag, Call-ID, CSeq number, topmost Via, method.
+    /// RFC 2543 clients are matched by Request-URI, From tag, Call-ID, CSeq number, topmost Via and method.
     Legacy(Bytes),
 }
 
 impl ServerKey {
-    /// The key under which `request` looks for a transaction of `method`.
-    /// `via` is the topmost one as it came, before it is stamped.
+    /// Returns the key under which `request` looks for a transaction of `method`. `via` is the topmost one as
+    /// it came, before it is stamped.
     pub(super) fn new(request: &Request, via: &Via, method: Method) -> Self {
         if let Some(branch) = via.branch() {
             let host = via.host.to_ascii_lowercase();
@@ -64,7 +64,7 @@ pub(super) struct MergeKey {
 }
 
 impl MergeKey {
-    /// `None` for a request in a dialog: those are never merged.
+    /// Returns `None` for a request in a dialog: those are never merged.
     pub(super) fn new(request: &Request) -> Option<Self> {
         if request.is_in_dialog() {
             return None;
@@ -79,7 +79,7 @@ impl MergeKey {
     }
 }
 
-/// What the ACK to a 2xx has in common with it (§13.2.2.4, §17.1.1.3).
+/// The ACK to a 2xx has this in common with it (§13.2.2.4, §17.1.1.3).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct AckKey {
     call_id: Hashed,

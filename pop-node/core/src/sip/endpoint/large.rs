@@ -19,10 +19,10 @@ const FRAME_BYTES: usize = 200;
 const MEMORY: Duration = Duration::from_secs(600);
 const REMEMBERED_MAX: usize = 4_096;
 
-/// Who is tried by TCP, and what is under way there.
+/// This tracks who is tried by TCP, and what is under way there.
 #[derive(Debug, Default)]
 pub(crate) struct LargeRequests {
-    /// Where we listen for TCP: only these addresses may stand in such a Via.
+    /// We listen for TCP here, and only these addresses may stand in such a Via.
     pub(crate) listeners: Vec<SocketAddr>,
     pub(crate) udp_only: BTreeSet<TrunkTag>,
     without_tcp: BTreeMap<SocketAddr, Instant>,
@@ -30,7 +30,7 @@ pub(crate) struct LargeRequests {
     pub(super) waiting: BTreeMap<ClientTx, Fallback>,
 }
 
-/// A request as it would go by UDP.
+/// This holds a request as it would go by UDP.
 #[derive(Debug)]
 pub(super) struct Fallback {
     request: Request,

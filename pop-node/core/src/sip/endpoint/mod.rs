@@ -66,7 +66,7 @@ struct ServerEntry {
     key: ServerKey,
     merge: Option<MergeKey>,
     ack: Option<AckKey>,
-    /// The tag we put on To, the same in all responses.
+    /// We put this tag on To in all responses.
     local_tag: Option<Text>,
     armed: Option<Instant>,
 }
@@ -95,7 +95,7 @@ impl Outbox {
     }
 }
 
-/// The transaction layer: feed messages and time, then drain events and transmits.
+/// The user feeds the transaction layer messages and time, then drains events and transmits.
 #[derive(Debug)]
 pub struct Endpoint {
     pub(crate) advertised: Advertised,
@@ -107,14 +107,14 @@ pub struct Endpoint {
     numbered: u64,
     clients: BTreeMap<ClientTx, ClientEntry>,
     client_keys: BTreeMap<ClientKey, ClientTx>,
-    /// Boxed: a map's nodes are half empty.
+    /// Entries are boxed because a map's nodes are half empty.
     servers: BTreeMap<ServerTx, Box<ServerEntry>>,
     server_keys: BTreeMap<ServerKey, ServerTx>,
     merges: BTreeMap<MergeKey, ServerTx>,
     acks: BTreeMap<AckKey, ServerTx>,
     /// These set-ups were answered, and their ACK is overdue from this address.
     pub(crate) unacknowledged: BTreeMap<ServerTx, std::net::IpAddr>,
-    /// The next deadline of every transaction that has one.
+    /// This holds the next deadline of every transaction that has one.
     deadlines: BTreeSet<(Instant, Owner)>,
     events: VecDeque<Event>,
     out: Outbox,
@@ -167,12 +167,12 @@ impl Endpoint {
         self.clients.len() + self.servers.len()
     }
 
-    /// True if no transaction is alive and nothing waits to be drained.
+    /// Returns true if no transaction is alive and nothing waits to be drained.
     pub fn is_idle(&self) -> bool {
         self.transactions() == 0 && self.events.is_empty() && self.out.transmits.is_empty()
     }
 
-    /// A fresh unguessable token of 16 hex digits for tags, Call-IDs and cnonces.
+    /// Returns a fresh unguessable token of 16 hex digits for tags, Call-IDs and cnonces.
     pub fn new_token(&mut self) -> Text {
         self.tokens.text()
     }
@@ -198,8 +198,8 @@ impl Endpoint {
         Ok(tx)
     }
 
-    /// Transactions that may be alive beside this one: what belongs to a call, a BYE above all, has room
-    /// when nothing new has, whichever side it comes from.
+    /// Returns how many transactions may be alive beside this one: what belongs to a call, a BYE above all,
+    /// has room when nothing new has, whichever side it comes from.
     fn room_for(&self, request: &Request) -> usize {
         let most = self.max_transactions;
         if request.is_in_dialog() { most } else { most - most / RESERVED }
@@ -256,8 +256,8 @@ impl Endpoint {
         }
     }
 
-    /// Drops a client transaction whose outcome no longer matters: nothing is sent again, and no
-    /// event follows. Not for an INVITE, whose responses must be acknowledged.
+    /// Drops a client transaction whose outcome no longer matters: nothing is sent again, and no event
+    /// follows. It is not for an INVITE, whose responses must be acknowledged.
     pub fn forget(&mut self, tx: ClientTx) {
         let Some(entry) = self.clients.remove(&tx) else { return };
         self.client_keys.remove(&entry.key);
@@ -273,7 +273,7 @@ impl Endpoint {
         }
     }
 
-    /// What is remembered of `tx`; `None` if it is no INVITE, or over.
+    /// Returns what is remembered of `tx`; `None` if it is no INVITE, or over.
     pub fn invited(&self, tx: ClientTx) -> Option<Invited> {
         let entry = self.clients.get(&tx)?;
         let Client::Invite(invite) = &entry.machine else { return None };
@@ -351,7 +351,7 @@ impl Endpoint {
         self.settle_server(tx);
     }
 
-    /// With our tag and name; `None` if there is no such transaction.
+    /// Adds our tag and name. Returns `None` if there is no such transaction.
     fn complete(&mut self, tx: ServerTx, mut response: Response) -> Option<Response> {
         let entry = self.servers.get_mut(&tx)?;
         if response.status > 100 {
@@ -364,8 +364,8 @@ impl Endpoint {
         Some(response)
     }
 
-    /// Sends a provisional response to an INVITE reliably (RFC 3262 §3): with Require and `rseq`,
-    /// and again until [`Self::acknowledge`]. One at a time; false if it was not sent.
+    /// Sends a provisional response to an INVITE reliably (RFC 3262 §3): with Require and `rseq`, and again
+    /// until [`Self::acknowledge`]. Only one waits at a time. Returns false if it was not sent.
     pub fn respond_reliably(
         &mut self,
         tx: ServerTx,

@@ -15,7 +15,7 @@ use crate::sip::transaction::{Heard, InviteServer, NonInviteServer, ReplyPath};
 use crate::sip::uri::Scheme;
 use crate::sip::value::Via;
 
-/// What a refused client is asked to wait when we are full, in seconds (§21.5.4).
+/// A refused client is asked to wait this many seconds when we are full (§21.5.4).
 const RETRY_AFTER_S: u32 = 5;
 
 impl Endpoint {
@@ -24,8 +24,8 @@ impl Endpoint {
         self.receive(flow, bytes, &|| false, &|_| true, now);
     }
 
-    /// The same for a sender that may be behind NAT, and is then answered at its source port whatever its Via
-    /// says. `is_hidden` is asked only where that makes a difference. `speaks_for` says whether the
+    /// Does the same for a sender that may be behind NAT, and is then answered at its source port whatever
+    /// its Via says. `is_hidden` is asked only where that makes a difference. `speaks_for` says whether the
     /// sender may respond to a request that went to another address, on the given flow.
     pub(crate) fn receive(
         &mut self,
@@ -174,7 +174,7 @@ impl Endpoint {
         self.settle_server(tx);
     }
 
-    /// §9.2: answered 200 whatever the state; a repeat is answered alike, so no transaction.
+    /// A CANCEL and its repeats are answered 200 whatever the state (§9.2), so it needs no transaction.
     fn handle_cancel(&mut self, tx: ServerTx, path: ReplyPath, cancel: &Request, now: Instant) {
         let Some(entry) = self.servers.get_mut(&tx) else { return };
         let Server::Invite(invite) = &mut entry.machine else {
@@ -230,7 +230,7 @@ impl Endpoint {
         self.events.push_back(Event::Request { tx, flow, request });
     }
 
-    /// The checks of §8.2 that need no knowledge of calls, in the RFC's order.
+    /// Runs the checks of §8.2 that need no knowledge of calls, in the RFC's order.
     fn inspect(&self, request: &Request, merge: Option<&MergeKey>) -> Option<(u16, Reason)> {
         if matches!(request.uri.scheme, Scheme::Other(_)) && !request.uri.is_sos() {
             return Some((416, Reason::BadScheme));
@@ -290,7 +290,7 @@ impl Endpoint {
     }
 }
 
-/// Where responses to a request from `flow` with the stamped `via` go (§18.2.2).
+/// Returns where responses to a request from `flow` with the stamped `via` go (§18.2.2).
 fn reply_path(flow: &Flow, via: &Via, is_hidden: &dyn Fn() -> bool) -> ReplyPath {
     match flow.transport {
         Transport::Udp => {

@@ -99,7 +99,7 @@ impl Endpoint {
         }
     }
 
-    /// After every change of a client machine: forget it if it ended, else note its next deadline.
+    /// Runs after every change of a client machine: forgets it if it ended, else notes its next deadline.
     pub(super) fn settle_client(&mut self, tx: ClientTx) {
         let Some(entry) = self.clients.get_mut(&tx) else { return };
         let (ended, next) = match &entry.machine {

@@ -4,7 +4,7 @@ use sha2::{Digest, Sha256};
 
 use crate::sip::text::Text;
 
-/// A counter run through SHA-256 with a secret: unique, and not to be foretold by who sees some.
+/// A counter is hashed with a secret (SHA-256), so tokens are unique and seeing some foretells no others.
 #[derive(Debug)]
 pub(super) struct Tokens {
     secret: u128,
@@ -22,7 +22,7 @@ impl Tokens {
         self.derive(&[b"draw", &self.drawn.to_be_bytes()])
     }
 
-    /// 16 hex digits that depend on nothing but the secret and `parts`: the same answer to the same
+    /// Returns 16 hex digits that depend on nothing but the secret and `parts`: the same answer to the same
     /// request, without remembering it.
     pub(super) fn derive(&self, parts: &[&[u8]]) -> String {
         let mut hash = Sha256::new();

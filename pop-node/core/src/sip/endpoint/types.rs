@@ -9,11 +9,11 @@ use crate::sip::message::{Request, Response};
 use crate::sip::text::Text;
 use crate::sip::transaction::TimerValues;
 
-/// A client transaction of ours. Numbers are never reused.
+/// Numbers are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientTx(pub(super) u64);
 
-/// A server transaction. Numbers are never reused.
+/// Numbers are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServerTx(pub(super) u64);
 
@@ -22,11 +22,11 @@ pub struct Config {
     pub timers: TimerValues,
     /// Branches, tags and Call-IDs follow from it. It must be new at each start.
     pub secret: u128,
-    /// Most transactions alive at once; above it new requests get 503. Each costs about 3 KiB.
+    /// With more transactions alive than this, new requests get 503. Each costs about 3 KiB.
     pub max_transactions: usize,
-    /// User-Agent and Server header; none if empty.
+    /// This fills User-Agent and Server, which are left out if it is empty.
     pub user_agent: Text,
-    /// Option tags that may stand in Require.
+    /// These option tags may stand in Require.
     pub supported: Vec<Text>,
 }
 
@@ -42,10 +42,10 @@ impl Default for Config {
     }
 }
 
-/// What is remembered of an INVITE of ours while a 2xx to it may come.
+/// This is remembered of an INVITE of ours while a 2xx to it may come.
 #[derive(Clone, Debug)]
 pub struct Invited {
-    /// Its Request-URI, Route and credentials, at least.
+    /// It has at least its Request-URI, Route and credentials.
     pub request: Request,
     pub flow: Flow,
     /// It is a re-INVITE (RFC 3261 §14).
@@ -58,10 +58,9 @@ pub struct Invited {
 #[error("too many SIP transactions")]
 pub struct Overloaded;
 
-/// Why a client transaction ended without a final response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailReason {
-    /// Timer B, F, or no answer to a cancelled INVITE: treat as 408 (RFC 3261 §8.1.3.1).
+    /// Timer B or F fired, or a cancelled INVITE got no answer. It counts as 408 (RFC 3261 §8.1.3.1).
     Timeout,
     /// The transport failed: treat as 503 (RFC 3261 §8.1.3.1).
     Transport,
@@ -69,12 +68,12 @@ pub enum FailReason {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A new request, never ACK or CANCEL. An INVITE has been answered 100 already.
+    /// A new request came, never ACK or CANCEL. An INVITE has been answered 100 already.
     Request {
         /// The user answers with [`Endpoint::respond`](super::Endpoint::respond).
         tx: ServerTx,
         flow: Flow,
-        /// The request; its topmost Via is stamped.
+        /// The topmost Via is stamped.
         request: Request,
     },
     /// The caller cancelled: answer the INVITE `tx` with 487. The CANCEL has been answered.
@@ -83,15 +82,15 @@ pub enum Event {
         tx: ServerTx,
         request: Request,
     },
-    /// The ACK to the 2xx of `tx`, once.
+    /// The ACK to the 2xx of `tx` came. It is reported once.
     Ack {
         /// This is the transaction of the INVITE.
         tx: ServerTx,
         flow: Flow,
-        /// The ACK, perhaps with the answer SDP.
+        /// The ACK may carry the answer SDP.
         request: Request,
     },
-    /// A response, provisional or final. A 2xx to INVITE must be answered with
+    /// A provisional or final response came. A 2xx to INVITE must be answered with
     /// [`Endpoint::send_ack`](super::Endpoint::send_ack); the 2xx of another fork comes as a further event.
     Response { tx: ClientTx, response: Response },
     /// No final response will come.

@@ -20,7 +20,7 @@ fn udp() -> Flow {
     Flow::udp(address("192.0.2.9:5060"), address("192.0.2.1:5060"))
 }
 
-/// Lines as they are written in a test, with the line ends SIP wants.
+/// Returns lines as they are written in a test, with the line ends SIP wants.
 fn wire(text: &str) -> Bytes {
     Bytes::from(text.replace('\n', "\r\n"))
 }

@@ -24,7 +24,7 @@ struct World {
     out: String,
     servers: Vec<(ServerTx, Request)>,
     clients: Vec<(ClientTx, Flow)>,
-    /// The last request with each (branch, method) of ours, for responses to it.
+    /// This holds the last request with each (branch, method) of ours, for responses to it.
     sent: BTreeMap<(String, String), Request>,
 }
 
@@ -116,7 +116,7 @@ impl World {
         response
     }
 
-    /// The key of what client `name` sent; its CANCEL has the same branch.
+    /// Returns the key of what client `name` sent; its CANCEL has the same branch.
     fn last_sent(&self, name: &str, method: &str) -> (String, String) {
         let index: usize = name.trim_start_matches('c').parse().expect("c1, c2…");
         let mut keys = self.sent.iter().filter(|((_, sent), request)| {
@@ -294,7 +294,7 @@ impl World {
     }
 }
 
-/// Status, and what else a reader wants to see.
+/// Returns status, and what else a reader wants to see.
 fn shown_response(response: &Response) -> String {
     let mut line = format!("{} {}", response.status, String::from_utf8_lossy(&response.reason));
     let method = response.method().map(|method| method.to_string()).unwrap_or_default();

@@ -11,22 +11,21 @@ use crate::sip::{
     Transport, parse,
 };
 
-/// What the endpoint makes of a message that comes from the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
-    /// Given to the transaction user.
+    /// The message is given to the transaction user.
     Accepted,
-    /// Answered with this status.
+    /// The message is answered with this status.
     Answered(u16),
-    /// No event, nothing sent.
+    /// There is no event, and nothing is sent.
     Silence,
 }
 
 use Fate::{Accepted, Answered, Silence};
 
-/// Every file with its treatment. What the RFC leaves open is marked.
+/// This lists every file with its treatment. What the RFC leaves open is marked.
 const FATES: &[(&str, Fate)] = &[
-    // §3.1.1, valid.
+    // The messages of §3.1.1 are valid.
     ("wsinv", Accepted),
     ("intmeth", Accepted),
     ("esc01", Accepted),
@@ -41,7 +40,7 @@ const FATES: &[(&str, Fate)] = &[
     // Responses without a request of ours are dropped, well formed or not.
     ("unreason", Silence),
     ("noreason", Silence),
-    // §3.1.2, invalid.
+    // The messages of §3.1.2 are invalid.
     ("badinv01", Answered(400)),
     ("clerr", Answered(400)),
     ("ncl", Answered(400)),
@@ -63,9 +62,9 @@ const FATES: &[(&str, Fate)] = &[
     ("mismatch01", Answered(400)),
     ("mismatch02", Answered(400)),
     ("bigcode", Silence),
-    // §3.2, transaction layer. A bare cookie is no branch of RFC 3261: the old matching is used.
+    // §3.2 tests the transaction layer. A bare cookie is no branch of RFC 3261: the old matching is used.
     ("badbranch", Accepted),
-    // §3.3, application layer.
+    // §3.3 tests the application layer.
     ("insuf", Answered(400)),
     ("unkscm", Answered(416)),
     ("novelsc", Answered(416)),
@@ -84,7 +83,7 @@ const FATES: &[(&str, Fate)] = &[
     ("cparam02", Accepted),
     ("regescrt", Accepted),
     ("sdp01", Accepted),
-    // §3.4, older clients.
+    // §3.4 tests older clients.
     ("inv2543", Accepted),
 ];
 
@@ -96,7 +95,7 @@ fn load(name: &str) -> Bytes {
     Bytes::from(bytes)
 }
 
-/// The transport its topmost Via names.
+/// Returns the transport its topmost Via names.
 fn transport(bytes: &[u8]) -> Transport {
     let text = String::from_utf8_lossy(bytes);
     let tcp = text.find("SIP/2.0/TCP").unwrap_or(usize::MAX);
@@ -159,7 +158,7 @@ fn rfc4475_each_message_meets_its_fate_over_each_transport() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// Messages of our own with the peculiarity of each section.
+/// These are messages of our own with the peculiarity of each section.
 #[test]
 fn rfc5118_ipv6_addresses_are_read_over_each_transport() {
     let mixed = "[2001:db8::7]:5070;branch=z9hG4bKa, SIP/2.0/UDP 192.0.2.7;branch=z9hG4bKb, SIP/2.0/TCP [::7]";
@@ -189,7 +188,7 @@ fn rfc5118_ipv6_addresses_are_read_over_each_transport() {
     }
 }
 
-/// §4.6, §4.8 and §4.9.
+/// The cases are those of §4.6, §4.8 and §4.9.
 #[test]
 fn rfc5118_descriptions_may_mix_and_map_families() {
     for (line, meant) in [
@@ -233,7 +232,7 @@ fn what_is_accepted_survives_a_round_trip() {
     }
 }
 
-/// §3.1.1.1: folding, odd case, spaces, quotes.
+/// §3.1.1.1 has folding, odd case, spaces, quotes.
 #[test]
 fn wsinv_reads_as_meant() {
     let headers = valid("wsinv").headers;
@@ -265,7 +264,7 @@ fn wsinv_reads_as_meant() {
     assert!(headers.routes().first().expect("Route").uri.is_loose_router());
 }
 
-/// §3.1.1.2: every odd character that is legal somewhere.
+/// §3.1.1.2 has every odd character that is legal somewhere.
 #[test]
 fn intmeth_reads_as_meant() {
     let request = valid("intmeth");

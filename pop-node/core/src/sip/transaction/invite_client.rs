@@ -12,7 +12,7 @@ use crate::sip::message::{Method, Request, Response};
 use crate::sip::text::Text;
 use crate::sip::value::CSeq;
 
-/// Forks whose 2xx are remembered; a network that forks wider gets no ACK for the rest.
+/// The 2xx of this many forks are remembered; a network that forks wider gets no ACK for the rest.
 const MAX_FORKS: usize = 8;
 
 #[derive(Debug)]
@@ -36,7 +36,7 @@ enum State {
     Terminated,
 }
 
-/// One 2xx with its ACK, once the user has sent it.
+/// This holds one 2xx with its ACK, once the user has sent it.
 #[derive(Debug)]
 struct Fork {
     tag: Text,
@@ -47,7 +47,7 @@ struct Fork {
 pub(in crate::sip) enum Heard {
     /// The response is new to the user.
     News,
-    /// New to the user, and the CANCEL that waited for it may go out now.
+    /// The response is new to the user, and the CANCEL that waited for it may go out now.
     NewsAndCancel,
     /// The response was a retransmission and has been dealt with.
     Repeat,
@@ -72,7 +72,7 @@ impl InviteClient {
         ctx.send(flow, &bytes);
         let mut timers = Timers::default();
         let interval = ctx.values.t1;
-        // §17.1.1.2: timer A only over unreliable transports.
+        // Timer A runs only over unreliable transports (§17.1.1.2).
         if !flow.transport.is_reliable() {
             timers.set(Timer::A, ctx.after(interval));
         }
@@ -100,7 +100,7 @@ impl InviteClient {
         self.timers.set(Timer::A, ctx.after(ctx.values.t1));
     }
 
-    /// The request had a To tag: a re-INVITE (RFC 3261 §14).
+    /// The request had a To tag, so it is a re-INVITE (RFC 3261 §14).
     pub(in crate::sip) const fn is_in_dialog(&self) -> bool {
         self.in_dialog
     }
@@ -148,7 +148,7 @@ impl InviteClient {
         }
     }
 
-    /// A 2xx: new if its To tag is, else answered with the ACK that its fork got.
+    /// A 2xx is new if its To tag is. Otherwise it is answered with the ACK that its fork got.
     fn hear_success(&mut self, response: &Response, ctx: &mut Context<'_>) -> Heard {
         let State::Accepted { forks } = &mut self.state else { return Heard::Repeat };
         let tag = response.headers.to_tag().unwrap_or_default();
@@ -162,7 +162,7 @@ impl InviteClient {
             }
             None if forks.len() == MAX_FORKS => Heard::Repeat,
             None => {
-                // Nearly always the only one.
+                // It is nearly always the only one.
                 forks.reserve_exact(1);
                 forks.push(Fork { tag, ack: None });
                 Heard::News
@@ -170,7 +170,7 @@ impl InviteClient {
         }
     }
 
-    /// §17.1.1.2: a 3xx–6xx is acknowledged here, and again until timer D.
+    /// A 3xx–6xx is acknowledged here, and again until timer D (§17.1.1.2).
     fn complete(&mut self, response: &Response, ctx: &mut Context<'_>) {
         let ack = self.non_2xx_ack(response).serialize();
         ctx.send(self.flow, &ack);
@@ -192,7 +192,7 @@ impl InviteClient {
         }
     }
 
-    /// Asks for a CANCEL: true if it may be sent now. §9.1: not before a provisional response.
+    /// Asks for a CANCEL and returns true if it may be sent now. It waits for a provisional response (§9.1).
     pub(in crate::sip) fn cancel(&mut self, ctx: &Context<'_>) -> bool {
         match &mut self.state {
             State::Calling { cancel_wanted, .. } => {
@@ -201,7 +201,7 @@ impl InviteClient {
             }
             State::Proceeding { cancelled } if !*cancelled => {
                 *cancelled = true;
-                // §9.1: 64·T1 after the CANCEL the transaction counts as cancelled.
+                // 64·T1 after the CANCEL the transaction counts as cancelled (§9.1).
                 self.timers.set(Timer::Cancelled, ctx.after(ctx.values.give_up()));
                 true
             }
@@ -219,7 +219,7 @@ impl InviteClient {
     ) -> Option<FailReason> {
         match (timer, &mut self.state) {
             (Timer::A, State::Calling { interval, .. }) => {
-                // §17.1.1.2: doubles without the cap of T2.
+                // The interval doubles without the cap of T2 (§17.1.1.2).
                 *interval = interval.saturating_mul(2);
                 let next = *interval;
                 ctx.resend(self.flow, &self.bytes);
@@ -240,7 +240,7 @@ impl InviteClient {
         }
     }
 
-    /// §17.1.4, figure 5: fatal only while nothing has been heard; later the far end can still
+    /// An error is fatal only while nothing has been heard (§17.1.4, figure 5); later the far end can still
     /// reach us by a connection of its own.
     pub(in crate::sip) fn handle_transport_error(&mut self, failed: &Flow) -> Option<FailReason> {
         if self.flow.is_hit_by(failed) && matches!(self.state, State::Calling { .. }) {
@@ -271,7 +271,7 @@ impl InviteClient {
         self.flow
     }
 
-    /// The CANCEL for this INVITE, with its Via (§9.1).
+    /// Returns the CANCEL for this INVITE, with its Via (§9.1).
     pub(in crate::sip) fn cancel_request(&self) -> Request {
         let mut cancel = self.follow_up(Method::Cancel);
         cancel.headers.copy(&HeaderName::To, &self.request.headers);
@@ -281,15 +281,15 @@ impl InviteClient {
         cancel
     }
 
-    /// The ACK to a 3xx–6xx (§17.1.1.3): To is the response's.
+    /// Returns the ACK to a 3xx–6xx (§17.1.1.3): To is the response's.
     fn non_2xx_ack(&self, response: &Response) -> Request {
         let mut ack = self.follow_up(Method::Ack);
         ack.headers.copy(&HeaderName::To, &response.headers);
         ack
     }
 
-    /// What ACK and CANCEL share with the INVITE: Request-URI, topmost Via, Route, From, Call-ID
-    /// and the CSeq number.
+    /// Returns what ACK and CANCEL share with the INVITE: Request-URI, topmost Via, Route, From, Call-ID and
+    /// the CSeq number.
     fn follow_up(&self, method: Method) -> Request {
         let from = &self.request.headers;
         let mut request = Request::new(method.clone(), self.request.uri.clone());

@@ -9,7 +9,7 @@ use crate::sip::flow::Flow;
 
 #[derive(Debug)]
 enum State {
-    /// No final response yet; the last provisional one is repeated on demand, and by itself until
+    /// No final response was sent yet; the last provisional one is repeated on demand, and by itself until
     /// its PRACK comes if it is reliable.
     Proceeding {
         last: Bytes,
@@ -32,7 +32,7 @@ enum State {
     Terminated,
 }
 
-/// A provisional response that waits for its PRACK.
+/// This provisional response waits for its PRACK.
 #[derive(Debug)]
 struct Reliable {
     rseq: u32,
@@ -40,12 +40,12 @@ struct Reliable {
     interval: Duration,
 }
 
-/// What never came, and the user must hear of.
+/// The user must hear that one of these never came.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sip) enum Missing {
     /// The ACK is for our 2xx.
     Ack,
-    /// The PRACK to our reliable provisional response.
+    /// The PRACK is for our reliable provisional response.
     Prack,
 }
 
@@ -70,12 +70,12 @@ impl InviteServer {
             State::Proceeding { last: response, .. } | State::Completed { response, .. } => {
                 ctx.resend(self.path.flow, response);
             }
-            // RFC 6026 §7.1: absorbed; the 2xx has its own clock.
+            // The repeat is absorbed (RFC 6026 §7.1); the 2xx has its own clock.
             State::Accepted { .. } | State::Confirmed | State::Terminated => {}
         }
     }
 
-    /// The user's response; ignored after a final one. True if it was sent.
+    /// Sends the user's response unless a final one went before. Returns true if it was sent.
     pub(in crate::sip) fn respond(
         &mut self,
         status: u16,
@@ -86,13 +86,14 @@ impl InviteServer {
         ctx.send(self.path.flow, &bytes);
         let interval = ctx.values.t1;
         if status >= 200 {
-            // RFC 3262 §3: a final response ends the repeats of a provisional one.
+            // A final response ends the repeats of a provisional one (RFC 3262 §3).
             self.timers.clear();
         }
         match status {
             100..=199 => *last = bytes,
             200..=299 => {
-                // §13.3.1.4: also over reliable transports, the loss may be behind a proxy.
+                // The 2xx is repeated over reliable transports too, as the loss may be behind a proxy
+                // (§13.3.1.4).
                 self.timers.set(Timer::Success, ctx.after(interval));
                 self.timers.set(Timer::L, ctx.after(ctx.values.give_up()));
                 self.state = State::Accepted { response: bytes, interval, acked: false };
@@ -108,8 +109,8 @@ impl InviteServer {
         true
     }
 
-    /// The user's provisional response with this RSeq, repeated until [`Self::acknowledge`]. One at
-    /// a time (RFC 3262 §3): false if another one waits, or a final one was sent.
+    /// Sends the user's provisional response with this RSeq, repeated until [`Self::acknowledge`]. Only one
+    /// waits at a time (RFC 3262 §3). Returns false if another one waits, or a final one was sent.
     pub(in crate::sip) fn respond_reliably(
         &mut self,
         rseq: u32,
@@ -155,7 +156,7 @@ impl InviteServer {
         }
     }
 
-    /// The ACK to a 3xx–6xx, which belongs to this transaction (§17.2.1).
+    /// Takes the ACK to a 3xx–6xx, which belongs to this transaction (§17.2.1).
     pub(in crate::sip) fn handle_ack(&mut self, ctx: &mut Context<'_>) {
         if !matches!(self.state, State::Completed { .. }) {
             ctx.counters.retransmissions_received += 1;
@@ -170,7 +171,7 @@ impl InviteServer {
         }
     }
 
-    /// The ACK to the 2xx, which is a transaction of its own: true the first time.
+    /// Returns true for the first ACK to the 2xx, which is a transaction of its own.
     pub(in crate::sip) const fn is_first_ack(&self) -> bool {
         matches!(self.state, State::Accepted { acked: false, .. })
     }
@@ -192,7 +193,7 @@ impl InviteServer {
         }
     }
 
-    /// What the user must be told never came.
+    /// Returns what never came, if the user must be told.
     pub(in crate::sip) fn handle_timer(
         &mut self,
         timer: Timer,
@@ -200,7 +201,7 @@ impl InviteServer {
     ) -> Option<Missing> {
         match (timer, &mut self.state) {
             (Timer::Reliable, State::Proceeding { reliable: Some(reliable), .. }) => {
-                // RFC 3262 §3: doubles, without the cap of T2.
+                // The interval doubles, without the cap of T2 (RFC 3262 §3).
                 reliable.interval = reliable.interval.saturating_mul(2);
                 let next = reliable.interval;
                 ctx.resend(self.path.flow, &reliable.response);
@@ -251,7 +252,7 @@ impl InviteServer {
         }
     }
 
-    /// §18.2.2: a response whose connection is gone goes over a new one.
+    /// A response whose connection is gone goes over a new one (§18.2.2).
     pub(in crate::sip) fn handle_transport_error(&mut self, failed: &Flow, ctx: &mut Context<'_>) {
         if !self.path.fall_back(failed) {
             return;

@@ -22,53 +22,53 @@ pub(super) use invite_server::{InviteServer, Missing};
 pub(super) use non_invite_client::NonInviteClient;
 pub(super) use non_invite_server::NonInviteServer;
 
-/// The timers of RFC 3261 §17 (table 4), RFC 6026 §7, and three guards of ours.
+/// These are the timers of RFC 3261 §17 (table 4), RFC 6026 §7, and three guards of ours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Timer {
-    /// INVITE request retransmit, unreliable transports only (§17.1.1.2).
+    /// It retransmits an INVITE, over unreliable transports only (§17.1.1.2).
     A,
-    /// INVITE client timeout (§17.1.1.2).
+    /// It times an INVITE client out (§17.1.1.2).
     B,
-    /// Wait for response retransmits to an INVITE (§17.1.1.2).
+    /// It waits for response retransmits to an INVITE (§17.1.1.2).
     D,
-    /// Non-INVITE request retransmit (§17.1.2.2).
+    /// It retransmits a non-INVITE request (§17.1.2.2).
     E,
-    /// Non-INVITE client timeout (§17.1.2.2).
+    /// It times a non-INVITE client out (§17.1.2.2).
     F,
-    /// INVITE final response retransmit (§17.2.1).
+    /// It retransmits the final response to an INVITE (§17.2.1).
     G,
-    /// Wait for ACK (§17.2.1).
+    /// It waits for ACK (§17.2.1).
     H,
-    /// Wait for ACK retransmits (§17.2.1).
+    /// It waits for ACK retransmits (§17.2.1).
     I,
-    /// Wait for non-INVITE request retransmits (§17.2.2).
+    /// It waits for non-INVITE request retransmits (§17.2.2).
     J,
-    /// Wait for response retransmits (§17.1.2.2).
+    /// It waits for response retransmits (§17.1.2.2).
     K,
-    /// Wait for accepted INVITE retransmits and for the ACK to the 2xx (RFC 6026 §7.1).
+    /// It waits for accepted INVITE retransmits and for the ACK to the 2xx (RFC 6026 §7.1).
     L,
-    /// Wait for 2xx retransmits (RFC 6026 §7.2).
+    /// It waits for 2xx retransmits (RFC 6026 §7.2).
     M,
-    /// Reliable provisional response, repeated until its PRACK comes (RFC 3262 §3).
+    /// It repeats a reliable provisional response until its PRACK comes (RFC 3262 §3).
     Reliable,
-    /// It never came (RFC 3262 §3).
+    /// The PRACK never came (RFC 3262 §3).
     PrackMissing,
-    /// 2xx retransmit until the ACK comes (§13.3.1.4).
+    /// It retransmits the 2xx until the ACK comes (§13.3.1.4).
     Success,
-    /// A cancelled INVITE that gets no final response (§9.1).
+    /// It ends a cancelled INVITE that gets no final response (§9.1).
     Cancelled,
-    /// A non-INVITE request that our own user never answers: the client has given up (RFC 4320).
+    /// It ends a non-INVITE request that our own user never answers: the client has given up (RFC 4320).
     Unanswered,
 }
 
-/// The base values (RFC 3261 §17, table 4).
+/// The timers follow from these values (RFC 3261 §17, table 4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimerValues {
     /// T1 estimates the round trip and is 500 ms by default.
     pub t1: Duration,
     /// T2 is the longest interval of retransmissions, 4 s by default.
     pub t2: Duration,
-    /// Longest life of a message in the network; default 5 s.
+    /// T4 is the longest life of a message in the network, 5 s by default.
     pub t4: Duration,
 }
 
@@ -83,23 +83,23 @@ impl Default for TimerValues {
 }
 
 impl TimerValues {
-    /// 64·T1: timers B, F, H, J, L, M.
+    /// Timers B, F, H, J, L and M last 64·T1.
     pub(super) const fn give_up(&self) -> Duration {
         self.t1.saturating_mul(64)
     }
 
-    /// Timer D: at least 32 s (§17.1.1.2), less only if the whole clock is scaled down.
+    /// Timer D lasts at least 32 s (§17.1.1.2), less only if the whole clock is scaled down.
     const fn invite_linger(&self) -> Duration {
         self.give_up()
     }
 
-    /// The next retransmit interval: doubled, at most T2.
+    /// The retransmit interval doubles, up to T2.
     fn doubled(&self, interval: Duration) -> Duration {
         interval.saturating_mul(2).min(self.t2)
     }
 }
 
-/// The running timers of one transaction: at most three.
+/// One transaction runs at most three timers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Timers(Vec<(Timer, Instant)>);
 
@@ -132,7 +132,6 @@ impl Timers {
     }
 }
 
-/// What a machine needs to act: time, timer values, and the way out.
 pub(super) struct Context<'a> {
     pub(super) values: &'a TimerValues,
     pub(super) now: Instant,
@@ -155,11 +154,11 @@ impl Context<'_> {
     }
 }
 
-/// Where the responses of a server transaction go (§18.2.2).
+/// The responses of a server transaction go here (§18.2.2).
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReplyPath {
     pub(super) flow: Flow,
-    /// A new connection to the sent-by port, if that of `flow` is gone.
+    /// A new connection goes to the sent-by port, if that of `flow` is gone.
     pub(super) fallback: Option<Flow>,
 }
 

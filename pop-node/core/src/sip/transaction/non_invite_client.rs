@@ -57,7 +57,7 @@ impl NonInviteClient {
         self.timers.set(Timer::E, ctx.after(ctx.values.t1));
     }
 
-    /// True if the response is new to the user.
+    /// Returns true if the response is new to the user.
     pub(in crate::sip) fn handle_response(
         &mut self,
         response: &Response,
@@ -116,7 +116,7 @@ impl NonInviteClient {
         }
     }
 
-    /// §17.1.4: fatal until a final response came.
+    /// An error is fatal until a final response came (§17.1.4).
     pub(in crate::sip) fn handle_transport_error(&mut self, failed: &Flow) -> Option<FailReason> {
         let waits = matches!(self.state, State::Trying { .. } | State::Proceeding);
         if waits && self.flow.is_hit_by(failed) {

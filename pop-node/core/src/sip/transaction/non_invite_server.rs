@@ -30,7 +30,7 @@ pub(in crate::sip) struct NonInviteServer {
 impl NonInviteServer {
     pub(in crate::sip) fn new(path: ReplyPath, ctx: &Context<'_>) -> Self {
         let mut timers = Timers::default();
-        // RFC 4320 §4.2: after 64·T1 the client has given up and a late answer only does harm.
+        // After 64·T1 the client has given up and a late answer only does harm (RFC 4320 §4.2).
         timers.set(Timer::Unanswered, ctx.after(ctx.values.give_up()));
         Self { state: State::Trying, timers, path }
     }
@@ -45,7 +45,7 @@ impl NonInviteServer {
         }
     }
 
-    /// The user's response; ignored after a final one. True if it was sent.
+    /// Sends the user's response unless a final one went before. Returns true if it was sent.
     pub(in crate::sip) fn respond(
         &mut self,
         status: u16,
@@ -61,7 +61,7 @@ impl NonInviteServer {
             return true;
         }
         self.timers.clear();
-        // §17.2.2: timer J is zero over reliable transports.
+        // Timer J is zero over reliable transports (§17.2.2).
         if self.path.flow.transport.is_reliable() {
             self.state = State::Terminated;
         } else {
@@ -78,7 +78,7 @@ impl NonInviteServer {
         }
     }
 
-    /// §18.2.2: a response whose connection is gone goes over a new one.
+    /// A response whose connection is gone goes over a new one (§18.2.2).
     pub(in crate::sip) fn handle_transport_error(&mut self, failed: &Flow) {
         self.path.fall_back(failed);
     }
