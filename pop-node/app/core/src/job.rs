@@ -19,7 +19,7 @@ pub enum Job {
     Fetch(Request),
     /// Tells the app something. Only a failure is reported.
     Notify(Request),
-    /// Like `Notify`, with a voice message.
+    /// This is like `Notify`, but carries a voice message.
     Deliver(Request, Sound),
     Load(Prompt),
     Transcribe(Utterance),
@@ -53,13 +53,13 @@ pub enum Method {
     Post,
 }
 
-/// A signed request to the app.
+/// This is a signed request to the app.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Request {
     pub url: Url,
     pub method: Method,
     pub params: Vec<(String, String)>,
-    /// The idempotency key: the same in a retry, and when another node repeats the step.
+    /// The idempotency key is the same in a retry, and when another node repeats the step.
     pub key: String,
 }
 
@@ -67,7 +67,7 @@ pub struct Request {
 pub enum Prompt {
     Say(Phrase),
     Url(Url),
-    /// A path below the directory of prompts.
+    /// This is a path below the directory of prompts.
     File(String),
 }
 
@@ -79,7 +79,6 @@ pub struct Phrase {
     pub language: String,
 }
 
-/// What the caller said.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Utterance {
     pub sound: Sound,
@@ -123,7 +122,7 @@ impl Reason {
         Self::Overloaded,
     ];
 
-    /// The name in metrics and in `ErrorReason`.
+    /// Returns the name in metrics and in `ErrorReason`.
     pub const fn label(self) -> &'static str {
         match self {
             Self::Unreachable => "unreachable",
@@ -143,7 +142,7 @@ impl Reason {
         }
     }
 
-    /// `ErrorCode`, which existing fallback handlers read.
+    /// Returns `ErrorCode`, which existing fallback handlers read.
     pub(crate) const fn code(self) -> u32 {
         match self {
             Self::TooLarge => 11750,
@@ -166,7 +165,7 @@ impl Reason {
     }
 }
 
-/// Why a step of a program failed, in words for its developer.
+/// This says why a step of a program failed, in words for its developer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {detail}", reason.label())]
 pub struct Fault {

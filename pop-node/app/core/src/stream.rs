@@ -13,7 +13,7 @@ pub(crate) const PIECE: usize = RATE;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FromBot {
-    /// Mu-law.
+    /// The sound is mu-law.
     Media(Vec<u8>),
     Mark(String),
     Clear,

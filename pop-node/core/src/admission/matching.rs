@@ -14,7 +14,7 @@ use crate::resources::{Refusal, TlsPeer};
 use crate::sip::{Flow, NameAddr, Request, Transport, digest};
 use crate::view::View;
 
-/// An INVITE and how it came.
+/// This is an INVITE and how it came.
 pub(crate) struct Caller<'a> {
     pub(crate) flow: &'a Flow,
     pub(crate) tls: Option<&'a TlsPeer>,
@@ -22,7 +22,7 @@ pub(crate) struct Caller<'a> {
 }
 
 impl Caller<'_> {
-    /// Its trunk, or why it has none.
+    /// Returns its trunk, or why it has none.
     pub(crate) fn find_trunk(&self, view: &View) -> Result<TrunkId, Refusal> {
         let users = digest::claimed_users(self.request);
         let mut refusal = Refusal::NotACaller;
@@ -48,7 +48,7 @@ impl Caller<'_> {
         Err(refusal)
     }
 
-    /// The length of the longest of a trunk's prefixes that To begins with; 0 if it lists none.
+    /// Returns the length of the longest of a trunk's prefixes that To begins with, or 0 if it lists none.
     fn match_prefix(&self, trunk: &Trunk) -> Option<usize> {
         let prefixes = &matching::of(trunk).to_prefixes;
         if prefixes.is_empty() {
@@ -81,7 +81,7 @@ impl Caller<'_> {
     }
 }
 
-/// Whether a trunk of this address has `sip.nat=always`. The address alone decides, because the first
+/// Returns whether a trunk of this address has `sip.nat=always`. The address alone decides, because the first
 /// response leaves before a call has its trunk.
 pub(crate) fn is_behind_nat(view: &View, source: IpAddr) -> bool {
     let says_so = |trunk: &Trunk| {

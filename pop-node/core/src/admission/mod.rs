@@ -1,8 +1,8 @@
 //! Whether an INVITE becomes a call, and its typed refusal if not.
 //!
-//! Order: who is it (source, digest), is it a call (body, number), may it be one now (limits), is
-//! there a way (route). Every refusal leaves a record, except 401 and 422: they ask the caller to
-//! send the same call again.
+//! The order is: who is it (source, digest), is it a call (body, number), may it be one now (limits), is
+//! there a way (route). Every refusal leaves a record, except 401 and 422: they ask the caller to send the
+//! same call again.
 
 pub(crate) mod forgery;
 mod matching;
@@ -39,12 +39,11 @@ pub(crate) use matching::is_behind_nat;
 pub(crate) use routing::explain_route;
 pub use routing::{Prospect, RouteAnswer, RouteQuestion};
 
-/// An INVITE on its way through admission.
 struct Arrival {
     tx: ServerTx,
     flow: Flow,
     request: Request,
-    /// `None`: it comes from an address that we only call.
+    /// `None` means that it comes from an address that we only call.
     trunk_id: Option<TrunkId>,
     trunk: Trunk,
     from: Option<E164>,
@@ -53,7 +52,7 @@ struct Arrival {
     to: Called,
 }
 
-/// What an INVITE that may become a call has been found to have.
+/// This is what an INVITE that may become a call has been found to have.
 struct Admitted {
     trunk_id: TrunkId,
     offer: Option<Offer>,
@@ -91,7 +90,7 @@ pub(crate) fn admit(
     }
 }
 
-/// The response to a request that belongs to no dialog of ours and begins none.
+/// Returns the response to a request that belongs to no dialog of ours and begins none.
 pub(crate) fn answer_outside(resources: &mut Resources, request: &Request) -> Response {
     let needs_dialog =
         matches!(request.method, Method::Bye | Method::Info | Method::Prack | Method::Update);
@@ -112,8 +111,8 @@ fn find_trunk(resources: &Resources, flow: &Flow, request: &Request) -> Result<T
     Caller { flow, tls: resources.tls.peer(flow), request }.find_trunk(&resources.view)
 }
 
-/// Whether an answer may have a session description (RFC 4475 §3.3.15). Peers that list only what they
-/// take besides, such as `application/dtmf-relay`, do not mean to rule it out.
+/// Returns whether an answer may have a session description (RFC 4475 §3.3.15). Peers that list only what
+/// they take besides, such as `application/dtmf-relay`, do not mean to rule it out.
 fn accepts_sdp(request: &Request) -> bool {
     let types = request.headers.tokens(&HeaderName::Accept);
     let fits =
@@ -262,7 +261,7 @@ fn refuse(
     None
 }
 
-/// Digest (RFC 3261 §22.2): of trunks that have credentials for it.
+/// Checks the digest (RFC 3261 §22.2) of trunks that have credentials for it.
 fn authenticate(
     resources: &mut Resources,
     arrival: &Arrival,
@@ -306,7 +305,7 @@ fn record(arrival: &Arrival, to: E164, now: Instant) -> Record {
     }
 }
 
-/// The setup for all candidates; trunk and media are filled in for each.
+/// Returns the setup for all candidates; trunk and media are filled in for each.
 fn setup(
     resources: &Resources,
     half: &Half,

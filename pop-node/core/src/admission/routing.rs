@@ -11,41 +11,40 @@ use crate::resources::{Called, Refusal, Resources};
 use crate::route::{Candidate, LeftOut, Plan, Query, Rule};
 use crate::sip::Uri;
 
-/// A call that is not placed.
+/// This is a call that is not placed.
 #[derive(Debug, Default)]
 pub struct RouteQuestion {
-    /// Where it comes from; `None`: a trunk with default settings.
+    /// The call comes from this trunk; `None` stands for one with default settings.
     pub trunk: Option<TrunkId>,
     /// Both numbers are as the trunk writes them.
     pub dialled: String,
     pub caller: String,
-    /// The time for hours and prices; `None`: now.
+    /// Hours and prices go by this time; `None` means now.
     pub unix_ms: Option<u64>,
 }
 
-/// What would become of it.
 #[derive(Debug)]
 pub struct RouteAnswer {
     pub pop: PopId,
     pub revision: Revision,
     pub unix_ms: u64,
-    /// What the dialled text was read as.
+    /// This is what the dialled text was read as.
     pub to: Called,
-    /// Why it would not be admitted.
+    /// This says why it would not be admitted.
     pub refusal: Option<Refusal>,
-    /// The route that it takes; `None` also for a number of ours with trunks of its own.
+    /// The call takes this route. It is also `None` for a number of ours with trunks of its own.
     pub route: Option<Route>,
-    /// All trunks that were looked at, even if it is refused.
+    /// These are all trunks that were looked at, even if it is refused.
     pub plan: Plan,
-    /// The candidates in the order in which they would be tried.
+    /// These are the candidates in the order in which they would be tried.
     pub prospects: Vec<Prospect>,
 }
 
-/// A candidate, and what this POP knows of it.
+/// This is a candidate, and what this POP knows of it.
 #[derive(Debug)]
 pub struct Prospect {
     pub candidate: Candidate,
-    /// The called number as its trunk gets it.
+    /// This is the called number as its trunk gets it.
     pub sent: String,
     /// Only a trunk at this POP has one.
     pub health: Option<TrunkHealth>,
@@ -57,14 +56,14 @@ pub struct Prospect {
     pub is_out_of_reach: bool,
 }
 
-/// Why what a trunk dialled is no number.
+/// Returns why what a trunk dialled is no number.
 pub(crate) fn why_unread(dialled: &Called, trunk: &Trunk) -> Refusal {
     let is_national = dialled.as_str().starts_with(|c: char| c.is_ascii_digit());
     let lacks_region = is_national && trunk.default_region.is_empty();
     if lacks_region { Refusal::NoRegion } else { Refusal::BadNumber }
 }
 
-/// What refuses a proper call from this trunk: no room, or no way.
+/// Returns what refuses a proper call from this trunk: no room, or no way.
 pub(crate) fn hindrance(
     resources: &Resources,
     trunk: Option<&TrunkId>,

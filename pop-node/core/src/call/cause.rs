@@ -4,12 +4,12 @@ use proto::call::{CallReject, Cause};
 
 use crate::sip::{HeaderName, Headers, Response};
 
-/// Values of one message that are passed on.
+/// At most this many values of one message are passed on.
 const CAUSES_MAX: usize = 4;
-/// Characters of a protocol's name, or of a text.
+/// A protocol's name, or a text, has at most this many characters.
 const TEXT_MAX: usize = 80;
 
-/// The causes that a message gives. What cannot be read is left out.
+/// Returns the causes that a message gives. What cannot be read is left out.
 pub(crate) fn read(headers: &Headers) -> Vec<Cause> {
     let lines = headers.get_all(&HeaderName::Reason).filter_map(|v| std::str::from_utf8(v).ok());
     lines.flat_map(|line| split(line, ',')).filter_map(parse).take(CAUSES_MAX).collect()
@@ -44,7 +44,7 @@ fn clean(text: &str) -> String {
     text.chars().filter(|c| !c.is_control() && !matches!(c, '"' | '\\')).take(TEXT_MAX).collect()
 }
 
-/// The value of a Reason header with these causes. They may come from another POP, so they are
+/// Returns the value of a Reason header with these causes. They may come from another POP, so they are
 /// checked again.
 pub(crate) fn write<'a>(causes: impl IntoIterator<Item = &'a Cause>) -> Option<String> {
     let causes = causes.into_iter().filter(|cause| is_protocol(&cause.protocol)).take(CAUSES_MAX);
@@ -68,7 +68,7 @@ pub(crate) fn put_refusal(refusal: &CallReject, response: &mut Response) {
     }
 }
 
-/// The cause of the telephone network among them.
+/// Returns the cause of the telephone network among them.
 pub(crate) fn q850(causes: &[Cause]) -> Option<u8> {
     let cause = causes.iter().find(|cause| cause.protocol.eq_ignore_ascii_case("Q.850"))?;
     u8::try_from(cause.number).ok().filter(|number| (1..=127).contains(number))

@@ -14,10 +14,10 @@ use crate::resources::Refusal;
 use crate::sip::answers::{other_request, plain};
 use crate::sip::{HeaderName, Method, Request, Response};
 
-/// Seconds after which an offer that came too soon may be made again (RFC 3311 §5.2).
+/// An offer that came too soon may be made again after this many seconds (RFC 3311 §5.2).
 const RETRY_AFTER_S: u32 = 2;
 
-/// An offer of the peer, and our answer to it.
+/// This is an offer of the peer, and our answer to it.
 pub(super) struct Exchanged {
     pub(super) offer: Offer,
     pub(super) answer: Bytes,
@@ -50,7 +50,7 @@ pub(super) fn answer_offer(
     Ok(Exchanged { offer, answer })
 }
 
-/// The response to an offer that is not taken.
+/// Returns the response to an offer that is not taken.
 pub(super) fn refuse_offer(request: &Request, status: u16) -> Response {
     let mut response = plain(request, status);
     if status == 500 {
@@ -59,7 +59,7 @@ pub(super) fn refuse_offer(request: &Request, status: u16) -> Response {
     response
 }
 
-/// The response to a request that is not about the session. A key must wait for the answer.
+/// Returns the response to a request that is not about the session. A key must wait for the answer.
 pub(super) fn answer_other(request: &Request) -> Response {
     match request.method {
         Method::Info => match info::take(request) {

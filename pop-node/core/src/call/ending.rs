@@ -12,7 +12,7 @@ use crate::sip::{ClientTx, Dialog, FailReason, HeaderName, Method, Request, Resp
 #[derive(Debug)]
 pub(crate) struct Ending {
     dialog: Dialog,
-    /// `Reason` of the BYE (RFC 3326).
+    /// This is the `Reason` of the BYE (RFC 3326).
     reason: Option<String>,
     wait: Wait,
 }
@@ -23,7 +23,7 @@ enum Wait {
     Bye {
         tx: ClientTx,
         request: Box<Request>,
-        /// How often it was sent again with credentials.
+        /// This counts how often it was sent again with credentials.
         retries: u8,
         /// It was sent over a new connection already.
         moved: bool,

@@ -15,30 +15,30 @@ use super::cause;
 use crate::resources::EndCause;
 use crate::route::Candidate;
 
-/// The reason of a reject by a POP that did not try a trunk, because it is down.
+/// This is the reason of a reject by a POP that did not try a trunk, because it is down.
 pub(crate) const TRUNK_DOWN: &str = "trunk_down";
 /// Many networks ring with 183 alone, but others say 183 before they look for a line.
 const PROGRESS_IS_RINGING: Duration = Duration::from_secs(5);
 
-/// The options of a trunk, or the defaults.
+/// Returns the options of a trunk, or the defaults.
 pub(crate) fn options(trunk: Option<&Trunk>) -> &FailoverOptions {
     let given = trunk.and_then(|trunk| trunk.profile.as_ref()?.failover.as_ref());
     given.unwrap_or(&defaults::DEFAULT)
 }
 
-/// What matters of a call when it is refused.
+/// This is what matters of a call when it is refused.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Circumstances {
     pub(crate) has_rung: bool,
     pub(crate) is_urgent: bool,
 }
 
-/// Whether it may be an emergency call: one to any short code, or to urn:service:sos.
+/// Returns whether it may be an emergency call: one to any short code, or to urn:service:sos.
 pub(crate) fn is_urgent(caller: &Caller, called: &E164) -> bool {
     called.short_code().is_some() || !caller.service.is_empty()
 }
 
-/// Whether another way is tried after this refusal of a trunk.
+/// Returns whether another way is tried after this refusal of a trunk.
 pub(crate) fn leads_on(
     refusal: &CallReject,
     call: Circumstances,
@@ -63,12 +63,12 @@ pub(crate) fn leads_on(
     }
 }
 
-/// Whether a call that a program places tries another way after this refusal of `trunk`.
+/// Returns whether a call that a program places tries another way after this refusal of `trunk`.
 pub fn is_failure_of_way(refusal: &CallReject, trunk: Option<&Trunk>, has_rung: bool) -> bool {
     leads_on(refusal, Circumstances { has_rung, is_urgent: false }, options(trunk))
 }
 
-/// What the caller is told of a failure: nothing that asks it to act towards a trunk it does not
+/// Returns what the caller is told of a failure: nothing that asks it to act towards a trunk it does not
 /// know.
 pub(crate) fn status_for_caller(cause: EndCause, status: u16, caller: &FailoverOptions) -> u16 {
     match status {
@@ -80,7 +80,7 @@ pub(crate) fn status_for_caller(cause: EndCause, status: u16, caller: &FailoverO
     }
 }
 
-/// The ring time, which each provisional response but 100 begins anew (RFC 3261 §16.7, step 2).
+/// This is the ring time, which each provisional response but 100 begins anew (RFC 3261 §16.7, step 2).
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Ringing {
     time: Duration,
@@ -119,7 +119,7 @@ impl Ringing {
     }
 }
 
-/// The candidate that an ingress half is trying.
+/// This is the candidate that an ingress half is trying.
 #[derive(Debug)]
 pub(crate) struct Attempt {
     pub(crate) candidate: Candidate,
@@ -138,11 +138,11 @@ impl Attempt {
     }
 }
 
-/// What an ingress half knows of the ways that it has taken up.
+/// This is what an ingress half knows of the ways that it has taken up.
 #[derive(Debug, Default)]
 pub(crate) struct Ways {
     pub(crate) attempt: Option<Attempt>,
-    /// Put off because their trunks are down; tried when no other is left.
+    /// These were put off because their trunks are down; they are tried when no other is left.
     pub(crate) down: VecDeque<Candidate>,
     /// The way that failed last was refused like this.
     pub(crate) refusal: Option<CallReject>,
@@ -156,7 +156,7 @@ impl Ways {
     }
 }
 
-/// How long an egress half waits for one server.
+/// This says how long an egress half waits for one server.
 #[derive(Debug)]
 pub(crate) struct Wait {
     pub(crate) began: Instant,

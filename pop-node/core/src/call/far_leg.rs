@@ -19,7 +19,6 @@ const AGAIN: Duration = Duration::from_secs(30);
 /// Such a difference in MOS is worth telling.
 const WORSE: f64 = 0.1;
 
-/// What was last said of a leg.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Told {
     at: Instant,
@@ -28,7 +27,7 @@ pub(super) struct Told {
 }
 
 impl Told {
-    /// What is said now; `None` if there is nothing new since `before`.
+    /// Returns what is said now, or `None` if there is nothing new since `before`.
     fn next(before: Option<Self>, report: &QualityReport, now: Instant) -> Option<Self> {
         let worst = report.summary.worst().and_then(|worst| worst.mos).unwrap_or(f64::INFINITY);
         let silence = report.point.and_then(|point| point.silence);
@@ -41,7 +40,7 @@ impl Told {
 }
 
 impl Half {
-    /// The regular report of the leg.
+    /// Handles the regular report of the leg.
     pub(crate) fn note_report(
         &mut self,
         report: Box<QualityReport>,
@@ -58,12 +57,12 @@ impl Half {
         self.leg.measured.note_report(report);
     }
 
-    /// The record that is billed is written at another POP.
+    /// Returns whether the record that is billed is written at another POP.
     fn is_recorded_elsewhere(&self) -> bool {
         self.side == Side::Egress && self.peer_leg.is_none() && self.record.answered.is_some()
     }
 
-    /// What a BYE says of the leg; empty: nothing.
+    /// Returns what a BYE says of the leg, which may be empty.
     pub(super) fn latest_report(&self, now: Instant) -> Vec<u8> {
         let report = self.leg.measured.quality.as_ref().filter(|_| self.is_recorded_elsewhere());
         report.map(|report| write(report, now)).unwrap_or_default()
@@ -76,7 +75,7 @@ impl Half {
         }
     }
 
-    /// What the other half said last of its leg.
+    /// Returns what the other half said last of its leg.
     pub(super) fn far_quality(&self) -> Option<QualityReport> {
         self.far_leg.as_ref().and_then(|(said, report)| read(report, *said))
     }

@@ -50,8 +50,8 @@ pub(crate) fn farewell(
     resources.records.add(cdr, BTreeMap::new(), now);
 }
 
-/// A 2xx to an INVITE that no call waits for: another fork of an answered one, or the winner against our
-/// CANCEL. It makes a dialog, so it is acknowledged and ended (RFC 3261 §13.2.2.4, §15).
+/// Handles a 2xx to an INVITE that no call waits for: another fork of an answered one, or the winner against
+/// our CANCEL. It makes a dialog, so it is acknowledged and ended (RFC 3261 §13.2.2.4, §15).
 pub(crate) fn stray_answer(
     tx: ClientTx,
     response: &Response,
@@ -95,7 +95,7 @@ fn say(bye: Request, flow: Flow, trunk: &TrunkId, resources: &mut Resources, now
     }
 }
 
-/// A response to a request of no call: to a challenge the BYE is said again (RFC 3261 §22.2).
+/// Handles a response to a request of no call: to a challenge the BYE is said again (RFC 3261 §22.2).
 pub(crate) fn handle_farewell_response(
     tx: ClientTx,
     response: &Response,

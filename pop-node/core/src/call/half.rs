@@ -17,7 +17,6 @@ use crate::resources::{
     CallKey, Cdr, CdrRole, EndCause, LegTimeline, Link, Record, Resources, Which,
 };
 
-/// What a half begins with.
 #[derive(Debug)]
 pub(crate) struct Begun {
     pub(crate) key: CallKey,
@@ -34,27 +33,26 @@ pub(crate) struct Half {
     pub(crate) side: Side,
     pub(crate) leg: Leg,
     pub(crate) link: Option<Link>,
-    /// What we call the overlay media the other half sends.
+    /// This is what we call the overlay media the other half sends.
     pub(crate) receive: StreamId,
-    /// The other half's leg, if it is at this POP.
+    /// This is the other half's leg, if it is at this POP.
     pub(crate) peer_leg: Option<LegId>,
     pub(crate) far: Option<FarMedia>,
-    /// What the other half said of its leg, and when.
+    /// This is what the other half said of its leg, and when.
     pub(super) far_leg: Option<(Instant, Vec<u8>)>,
-    /// What it was told of ours.
+    /// This is what it was told of ours.
     pub(super) told: Option<Told>,
     pub(crate) record: Record,
     pub(super) program: Option<Box<Program>>,
-    /// The POP that last failed to take it in a drain, and the status it reported.
+    /// This is the POP that last failed to take it in a drain, and the status it reported.
     pub(crate) failed_move: Option<(PopId, u32)>,
     /// It is all there is of a test call (`probe/trunk_test`): nobody guards it.
     pub(crate) is_test: bool,
-    /// Handed in its record and closed its leg.
+    /// It has handed in its record and closed its leg.
     finished: bool,
 }
 
 impl Half {
-    /// A half at its beginning.
     pub(crate) fn new(begun: Begun, leg: Leg, record: Record, resources: &mut Resources) -> Self {
         let Begun { key, call_id, side, link, peer_leg } = begun;
         let receive = resources.ids.new_stream_id();
@@ -84,7 +82,7 @@ impl Half {
         self.side == Side::Ingress || self.peer_leg.is_none()
     }
 
-    /// The POP of the other half, if another.
+    /// Returns the POP of the other half, if another.
     pub(crate) fn peer(&self) -> Option<&PopId> {
         self.record.peer.as_ref().filter(|_| self.peer_leg.is_none())
     }
@@ -95,7 +93,7 @@ impl Half {
         self.peer_leg.is_some() || self.far.is_some_and(|far| far.send != StreamId(0))
     }
 
-    /// The POP of the other half, if it has not heard where this one is.
+    /// Returns the POP of the other half, if it has not heard where this one is.
     pub(crate) fn unjoined(&self) -> Option<&PopId> {
         self.peer().filter(|_| !self.is_joined())
     }
@@ -114,8 +112,8 @@ impl Half {
         }
     }
 
-    /// Our media as the other half shall know it, after an agreement on our leg. `codec` is what
-    /// will be between the halves.
+    /// Returns our media as the other half shall know it, after an agreement on our leg. `codec` is what will
+    /// be between the halves.
     pub(crate) fn media(&self, agreed: Agreed, codec: Codec) -> Media {
         let remote = self.leg.media.remote.as_ref();
         let format = remote.and_then(|remote| self.leg.media.treatment.format(remote, codec));
@@ -139,7 +137,7 @@ impl Half {
         }
     }
 
-    /// Who hung up, if the peer of this leg did.
+    /// Returns who hung up, if the peer of this leg did.
     pub(crate) fn near_hung_up(&self) -> EndCause {
         match self.side {
             Side::Egress => EndCause::CalleeHungUp,
@@ -147,7 +145,7 @@ impl Half {
         }
     }
 
-    /// Why the other half ended the call.
+    /// Returns why the other half ended the call.
     pub(crate) fn far_ended(&self, bye: &CallBye) -> EndCause {
         match (bye.status, self.side) {
             (0, Side::Egress) => EndCause::CallerHungUp,
@@ -165,7 +163,7 @@ impl Half {
         }
     }
 
-    /// The record as it is before the last reports of the legs here.
+    /// Returns the record as it is before the last reports of the legs here.
     pub(super) fn closed_record(
         &mut self,
         pop: PopId,
@@ -188,7 +186,7 @@ impl Half {
         cdr
     }
 
-    /// What the leg received over time.
+    /// Returns what the leg received over time.
     pub(crate) fn timeline(&self) -> LegTimeline {
         let Measurements { timeline, hop, quality } = &self.leg.measured;
         LegTimeline {
@@ -199,7 +197,6 @@ impl Half {
         }
     }
 
-    /// Which leg of the record ours is.
     pub(crate) fn which(&self) -> Which {
         match self.side {
             Side::Egress => Which::Out,
@@ -227,7 +224,7 @@ impl Turn<'_> {
         self.resources.remove_calls(usize::from(self.half.counts()));
     }
 
-    /// The other half calls the media it receives so; 0: as before.
+    /// The other half calls the media it receives so; 0 keeps the name as it was.
     pub(crate) fn rejoin(&mut self, send: StreamId) {
         // It may be at a POP that was told nothing.
         self.half.told = None;
@@ -239,7 +236,7 @@ impl Turn<'_> {
         }
     }
 
-    /// The last word to the other half.
+    /// Sends the last word to the other half.
     pub(crate) fn part(&mut self, kind: Kind) {
         if let Some(link) = self.half.link.take() {
             self.resources.send(&link, kind);
@@ -247,7 +244,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Ends the other half. `status` 0: an ordinary end.
+    /// Ends the other half. A `status` of 0 means an ordinary end.
     pub(crate) fn part_with_bye(&mut self, status: u16, reason: &str) {
         let (reason, leg) = (reason.to_owned(), self.half.latest_report(self.now));
         let bye = CallBye { status: u32::from(status), reason, leg, ..CallBye::default() };

@@ -1,8 +1,8 @@
 //! INFO (RFC 6086 §1, legacy usage): keys out of band reach the other peer in the way that it takes.
 //!
-//! Only the two bodies that phones use for keys, and only while the call is answered. Bound: a
-//! short body, [`WAITING_MAX`] of them, one transaction at a time, so that keys stay in order.
-//! Deliberately absent: Info Packages.
+//! Only the two bodies that phones use for keys pass, and only while the call is answered. Bodies are short,
+//! at most [`WAITING_MAX`] wait, and one transaction runs at a time, so that keys stay in order. Info
+//! Packages are deliberately absent.
 
 use std::collections::VecDeque;
 
@@ -22,25 +22,23 @@ use crate::sip::{ClientTx, HeaderName, Method, Request, Response};
 const DTMF_RELAY: &str = "application/dtmf-relay";
 /// A key lasts so long if its INFO does not say.
 const DURATION_MS: u32 = 160;
-/// What an INFO may carry.
+/// An INFO may carry these types.
 const TYPES: [&str; 2] = [DTMF_RELAY, "application/dtmf"];
 /// A key and its duration are 30 bytes.
 const BODY_MAX: usize = 256;
-/// Keys that wait for the one before to be answered.
+/// This limits the keys that wait for the one before to be answered.
 const WAITING_MAX: usize = 16;
 /// The INFO and the telephone event of one key are no further apart.
 const DOUBLE_WITHIN: Duration = Duration::from_secs(1);
 
-/// INFOs for the near peer.
 #[derive(Debug, Default)]
 pub(crate) struct Infos {
     waiting: VecDeque<CallInfo>,
     sent: Option<Box<Sent>>,
-    /// The last key of each code.
+    /// This holds the last key of each code.
     passed: Vec<Passed>,
 }
 
-/// How a key came from the other party.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Way {
     Info,
@@ -58,7 +56,7 @@ struct Passed {
 struct Sent {
     tx: ClientTx,
     request: Request,
-    /// How often it was sent again with credentials.
+    /// This counts how often it was sent again with credentials.
     retries: u8,
 }
 
@@ -81,10 +79,10 @@ impl Infos {
     }
 }
 
-/// The answer to an INFO, and what the other peer shall hear.
+/// Returns the answer to an INFO, and what the other peer shall hear.
 pub(super) fn take(request: &Request) -> (Response, Option<CallInfo>) {
     if request.headers.has(&HeaderName::new("Info-Package")) {
-        // RFC 6086 §4.2.2: none of the packages we name, which is none.
+        // The package is not one that we name, since we name none (RFC 6086 §4.2.2).
         let refused = plain(request, 469).with_header(HeaderName::new("Recv-Info"), "");
         return (refused, None);
     }
@@ -103,7 +101,7 @@ pub(super) fn take(request: &Request) -> (Response, Option<CallInfo>) {
     (plain(request, 200), Some(info))
 }
 
-/// The key in a body: `Signal=5` and `Duration=160` on two lines, or the key alone.
+/// Returns the key in a body: `Signal=5` and `Duration=160` on two lines, or the key alone.
 pub fn read(body: &[u8]) -> Option<Key> {
     let text = std::str::from_utf8(body).ok()?;
     let field = |wanted: &str| {
@@ -121,7 +119,7 @@ pub fn read(body: &[u8]) -> Option<Key> {
     (code <= Key::FLASH).then_some(Key { code, duration_ms })
 }
 
-/// The INFO for a key.
+/// Returns the INFO for a key.
 fn write(Key { code, duration_ms }: Key) -> CallInfo {
     let digit = Event { code, end: true, volume: 0, duration: 0 }.digit();
     let signal = digit.map_or_else(|| code.to_string(), String::from);
@@ -130,7 +128,7 @@ fn write(Key { code, duration_ms }: Key) -> CallInfo {
 }
 
 impl Session {
-    /// An INFO of the near peer.
+    /// Handles an INFO of the near peer.
     pub(super) fn handle_info(&mut self, request: &Request, turn: &mut Turn<'_>) -> Response {
         let (response, info) = take(request);
         if let Some(info) = info {
@@ -139,7 +137,7 @@ impl Session {
         response
     }
 
-    /// One for the near peer.
+    /// Passes an INFO on to the near peer.
     pub(super) fn pass_info(&mut self, info: CallInfo, turn: &mut Turn<'_>) {
         let leg = &turn.half.leg;
         let has_events = leg
@@ -161,7 +159,7 @@ impl Session {
         }
     }
 
-    /// A telephone event of the other party, for a near peer that takes keys by INFO.
+    /// Handles a telephone event of the other party, for a near peer that takes keys by INFO.
     pub(super) fn pass_key(&mut self, key: Key, turn: &mut Turn<'_>) {
         if self.infos.admit(key, Way::Event, turn.now) {
             self.queue_info(write(key), turn);

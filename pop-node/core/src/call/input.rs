@@ -23,7 +23,7 @@ pub(crate) enum Input {
     Timeout,
 }
 
-/// What the SIP peer of the leg did, or failed to do.
+/// This says what the SIP peer of the leg did, or failed to do.
 #[derive(Debug)]
 pub(crate) enum SipInput {
     Request { tx: ServerTx, flow: Flow, request: Request },
@@ -45,7 +45,7 @@ pub(crate) enum LinkInput {
     Aside { link: Link, said: Option<Box<Kind>> },
 }
 
-/// What the media plane says of the leg.
+/// This says what the media plane says of the leg.
 #[derive(Debug)]
 pub(crate) enum MediaInput {
     /// The media port is ours.
@@ -59,7 +59,7 @@ pub(crate) enum MediaInput {
     Key(Key),
 }
 
-/// What was decided about a half that moves between POPs.
+/// This says what was decided about a half that moves between POPs.
 #[derive(Debug)]
 pub(crate) enum TakeoverInput {
     /// The half goes on at another POP.

@@ -1,11 +1,11 @@
 //! Whether the peer of an answered leg is still there.
 //!
-//! A peer that knows session timers (RFC 4028): whoever agreed to refreshes, by UPDATE where the
-//! peer takes it, else by re-INVITE; when nobody did in time, the call ends. Any other peer is
-//! asked with an OPTIONS in the dialog every few minutes, and every peer soon after its media fell
-//! silent though it may send. Whatever it answers, it lives, but for 408 and 481; if it answers nothing,
-//! another POP may reach it (`moving/rescue.rs`). While its RTP arrives, it need not answer OPTIONS at all.
-//! Bound: one question at a time, with [`PROBE_GAP`] between; moments are spread by the seed.
+//! With a peer that knows session timers (RFC 4028), whoever agreed to refreshes, by UPDATE where the peer
+//! takes it, else by re-INVITE; when nobody did in time, the call ends. Any other peer is asked with an
+//! OPTIONS in the dialog every few minutes, and every peer soon after its media fell silent though it may
+//! send. Whatever it answers, it lives, but for 408 and 481; if it answers nothing, another POP may reach it
+//! (`moving/rescue.rs`). While its RTP arrives, it need not answer OPTIONS at all. One question is asked at a
+//! time, with [`PROBE_GAP`] between; moments are spread by the seed.
 
 use proto::time::{Duration, Instant, earlier};
 
@@ -28,18 +28,17 @@ const EXPIRY_MARGIN: Duration = Duration::from_secs(32);
 /// Legs report every 5 s; an older report says nothing of the present.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
 
-/// Whether RTP of the peer arrived lately.
+/// Returns whether RTP of the peer arrived lately.
 fn sends_media(half: &Half, now: Instant) -> bool {
     let latest = half.leg.measured.quality.as_ref().and_then(|quality| quality.point);
     latest.is_some_and(|point| point.received > 0 && now <= point.end + REPORT_AGE_MAX)
 }
 
-/// What is under way.
 #[derive(Debug)]
 pub(super) struct Question {
     pub(super) tx: ClientTx,
     request: Request,
-    /// How often it was sent again, with credentials or a longer interval.
+    /// This counts how often it was sent again, with credentials or a longer interval.
     retries: u8,
     /// It was sent over a new connection already.
     moved: bool,
@@ -60,7 +59,6 @@ pub(crate) struct Liveness {
     pub(super) rescue: RescueAttempt,
 }
 
-/// The session timer as a capsule has it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RestoredTimer {
     pub(crate) terms: Option<Terms>,
@@ -72,14 +70,13 @@ pub(crate) struct RestoredTimer {
     pub(crate) passed_on: bool,
 }
 
-/// What an answer to a question means for the call.
+/// This says what an answer to a question means for the call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
     Alive,
     Gone(EndCause, u16),
 }
 
-/// What is to be done now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Due {
     Expired,
@@ -131,7 +128,7 @@ impl Liveness {
         matches!(self.rescue, RescueAttempt::Spent)
     }
 
-    /// The terms, the shortest interval in seconds, whether the peer takes UPDATE.
+    /// Returns the terms, the shortest interval in seconds, whether the peer takes UPDATE.
     pub(super) const fn agreed(&self) -> (Option<Terms>, u32, bool) {
         (self.terms, self.wish.min_se, self.updates)
     }
@@ -240,7 +237,7 @@ impl Liveness {
         !self.updates
     }
 
-    /// The session timer, as an INVITE or UPDATE of ours must repeat it (RFC 4028 §7.4).
+    /// Adds the session timer, as an INVITE or UPDATE of ours must repeat it (RFC 4028 §7.4).
     pub(super) fn put(&self, headers: &mut Headers) {
         let Some(Terms { interval, ours }) = self.terms else { return };
         let seconds = u32::try_from(interval.as_secs()).unwrap_or(u32::MAX).max(self.wish.min_se);
@@ -248,7 +245,7 @@ impl Liveness {
         Wish { seconds, refresher, ..self.wish }.put(headers);
     }
 
-    /// The same request for the interval a 422 asks for; `None` if it asks for nothing longer.
+    /// Returns the same request for the interval a 422 asks for, or `None` if it asks for nothing longer.
     pub(super) fn raise(&mut self, request: &Request, refusal: &Response) -> Option<Request> {
         self.wish = self.wish.raised(&refusal.headers)?;
         let mut again = request.clone();
@@ -313,7 +310,7 @@ impl super::session::Session {
         self.liveness.question.is_some()
     }
 
-    /// A response to the question.
+    /// Handles a response to the question.
     pub(super) fn handle_probe_response(
         mut self: Box<Self>,
         response: &Response,

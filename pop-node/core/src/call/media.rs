@@ -12,10 +12,10 @@ use crate::codec::{Codec, EncoderConfig, Relayed};
 use crate::media::{Direction, Format};
 use crate::sdp::offer_answer::{Description, Negotiated, Policy, RemoteMedia};
 
-/// Milliseconds per packet when nobody says otherwise (RFC 3551 §4.2).
+/// A packet holds this many milliseconds when nobody says otherwise (RFC 3551 §4.2).
 pub(crate) const PTIME_MS: u32 = 20;
 
-/// The codecs of a trunk, in its order; all when it names none.
+/// Returns the codecs of a trunk, in its order, or all when it names none.
 pub(crate) fn trunk_codecs(trunk: &Trunk) -> Vec<Codec> {
     let mut codecs: Vec<Codec> = Vec::new();
     for name in &trunk.codecs {
@@ -32,7 +32,7 @@ pub(crate) fn trunk_codecs(trunk: &Trunk) -> Vec<Codec> {
     codecs
 }
 
-/// Whether media of a trunk is to be encrypted. A wish of a version after ours is taken for the
+/// Returns whether media of a trunk is to be encrypted. A wish of a version after ours is taken for the
 /// strictest.
 pub(crate) fn security(trunk: &Trunk) -> Policy {
     match MediaEncryption::try_from(trunk.media_encryption) {
@@ -42,12 +42,11 @@ pub(crate) fn security(trunk: &Trunk) -> Policy {
     }
 }
 
-/// What we encode for a trunk whose link carries little, and ask it to send: Opus in speech at its
+/// This is what we encode for a trunk whose link carries little, and ask it to send: Opus in speech at its
 /// best below 12 kb/s (narrow to medium band), and headers of 40 bytes seldom.
 const LOW_BITRATE: u32 = 10_000;
 const LOW_PTIME_MS: std::ops::RangeInclusive<u32> = 40..=60;
 
-/// How media of a trunk is treated beside its codecs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Treatment {
     /// Its link carries little: low bit rate, long packets, redundant audio (RFC 2198).
@@ -85,14 +84,14 @@ impl Treatment {
         }
     }
 
-    /// What a peer that made no offer is taken to speak.
+    /// Returns what a peer that made no offer is taken to speak.
     pub(crate) fn presume(self, allowed: &[Codec]) -> Vec<Codec> {
         let likely = allowed.iter().filter(|codec| self.names_codecs || !codec.is_relayed());
         self.order(likely.copied().collect())
     }
 
-    /// The codec to send of those in an answer: one that the other party speaks, too, if there is one.
-    /// The peer will most likely send its first (RFC 3264 §7), so that must reach it.
+    /// Returns the codec to send of those in an answer: one that the other party speaks, too, if there is
+    /// one. The peer will most likely send its first (RFC 3264 §7), so that must reach it.
     pub(crate) fn choose(
         self,
         answer: &RemoteMedia,
@@ -105,8 +104,8 @@ impl Treatment {
         Some(shared.filter(|_| !self.low_bandwidth).unwrap_or(first))
     }
 
-    /// The codecs of a description: Opus first where the link needs it, and those that are only relayed
-    /// last unless the trunk asks for them, because they bind the other party.
+    /// Returns the codecs of a description: Opus first where the link needs it, and those that are only
+    /// relayed last unless the trunk asks for them, because they bind the other party.
     pub(crate) fn order(self, mut codecs: Vec<Codec>) -> Vec<Codec> {
         if !self.names_codecs {
             codecs.sort_by_key(|codec| codec.is_relayed());
@@ -118,7 +117,7 @@ impl Treatment {
         codecs
     }
 
-    /// A description of ours, with what the link needs.
+    /// Returns a description of ours, with what the link needs.
     pub(crate) fn describe(self, mut what: Description) -> Description {
         what.telephone_event |= self.dtmf == DtmfMode::Rtp;
         if !self.low_bandwidth {
@@ -129,7 +128,7 @@ impl Treatment {
         Description { codecs, opus, ptime_ms: *LOW_PTIME_MS.end(), redundant: true, ..what }
     }
 
-    /// How to encode for the peer: as it wants, within what the link carries.
+    /// Returns how to encode for the peer: as it wants, within what the link carries.
     pub(crate) fn format(self, remote: &RemoteMedia, codec: Codec) -> Option<Format> {
         let Negotiated { payload_type, fmtp, .. } = remote.format(codec)?;
         let (mut ptime_ms, mut fmtp) = (remote.ptime_ms.unwrap_or(PTIME_MS), fmtp.clone());
@@ -146,7 +145,7 @@ impl Treatment {
         Some(Format { codec, payload_type: *payload_type, ptime_ms, fmtp })
     }
 
-    /// What the peer may speak beside `codec`: all that both its description and ours have.
+    /// Returns what the peer may speak beside `codec`: all that both its description and ours have.
     pub(crate) fn others(self, remote: &RemoteMedia, codec: Codec, ours: &[Codec]) -> Vec<Format> {
         let codecs = remote.codecs.iter().map(|n| n.codec);
         let others =
@@ -160,7 +159,7 @@ impl Treatment {
     }
 }
 
-/// `first`, then the rest of `allowed` that can be transcoded from one of them; nothing else.
+/// Returns `first`, then the rest of `allowed` that can be transcoded from one of them, and nothing else.
 pub(crate) fn preferred(first: &[Codec], allowed: &[Codec]) -> Vec<Codec> {
     if first.is_empty() && allowed.iter().all(|codec| codec.is_relayed()) {
         return allowed.to_vec();
@@ -172,7 +171,7 @@ pub(crate) fn preferred(first: &[Codec], allowed: &[Codec]) -> Vec<Codec> {
     codecs
 }
 
-/// What a peer's description means for the other half.
+/// Returns what a peer's description means for the other half.
 pub(crate) fn to_far(
     remote: &RemoteMedia,
     allowed: &[Codec],
@@ -197,7 +196,7 @@ pub(crate) fn to_far(
     }
 }
 
-/// What a peer says of those of `codecs` that are only relayed.
+/// Returns what a peer says of those of `codecs` that are only relayed.
 pub(crate) fn fmtp_to_proto(remote: &RemoteMedia, codecs: &[Codec]) -> Vec<Fmtp> {
     let relayed =
         remote.codecs.iter().filter(|n| n.codec.is_relayed() && codecs.contains(&n.codec));
@@ -207,13 +206,13 @@ pub(crate) fn fmtp_to_proto(remote: &RemoteMedia, codecs: &[Codec]) -> Vec<Fmtp>
         .collect()
 }
 
-/// What the peer of the other half says of such a codec.
+/// Returns what the peer of the other half says of such a codec.
 pub(crate) fn fmtp(media: &Media, codec: Codec) -> Option<&str> {
     let said = media.fmtp.iter().find(|fmtp| fmtp.codec == to_proto(codec));
     said.map(|fmtp| fmtp.parameters.as_str())
 }
 
-/// The offer or answer in a message of the other half, after its set-up.
+/// Returns the offer or answer in a message of the other half, after its set-up.
 pub(crate) fn of_message(kind: &Kind) -> Option<&Media> {
     match kind {
         Kind::Progress(progress) => progress.media.as_ref(),
@@ -224,7 +223,7 @@ pub(crate) fn of_message(kind: &Kind) -> Option<&Media> {
     }
 }
 
-/// What a peer wants of Opus, for the other half; `None` if it does not say.
+/// Returns what a peer wants of Opus, for the other half, or `None` if it does not say.
 pub(crate) fn opus_to_proto(fmtp: Option<&str>) -> Option<OpusWish> {
     let (wish, default) = (EncoderConfig::for_fmtp(fmtp), EncoderConfig::default());
     let said = |value: u32, default: u32| if value == default { 0 } else { value };
@@ -237,7 +236,7 @@ pub(crate) fn opus_to_proto(fmtp: Option<&str>) -> Option<OpusWish> {
     })
 }
 
-/// The same from the other half. What is beyond Opus counts as not said.
+/// Reads what the other half's peer wants of Opus. What is beyond Opus counts as not said.
 pub(crate) fn opus_from_proto(wish: &OpusWish) -> EncoderConfig {
     let default = EncoderConfig::default();
     let bitrates = 6_000..=default.bitrate;
@@ -255,17 +254,17 @@ pub(crate) fn opus_from_proto(wish: &OpusWish) -> EncoderConfig {
     }
 }
 
-/// What the peer of the other half wants of Opus.
+/// Returns what the peer of the other half wants of Opus.
 pub(crate) fn opus(media: &Media) -> EncoderConfig {
     media.opus.as_ref().map(opus_from_proto).unwrap_or_default()
 }
 
-/// A codec of ours as number of the schema.
+/// Returns a codec of ours as number of the schema.
 pub(crate) fn to_proto(codec: Codec) -> i32 {
     i32::from(call::Codec::from(codec))
 }
 
-/// Known codecs, each once, in order.
+/// Returns known codecs, each once, in order.
 pub(crate) fn codecs(media: &Media) -> Vec<Codec> {
     let mut codecs: Vec<Codec> = Vec::new();
     for number in &media.codecs {
@@ -277,7 +276,7 @@ pub(crate) fn codecs(media: &Media) -> Vec<Codec> {
     codecs
 }
 
-/// The direction as the far party sees it.
+/// Returns the direction as the far party sees it.
 pub(crate) fn direction(media: &Media) -> Direction {
     match media.direction() {
         call::Direction::Sendrecv => Direction::SendRecv,
@@ -287,7 +286,7 @@ pub(crate) fn direction(media: &Media) -> Direction {
     }
 }
 
-/// Milliseconds per packet, kept to what a packet can reasonably hold.
+/// Returns milliseconds per packet, kept to what a packet can reasonably hold.
 pub(crate) fn ptime_ms(media: &Media) -> u32 {
     if (5..=120).contains(&media.ptime_ms) { media.ptime_ms } else { PTIME_MS }
 }

@@ -15,8 +15,8 @@
 //! handed in its record, in `Turn::finish`, once; only `Ending` lives on, for the last SIP
 //! transaction of the dialog. Transcoding, where needed, is at the ingress.
 //!
-//! Deliberately absent: REFER, following redirections, preconditions (RFC 3312).
-//! Stories: `pop/tests`.
+//! REFER, following redirections and preconditions (RFC 3312) are deliberately absent. The stories are in
+//! `pop/tests`.
 
 pub(crate) mod cause;
 mod details;
@@ -74,12 +74,11 @@ pub(crate) enum Side {
     Ingress,
 }
 
-/// How far a call is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
     SettingUp,
     Answered,
-    /// Over for the user; last SIP messages are under way.
+    /// The call is over for the user; last SIP messages are under way.
     Ending,
 }
 
@@ -101,7 +100,7 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// A call that came in: tries the first candidate.
+    /// Begins a call that came in, and tries the first candidate.
     pub(crate) fn ingress(
         mut half: Half,
         hunt: Hunt,
@@ -113,7 +112,7 @@ impl Call {
         Self { half, state }
     }
 
-    /// A call that shall leave here; `None` if it was rejected at once.
+    /// Begins a call that shall leave here. Returns `None` if it was rejected at once.
     pub(crate) fn egress(begin: Begin, resources: &mut Resources, now: Instant) -> Option<Self> {
         let (half, state) = egress::begin(begin, resources, now)?;
         Some(Self { half, state })
@@ -139,7 +138,7 @@ impl Call {
             resources.counters.refuse(Refusal::Insecure);
             return resources.respond(*tx, plain(request, 403), now);
         }
-        // The same in all states: it is for the media plane.
+        // This is the same in all states: it is for the media plane.
         if let Input::Far(Kind::Loss(MediaLoss { percent })) = input {
             let percent = u8::try_from(percent.min(100)).unwrap_or(100);
             return resources.media(MediaCommand::ExpectLoss { leg: half.leg.id, percent });
@@ -172,7 +171,7 @@ impl Call {
         }
     }
 
-    /// The half as data; `None` if it is not answered, or over.
+    /// Returns the half as data, or `None` if it is not answered, or over.
     pub(crate) fn capsule(&self) -> Option<Capsule> {
         match &self.state {
             State::Talking(session) if !self.half.is_test => session.capsule(&self.half),
@@ -206,31 +205,31 @@ impl Call {
     }
 }
 
-/// 422 (RFC 4028 §6).
+/// Makes a 422 (RFC 4028 §6).
 pub(crate) fn too_short(request: &Request, timing: &Timing) -> Response {
     let mut response = plain(request, 422);
     response.headers.push(HeaderName::MinSe, timer::min_se(timing));
     response
 }
 
-/// The status of a message between POPs, as one of SIP.
+/// Returns the status of a message between POPs, as one of SIP.
 pub(crate) fn status(number: u32, default: u16) -> u16 {
     u16::try_from(number).ok().filter(|s| (300..700).contains(s)).unwrap_or(default)
 }
 
-/// `Reason` of a BYE or CANCEL (RFC 3326).
+/// Writes the `Reason` of a BYE or CANCEL (RFC 3326).
 pub(crate) fn reason(status: u16, text: &str) -> String {
     let words = text.chars().map(|c| if c == '_' { ' ' } else { c });
     let clean: String = words.filter(|c| c.is_ascii_alphanumeric() || *c == ' ').collect();
     format!("SIP ;cause={status} ;text=\"{clean}\"")
 }
 
-/// Whether a request in a dialog is of its peer.
+/// Returns whether a request in a dialog is of its peer.
 fn is_of(dialog: &crate::sip::Dialog, request: &Request) -> bool {
     dialog.remote.tag().unwrap_or_default() == request.headers.from_tag().unwrap_or_default()
 }
 
-/// The tag of a response's To: which fork it is of.
+/// Returns the tag of a response's To: which fork it is of.
 fn fork(response: &Response) -> Text {
     response.headers.to_tag().unwrap_or_default()
 }

@@ -15,7 +15,7 @@ pub(crate) struct Reliable {
     held: Option<Held>,
 }
 
-/// What waits for the PRACK.
+/// This is what waits for the PRACK.
 #[derive(Debug)]
 pub(super) enum Held {
     Progress(CallProgress),
@@ -29,12 +29,12 @@ impl Reliable {
         Self { next, waiting: None, held: None }
     }
 
-    /// `None` for a caller that does not require it.
+    /// Returns `None` for a caller that does not require it.
     pub(crate) fn wanted(request: &Request, random: impl FnOnce() -> u64) -> Option<Self> {
         request.headers.has_token(&HeaderName::Require, "100rel").then(|| Self::new(random()))
     }
 
-    /// Whether something waits for its PRACK.
+    /// Returns whether something waits for its PRACK.
     pub(super) fn is_waiting(&self) -> bool {
         self.waiting.is_some()
     }
@@ -66,8 +66,8 @@ impl Reliable {
         }
     }
 
-    /// A PRACK for the INVITE `tx` with this CSeq: `None` if nothing waits for it, else what was
-    /// held.
+    /// Takes a PRACK for the INVITE `tx` with this CSeq. Returns `None` if nothing waits for it, else what
+    /// was held.
     pub(super) fn accept_prack(
         &mut self,
         tx: ServerTx,

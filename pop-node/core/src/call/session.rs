@@ -22,7 +22,7 @@ use crate::sip::{Dialog, Flow, Method, Request, ServerTx, Transport};
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(super) dialog: Dialog,
-    /// What the far party itself wants, by its latest offer: what we say when we must offer in its
+    /// This is what the far party itself wants, by its latest offer: what we say when we must offer in its
     /// name. Its answers do not count, they only mirror a hold of this side.
     pub(super) wish: Direction,
     pub(super) exchange: Exchange,

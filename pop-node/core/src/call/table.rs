@@ -17,7 +17,7 @@ pub(crate) struct Calls {
 }
 
 impl Calls {
-    /// What a message on a link, or with `None` its loss, is to the half that has the link.
+    /// Returns what a message on a link, or with `None` its loss, is to the half that has the link.
     pub(crate) fn to_input(&self, key: CallKey, link: Link, said: Option<Kind>) -> Input {
         let is_aside =
             |call: &Call| call.half.program.is_some() && call.half.link.as_ref() != Some(&link);
@@ -92,7 +92,7 @@ impl Calls {
         self.deadlines.first().map(|(at, _)| *at)
     }
 
-    /// The next half whose deadline has come.
+    /// Returns the next half whose deadline has come.
     pub(crate) fn poll_due(&mut self, now: Instant) -> Option<CallKey> {
         self.deadline().filter(|at| *at <= now)?;
         self.deadlines.pop_first().map(|(_, key)| key)
@@ -114,7 +114,7 @@ impl Calls {
         self.calls.values().map(|call| &**call)
     }
 
-    /// One half of each call.
+    /// Returns one half of each call.
     pub(crate) fn distinct(&self) -> impl Iterator<Item = &Call> {
         self.values().filter(|call| call.half.counts())
     }

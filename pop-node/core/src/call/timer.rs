@@ -11,7 +11,7 @@ use crate::sip::{HeaderName, Headers, Refresher, SessionExpires};
 /// No session interval is shorter (RFC 4028 §5).
 pub(crate) const MIN_SE_S: u32 = 90;
 
-/// What an INVITE or UPDATE of ours asks for.
+/// This is what an INVITE or UPDATE of ours asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Wish {
     pub(crate) seconds: u32,
@@ -19,7 +19,6 @@ pub(crate) struct Wish {
     pub(crate) refresher: Option<Refresher>,
 }
 
-/// What was agreed on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Terms {
     pub(crate) interval: Duration,
@@ -35,7 +34,7 @@ fn seconds(duration: Duration) -> u32 {
     u32::try_from(duration.as_secs()).unwrap_or(u32::MAX).max(MIN_SE_S)
 }
 
-/// The smallest interval we take.
+/// Returns the smallest interval we take.
 pub(crate) fn min_se(timing: &Timing) -> u32 {
     seconds(timing.min_session_expires)
 }
@@ -62,7 +61,7 @@ impl Wish {
     }
 }
 
-/// Our answer to a request of the peer; `None`: no session timer (RFC 4028 §9).
+/// Returns our answer to a request of the peer, or `None` for no session timer (RFC 4028 §9).
 pub(crate) fn answer(
     request: &Headers,
     timing: &Timing,
@@ -78,7 +77,7 @@ pub(crate) fn answer(
     let least = request.min_se().unwrap_or(0).max(min_se(timing));
     let ours = seconds(timing.session_expires);
     let seconds = wanted.map_or(ours, |wanted| wanted.seconds.min(ours)).max(least);
-    // Table 2: what the client asks for, else we do it.
+    // By Table 2 the client chooses who refreshes; otherwise we do it.
     let refresher = wanted.and_then(|wanted| wanted.refresher).unwrap_or(Refresher::Uas);
     Ok(Some(SessionExpires { seconds, refresher: Some(refresher) }))
 }

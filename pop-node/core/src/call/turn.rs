@@ -8,11 +8,11 @@ use super::{Arrival, Half, Name};
 use crate::resources::{CallKey, EndCause, Limits, Resources};
 use crate::sip::{ClientTx, Dialog, Flow, Request, Response, ServerTx};
 
-/// All that a half asks of, or tells to, whoever lets it outlive its POP.
+/// This is all that a half asks of, or tells to, whoever lets it outlive its POP.
 pub(crate) trait Custody {
-    /// Whether this POP has a capsule of that half.
+    /// Returns whether this POP has a capsule of that half.
     fn holds(&self, name: Name) -> bool;
-    /// Whether another POP was asked to take this half, and has not said how it went.
+    /// Returns whether another POP was asked to take this half, and has not said how it went.
     fn is_offered(&self, name: Name) -> bool;
     /// Reserves a time for a re-INVITE: carriers take only so many a second.
     fn pace(&mut self, trunk: TrunkId, limits: &Limits, now: Instant) -> Instant;
@@ -38,12 +38,12 @@ pub(crate) struct Turn<'a> {
 }
 
 impl Turn<'_> {
-    /// The same turn as if it were later, to plan timers from then on.
+    /// Returns the same turn as if it were later, to plan timers from then on.
     pub(super) fn at(&mut self, now: Instant) -> Turn<'_> {
         Turn { half: self.half, resources: self.resources, custody: self.custody, now }
     }
 
-    /// A part of `range` that differs from call to call.
+    /// Returns a part of `range` that differs from call to call.
     pub(super) fn spread(&self, range: Duration) -> Duration {
         self.resources.ids.spread(self.half.key, self.now, range)
     }

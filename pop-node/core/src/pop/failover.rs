@@ -13,7 +13,7 @@ impl Pop {
         Takeover::new(&mut self.guard, &mut self.calls, &mut self.resources)
     }
 
-    /// The epoch of a new registration.
+    /// Takes the epoch of a new registration.
     pub fn set_epoch(&mut self, epoch: Epoch, now: Instant) {
         if self.takeover().set_epoch(epoch, now) {
             self.settle(now);
@@ -47,17 +47,18 @@ impl Pop {
         self.takeover().stop(limit, now);
     }
 
-    /// Whether it was told to stop.
+    /// Returns whether it was told to stop.
     pub fn is_stopping(&self) -> bool {
         self.resources.is_closing()
     }
 
-    /// The process may end. It need not wait for transactions that only absorb retransmissions.
+    /// Returns whether the process may end. It need not wait for transactions that only absorb
+    /// retransmissions.
     pub fn is_stopped(&self) -> bool {
         self.guard.is_stopped() && !self.resources.has_commands()
     }
 
-    /// POPs whose addresses are in use here.
+    /// Returns POPs whose addresses are in use here.
     pub fn inherited(&self) -> Vec<PopId> {
         self.guard.inherited()
     }
@@ -68,14 +69,14 @@ impl Pop {
         self.settle(now);
     }
 
-    /// The halves of lost POPs whose peers have yet to follow, by trunk.
+    /// Returns the halves of lost POPs whose peers have yet to follow, by trunk.
     pub fn takeovers(&self) -> BTreeMap<TrunkId, Backlog> {
         backlogs(&self.calls, self.id())
     }
 
     /// Gives up the halves from lost POPs whose peers are still to be re-INVITEd, of one trunk or of all:
-    /// each ends with BYE and a record that says so. How many. One whose re-INVITE is under way stays if its
-    /// peer follows; calls to short codes go on in any case: those are few, and may be emergencies.
+    /// each ends with BYE and a record that says so. Returns how many. One whose re-INVITE is under way stays
+    /// if its peer follows; calls to short codes go on in any case: those are few, and may be emergencies.
     pub fn abort_takeover(&mut self, trunk: Option<&TrunkId>, now: Instant) -> usize {
         let aborted = self.takeover().abort_takeover(trunk, now);
         // The other halves of these calls end now, and leave the queue, too.

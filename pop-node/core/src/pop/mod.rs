@@ -1,13 +1,13 @@
 //! The root machine of a POP: passes events between SIP, calls, view and the other POPs.
 //!
-//! Contract of every machine (`handle_*`, then `poll_command` to the end, then `poll_timeout`); all
-//! randomness comes from the seed, so equal inputs give equal commands. A call's inputs are handled
-//! one at a time; mail between the halves of a local call is delivered before a `handle_*` returns.
+//! It keeps the contract of every machine (`handle_*`, then `poll_command` to the end, then `poll_timeout`);
+//! all randomness comes from the seed, so equal inputs give equal commands. A call's inputs are handled one
+//! at a time; mail between the halves of a local call is delivered before a `handle_*` returns.
 //!
 //! Invariants: strangers get silence (`handle_sip`); everything that belongs to a call is in one
 //! index and goes with it; [`Pop::is_idle`] says that nothing is left.
 //!
-//! Stories: `pop/tests`.
+//! The stories are in `pop/tests`.
 
 mod failover;
 mod streams;
@@ -44,7 +44,7 @@ pub use crate::resources::{
 pub use crate::takeover::{Accepted, Backlog, Guardian, Obstacle};
 pub use summary::{CallGuard, CallSummary, GuardFigures};
 
-/// A POP: SIP, routing, calls and their records, without IO.
+/// This is a POP: SIP, routing, calls and their records, without IO.
 #[derive(Debug)]
 pub struct Pop {
     resources: Resources,
@@ -55,7 +55,7 @@ pub struct Pop {
 }
 
 impl Pop {
-    /// A POP without a view: it knows no trunk and is silent to all until it has one.
+    /// Makes a POP without a view: it knows no trunk and is silent to all until it has one.
     pub fn new(config: PopConfig, now: Instant) -> Self {
         Self {
             guard: Guard::new(&config.limits),
@@ -66,7 +66,7 @@ impl Pop {
         }
     }
 
-    /// One received SIP message. A source of no trunk and no live call is not answered at all, not
+    /// Handles one received SIP message. A source of no trunk and no live call is not answered at all, not
     /// even to say that its message is malformed.
     pub fn handle_sip(&mut self, flow: Flow, bytes: &[u8], now: Instant) {
         if self.knows(flow.remote.ip(), now) {
@@ -84,7 +84,7 @@ impl Pop {
         }
     }
 
-    /// Whether the address is of a trunk or a live call; before there is a view, none is.
+    /// Returns whether the address is of a trunk or a live call; before there is a view, none is.
     pub fn knows(&self, ip: IpAddr, now: Instant) -> bool {
         self.resources.view.acl().knows(ip)
             || self.resources.peers.knows(ip, now)
@@ -118,8 +118,8 @@ impl Pop {
         admission::explain_route(&self.resources, question, now)
     }
 
-    /// What the control plane sent. On a gap nothing changes: a snapshot is needed. Calls in
-    /// progress keep what they were set up with.
+    /// Handles what the control plane sent. On a gap nothing changes: a snapshot is needed. Calls in progress
+    /// keep what they were set up with.
     pub fn handle_view(&mut self, update: ViewUpdate, now: Instant) -> Result<Revision, Gap> {
         let pops = touches_pops(&update);
         let revision = self.resources.view.apply(update)?;
@@ -146,7 +146,7 @@ impl Pop {
 
     /// A link came up or went down; a POP never heard of counts as up.
     pub fn handle_link(&mut self, peer: PopId, state: LinkState, now: Instant) {
-        // First of all, or a call that hunts would choose the lost POP again.
+        // This comes first of all, or a call that hunts would choose the lost POP again.
         self.resources.set_link(peer.clone(), state);
         if state == LinkState::Down {
             self.resources.lose_taps(&peer, now);
@@ -214,7 +214,7 @@ impl Pop {
         self.settle(now);
     }
 
-    /// The answer to a [`PopCommand::Resolve`].
+    /// Handles the answer to a [`PopCommand::Resolve`].
     pub fn handle_resolved(
         &mut self,
         query: u64,
@@ -234,8 +234,8 @@ impl Pop {
         self.settle(now);
     }
 
-    /// How far the test `id` of a trunk is. If there is none, `order` begins it: asking twice
-    /// places one call.
+    /// Returns how far the test `id` of a trunk is. If there is none, `order` begins it: asking twice places
+    /// one call.
     pub fn test_trunk(
         &mut self,
         trunk: &TrunkId,
@@ -268,7 +268,7 @@ impl Pop {
         self.settle(now);
     }
 
-    /// When to call `handle_timeout`.
+    /// Returns when to call `handle_timeout`.
     pub fn poll_timeout(&self) -> Option<Instant> {
         let calls = earlier(self.calls.deadline(), self.tests.poll_timeout());
         let parts =
@@ -279,17 +279,14 @@ impl Pop {
         earlier(earlier(calls, self.guard.deadline()), parts)
     }
 
-    /// The next effect to execute.
     pub fn poll_command(&mut self) -> Option<PopCommand> {
         self.resources.poll_command()
     }
 
-    /// Totals of calls and refusals.
     pub fn counters(&self) -> &PopCounters {
         &self.resources.counters
     }
 
-    /// Totals of the SIP endpoint.
     pub fn sip_counters(&self) -> &sip::Counters {
         self.resources.endpoint.counters()
     }
@@ -298,23 +295,22 @@ impl Pop {
         self.resources.endpoint.transactions()
     }
 
-    /// Media ports in use.
     pub fn ports_used(&self) -> usize {
         self.resources.ports.used()
     }
 
-    /// The view calls are routed by.
+    /// Returns the view calls are routed by.
     pub fn view(&self) -> &View {
         &self.resources.view
     }
 
-    /// Calls not yet over for their users.
+    /// Counts the calls not yet over for their users.
     pub fn active_calls(&self) -> usize {
         self.calls.active()
     }
 
-    /// Nothing left: no call, transaction, media port, counted address, unwritten record or
-    /// command. Trunks may still be watched.
+    /// Returns whether nothing is left: no call, transaction, media port, counted address, unwritten record
+    /// or command. Trunks may still be watched.
     pub fn is_idle(&self) -> bool {
         let resources = &self.resources;
         self.calls.is_empty()
@@ -477,7 +473,7 @@ impl Pop {
     }
 }
 
-/// Whether POPs or trunks may be others afterwards.
+/// Returns whether POPs or trunks may be others afterwards.
 fn touches_pops(update: &ViewUpdate) -> bool {
     let is_pop = |change: &Change| {
         matches!(

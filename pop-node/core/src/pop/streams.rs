@@ -55,7 +55,7 @@ impl Pop {
             Some(Kind::Guard(GuardMessage { kind: Some(Guarding::Open(open)) })) => {
                 return self.takeover().accept_feed(stream, open);
             }
-            // Crossed the end of a call that left here.
+            // This crossed the end of a call that left here.
             Some(
                 Kind::Progress(_)
                 | Kind::Answer(_)

@@ -9,60 +9,57 @@ use crate::health::TrunkHealth;
 use crate::resources::{CallTimeline, CdrRole};
 use crate::takeover::{Guardian, Obstacle};
 
-/// A call as operators see it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CallSummary {
     pub call_id: CallId,
-    /// Which half this POP has.
+    /// This says which half this POP has.
     pub role: CdrRole,
-    /// How far it is.
     pub phase: Phase,
-    /// Where it came in.
     pub trunk_in: Option<TrunkId>,
     pub trunk_out: Option<TrunkId>,
-    /// The POP with the other half.
+    /// This is the POP with the other half.
     pub peer: Option<PopId>,
     pub started: Instant,
     pub answered: Option<Instant>,
-    /// MOS of what the half's leg received in its last 5 s.
+    /// This is the MOS of what the half's leg received in its last 5 s.
     pub mos: Option<f64>,
-    /// Whether it would outlive this POP.
+    /// This says whether it would outlive this POP.
     pub guard: CallGuard,
     pub program: Option<ProgramSummary>,
 }
 
-/// What becomes of a call when this POP is lost.
+/// This says what becomes of a call when this POP is lost.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CallGuard {
     /// The first of these that is not lost itself would take it over.
     pub guardians: Vec<Guardian>,
-    /// The POP that had it before.
+    /// This is the POP that had it before.
     pub moved_from: Option<PopId>,
     /// Its peer is still being re-INVITEd.
     pub arriving: bool,
     /// Its other half is out of reach.
     pub orphan: bool,
-    /// Why it is still here, if this POP is drained.
+    /// This says why it is still here, if this POP is drained.
     pub obstacle: Option<Obstacle>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct GuardFigures {
-    /// Halves of other POPs that this one would take over.
+    /// This counts the halves of other POPs that this one would take over.
     pub held: usize,
-    /// Bytes of their capsules.
+    /// This counts the bytes of their capsules.
     pub held_bytes: usize,
-    /// Answered halves here that no other POP has as they are.
+    /// This counts the answered halves here that no other POP has as they are.
     pub unguarded: usize,
 }
 
 impl Pop {
-    /// All calls, oldest first; a local call once.
+    /// Lists all calls, oldest first. A local call appears once.
     pub fn calls(&self) -> Vec<CallSummary> {
         self.calls.distinct().map(|call| summary(self, call)).collect()
     }
 
-    /// What the legs of a call at this POP received over time, also if it ended lately.
+    /// Returns what the legs of a call at this POP received over time, also if it ended lately.
     pub fn timeline(&self, call: CallId) -> Option<CallTimeline> {
         if let Some(past) = self.resources.records.past.get(call) {
             return Some(past.clone());
@@ -78,12 +75,12 @@ impl Pop {
         GuardFigures { held, held_bytes, unguarded: self.guard.unguarded() }
     }
 
-    /// What this POP knows of a trunk's addresses.
+    /// Returns what this POP knows of a trunk's addresses.
     pub fn trunk_health(&self, trunk: &TrunkId, now: Instant) -> TrunkHealth {
         self.resources.health.report(trunk, now)
     }
 
-    /// The same of all trunks that it watches.
+    /// Returns the health of all trunks that it watches.
     pub fn watched_trunks(&self, now: Instant) -> Vec<(TrunkId, TrunkHealth)> {
         self.resources.health.trunks().map(|id| (id.clone(), self.trunk_health(id, now))).collect()
     }

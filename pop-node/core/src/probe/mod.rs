@@ -10,7 +10,7 @@ pub(crate) use pings::Pings;
 pub(crate) use trunk_test::Tests;
 pub use trunk_test::{Check, Grade, TestOrder, TestRefusal, TestReport, TestState, TestVerdict};
 
-/// Pings and tests with all that they act on, for one event.
+/// This holds pings and tests with all that they act on, for one event.
 pub(crate) struct Prober<'a> {
     pub(crate) pings: &'a mut Pings,
     pub(crate) tests: &'a mut Tests,

@@ -18,7 +18,7 @@ use crate::sip::{
     CSeq, ClientTx, Event, Flow, HeaderName, Method, NameAddr, Request, Transport, Uri,
 };
 
-/// Pings under way, and names that are looked up for them: calls need transactions, too.
+/// This limits the pings under way, and names that are looked up for them: calls need transactions, too.
 const PINGS_MAX: usize = 4_096;
 
 #[derive(Debug)]
@@ -27,16 +27,15 @@ struct Ping {
     address: SocketAddr,
     sent: Instant,
     deadline: Instant,
-    /// The test call that wants to know.
+    /// This is the test call that wants to know.
     test: Option<CallKey>,
 }
 
-/// The pings under way.
 #[derive(Debug, Default)]
 pub(crate) struct Pings {
     sent: BTreeMap<ClientTx, Ping>,
     deadlines: BTreeSet<(Instant, ClientTx)>,
-    /// How many wait for each address: no trunk may list it.
+    /// This counts how many wait for each address: no trunk may list it.
     awaited: BTreeMap<IpAddr, u32>,
     queries: BTreeMap<u64, TrunkId>,
 }
@@ -171,7 +170,7 @@ impl Prober<'_> {
         Some(())
     }
 
-    /// Whether the event was the outcome of a ping.
+    /// Returns whether the event was the outcome of a ping.
     pub(crate) fn take_ping_event(&mut self, event: &Event, now: Instant) -> bool {
         match event {
             Event::Response { tx, response } if response.is_final() => {

@@ -43,8 +43,8 @@ impl Resources {
         self.advertised_media = media;
     }
 
-    /// The flow to an address of a trunk; `None` if we have no socket of that transport and family.
-    /// Of several sockets it uses the one whose address and port the trunk names, else the first.
+    /// Returns the flow to an address of a trunk, or `None` if we have no socket of that transport and
+    /// family. Of several sockets it uses the one whose address and port the trunk names, else the first.
     pub(crate) fn flow_to(
         &self,
         trunk: &TrunkId,
@@ -63,17 +63,17 @@ impl Resources {
         Some(Flow { trunk, ..Flow::new(transport, local, remote) })
     }
 
-    /// An address at this POP, as the peer of a flow knows it.
+    /// Returns an address at this POP, as the peer of a flow knows it.
     pub(crate) fn own_uri(&self, user: Option<&str>, flow: &Flow) -> Uri {
         self.endpoint.advertised.uri(user, flow)
     }
 
-    /// Our Contact (RFC 3261 §8.1.1.8).
+    /// Returns our Contact (RFC 3261 §8.1.1.8).
     pub(crate) fn contact(&self, flow: &Flow) -> NameAddr {
         NameAddr::new(self.own_uri(None, flow).with_transport(flow.transport))
     }
 
-    /// Our Contact in a dialog, which is `sips:` if the dialog is, or the Request-URI that began it
+    /// Returns our Contact in a dialog, which is `sips:` if the dialog is, or the Request-URI that began it
     /// (RFC 3261 §12.1.1).
     pub(crate) fn contact_in(
         &self,
@@ -104,12 +104,12 @@ impl Resources {
         }
     }
 
-    /// What the peer of a flow is told of a media socket.
+    /// Returns what the peer of a flow is told of a media socket.
     pub(crate) fn advertise_media(&self, local: SocketAddr, flow: &Flow) -> SocketAddr {
         SocketAddr::new(self.advertised_media.address(flow.trunk, local.ip()), local.port())
     }
 
-    /// Our SIP address of a transport and the family of `remote`.
+    /// Returns our SIP address of a transport and the family of `remote`.
     pub(crate) fn local_sip(&self, transport: Transport, remote: IpAddr) -> Option<SocketAddr> {
         let mut of_transport = self.config.sip.iter().filter(|(t, _)| *t == transport);
         of_transport.find(|(_, a)| a.is_ipv4() == remote.is_ipv4()).map(|(_, address)| *address)

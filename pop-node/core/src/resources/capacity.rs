@@ -5,7 +5,7 @@ use proto::id::TrunkId;
 use super::{Refusal, Resources};
 
 impl Resources {
-    /// Why no call is taken at all, if so.
+    /// Returns why no call is taken at all, if so.
     pub(crate) fn closed(&self) -> Option<Refusal> {
         if self.fenced {
             return Some(Refusal::Fenced);
@@ -13,19 +13,20 @@ impl Resources {
         self.closing.then_some(Refusal::ShuttingDown)
     }
 
-    /// Why no call is taken from a trunk, if so. From other POPs they are when we are cordoned: they
+    /// Returns why no call is taken from a trunk, if so. From other POPs they are when we are cordoned: they
     /// have nobody else.
     pub(crate) fn unwilling(&self) -> Option<Refusal> {
         let cordoned = self.view.is_cordoned(&self.config.id).then_some(Refusal::Cordoned);
         self.closed().or(cordoned)
     }
 
-    /// No room for another call. Calls that came in or left here count, a local one once.
+    /// Returns whether there is no room for another call. Calls that came in or left here count, a local one
+    /// once.
     pub(crate) fn is_overloaded(&self) -> bool {
         self.live_calls >= self.config.limits.max_calls
     }
 
-    /// Calls a trunk has now, both directions.
+    /// Returns whether a trunk is full, counting its calls in both directions.
     pub(crate) fn is_full(&self, trunk: &TrunkId) -> bool {
         let limit = self.view.trunk(trunk).map_or(0, |trunk| trunk.max_calls);
         limit != 0 && self.trunk_calls.get(trunk).is_some_and(|calls| *calls >= limit)

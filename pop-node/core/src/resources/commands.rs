@@ -12,14 +12,13 @@ use super::{Cdr, Heritage};
 use crate::media::MediaCommand;
 use crate::sip::{Flow, Transport};
 
-/// Which end opened a call stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Initiator {
     Local,
     Remote,
 }
 
-/// The call signaling stream of one call to another POP.
+/// This is the call signaling stream of one call to another POP.
 ///
 /// `number` is never used twice for a peer and initiator in the life of a process; the core numbers
 /// the streams it opens, the shell those the peer opens.
@@ -30,7 +29,7 @@ pub struct CallStream {
     pub initiator: Initiator,
 }
 
-/// What happened to a call stream. After `Closed` or `Failed` nothing more comes.
+/// This says what happened to a call stream. After `Closed` or `Failed` nothing more comes.
 #[derive(Clone, PartialEq)]
 pub enum StreamEvent {
     /// It is open. Messages may be sent before; the shell keeps them until then.
@@ -43,7 +42,6 @@ pub enum StreamEvent {
     Failed,
 }
 
-/// Whether the link to a POP works.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LinkState {
     /// A connection is up.
@@ -52,18 +50,17 @@ pub enum LinkState {
     Down,
 }
 
-/// Why a name gave no address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ResolveError {
-    /// No such name, or no address of a family we have.
+    /// There is no such name, or no address of a family we have.
     #[error("the name has no address")]
     NotFound,
-    /// No answer in time.
+    /// No answer came in time.
     #[error("no name server answered")]
     Timeout,
 }
 
-/// An effect for the shell to execute, in order.
+/// The shell executes these effects in order.
 #[derive(Clone, PartialEq)]
 pub enum PopCommand {
     /// Send one SIP message. On `connection: 0` over TCP, reuse a connection to `remote` or open
@@ -75,14 +72,13 @@ pub enum PopCommand {
     SendCall { stream: CallStream, message: CallMessage },
     /// Finish a call stream after what was sent; its later events are ignored.
     CloseStream { stream: CallStream },
-    /// An order to the media plane.
     Media(MediaCommand),
     /// Find the addresses of a name, best first (SRV when `port` is 0; RFC 3263).
     Resolve {
         /// The answer carries this number.
         query: u64,
         host: String,
-        /// 0: SRV, or 5060.
+        /// 0 means SRV, or 5060.
         port: u16,
         transport: Transport,
     },
@@ -96,7 +92,7 @@ pub enum PopCommand {
     Notice(Notice),
 }
 
-/// Something that an operator looks for in the log.
+/// This is something that an operator looks for in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Notice {
     /// An address of a trunk went down, or is back.
@@ -105,7 +101,7 @@ pub enum Notice {
     BelowFloor(crate::route::Demotion),
     /// A drain begins, because an operator wants it or the process stops.
     Draining {
-        /// Calls at this POP.
+        /// This counts the calls at this POP.
         calls: usize,
     },
     /// The last call has moved or ended.
@@ -116,9 +112,9 @@ pub enum Notice {
     GuardedAbroad,
     /// The process stops although calls are still here.
     NotDrained {
-        /// Calls that guardians are to take over.
+        /// This counts the calls that guardians are to take over.
         left: usize,
-        /// Calls that were hung up or refused.
+        /// This counts the calls that were hung up or refused.
         ended: usize,
         /// A majority of the control nodes answers.
         quorum: bool,
@@ -128,14 +124,14 @@ pub enum Notice {
     /// None of them is under way any more.
     TookOver {
         from: PopId,
-        /// Halves that go on here.
+        /// This counts the halves that go on here.
         saved: usize,
-        /// Halves that do not: they could not be taken, or were hung up meanwhile.
+        /// This counts the halves that do not: they could not be taken, or were hung up meanwhile.
         gone: usize,
     },
 }
 
-/// What a call is told about a name.
+/// This is what a call is told about a name.
 pub(crate) type Resolved = Result<Vec<SocketAddr>, ResolveError>;
 
 /// Names a message for the log, where no telephone number may stand.

@@ -9,7 +9,6 @@ use proto::time::Duration;
 
 use crate::sip::{Flow, TimerValues, Transport};
 
-/// Identity, addresses and bounds of a POP.
 #[derive(Debug, Clone)]
 pub struct PopConfig {
     pub id: PopId,
@@ -20,34 +19,35 @@ pub struct PopConfig {
     pub mesh: String,
     /// Each registration gives a new one; see `Pop::set_epoch`.
     pub epoch: Epoch,
-    /// Where we listen for SIP; never an unspecified address.
+    /// We listen for SIP here. No address is unspecified.
     pub sip: Vec<(Transport, SocketAddr)>,
-    /// What peers are told in place of `sip` and `media_addresses`.
+    /// Peers are told these in place of `sip` and `media_addresses`.
     pub advertise: Advertise,
-    /// Where we receive media; each peer is told the one of its family.
+    /// We receive media here; each peer is told the one of its family.
     pub media_addresses: MediaAddresses,
     /// RTP takes even ports of these, RTCP the next odd one; a leg has its own at all addresses.
     pub media_ports: RangeInclusive<u16>,
     /// All legs share the first of `media_ports` (RTCP the next); each needs no port of its own.
     pub media_shared: bool,
-    /// Media threads, at least 1: a call lives on one. With `media_shared` thread n has the n-th
+    /// There is at least one media thread, and a call lives on one. With `media_shared` thread n has the n-th
     /// pair of `media_ports`.
     pub media_threads: u8,
     /// This POP takes our addresses when we are lost, and so all our calls.
     pub heir: Option<PopId>,
-    /// POPs whose addresses we take when they are lost.
+    /// We take the addresses of these POPs when they are lost.
     pub inherit: Vec<Heritage>,
     pub limits: Limits,
     pub timing: Timing,
-    /// SIP timers (RFC 3261 §17); change them only in tests.
+    /// Only tests should change the SIP timers (RFC 3261 §17).
     pub sip_timers: TimerValues,
-    /// Seed of all randomness: tags, nonces, SSRC and route weights. Secret, new at each start.
+    /// This seeds all randomness: tags, nonces, SSRC and route weights. It is secret, and new at each start.
     pub seed: u64,
-    /// What SRTP keys are made from. Secret, unpredictable, new at each start.
+    /// SRTP keys are made from this. It is secret, unpredictable, and new at each start.
     pub secret: Secret,
 }
 
-/// What peers are told, unless their trunks say otherwise. Empty: the addresses that we listen on.
+/// Peers are told these, unless their trunks say otherwise. An empty list stands for the addresses that we
+/// listen on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Advertise {
     /// These stand in Via, Contact and From.
@@ -56,13 +56,11 @@ pub struct Advertise {
     pub media: Vec<Host>,
 }
 
-/// The addresses of another POP that the network brings here when it is lost.
+/// These are the addresses of another POP that the network brings here when it is lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heritage {
     pub pop: PopId,
-    /// Where it listens for SIP.
     pub sip: Vec<(Transport, SocketAddr)>,
-    /// Where it receives media.
     pub media: MediaAddresses,
 }
 
@@ -72,7 +70,7 @@ impl Heritage {
     }
 }
 
-/// Where a POP receives media: one address, or one of each family (IPv4, IPv6).
+/// A POP receives media at one address, or at one of each family (IPv4, IPv6).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MediaAddresses {
     first: IpAddr,
@@ -86,33 +84,33 @@ impl From<IpAddr> for MediaAddresses {
 }
 
 impl MediaAddresses {
-    /// The same with one of the other family; `None` if that is there already.
+    /// Adds an address of the other family. Returns `None` if that is there already.
     pub fn with(self, other: IpAddr) -> Option<Self> {
         self.of_family(other).is_none().then_some(Self { other: Some(other), ..self })
     }
 
-    /// The one that stands for the POP.
+    /// Returns the one that stands for the POP.
     pub const fn first(self) -> IpAddr {
         self.first
     }
 
-    /// All of them, the first one first.
+    /// Returns all of them, the first one first.
     pub fn all(self) -> impl Iterator<Item = IpAddr> {
         std::iter::once(self.first).chain(self.other)
     }
 
-    /// The one of the family of `peer`.
+    /// Returns the one of the family of `peer`.
     pub fn of_family(self, peer: IpAddr) -> Option<IpAddr> {
         self.all().find(|address| address.is_ipv4() == peer.is_ipv4())
     }
 
-    /// What `peer` is told: the one of its family, else the only one there is.
+    /// Returns what `peer` is told: the one of its family, else the only one there is.
     pub fn towards(self, peer: IpAddr) -> IpAddr {
         self.of_family(peer).unwrap_or(self.first)
     }
 }
 
-/// 32 bytes that printing does not show.
+/// Printing does not show these bytes.
 #[derive(Clone, Copy)]
 pub struct Secret(pub [u8; 32]);
 
@@ -122,15 +120,14 @@ impl std::fmt::Debug for Secret {
     }
 }
 
-/// How much at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Calls above this get 503 with Retry-After. A call costs about 20 KiB.
     pub max_calls: usize,
     /// A SIP transaction costs about 3 KiB.
     pub max_transactions: usize,
-    /// Peers of calls of a lost POP that are re-INVITEd, for each trunk and second: carriers take
-    /// only so many re-INVITEs.
+    /// This many peers of a lost POP's calls are re-INVITEd for each trunk and second: carriers take only so
+    /// many re-INVITEs.
     pub takeover_rate: u32,
 }
 
@@ -143,7 +140,7 @@ impl Limits {
         Self { max_calls, max_transactions: scaled.max(usual.max_transactions), ..usual }
     }
 
-    /// The time between two re-INVITEs to one carrier.
+    /// Returns the time between two re-INVITEs to one carrier.
     pub(crate) fn reinvite_gap(&self) -> Duration {
         Duration::from_secs(1) / self.takeover_rate.max(1)
     }
@@ -155,31 +152,31 @@ impl Default for Limits {
     }
 }
 
-/// How long to wait for what.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
-    /// A candidate gets so long for a first sign of life; then the next one is tried. Default 3 s.
+    /// A candidate gets so long for a first sign of life; then the next one is tried. The default is 3 s.
     pub first_response: Duration,
-    /// A link that is being dialed gets so long when there is no other candidate. Default 1 s.
+    /// A link that is being dialed gets so long when there is no other candidate. The default is 1 s.
     pub link_wait: Duration,
-    /// The answer is due so long after the INVITE or the last 18x (as Timer C, RFC 3261 §16.6). Default 180
-    /// s.
+    /// The answer is due so long after the INVITE or the last 18x (as Timer C, RFC 3261 §16.6). The default
+    /// is 180 s.
     pub ring_limit: Duration,
-    /// The other half gets so long to answer a re-INVITE. Default 35 s: more than its Timer B.
+    /// The other half gets so long to answer a re-INVITE. The default is 35 s: more than its Timer B.
     pub update_limit: Duration,
-    /// A record waits so long for the last quality reports. Default 1 s.
+    /// A record waits so long for the last quality reports. The default is 1 s.
     pub report_limit: Duration,
-    /// A media port rests so long before it is used again, unless no other is free. Default 30 s.
+    /// A media port rests so long before it is used again, unless no other is free. The default is 30 s.
     pub port_quarantine: Duration,
-    /// Digest nonces live so long. Default 30 s.
+    /// Digest nonces live so long. The default is 30 s.
     pub nonce_lifetime: Duration,
-    /// Session interval we ask for and grant at most (RFC 4028). Default 1,800 s, at least 90.
+    /// We ask for this session interval and grant no longer one (RFC 4028). The default is 1,800 s, and the
+    /// minimum 90.
     pub session_expires: Duration,
-    /// Session intervals below it get 422 (RFC 4028 §6). Default 90 s, at least 90.
+    /// Session intervals below it get 422 (RFC 4028 §6). The default is 90 s, and the minimum 90.
     pub min_session_expires: Duration,
-    /// A peer without session timers is asked whether it lives so often. Default 180 s.
+    /// A peer without session timers is asked whether it lives so often. The default is 180 s.
     pub probe_interval: Duration,
-    /// A peer whose media fell silent is asked within this. Default 2 s.
+    /// A peer whose media fell silent is asked within this. The default is 2 s.
     pub probe_spread: Duration,
 }
 

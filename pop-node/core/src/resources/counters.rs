@@ -4,18 +4,18 @@ use crate::sdp::offer_answer::NegotiationError;
 
 macro_rules! refusals {
     ($($(#[$doc:meta])* $name:ident = $label:literal),* $(,)?) => {
-        /// Why a call or message was refused or dropped before it became a call of ours. Each has
-        /// a counter.
+        /// This says why a call or message was refused or dropped before it became a call of ours. Each has a
+        /// counter.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Refusal {
             $($(#[$doc])* $name),*
         }
 
         impl Refusal {
-            /// All of them, in the order of their counters.
+            /// These are all of them, in the order of their counters.
             pub const ALL: &'static [Self] = &[$(Self::$name),*];
 
-            /// The name in metrics.
+            /// Returns the name in metrics.
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$name => $label),* }
             }
@@ -24,9 +24,9 @@ macro_rules! refusals {
 }
 
 refusals! {
-    /// 401 to a request without credentials: the normal first step of digest.
+    /// A request without credentials gets 401, which is the normal first step of digest.
     AuthChallenge = "auth_challenge",
-    /// 403: wrong user or password.
+    /// 403: the user or password is wrong.
     AuthWrong = "auth_wrong",
     /// 404: the number called is none.
     BadNumber = "bad_number",
@@ -38,41 +38,41 @@ refusals! {
     Fenced = "fenced",
     /// Another POP laid claim to a half that is not its own.
     FalseClaim = "false_claim",
-    /// A capsule of another POP that cannot be read: its half is not guarded here.
+    /// A capsule of another POP cannot be read: its half is not guarded here.
     BadCapsule = "bad_capsule",
-    /// A message between POPs that is malformed or not expected.
+    /// A message between POPs is malformed or not expected.
     BadPeerMessage = "bad_peer_message",
-    /// A capsule longer than any half needs.
+    /// A capsule is longer than any half needs.
     CapsuleTooLong = "capsule_too_long",
-    /// 403: without the TLS, or the certificate, that its trunk or call requires.
+    /// 403: it lacks the TLS, or the certificate, that its trunk or call requires.
     Insecure = "insecure",
-    /// 405 or 501.
+    /// The response is 405 or 501.
     MethodNotAllowed = "method_not_allowed",
     /// 503: the number leads to an app, and the mesh has no application node.
     NoAppNode = "no_app_node",
-    /// 481.
+    /// The response is 481.
     NoDialog = "no_dialog",
-    /// 503: no media port left.
+    /// 503: no media port is left.
     NoPort = "no_port",
-    /// 404: a national number or short code, and nothing says of which country.
+    /// 404: it is a national number or short code, and nothing says of which country.
     NoRegion = "no_region",
-    /// 404: no route.
+    /// 404: there is no route.
     NoRoute = "no_route",
     /// 403: trunks have its source address, but it meets the conditions of none.
     NoTrunkMatches = "no_trunk_matches",
-    /// 403: from an address we call, but which may not call us.
+    /// 403: it comes from an address we call, but which may not call us.
     NotACaller = "not_a_caller",
     /// 503: by this POP's view, the call of another POP or of a program may not use that trunk.
     NotAllowed = "not_allowed",
-    /// 503: as many calls as we take.
+    /// 503: we have as many calls as we take.
     Overload = "overload",
-    /// 422: a session timer shorter than we take (RFC 4028 §6).
+    /// 422: the session timer is shorter than we take (RFC 4028 §6).
     SessionInterval = "session_interval",
     /// 503: we are shutting down.
     ShuttingDown = "shutting_down",
-    /// A capsule older than the one that is here: that one stays.
+    /// A capsule is older than the one that is here: that one stays.
     StaleCapsule = "stale_capsule",
-    /// A setup, capsule or rejoining call of a POP with an outdated epoch.
+    /// A setup, capsule or rejoining call comes from a POP with an outdated epoch.
     StaleEpoch = "stale_epoch",
     /// 503: the trunk has all the calls it may have.
     TrunkFull = "trunk_full",
@@ -84,64 +84,65 @@ refusals! {
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PopCounters {
-    /// Calls that came in at this POP, refused ones not included.
+    /// This counts the calls that came in at this POP, refused ones not included.
     pub calls_in: u64,
-    /// Calls refused with a record.
+    /// This counts the calls refused with a record.
     pub calls_refused: u64,
-    /// Calls refused without one, because there were too many of their kind.
+    /// This counts the calls refused without one, because there were too many of their kind.
     pub refusals_unrecorded: u64,
-    /// Attempts to leave at this POP.
+    /// This counts the attempts to leave at this POP.
     pub calls_out: u64,
-    /// Calls answered, counted where they came in.
+    /// Answered calls are counted where they came in.
     pub calls_answered: u64,
-    /// Candidates given up for the next one.
+    /// This counts the candidates given up for the next one.
     pub candidates_failed: u64,
-    /// Attempts that were put off because their trunk is down.
+    /// This counts the attempts that were put off because their trunk is down.
     pub trunks_passed_over: u64,
-    /// OPTIONS sent to trunks outside of calls.
+    /// This counts the OPTIONS sent to trunks outside of calls.
     pub pings_sent: u64,
     /// These pings were due and found no room.
     pub pings_skipped: u64,
-    /// Keys out of band (INFO) that could not be passed on.
+    /// This counts the keys out of band (INFO) that could not be passed on.
     pub infos_dropped: u64,
-    /// Media ports that another program had; others were taken.
+    /// This counts the media ports that another program had; others were taken.
     pub ports_taken: u64,
-    /// Refreshes of session timers, and questions whether a peer is still there.
+    /// This counts the refreshes of session timers, and questions whether a peer is still there.
     pub probes: u64,
     pub cdrs: u64,
-    /// Re-INVITEs refused for glare (491).
+    /// This counts the re-INVITEs refused for glare (491).
     pub glare: u64,
-    /// 2xx to a cancelled or already answered INVITE: acknowledged and ended at once.
+    /// A 2xx to a cancelled or already answered INVITE is acknowledged and ended at once.
     pub stray_answers: u64,
-    /// Capsules sent to guardians.
+    /// This counts the capsules sent to guardians.
     pub capsules_sent: u64,
-    /// Halves that had to be guarded outside the region in which their capsules should stay.
+    /// This counts the halves that had to be guarded outside the region in which their capsules should stay.
     pub halves_guarded_abroad: u64,
-    /// Halves of lost or drained POPs taken over.
+    /// This counts the halves of lost or drained POPs taken over.
     pub halves_taken: u64,
-    /// Their peers that followed.
+    /// This counts those whose peers followed.
     pub halves_arrived: u64,
-    /// Halves of lost POPs that could not be saved.
+    /// This counts the halves of lost POPs that could not be saved.
     pub halves_lost: u64,
-    /// The longest time from taking over to the peer's answer, in ms.
+    /// This is the longest time from taking over to the peer's answer, in ms.
     pub takeover_ms_max: u64,
-    /// Halves of ours that other POPs took because this one is drained, or did not reach their peers.
+    /// This counts the halves of ours that other POPs took because this one is drained, or did not reach
+    /// their peers.
     pub halves_handed_over: u64,
-    /// Halves that were to be handed over and could not be.
+    /// This counts the halves that were to be handed over and could not be.
     pub halves_kept: u64,
-    /// Calls whose halves lost the stream between them and found another.
+    /// This counts the calls whose halves lost the stream between them and found another.
     pub calls_rejoined: u64,
     refused: [u64; Refusal::ALL.len()],
     answers_refused: [u64; NegotiationError::ALL.len()],
 }
 
 impl PopCounters {
-    /// How many were refused for `reason`.
+    /// Returns how many were refused for `reason`.
     pub fn refused(&self, reason: Refusal) -> u64 {
         self.refused.get(reason as usize).copied().unwrap_or(0)
     }
 
-    /// How many answers to our offers were of no use for `reason`.
+    /// Returns how many answers to our offers were of no use for `reason`.
     pub fn answers_refused(&self, reason: NegotiationError) -> u64 {
         self.answers_refused.get(reason as usize).copied().unwrap_or(0)
     }

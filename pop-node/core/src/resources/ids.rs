@@ -8,7 +8,7 @@ use crate::media::Lane;
 use crate::random::splitmix;
 use crate::srtp::KeySource;
 
-/// A half of a call at this POP.
+/// This is a half of a call at this POP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CallKey(pub(crate) u64);
 
@@ -49,13 +49,13 @@ impl Ids {
         self.random
     }
 
-    /// Where the SRTP keys of a new leg come from.
+    /// Returns where the SRTP keys of a new leg come from.
     pub(crate) fn key_source(&mut self) -> KeySource {
         KeySource::new(self.keys.secret())
     }
 
-    /// A part of `range` that differs from call to call: what would happen to all of them at once
-    /// is spread.
+    /// Returns a part of `range` that differs from call to call: what would happen to all of them at once is
+    /// spread.
     pub(crate) fn spread(&self, key: CallKey, now: Instant, range: Duration) -> Duration {
         let mixed = splitmix(self.seed ^ splitmix(key.0 ^ now.as_nanos()));
         let range = u64::try_from(range.as_nanos()).unwrap_or(u64::MAX);
@@ -71,7 +71,7 @@ impl Ids {
         CallKey(self.number())
     }
 
-    /// A leg of a call of this lane.
+    /// Names a leg of a call of this lane.
     pub(crate) fn new_leg(&mut self, lane: Lane) -> LegId {
         lane.leg(self.number())
     }

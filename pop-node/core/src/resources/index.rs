@@ -7,15 +7,15 @@ use proto::id::{LegId, PopId};
 use super::{CallKey, CallStream};
 use crate::sip::{ClientTx, ServerTx, Text};
 
-/// Something of the outside that belongs to one call.
+/// This is something of the outside that belongs to one call.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Handle {
-    /// A call that waits for the link to this POP.
+    /// This is a call that waits for the link to this POP.
     Awaited(PopId, CallKey),
-    /// The address under which a half gets the mail of one of several callees that ring here.
+    /// This is the address under which a half gets the mail of one of several callees that ring here.
     Branch(CallKey),
     Client(ClientTx),
-    /// Call-ID and our tag.
+    /// A dialog is known by its Call-ID and our tag.
     Dialog(Text, Text),
     Leg(LegId),
     Query(u64),
@@ -23,11 +23,11 @@ pub(crate) enum Handle {
     Stream(CallStream),
 }
 
-/// Handles to calls and back, so that a call that ends leaves nothing.
+/// This maps handles to calls and back, so that a call that ends leaves nothing.
 #[derive(Debug, Default)]
 pub(crate) struct Index {
     owners: BTreeMap<Handle, CallKey>,
-    /// A few of each call.
+    /// Each call has only a few.
     handles: BTreeMap<CallKey, Vec<Handle>>,
 }
 
@@ -60,7 +60,7 @@ impl Index {
         }
     }
 
-    /// Calls with a stream to this POP.
+    /// Returns calls with a stream to this POP.
     pub(crate) fn with_peer(&self, peer: &PopId) -> Vec<(CallKey, CallStream)> {
         let streams = self.owners.iter().filter_map(|(handle, key)| match handle {
             Handle::Stream(stream) if stream.peer == *peer => Some((*key, stream.clone())),
@@ -69,7 +69,7 @@ impl Index {
         streams.collect()
     }
 
-    /// Calls that wait for the link to this POP.
+    /// Returns calls that wait for the link to this POP.
     pub(crate) fn awaiting(&self, peer: &PopId) -> Vec<CallKey> {
         let waiting = self.owners.iter().filter_map(|(handle, key)| match handle {
             Handle::Awaited(pop, _) if pop == peer => Some(*key),

@@ -9,7 +9,6 @@ use proto::id::{CallId, Epoch, LegId, PopId};
 use super::{CallKey, CallStream, Handle, Initiator, LinkState, PopCommand, Resources};
 use crate::view::View;
 
-/// How to reach the other half.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Link {
     Local(CallKey),
@@ -17,7 +16,7 @@ pub(crate) enum Link {
 }
 
 impl Link {
-    /// The POP or node at its other end, unless that is this POP.
+    /// Returns the POP or node at its other end, unless that is this POP.
     pub(crate) fn peer(&self) -> Option<&PopId> {
         match self {
             Self::Local(_) => None,
@@ -54,7 +53,7 @@ pub(crate) enum Mail {
 }
 
 impl Resources {
-    /// A link to the other half of a call, at `peer`.
+    /// Opens a link to the other half of a call, at `peer`.
     pub(crate) fn open_stream(&mut self, key: CallKey, peer: PopId) -> Link {
         let stream = CallStream { peer, number: self.ids.number(), initiator: Initiator::Local };
         self.index.add(Handle::Stream(stream.clone()), key);
@@ -62,7 +61,7 @@ impl Resources {
         Link::Remote(stream)
     }
 
-    /// A stream for capsules.
+    /// Opens a stream for capsules.
     pub(crate) fn open_guard_stream(&mut self, peer: PopId) -> CallStream {
         let number = self.ids.new_guard_stream();
         let stream = CallStream { peer, number, initiator: Initiator::Local };

@@ -52,7 +52,7 @@ pub use records::{CallTimeline, Called, Cdr, CdrRole, Details, EndCause, LegTime
 pub(crate) use records::{Record, sip_side};
 pub use tls::TlsPeer;
 
-/// BYEs that their trunks may challenge; never more than transactions.
+/// Their trunks may challenge these BYEs. There are never more of them than transactions.
 pub(crate) type Farewells = BTreeMap<ClientTx, Farewell>;
 
 #[derive(Debug)]
@@ -88,7 +88,7 @@ pub(crate) struct Resources {
     commands: VecDeque<PopCommand>,
     mail: VecDeque<Mail>,
     trunk_calls: BTreeMap<TrunkId, u32>,
-    /// Counts the calls that are not finished, a local one once.
+    /// This counts the calls that are not finished, a local one once.
     live_calls: usize,
     closing: bool,
     /// A newer process has our name.
@@ -231,7 +231,7 @@ impl Resources {
         !self.commands.is_empty()
     }
 
-    /// Whether calls have given back all that they took.
+    /// Returns whether calls have given back all that they took.
     pub(crate) fn is_idle(&self) -> bool {
         self.index.is_empty()
             && self.ports.used() == 0

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use proto::time::{Duration, Instant};
 
-/// Longer than any transaction of a call that ended (64·T1, RFC 3261 §17.1.1.2).
+/// This is longer than any transaction of a call that ended (64·T1, RFC 3261 §17.1.1.2).
 const LINGER: Duration = Duration::from_secs(40);
 
 /// Addresses are counted by calls, and linger after their last one.
@@ -27,7 +27,7 @@ impl Peers {
         }
     }
 
-    /// No live call counts an address.
+    /// Returns whether no live call counts an address.
     pub(crate) fn is_idle(&self) -> bool {
         self.seen.values().all(|(calls, _)| *calls == 0)
     }

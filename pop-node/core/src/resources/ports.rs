@@ -1,6 +1,6 @@
 //! Media ports: even ones for RTP, the next odd one for RTCP (RFC 3550 §11).
 //!
-//! Or one pair for all legs: then the media plane tells them apart, and late packets, too.
+//! All legs may instead share one pair: then the media plane tells them apart, and late packets, too.
 //!
 //! The port that rested longest is used next: late packets of the old call must not be heard in the
 //! new one. Its quarantine is cut short only if a call would be refused otherwise.
@@ -16,7 +16,6 @@ use crate::media::Lane;
 /// No packet is under way for longer, and a lost BYE has been repeated twice by then.
 const REST_MIN: Duration = Duration::from_secs(2);
 
-/// All media ports of a POP.
 #[derive(Debug)]
 pub(crate) struct Ports {
     free: VecDeque<u16>,
@@ -61,7 +60,7 @@ impl Ports {
         self.free.rotate_left(usize::try_from(at).unwrap_or(0));
     }
 
-    /// The lane of the media thread with the fewest legs.
+    /// Returns the lane of the media thread with the fewest legs.
     pub(crate) fn idlest(&self) -> Lane {
         let idlest = (0..).zip(&self.used).min_by_key(|(_, used)| **used);
         Lane(idlest.map_or(0, |(thread, _)| thread))
@@ -102,7 +101,7 @@ impl Ports {
         self.used.iter().sum()
     }
 
-    /// More than a quarter of them are free.
+    /// Returns whether more than a quarter of them are free.
     pub(crate) fn have_room(&self, now: Instant) -> bool {
         let rested = self.resting.iter().take_while(|(until, _)| *until <= now).count();
         let all = self.free.len() + self.resting.len() + self.used();

@@ -14,7 +14,7 @@ use proto::time::{Duration, Instant};
 use super::{CallStream, Initiator, Link, PopCommand, Refusal, Resources, StreamEvent};
 use crate::media::{Age, Lane, MediaCommand, Tap};
 
-/// Of one leg.
+/// One leg has at most this many taps.
 const TAPS_MAX: usize = 8;
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -24,10 +24,10 @@ struct Ordered {
     order: CallTap,
     node: PopId,
     age: Age,
-    /// When it began here, or its last pause ended.
+    /// This says when it began here, or its last pause ended.
     since: Instant,
     stream: Option<CallStream>,
-    /// Known once the node is ready.
+    /// This is known once the node is ready.
     media: Option<StreamId>,
 }
 
@@ -53,7 +53,7 @@ pub(crate) struct Taps {
 }
 
 impl Taps {
-    /// For the capsule: how old each of these taps is, in milliseconds.
+    /// Returns the age of each of these taps in milliseconds, for the capsule.
     pub(crate) fn ages(&self, leg: LegId, orders: &[CallTap], now: Instant) -> Vec<u64> {
         let find = |id| self.legs.get(&leg)?.iter().find(|tap| tap.order.tap == id);
         orders.iter().map(|order| find(order.tap).map_or(0, |tap| tap.age_ms(now))).collect()

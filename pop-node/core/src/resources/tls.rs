@@ -7,14 +7,13 @@ use proto::id::TrunkId;
 use crate::sip::{Flow, TrunkTag};
 use crate::view::View;
 
-/// The other end of a TLS connection.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TlsPeer {
-    /// The name that it asked for (SNI).
+    /// This is the name that it asked for (SNI).
     pub server_name: Option<String>,
     /// It speaks TLS 1.3.
     pub is_tls13: bool,
-    /// The trunks with `tls.mutual` for which its certificate is good.
+    /// These are the trunks with `tls.mutual` for which its certificate is good.
     pub certified: Vec<TrunkId>,
 }
 
@@ -26,7 +25,7 @@ pub(crate) struct Handshakes {
 }
 
 impl Handshakes {
-    /// How the last handshake that we began with a trunk went, in words.
+    /// Returns how the last handshake that we began with a trunk went, in words.
     pub(crate) fn outcome(&self, trunk: &TrunkId) -> Option<&Result<String, String>> {
         self.outcomes.get(&TrunkTag::of(trunk))
     }

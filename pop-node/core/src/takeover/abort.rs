@@ -11,11 +11,11 @@ use super::adopt::is_urgent;
 use crate::call::{Call, Calls, Input, TakeoverInput};
 use crate::resources::CallKey;
 
-/// Halves from lost POPs whose peers have yet to follow, of one trunk.
+/// These are halves from lost POPs whose peers have yet to follow, of one trunk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Backlog {
     pub halves: usize,
-    /// When the last of them has its turn, or is tried again; `None`: all were asked.
+    /// The last of them has its turn, or is tried again, at this time. `None` means that all were asked.
     pub until: Option<Instant>,
 }
 
@@ -56,7 +56,7 @@ impl Takeover<'_> {
     }
 }
 
-/// What is left to do, by trunk; empty: nothing.
+/// Returns what is left to do, by trunk.
 pub(crate) fn backlogs(calls: &Calls, own: &PopId) -> BTreeMap<TrunkId, Backlog> {
     let mut found: BTreeMap<TrunkId, Backlog> = BTreeMap::new();
     let taken = calls.values().filter(|call| call.is_taken_over(own));

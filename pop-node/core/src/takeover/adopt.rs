@@ -19,12 +19,11 @@ use crate::resources::{CallKey, EndCause, Record, Refusal, is_lost};
 /// may wait there for its turn.
 const FORGET: Duration = Duration::from_secs(300);
 
-/// A half to take.
 struct Due {
     owner: Owner,
     restored: RestoredHalf,
     over: Option<EndCause>,
-    /// When its POP said it.
+    /// This says when its POP said it.
     said: Instant,
 }
 
@@ -33,7 +32,7 @@ pub(super) fn is_urgent(record: &Record) -> bool {
     record.to.short_code().is_some()
 }
 
-/// An answered half at this POP.
+/// This is an answered half at this POP.
 #[derive(Clone, Copy)]
 pub(super) struct LocalHalf {
     pub(super) name: Name,
@@ -41,18 +40,17 @@ pub(super) struct LocalHalf {
     pub(super) leg: LegId,
 }
 
-/// How a half is taken.
 pub(super) struct How {
     pub(super) lane: Lane,
-    /// When its peer is re-INVITEd.
+    /// The peer is re-INVITEd at this time.
     pub(super) at: Instant,
     /// Its POP asked for it.
     pub(super) asked: bool,
     /// Its POP does not reach the peer, and ends the call then.
     pub(super) until: Option<Instant>,
-    /// The POP where its other half stays.
+    /// This is the POP where its other half stays.
     pub(super) far: Option<PopId>,
-    /// Where it goes on without a word to its peer.
+    /// It goes on here without a word to its peer.
     pub(super) place: Option<Place>,
 }
 
@@ -89,7 +87,7 @@ impl Takeover<'_> {
             }
         }
         let mut calls: Vec<Vec<Due>> = calls.into_values().collect();
-        // Emergencies, then who talks longest: they would miss most.
+        // Emergencies come first, then those who talk longest: they would miss most.
         calls.sort_by_key(|halves| {
             let started = halves.iter().map(|due| due.restored.record.started).min();
             (!halves.iter().any(|due| is_urgent(&due.restored.record)), started)
@@ -115,7 +113,8 @@ impl Takeover<'_> {
         }
     }
 
-    /// Halves of which we are the heir, and whose other half is lost before it heard so: others guard both.
+    /// Leaves the halves of which we are the heir, and whose other half is lost before it heard so: others
+    /// guard both.
     fn leave_unjoined(&mut self, peer: &PopId, now: Instant) {
         let (view, own) = (&self.resources.view, &self.resources.config.id);
         let is_others = |call: &Call| {
@@ -235,7 +234,7 @@ impl Takeover<'_> {
         }
     }
 
-    /// A half of ours, with its leg.
+    /// Returns a half of ours, with its leg.
     pub(super) fn half(&self, name: Name) -> Option<LocalHalf> {
         let key = *self.guard.halves.get(&name)?;
         Some(LocalHalf { name, key, leg: self.calls.get(&key)?.half.leg.id })
@@ -303,7 +302,7 @@ impl Takeover<'_> {
         }
     }
 
-    /// When the peer of this half may be re-INVITEd. An emergency call waits for nobody, not even for
+    /// Returns when the peer of this half may be re-INVITEd. An emergency call waits for nobody, not even for
     /// those of a POP that was lost before.
     pub(crate) fn pace(&mut self, restored: &RestoredHalf, now: Instant) -> Instant {
         let at = self.guard.pace(restored.trunk.clone(), &self.resources.config.limits, now);
@@ -314,7 +313,7 @@ impl Takeover<'_> {
         self.calls.get(&key).is_some_and(|call| call.is_moving())
     }
 
-    /// What came of taking halves over.
+    /// Handles what came of taking halves over.
     pub(super) fn handle_arrivals(&mut self, now: Instant) {
         for arrived in std::mem::take(&mut self.guard.arrivals) {
             let (asked, status) = (arrived.asked, arrived.status);
@@ -345,7 +344,7 @@ impl Takeover<'_> {
         self.calls.get(&key).is_some_and(|call| call.half.peer_leg.is_some())
     }
 
-    /// The POP of the other half, which has it still: it is another one, and not lost.
+    /// Returns the POP of the other half, which has it still: it is another one, and not lost.
     fn far_of(&self, restored: &RestoredHalf) -> Option<PopId> {
         let peer = restored.peer.as_ref().filter(|peer| **peer != self.resources.config.id)?;
         let (_, epoch) = restored.guardians.iter().find(|(id, _)| id == peer)?;

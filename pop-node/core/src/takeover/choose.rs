@@ -14,10 +14,10 @@ use super::outlook::lacks_tls;
 use crate::random::splitmix;
 use crate::view::View;
 
-/// A POP that has no half of the call.
+/// This is a POP that has no half of the call.
 struct Other<'a> {
     id: &'a PopId,
-    /// May be gone soon; better than none.
+    /// It may be gone soon, but is better than none.
     leaves: bool,
     /// It is in a region of the call.
     near: bool,
@@ -27,11 +27,11 @@ struct Other<'a> {
     ruled_out: bool,
     /// So many carriers of the halves here may not know it: see [`strange_to`].
     strange: usize,
-    /// Rendezvous hashing: when a POP comes or goes, only its own share of the calls changes hands.
+    /// With rendezvous hashing, when a POP comes or goes, only its own share of the calls changes hands.
     score: Reverse<u64>,
 }
 
-/// The POP that has the half.
+/// This is the POP that has the half.
 #[derive(Clone, Copy)]
 pub(super) struct Chooser<'a> {
     pub(super) id: &'a PopId,
@@ -44,7 +44,7 @@ pub(super) fn share_region(view: &View, one: &PopId, other: &PopId) -> bool {
     view.pop(one).map(|pop| &pop.region) == view.pop(other).map(|pop| &pop.region)
 }
 
-/// Whether a POP of our region, or the one that has the other half anyway, could save the call.
+/// Returns whether a POP of our region, or the one that has the other half anyway, could save the call.
 pub(super) fn is_safe_at_home(
     view: &View,
     own: &PopId,
@@ -60,8 +60,8 @@ pub(super) fn is_safe_at_home(
         .any(|accepted| accepted != Accepted::No)
 }
 
-/// The guardians of a half at `own`, in the order in which they take over. `trunks` is that of the half, and
-/// that of the other one if it is here, too.
+/// Returns the guardians of a half at `own`, in the order in which they take over. `trunks` is that of the
+/// half, and that of the other one if it is here, too.
 pub(super) fn guardians(
     view: &View,
     Chooser { id: own, heir, at_home }: Chooser<'_>,
@@ -145,7 +145,7 @@ fn others<'a>(
     others.map(other).collect()
 }
 
-/// Trunks that do not name this POP: their carriers may refuse its address.
+/// Counts the trunks that do not name this POP: their carriers may refuse its address.
 fn strange_to(view: &View, trunks: &[TrunkId], pop: &PopId) -> usize {
     trunks.iter().filter(|trunk| Accepted::by(view, trunk, pop) != Accepted::Yes).count()
 }
@@ -276,7 +276,7 @@ mod tests {
         }
     }
 
-    /// A trunk, and the POPs it names.
+    /// Makes a trunk, and the POPs it names.
     fn put(trunk_id: &str, pops: &[&str]) -> Change {
         let pop_ids = pops.iter().map(|pop| (*pop).to_owned()).collect();
         let trunk = Trunk { trunk_id: trunk_id.to_owned(), pop_ids, ..Trunk::default() };

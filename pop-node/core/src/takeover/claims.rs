@@ -3,7 +3,7 @@
 //! A half changes hands only if its own POP offers it, or if our own view says that this POP is lost.
 //! A guardian may have the verdict before we do, so its claim waits here until ours comes.
 //!
-//! Bound: one waiting claim for each of our halves and each guardian of its other half.
+//! At most one claim waits for each of our halves and each guardian of its other half.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ const REVIEW: Duration = Duration::from_secs(1);
 /// So many messages may wait behind a claim, beside the one that ends the call.
 const MESSAGES_MAX: usize = 16;
 
-/// What we know of a POP's word that it has taken a half over.
+/// This says what we know of a POP's word that it has taken a half over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Proof {
     Proven,
@@ -57,7 +57,7 @@ impl Claims {
 }
 
 impl HeldCapsule {
-    /// Whether `pop` guards this half and would take it over before `own`.
+    /// Returns whether `pop` guards this half and would take it over before `own`.
     pub(super) fn puts_first(&self, pop: &PopId, own: &PopId) -> bool {
         let guardians = self.guardians();
         let mut before = guardians.iter().take_while(|one| one.pop_id != own.as_str());
@@ -70,7 +70,7 @@ impl Takeover<'_> {
         Some(&self.calls.get(self.guard.halves.get(&name)?)?.half)
     }
 
-    /// The POP that has this half, as its other half here knows it.
+    /// Returns the POP that has this half, as its other half here knows it.
     pub(super) fn known_owner(&self, name: Name) -> Option<&PopId> {
         self.find_half(name.other())?.peer()
     }
@@ -139,8 +139,8 @@ impl Takeover<'_> {
         claims.review_at = (!claims.waiting.is_empty()).then(|| now + REVIEW);
     }
 
-    /// Whether a capsule is of a half that another, living POP has. Each guardian could send a copy of
-    /// what it holds as its own, and then hand that over or have itself found lost.
+    /// Returns whether a capsule is of a half that another, living POP has. Each guardian could send a copy
+    /// of what it holds as its own, and then hand that over or have itself found lost.
     pub(super) fn is_usurped(&self, owner: &Owner) -> bool {
         if let Some(ours) = self.find_half(owner.name) {
             return ours.record.moved_from.as_ref() != Some(&owner.pop);
@@ -161,7 +161,7 @@ impl Takeover<'_> {
         }
     }
 
-    /// Whether a set-up names an answered call that this POP has with somebody else. A second half of
+    /// Returns whether a set-up names an answered call that this POP has with somebody else. A second half of
     /// that name would displace the first at its guardians.
     pub(crate) fn is_call_of_others(&self, call_id: CallId, sender: &PopId) -> bool {
         let halves =

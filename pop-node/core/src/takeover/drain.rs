@@ -12,7 +12,7 @@ use super::stop::Stop;
 use crate::call::{Input, Name, TakeoverInput};
 use crate::resources::{CallKey, Resources};
 
-/// Halves under way at once.
+/// At most this many halves are under way at once.
 const AT_ONCE: usize = 32;
 /// A drain looks for halves to hand over at this interval.
 const ROUND: Duration = Duration::from_millis(20);
@@ -20,10 +20,10 @@ const ROUND: Duration = Duration::from_millis(20);
 const PATIENCE: Duration = Duration::from_secs(100);
 /// A half that could not be handed over is offered again after this.
 pub(super) const AGAIN: Duration = Duration::from_secs(30);
-/// The same for a process that stops, if the peer was not even asked: it has no time to wait.
+/// This replaces [`AGAIN`] for a process that stops, if the peer was not even asked: it has no time to wait.
 const AGAIN_SOON: Duration = Duration::from_millis(500);
 
-/// What a POP does about a half that is to leave.
+/// This says what a POP does about a half that is to leave.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Handing {
     /// It was offered then to this POP, which has not answered yet.
@@ -66,8 +66,8 @@ impl Takeover<'_> {
         }
     }
 
-    /// Halves to offer now; both of a call that has both here. What no guardian can take yet holds up none
-    /// of the others.
+    /// Returns the halves to offer now; both of a call that has both here. What no guardian can take yet
+    /// holds up none of the others.
     fn movable(&self, room: usize) -> BTreeSet<Name> {
         let own = &self.guard.own;
         let free = own.keys().filter(|name| self.may_leave(**name, false)).take(room);
@@ -75,8 +75,8 @@ impl Takeover<'_> {
         pairs.filter(|name| own.contains_key(name)).collect()
     }
 
-    /// A guardian could take this half now, and the other one of its call if that is here, too. `older`: as
-    /// that was.
+    /// A guardian could take this half now, and the other one of its call if that is here, too. With `older`,
+    /// an earlier capsule of it will do.
     pub(super) fn may_leave(&self, name: Name, older: bool) -> bool {
         let guard = &self.guard;
         let settled = |key: CallKey| {
@@ -105,7 +105,7 @@ impl Takeover<'_> {
         }
     }
 
-    /// What a guardian says of a half it was offered.
+    /// Handles what a guardian says of a half it was offered.
     pub(super) fn finish_handover(&mut self, name: Name, status: u32, now: Instant) {
         let handing = self.guard.handing.remove(&name);
         let offered = matches!(handing, Some(Handing::Offered(..) | Handing::Last(..)));
@@ -145,8 +145,8 @@ impl Takeover<'_> {
 }
 
 impl super::Guard {
-    /// Halves that this guardian was asked to take, and of which it did not say how it went; with the
-    /// moment by which their peers have to follow, if there is one.
+    /// Returns the halves that this guardian was asked to take, and of which it did not say how it went; with
+    /// the moment by which their peers have to follow, if there is one.
     pub(super) fn offered_to(&self, guardian: &PopId) -> Vec<(Name, Option<Instant>)> {
         let theirs = |(name, handing): (&Name, &Handing)| match handing {
             Handing::Offered(_, to) if to == guardian => Some((*name, None)),

@@ -1,7 +1,7 @@
 //! Guardians keep the capsule of a billed call until its record has a second copy. Should this POP be
 //! lost before, one of them writes a record with the same call id.
 //!
-//! Bound: the calls that end within [`PATIENCE`].
+//! This holds only the calls that end within [`PATIENCE`].
 
 use std::collections::{BTreeMap, VecDeque};
 

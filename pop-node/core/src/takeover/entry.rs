@@ -9,7 +9,7 @@ use super::drain::Handing;
 use crate::call::{Arrival, Call, Calls, Custody, Input, Name, Phase, TakeoverInput};
 use crate::resources::{CallKey, CallStream, EndCause, Limits, Refusal, Resources, StreamEvent};
 
-/// The [`Guard`] with all that it acts on, for one event.
+/// This is the [`Guard`] with all that it acts on, for one event.
 pub(crate) struct Takeover<'a> {
     pub(super) guard: &'a mut Guard,
     pub(super) calls: &'a mut Calls,
@@ -108,7 +108,8 @@ impl<'a> Takeover<'a> {
         true
     }
 
-    /// Leaves all halves that somebody guards, without a word, and guards none. Whether the rest ends.
+    /// Leaves all halves that somebody guards, without a word, and guards none. `all` says whether the rest
+    /// ends.
     pub(crate) fn leave_calls(&mut self, all: bool, now: Instant) {
         self.resources.set_fenced(true);
         self.disinherit_all();

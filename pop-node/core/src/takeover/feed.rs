@@ -19,15 +19,16 @@ use crate::resources::{CallKey, CallStream, Link, Refusal, Resources};
 
 /// A stream that broke is opened again after this.
 const REOPEN: Duration = Duration::from_millis(500);
-/// Halves looked at in one turn: when POPs come and go all are looked at, and calls wait meanwhile.
+/// This many halves are looked at in one turn: when POPs come and go all are looked at, and calls wait
+/// meanwhile.
 const LOOKS: usize = 128;
 
-/// What the guardians of a half were chosen by. When it changes, they are chosen anew.
+/// This is what the guardians of a half were chosen by. When it changes, they are chosen anew.
 #[derive(Debug, Default, PartialEq)]
 struct Basis {
-    /// A hash of what the view says of the POPs.
+    /// This is a hash of what the view says of the POPs.
     pops: u64,
-    /// The POP of the other half.
+    /// This is the POP of the other half.
     peer: Option<PopId>,
     /// That POP knows where this half is.
     joined: bool,
@@ -35,7 +36,7 @@ struct Basis {
     alone: bool,
 }
 
-/// A half of ours that is guarded.
+/// This is a half of ours that is guarded.
 #[derive(Debug)]
 pub(super) struct OwnHalf {
     key: CallKey,
@@ -48,12 +49,11 @@ pub(super) struct OwnHalf {
     pub(super) guardians: Vec<GuardianState>,
 }
 
-/// A guardian of a half.
 #[derive(Debug)]
 pub(super) struct GuardianState {
     pop: PopId,
     epoch: Epoch,
-    /// The version it is known to have, since when.
+    /// This says which version it is known to have, and since when.
     has: Option<(u64, Instant)>,
     /// It had one once: it takes the half over, as it was then at least.
     kept: bool,
@@ -64,9 +64,9 @@ pub(super) struct GuardianState {
 #[derive(Debug, Default)]
 pub(super) struct Feed {
     stream: Option<CallStream>,
-    /// Halves it lacks, in their latest version.
+    /// These are the halves it lacks, in their latest version.
     pending: BTreeSet<Name>,
-    /// Halves it shall forget: ours, or those of a POP from which we took them.
+    /// These are the halves it shall forget: ours, or those of a POP from which we took them.
     gone: BTreeSet<(Name, Option<PopId>)>,
     in_flight: u32,
     /// The guardian named this window on this stream.
@@ -79,7 +79,7 @@ fn wrap(kind: Guarding) -> Kind {
     Kind::Guard(GuardMessage { kind: Some(kind) })
 }
 
-/// What a guardian is asked; `until`: the peer has to follow by then.
+/// Returns what a guardian is asked; `until`: the peer has to follow by then.
 fn handover(name: Name, until: Option<Instant>, now: Instant) -> Guarding {
     let within = until.map_or(0, |until| until.since(now).as_millis().max(1));
     let within_ms = u32::try_from(within).unwrap_or(u32::MAX);
@@ -90,7 +90,7 @@ pub(super) fn say(stream: &CallStream, kind: Guarding, resources: &mut Resources
     resources.send(&Link::Remote(stream.clone()), wrap(kind));
 }
 
-/// A half without what differs each time it is said.
+/// Hashes a half without what differs each time it is said.
 fn hash(capsule: &Capsule) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(&capsule.encode_to_vec());
@@ -110,7 +110,7 @@ impl Takeover<'_> {
     /// Sees which halves changed, and sends what guardians lack.
     pub(super) fn feed(&mut self, now: Instant) {
         if !self.guard.registered {
-            // Looked at anew when there is an epoch.
+            // They are looked at anew when there is an epoch.
             return self.guard.dirty.clear();
         }
         let mut changed = Capsules::new();
@@ -127,7 +127,7 @@ impl Takeover<'_> {
         }
     }
 
-    /// Whether a half is guarded as it is now.
+    /// Checks whether a half is guarded as it is now.
     fn look_at(&mut self, key: CallKey, changed: &mut Capsules) {
         // One that waits for the other half of its call is its old POP's yet: that one calls the peer back.
         let waits = |(name, _): &(Name, Capsule)| self.guard.waiting.contains_key(name);
@@ -360,7 +360,7 @@ impl Takeover<'_> {
     }
 }
 
-/// The trunk of a half, and that of the other one if it is here, too.
+/// Returns the trunk of a half, and that of the other one if it is here, too.
 pub(super) fn trunks(calls: &Calls, key: CallKey) -> Vec<TrunkId> {
     let half = calls.get(&key).map(|call| &call.half);
     let other = half.and_then(|half| match &half.link {
@@ -370,14 +370,15 @@ pub(super) fn trunks(calls: &Calls, key: CallKey) -> Vec<TrunkId> {
     half.into_iter().chain(other).map(|half| half.leg.trunk.clone()).collect()
 }
 
-/// A guardian as it is chosen now; it has what it had, if it is the same process.
+/// Returns a guardian as it is chosen now; it has what it had, if it is the same process.
 fn keep_state(pop: PopId, epoch: Epoch, had: &mut Vec<GuardianState>) -> GuardianState {
     let same = had.iter().position(|had| had.pop == pop && had.epoch == epoch);
     let new = || GuardianState { pop, epoch, has: None, kept: false, ruled_out: false };
     same.map_or_else(new, |at| had.swap_remove(at))
 }
 
-/// The capsules that this turn has made: each guardian gets a copy, which is cheaper than a new one.
+/// These are the capsules that this turn has made: each guardian gets a copy, which is cheaper than a new
+/// one.
 type Capsules = BTreeMap<CallKey, Box<Capsule>>;
 
 fn named(call: &Call) -> Option<(Name, Capsule)> {
@@ -421,7 +422,7 @@ impl GuardianState {
 }
 
 impl super::Guard {
-    /// Whether a guardian may say how the handover of this half went. Its word may come late.
+    /// Returns whether a guardian may say how the handover of this half went. Its word may come late.
     pub(super) fn may_report(&self, name: Name, guardian: &PopId) -> bool {
         self.own.get(&name).is_none_or(|own| own.offered_to.contains(guardian))
     }
@@ -460,18 +461,18 @@ impl super::Guard {
         }
     }
 
-    /// The guardian of a feed's stream.
+    /// Returns the guardian of a feed's stream.
     pub(super) fn guardian_on(&self, stream: &CallStream) -> Option<PopId> {
         let feed = self.feeds.get(&stream.peer)?;
         (feed.stream.as_ref() == Some(stream)).then(|| stream.peer.clone())
     }
 
-    /// When a broken stream is opened again.
+    /// Returns when a broken stream is opened again.
     fn reopens_at(&self) -> Option<Instant> {
         self.feeds.values().filter_map(|feed| feed.reopen_at).min()
     }
 
-    /// When there is something to do.
+    /// Returns when there is something to do.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let streams =
             earlier(self.reopens_at(), earlier(self.claims.deadline(), self.ended.deadline()));
@@ -494,7 +495,7 @@ impl super::Guard {
         own.guardians.iter().map(guardian).collect()
     }
 
-    /// Halves of ours that nobody has as they are.
+    /// Counts the halves of ours that nobody has as they are.
     pub(crate) fn unguarded(&self) -> usize {
         let safe = self.own.values().filter(|own| own.is_safe()).count();
         self.halves.len().saturating_sub(safe)
@@ -523,18 +524,18 @@ impl super::Guard {
         feeds.into_values().filter_map(|feed| feed.stream).collect()
     }
 
-    /// The guardian that could take it now; see `known_at`.
+    /// Returns the guardian that could take it now; see `known_at`.
     pub(super) fn taker(&self, name: Name, older: bool) -> Option<PopId> {
         self.known_at(name, older).map(|stream| stream.peer)
     }
 
-    /// The stream to the first guardian that can be reached, if it has this half of ours as it is. `older`: as it
-    /// was will do. That half changed when its peer was asked whether it lives, and nobody waits for a guardian's
-    /// word about it; what we sent since is jumped over.
+    /// Returns the stream to the first guardian that can be reached, if it has this half of ours as it is.
+    /// `older`: as it was will do. That half changed when its peer was asked whether it lives, and nobody
+    /// waits for a guardian's word about it; what we sent since is jumped over.
     fn known_at(&self, name: Name, older: bool) -> Option<CallStream> {
         let own = self.own.get(&name)?;
-        // The same for both halves of a call. Of a call with another POP nobody but that one: it has
-        // the other half.
+        // The guardian is the same for both halves of a call. For a call with another POP it can only be that
+        // one, which has the other half.
         let local = own.chosen.alone || self.own.contains_key(&name.other());
         let may = |state: &&GuardianState| local || own.chosen.peer.as_ref() == Some(&state.pop);
         let feed = |id: &PopId| self.feeds.get(id).filter(|feed| feed.stream.is_some());

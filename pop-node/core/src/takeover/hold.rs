@@ -18,7 +18,7 @@ use crate::resources::{CallStream, Initiator, Refusal, is_lost};
 /// A POP that gave us a half asks for it within this, if it did not hear that we have it.
 const REMEMBER: Duration = Duration::from_secs(120);
 
-/// A stream on which a POP says which halves it has.
+/// This is a stream on which a POP says which halves it has.
 #[derive(Debug)]
 pub(super) struct Incoming {
     epoch: Epoch,
@@ -258,7 +258,7 @@ impl super::Guard {
         self.incoming.remove(stream);
     }
 
-    /// The stream of a POP that may have asked for something.
+    /// Returns the stream of a POP that may have asked for something.
     pub(crate) fn incoming_of(&self, pop: &PopId) -> Option<CallStream> {
         self.incoming.keys().find(|stream| stream.peer == *pop).cloned()
     }

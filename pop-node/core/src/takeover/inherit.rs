@@ -16,7 +16,7 @@ use crate::call::{Call, Custody as _, Input, Place, RestoredHalf, TakeoverInput}
 use crate::resources::{CallKey, PopCommand};
 use crate::sip::Flow;
 
-/// What there is of the addresses of a POP.
+/// This says what there is of the addresses of a POP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hold {
     Ours,
@@ -59,7 +59,7 @@ impl Takeover<'_> {
         }
     }
 
-    /// The calls at the addresses of this POP, and those that are leaving them.
+    /// Returns the calls at the addresses of this POP, and those that are leaving them.
     fn guests(&self, pop: &PopId) -> Vec<CallKey> {
         let heritage = self.resources.config.inherit.iter().find(|heritage| heritage.pop == *pop);
         let is_there = |flow: &Flow| heritage.is_some_and(|heritage| heritage.has(flow));
@@ -105,7 +105,8 @@ impl Takeover<'_> {
         }
     }
 
-    /// Where a half of a lost POP goes on without a word to its peer; `None`: the peer is re-INVITEd.
+    /// Returns where a half of a lost POP goes on without a word to its peer, or `None` if the peer is
+    /// re-INVITEd.
     pub(super) fn place(&self, from: &PopId, restored: &RestoredHalf) -> Option<Place> {
         let heritage =
             self.resources.config.inherit.iter().find(|heritage| heritage.pop == *from)?;

@@ -14,7 +14,7 @@
 //! itself (`Pop::handle_lease`). A POP may name an heir, which has its
 //! addresses then, too (`inherit.rs`).
 //!
-//! Bounds: [`WINDOW`] capsules under way to a guardian, [`CAPSULE_BYTES_MAX`] for each, and the room
+//! The bounds are [`WINDOW`] capsules under way to a guardian, [`CAPSULE_BYTES_MAX`] for each, and the room
 //! that `shares.rs` gives out.
 
 mod abort;
@@ -63,16 +63,16 @@ pub use outlook::{Accepted, Guardian, Obstacle};
 pub(crate) const CAPSULE_BYTES_MAX: usize = 4_096;
 /// With a program it must still fit into one message of a stream.
 const PROGRAM_CAPSULE_BYTES_MAX: usize = 56 << 10;
-/// Halves of other POPs guarded here, for each call this one may have: two of its own calls, and as
-/// many of those that have another POP.
+/// This many halves of other POPs are guarded here, for each call this one may have: two of its own calls,
+/// and as many of those that have another POP.
 const HELD_PER_CALL: usize = 4;
-/// Capsules and ends a guardian has not confirmed. A call makes four, so this bounds the calls
+/// A guardian may have this many capsules and ends unconfirmed. A call makes four, so this bounds the calls
 /// that are guarded in one round trip.
 const WINDOW: u32 = 256;
 /// This holds until the guardian has named its own: the queue of a 0.1.0 has no room for more answers.
 const FIRST_WINDOW: u32 = 32;
 
-/// Whose half a capsule is.
+/// This says whose half a capsule is.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Owner {
     pub(crate) name: Name,
@@ -80,10 +80,10 @@ pub(crate) struct Owner {
     pub(crate) epoch: Epoch,
 }
 
-/// A half of another POP.
+/// This is a half of another POP.
 #[derive(Debug)]
 pub(crate) struct HeldCapsule {
-    /// The capsule, encoded: it was read once, to see that it can be.
+    /// This is the capsule, encoded: it was read once, to see that it can be.
     bytes: Bytes,
     version: u64,
     /// It arrived then.
@@ -103,7 +103,7 @@ impl HeldCapsule {
     }
 }
 
-/// One half, by who has it, or had it and is lost. A map would keep room for eleven.
+/// This holds one half, by who has it, or had it and is lost. A map would keep room for eleven.
 #[derive(Debug, Default)]
 pub(crate) struct HeldCapsules(Vec<((PopId, Epoch), HeldCapsule)>);
 
@@ -117,7 +117,7 @@ impl HeldCapsules {
     }
 }
 
-/// What is done about halves that outlive their POP.
+/// This holds what is done about halves that outlive their POP.
 #[derive(Debug, Default)]
 pub(crate) struct Guard {
     /// If a half has several owners, all but one are lost, or it is being handed over.
@@ -132,39 +132,40 @@ pub(crate) struct Guard {
     version: u64,
     names: BTreeMap<CallKey, Name>,
     dirty: BTreeSet<CallKey>,
-    /// Guardians that may be told more now.
+    /// These guardians may be told more now.
     pump: BTreeSet<PopId>,
     /// The POPs of the view changed: guardians may be others, owners lost.
     stale: bool,
-    /// What the view says of the POPs, as far as it counts here.
+    /// This is what the view says of the POPs, as far as it counts here.
     pops: u64,
     /// Halves are left to be looked at, in a turn of their own.
     look_at: Option<Instant>,
     /// Nobody can have found us lost before.
     lease: Option<Instant>,
-    /// The end of the last lease that was valid when it came.
+    /// This is the end of the last lease that was valid when it came.
     pub(crate) last_lease: Option<Instant>,
-    /// When this process followed an earlier registration of its POP.
+    /// This says when this process followed an earlier registration of its POP.
     restarted: Option<Instant>,
     /// We are registered: there is an epoch to guard.
     pub(crate) registered: bool,
-    /// When the next re-INVITE to the peers of a trunk may leave.
+    /// This says when the next re-INVITE to the peers of a trunk may leave.
     pace: BTreeMap<TrunkId, Instant>,
-    /// Halves that were offered to guardians because this POP is drained, or does not reach their peers.
+    /// These are the halves that were offered to guardians because this POP is drained, or does not reach
+    /// their peers.
     handing: BTreeMap<Name, Handing>,
     drain_at: Option<Instant>,
-    /// How far this process is with stopping, and when it looks again.
+    /// This says how far this process is with stopping, and when it looks again.
     stop: Option<stop::Stop>,
     stop_at: Option<Instant>,
-    /// Guardians that said that they stop, with the epoch that ends.
+    /// These guardians said that they stop; each has the epoch that ends.
     stopping: BTreeMap<PopId, Epoch>,
     noticed: notice::Noticed,
-    /// Halves whose peers followed here, while the other half of the same call is still to come;
-    /// their POP waits for both.
+    /// These are the halves whose peers followed here, while the other half of the same call is still to
+    /// come; their POP waits for both.
     waiting: BTreeMap<Name, PopId>,
-    /// Halves that POPs gave us, since when: they may not have heard that we have them.
+    /// POPs gave us these halves at these times, and may not have heard that we have them.
     came: BTreeMap<Name, (PopId, Instant)>,
-    /// Halves that were to come with another one that did not: they go back.
+    /// These are the halves that were to come with another one that did not: they go back.
     doomed: BTreeSet<Name>,
     held_max: usize,
     shares: shares::Shares,
@@ -173,9 +174,9 @@ pub(crate) struct Guard {
     /// The log was told that halves are guarded outside the region, since the POPs last changed.
     noticed_abroad: bool,
     inherited: InheritedAddresses,
-    /// Halves whose peers have followed, or have not, until the POP returns to its shell.
+    /// Halves whose peers have followed, or have not, wait here until the POP returns to its shell.
     arrivals: Vec<Arrival>,
-    /// Halves whose peers answer nothing, for as long.
+    /// Halves whose peers answer nothing wait here for as long.
     unanswered: Vec<CallKey>,
 }
 
@@ -202,7 +203,7 @@ impl Guard {
             *older = held;
             return;
         }
-        // Nearly always the only one.
+        // This is nearly always the only one.
         capsules.reserve_exact(1);
         capsules.push(((owner.pop, owner.epoch), held));
     }
@@ -236,7 +237,7 @@ impl Guard {
         self.stale = true;
     }
 
-    /// Halves of others kept here, and their bytes.
+    /// Counts the halves of others kept here, and their bytes.
     pub(crate) fn count_held(&self) -> (usize, usize) {
         let capsules = || self.held.values().flat_map(|capsules| &capsules.0);
         (capsules().count(), capsules().map(|(_, held)| held.bytes.len()).sum())
@@ -267,8 +268,8 @@ fn hash_of(view: &View) -> u64 {
     hasher.finish()
 }
 
-/// The guardian that takes over a half of a lost POP: the first that is not lost. If the POP of the other
-/// half (`peer`) is lost as well, those after it guard both halves, and an heir before it only one.
+/// Returns the guardian that takes over a half of a lost POP: the first that is not lost. If the POP of the
+/// other half (`peer`) is lost as well, those after it guard both halves, and an heir before it only one.
 pub(crate) fn successor<'a>(
     view: &View,
     guardians: &'a [(PopId, Epoch)],

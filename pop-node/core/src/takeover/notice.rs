@@ -8,7 +8,7 @@ use super::{Owner, Takeover};
 use crate::call::Name;
 use crate::resources::Notice;
 
-/// What was said to begin, and not yet to end.
+/// This is what was said to begin, and not yet to end.
 #[derive(Debug, Default)]
 pub(super) struct Noticed {
     drain: Option<Drain>,

@@ -11,7 +11,8 @@ use crate::call::{Call, Calls, Name, Phase};
 use crate::resources::Resources;
 use crate::view::View;
 
-/// Whether a carrier goes on with a call at a POP's address, as far as its trunk says. Best first.
+/// This says whether a carrier goes on with a call at a POP's address, as far as its trunk says. The best
+/// comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Accepted {
     /// The trunk names the POP.
@@ -44,25 +45,24 @@ impl Accepted {
     }
 }
 
-/// Whether the trunk needs TLS and the POP does not speak it.
+/// Returns whether the trunk needs TLS and the POP does not speak it.
 pub(super) fn lacks_tls(view: &View, trunk: &TrunkId, pop: &PopId) -> bool {
     view.trunk(trunk).is_some_and(|trunk| trunk.transport() == proto::control::Transport::Tls)
         && view.pop(pop).is_some_and(|pop| !proto::profile::tls::is_spoken_by(pop))
 }
 
-/// A POP that guards a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Guardian {
     pub pop: PopId,
     /// It has the call as it is now.
     pub fresh: bool,
-    /// Whether the carriers of the call at this POP would go on there.
+    /// This says whether the carriers of the call at this POP would go on there.
     pub accepted: Accepted,
-    /// When it last said that it has it, as it was then.
+    /// This says when it last said that it has it, as it was then.
     pub since: Option<Instant>,
 }
 
-/// Why a call is still at a POP that is drained.
+/// This says why a call is still at a POP that is drained.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Obstacle {
     /// Only answered calls move.
@@ -123,7 +123,7 @@ impl super::Guard {
         })
     }
 
-    /// What keeps this call here, if this POP is drained.
+    /// Returns what keeps this call here, if this POP is drained.
     pub(crate) fn obstacle(
         &self,
         call: &Call,

@@ -109,8 +109,8 @@ impl Takeover<'_> {
         self.deliver(key, Input::Far(Kind::Rejoin(rejoin.clone())), now);
     }
 
-    /// Whether a half that is not here is over. A new process cannot tell: the half may have been at the one
-    /// before it, and whoever asks is about to take it over.
+    /// Returns whether a half that is not here is over. A new process cannot tell: the half may have been at
+    /// the one before it, and whoever asks is about to take it over.
     fn would_know(&self, name: Option<Name>, now: Instant) -> bool {
         let is_new = self.guard.restarted.is_some_and(|at| now.since(at) < RESTART);
         let ended_here =
@@ -145,7 +145,7 @@ impl Takeover<'_> {
     }
 }
 
-/// What a half says of itself to the other one.
+/// Returns what a half says of itself to the other one.
 fn rejoin(half: &Half, epoch: Epoch) -> CallRejoin {
     let from = half.record.moved_from.as_ref();
     CallRejoin {

@@ -1,10 +1,10 @@
 //! The peer of a half answers nothing here, and other POPs hear us well: the upstream to its carrier may be
 //! cut, or a firewall closed to us. Its guardian is asked to re-INVITE it, once, before the call ends.
 //!
-//! Like a drain, but for this: the guardian has less time, for somebody hears silence; and if it does not
-//! succeed either, the call is over, which the peer can hear from the guardian only.
-//! Storms are held back there: it re-INVITEs at the pace of the carrier, and refuses what would come too late, or
-//! take the ports that new calls need.
+//! It works like a drain, but for this: the guardian has less time, for somebody hears silence; and if it
+//! does not succeed either, the call is over, which the peer can hear from the guardian only. Storms are held
+//! back there: it re-INVITEs at the pace of the carrier, and refuses what would come too late, or take the
+//! ports that new calls need.
 
 use proto::time::{Duration, Instant};
 
@@ -45,8 +45,8 @@ impl Takeover<'_> {
         known.is_some_and(|pop| !(pop.cordoned || pop.draining || pop.expired || pop.fenced))
     }
 
-    /// Whether the peer of a half can be re-INVITEd before its POP ends the call. If that POP was asked
-    /// to take the other half, neither reaches both peers.
+    /// Returns whether the peer of a half can be re-INVITEd before its POP ends the call. If that POP was
+    /// asked to take the other half, neither reaches both peers.
     pub(super) fn can_rescue(&self, restored: &RestoredHalf, until: Instant, now: Instant) -> bool {
         let next = self.guard.pace.get(&restored.trunk).filter(|_| !is_urgent(&restored.record));
         let at = next.map_or(now, |next| now.max(*next));

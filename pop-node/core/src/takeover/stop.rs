@@ -29,7 +29,6 @@ const ENDING: Duration = Duration::from_secs(5);
 /// Far from the control nodes a lease lapses between two heartbeats. After so long, the majority is gone.
 const LAPSE: Duration = Duration::from_secs(2);
 
-/// How far the process is with stopping.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stop {
     /// Halves move to their guardians, and calls that ring may be answered.
@@ -43,7 +42,7 @@ pub(super) enum Stop {
     Stopped,
 }
 
-/// A round of hanging up. Its outcome is known once the halves have told each other.
+/// The outcome of a round of hanging up is known once the halves have told each other.
 pub(crate) enum StopRound {
     First { calls: usize },
     Later { until: Instant },

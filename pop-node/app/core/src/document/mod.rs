@@ -20,7 +20,7 @@ pub const VERBS_MAX: usize = 100;
 #[derive(Debug, Default, PartialEq)]
 pub struct Document {
     pub(crate) verbs: Vec<Verb>,
-    /// Attributes that mean nothing here and do no harm.
+    /// This counts the attributes that mean nothing here and do no harm.
     pub(crate) ignored: u32,
 }
 
@@ -37,7 +37,6 @@ impl Document {
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Verb {
-    /// Say, Play or Pause.
     Output(Output),
     Gather(Gather),
     Redirect(Hook),
@@ -51,7 +50,7 @@ pub(crate) enum Verb {
         action: Option<Hook>,
     },
     StartStream(Stream),
-    /// By name; an empty one stops all.
+    /// Stops the stream of this name, or all if the name is empty.
     StopStream(String),
     Record(Record),
     StartRecording(Recording),
@@ -76,7 +75,7 @@ impl Verb {
         }
     }
 
-    /// None: this verb does something else than play.
+    /// Returns `None` if this verb does something other than play.
     pub(crate) fn outputs(&self) -> Option<&[Output]> {
         match self {
             Self::Output(output) => Some(std::slice::from_ref(output)),
@@ -95,7 +94,7 @@ pub(crate) enum Output {
     Pause {
         frames: u32,
     },
-    /// Keys, with `w` for half a second and `W` for a whole one.
+    /// Among these keys, `w` stands for half a second and `W` for a whole one.
     Digits(String),
 }
 
@@ -130,16 +129,16 @@ pub(crate) struct Dial {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {
-    /// Digits, with the plus if it was written; routed as the tenant's calls are.
+    /// The digits keep the plus if it was written, and are routed as the tenant's calls are.
     Number(String),
-    /// `sip:USER@TRUNK`.
+    /// It is written `sip:USER@TRUNK`.
     Sip { user: String, trunk: String },
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Record {
     pub(crate) length_s: u32,
-    /// Of silence; 0: never.
+    /// This much silence ends it; 0 means never.
     pub(crate) timeout_s: u32,
     pub(crate) finish_keys: String,
     pub(crate) beep: bool,
@@ -148,7 +147,7 @@ pub(crate) struct Record {
     pub(crate) action: Option<Hook>,
 }
 
-/// A URL of the app, and how it is asked.
+/// This is a URL of the app, and how it is asked.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Hook {
     #[prost(string, tag = "1")]
@@ -169,7 +168,7 @@ pub(crate) struct Stream {
     pub(crate) parameters: BTreeMap<String, String>,
     #[prost(message, optional, tag = "5")]
     pub(crate) callback: Option<Hook>,
-    /// Given when it starts.
+    /// This is given when it starts.
     #[prost(string, tag = "6")]
     pub(crate) sid: String,
 }

@@ -15,12 +15,12 @@ const URL_BYTES_MAX: usize = 2048;
 const TEXT_CHARS_MAX: usize = 4096;
 const TARGETS_MAX: usize = 10;
 const DIGITS_MAX: u32 = 128;
-/// What `loop="0"` means.
+/// `loop="0"` means this many times.
 const TIMES_MAX: u32 = 1000;
 const DAY_S: u32 = 86_400;
 /// A message that is sent on is held in memory.
 const MESSAGE_S_MAX: u32 = 600;
-/// The pause that ends speech with `speechTimeout="auto"`.
+/// A pause of this length ends speech with `speechTimeout="auto"`.
 const AUTO_PAUSE_FRAMES: u32 = 40;
 const KEYS: &str = "0123456789*#";
 
@@ -400,7 +400,7 @@ fn take_keys(element: &mut Element, name: &str, more: &str) -> Result<Option<Str
     Ok(keys)
 }
 
-/// A voice or a language. It becomes an argument of a command, so it is neither option nor path.
+/// Takes a voice or a language. It becomes an argument of a command, so it is neither option nor path.
 fn take_name(element: &mut Element, attribute: &str) -> Result<String, Fault> {
     let name = element.take(attribute).unwrap_or_default();
     let plain = name.chars().all(|c| c.is_alphanumeric() || "-_.+".contains(c));
@@ -412,7 +412,7 @@ fn take_name(element: &mut Element, attribute: &str) -> Result<String, Fault> {
     Ok(name)
 }
 
-/// The words of a Say. Engines take plain text, so SSML is kept as far as text can say it.
+/// Returns the words of a Say. Engines take plain text, so SSML is kept as far as text can say it.
 fn flatten(element: &mut Element) -> String {
     let mut text = take(&mut element.text);
     for mut child in take(&mut element.children) {

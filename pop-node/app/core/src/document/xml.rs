@@ -15,9 +15,9 @@ pub(super) struct Element {
     pub(super) name: String,
     pub(super) attributes: Vec<(String, String)>,
     pub(super) children: Vec<Element>,
-    /// The text before the first child.
+    /// This is the text before the first child.
     pub(super) text: String,
-    /// The text between this element's end and its next sibling.
+    /// This is the text between this element's end and its next sibling.
     pub(super) tail: String,
     place: Place,
 }
@@ -45,7 +45,7 @@ impl Place {
     }
 }
 
-/// The root element.
+/// Returns the root element.
 pub(super) fn parse(xml: &str) -> Result<Element, Fault> {
     let xml = xml.trim_start_matches('\u{feff}');
     let mut place = Place::default();
@@ -116,7 +116,7 @@ impl Element {
         self.children.last_mut().map_or(&mut self.text, |child| &mut child.tail).push_str(text);
     }
 
-    /// All text outside the children, trimmed.
+    /// Returns all text outside the children, trimmed.
     pub(super) fn own_text(&self) -> String {
         let tails: String = self.children.iter().map(|child| child.tail.as_str()).collect();
         format!("{}{tails}", self.text).trim().to_owned()
@@ -149,7 +149,7 @@ impl Element {
         })
     }
 
-    /// One of these words, written in any case. The first is the default.
+    /// Takes one of these words, written in any case. The first is the default.
     pub(super) fn take_word(
         &mut self,
         name: &str,

@@ -19,7 +19,7 @@ const RING_S: u32 = 30;
 const MESSAGE_S: u32 = 120;
 const HANGUP: &str = "<Hangup/>";
 
-/// The document for `menu:/`, or for the result of the step that the URL names.
+/// Returns the document for `menu:/`, or for the result of the step that the URL names.
 pub fn render(
     menu: &[u8],
     url: &Url,
@@ -51,14 +51,13 @@ fn or_default(given: u32, default: u32) -> u32 {
     if given == 0 { default } else { given }
 }
 
-/// Where a caller stands in a menu.
 struct Visit<'a> {
     menu: &'a Menu,
     unix_ms: u64,
     language: &'a str,
-    /// How often the prompt of this step was heard in vain.
+    /// This says how often the prompt of this step was heard in vain.
     tried: u32,
-    /// The beginning of an extension.
+    /// This is the beginning of an extension.
     typed: String,
 }
 
@@ -67,7 +66,7 @@ impl<'a> Visit<'a> {
         self.menu.step(name).ok_or_else(|| format!("the menu has no step {name}"))
     }
 
-    /// The verbs of the first step from this one on that does something.
+    /// Returns the verbs of the first step from this one on that does something.
     fn enter(&mut self, mut name: &'a str) -> Result<String, String> {
         (self.tried, self.typed) = (0, String::new());
         for _ in 0..=self.menu.steps.len() {
@@ -89,7 +88,7 @@ impl<'a> Visit<'a> {
         Err(format!("step {name} of the menu leads back to itself"))
     }
 
-    /// The verbs that follow from the result of a step.
+    /// Returns the verbs that follow from the result of a step.
     fn leave(&mut self, name: &str, params: &[(String, String)]) -> Result<String, String> {
         let step = self.find_step(name)?;
         if !step.dial.is_empty()
@@ -114,7 +113,7 @@ impl<'a> Visit<'a> {
         Ok(self.write_step(step))
     }
 
-    /// The fewest keys that can complete what was typed. Asking for no more than these spares who
+    /// Returns the fewest keys that can complete what was typed. Asking for no more than these spares who
     /// presses 1 the wait for the rest of an extension.
     fn count_missing_keys(&self, step: &MenuStep) -> Option<usize> {
         step.keys.iter().filter_map(|key| key.digits.strip_prefix(&self.typed)).map(str::len).min()

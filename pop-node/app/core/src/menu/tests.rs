@@ -4,7 +4,7 @@ use super::*;
 use crate::document::Document;
 
 const HOUR: u64 = 3_600;
-/// Thursday, 24 December 2026, noon in Berlin.
+/// This is Thursday, 24 December 2026, noon in Berlin.
 const OPEN: u64 = 1_798_110_000;
 
 /// Its prompt is its name and the language.
@@ -47,7 +47,7 @@ fn menu() -> Vec<u8> {
     Menu { languages, time_zone: "Europe/Berlin".into(), steps }.encode_to_vec()
 }
 
-/// The document after these results. The interpreter must take each one on the way.
+/// Returns the document after these results. The interpreter must take each one on the way.
 fn walk(unix_s: u64, results: &[&str]) -> String {
     let mut xml = "menu:/<".to_owned();
     for result in [""].iter().chain(results) {

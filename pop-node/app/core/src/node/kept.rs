@@ -6,10 +6,10 @@ use proto::recording::RecordingId;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Kept {
-    /// The interpreter's own state. Empty until the program has begun.
+    /// This is the interpreter's own state. It is empty until the program has begun.
     #[prost(bytes = "bytes", tag = "1")]
     pub(super) program: Bytes,
-    /// The process that wrote this.
+    /// This is the process that wrote this.
     #[prost(fixed64, tag = "2")]
     pub(super) writer: u64,
     #[prost(string, tag = "3")]
@@ -22,7 +22,7 @@ pub(super) struct Kept {
     pub(super) placed: Option<Placed>,
     #[prost(message, repeated, tag = "7")]
     pub(super) recordings: Vec<Recording>,
-    /// The number of the latest tap.
+    /// This is the number of the latest tap.
     #[prost(uint32, tag = "8")]
     pub(super) last_tap: u32,
     /// Secret keys are being gathered, so all taps pause.
@@ -34,7 +34,7 @@ pub(super) struct Kept {
     pub(super) last_fault: String,
 }
 
-/// What the calls API was told when it placed the call. An empty URL stands for that of the app.
+/// This is what the calls API was told when it placed the call. An empty URL stands for that of the app.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Placed {
     #[prost(string, tag = "1")]
@@ -64,7 +64,7 @@ pub(crate) struct Recording {
     pub(super) is_paused: bool,
     #[prost(bool, tag = "5")]
     pub(super) is_stopped: bool,
-    /// Of one that the calls API began.
+    /// This is for a recording that the calls API began.
     #[prost(string, tag = "6")]
     pub(super) callback: String,
 }

@@ -16,14 +16,13 @@ use proto::time::{Duration, Instant};
 
 use crate::sound::{FRAME, Frame};
 
-/// Stands for the program. Nothing is ever sent there.
+/// This stands for the program. Nothing is ever sent there.
 const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2);
 const PTIME_MS: u32 = 20;
 const PCMA: u8 = 8;
 /// The INFO and the telephone event of one key are no further apart.
 const DOUBLE_WITHIN: Duration = Duration::from_secs(1);
 
-/// How a key came.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Way {
     Info,
@@ -35,16 +34,16 @@ pub(super) struct Leg {
     id: LegId,
     pub(super) lane: Lane,
     receive: StreamId,
-    /// What is between the halves, once that is agreed.
+    /// This is what is between the halves, once that is agreed.
     codec: Option<Codec>,
     direction: call::Direction,
-    /// Of the next packet.
+    /// The next packet gets this header.
     header: Header,
-    /// How and when the last key of each code came.
+    /// This says how and when the last key of each code came.
     keys: [Option<(Way, Instant)>; 16],
 }
 
-/// G.711 where it is offered, because nothing has to be transcoded or buffered then.
+/// Chooses G.711 where it is offered, because nothing has to be transcoded or buffered then.
 pub(super) fn choose_codec(offer: &call::Media) -> Option<Codec> {
     let known = offer.codecs().filter_map(|codec| Codec::try_from(codec).ok());
     known
@@ -68,7 +67,7 @@ impl Leg {
         }
     }
 
-    /// Joins it with the media of the owner. False if that has no codec that can be decoded.
+    /// Joins it with the media of the owner. Returns false if that has no codec that can be decoded.
     pub(super) fn join(
         &mut self,
         owner: &PopId,
@@ -107,7 +106,7 @@ impl Leg {
         media.handle_command(&MediaCommand::CloseLeg { leg: self.id }, now);
     }
 
-    /// Our offer, or once it is joined our answer.
+    /// Returns our offer, or once it is joined our answer.
     pub(super) fn describe(&self) -> call::Media {
         let codecs = self.codec.as_ref().map_or(Codec::ALL.as_slice(), std::slice::from_ref);
         call::Media {
@@ -146,7 +145,7 @@ impl Leg {
         payload.iter().copied().map(decode).collect()
     }
 
-    /// The digit of a key, unless it has just come in the other way: some phones use both.
+    /// Returns the digit of a key, unless it has just come in the other way: some phones use both.
     pub(super) fn admit(&mut self, key: Key, way: Way, now: Instant) -> Option<char> {
         // An INFO may be sent when the key goes down, but an event is told when it is over.
         let held =

@@ -1,8 +1,8 @@
 //! [`Node`], the root machine of a node that runs programs: application halves, recorders and the calls API.
 //!
-//! A node holds nothing that a call needs to survive. The half at the caller's POP owns the program and
-//! sets it up anew, here or elsewhere, after any loss; `call.proto` has the protocol.
-//! Deliberately not here: what verbs mean (`program`), and what a recording looks like (`recording`).
+//! A node holds nothing that a call needs to survive. The half at the caller's POP owns the program and sets
+//! it up anew, here or elsewhere, after any loss; `call.proto` has the protocol. This module deliberately
+//! leaves out what verbs mean (`program`), and what a recording looks like (`recording`).
 
 mod admission;
 mod api;
@@ -46,7 +46,7 @@ use crate::sound::Track;
 const GRID_MS: u64 = 5;
 /// A half that is further behind skips its frames, because the caller could not play them any more.
 const BEHIND_MAX: Duration = Duration::from_millis(200);
-/// Between looks at what is not urgent.
+/// What is not urgent is looked at this often.
 const LOOK: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
@@ -54,12 +54,12 @@ pub struct Node {
     shared: Shared,
     halves: BTreeMap<u64, Box<Half>>,
     calls: BTreeMap<CallId, u64>,
-    /// When the next frame of each half is due.
+    /// This says when the next frame of each half is due.
     ticks: BTreeSet<(Instant, u64)>,
     recorders: Recorders,
     listeners: BTreeMap<StreamId, Listener>,
     ended_taps: VecDeque<(Instant, StreamId)>,
-    /// At most one for each half and each connection of the calls API.
+    /// There is at most one for each half and each connection of the calls API.
     surveys: BTreeMap<u64, Survey>,
     past: Past,
     look: Instant,
@@ -89,7 +89,7 @@ impl Node {
         &mut self.shared.view
     }
 
-    /// For datagrams and the news of paths. [`Node::handle_media`] must follow.
+    /// Lends the media plane for datagrams and the news of paths. [`Node::handle_media`] must follow.
     pub fn media_mut(&mut self) -> &mut Media {
         &mut self.shared.media
     }
@@ -115,7 +115,7 @@ impl Node {
         }
     }
 
-    /// The POPs and nodes that no path leads to now.
+    /// Takes the POPs and nodes that no path leads to now.
     pub fn handle_unseen(&mut self, unseen: BTreeSet<PopId>, now: Instant) {
         self.shared.unseen = unseen;
         for half in self.halves.values_mut() {
@@ -149,7 +149,7 @@ impl Node {
         }
     }
 
-    /// The first message of a stream, or one that crossed its end.
+    /// Handles the first message of a stream, or one that crossed its end.
     fn accept(&mut self, stream: CallStream, kind: Kind, now: Instant) {
         match kind {
             Kind::Setup(setup) => self.admit(stream, *setup, now),
@@ -162,7 +162,7 @@ impl Node {
         }
     }
 
-    /// What came of a job.
+    /// Handles what came of a job.
     pub fn handle_report(&mut self, program: u64, job: JobId, report: Report, now: Instant) {
         self.change(program, now, |half, _| half.feed(Input::Report(job, report), now));
     }
@@ -251,7 +251,7 @@ impl Node {
         &self.shared.counters
     }
 
-    /// Application halves here, also those that are still telling their app of the end.
+    /// Counts the application halves here, also those that are still telling their app of the end.
     pub fn count_calls(&self) -> usize {
         self.halves.len()
     }

@@ -20,7 +20,7 @@ pub(super) enum Status {
 }
 
 impl Status {
-    /// Of a call that was refused with this SIP status.
+    /// Returns the status of a call that was refused with this SIP status.
     pub(super) const fn of_refusal(status: u32) -> Self {
         match status {
             486 | 600 | 603 => Self::Busy,
@@ -48,7 +48,7 @@ impl Status {
     }
 }
 
-/// What is known of a call, also for a while after its end.
+/// This is what is known of a call, also for a while after its end.
 #[derive(Debug, Clone)]
 pub(super) struct Record {
     pub(super) call: CallId,
@@ -60,7 +60,7 @@ pub(super) struct Record {
     pub(super) kept: Kept,
 }
 
-/// `AccountSid`. Client libraries insist on the two letters.
+/// Returns the `AccountSid`. Client libraries insist on the two letters.
 pub(super) fn account(tenant: &str) -> String {
     format!("AC{}", if tenant.is_empty() { "operator" } else { tenant })
 }
@@ -69,13 +69,13 @@ pub(super) fn recording_path(tenant: &str, id: RecordingId) -> String {
     format!("{ACCOUNTS}{}/Recordings/{id}", account(tenant))
 }
 
-/// RFC 2822.
+/// Formats a date as in RFC 2822.
 fn date(unix_ms: u64) -> String {
     let time = jiff::Timestamp::from_millisecond(unix_ms.cast_signed()).unwrap_or_default();
     time.strftime("%a, %d %b %Y %H:%M:%S +0000").to_string()
 }
 
-/// A recording in the JSON of the calls API.
+/// Returns a recording in the JSON of the calls API.
 pub fn describe_recording(
     id: RecordingId,
     tenant: &str,

@@ -16,7 +16,6 @@ use proto::time::Instant;
 use super::words::{Command, Counters, NodeConfig};
 use crate::job::{self, Job, JobId, Method};
 
-/// Whose a call stream is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum User {
     Half(u64),
@@ -35,7 +34,7 @@ pub(crate) struct Shared {
     pub(super) unseen: BTreeSet<PopId>,
     pub(super) commands: VecDeque<Command>,
     pub(super) counters: Counters,
-    /// Unix ms at `Instant::ZERO`.
+    /// This is the Unix time in ms at `Instant::ZERO`.
     pub(super) origin_ms: u64,
     numbers: u64,
 }
@@ -57,7 +56,7 @@ impl Shared {
         }
     }
 
-    /// One that was never used in this process.
+    /// Returns a number that was never used in this process.
     pub(super) fn new_number(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers

@@ -53,7 +53,7 @@ impl Node {
         Ok(())
     }
 
-    /// A message on the stream of a tap, or with `None` the end of that stream.
+    /// Handles a message on the stream of a tap, or with `None` the end of that stream.
     pub(super) fn follow_tap(
         &mut self,
         stream: CallStream,

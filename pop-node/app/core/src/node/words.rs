@@ -30,13 +30,13 @@ pub const ACCOUNTS: &str = "/2010-04-01/Accounts/";
 pub struct NodeConfig {
     pub id: PopId,
     pub max_calls: usize,
-    /// Where programs fetch recordings, without a slash at the end.
+    /// Programs fetch recordings here. It has no slash at the end.
     pub api_url: String,
     /// Its seed must differ for each process, because it also tells who wrote a state.
     pub media: MediaConfig,
 }
 
-/// An effect for the shell to execute, in order.
+/// The shell executes these effects in order.
 #[derive(Debug)]
 pub enum Command {
     OpenStream(CallStream),
@@ -47,7 +47,7 @@ pub enum Command {
         path: PathId,
         bytes: Bytes,
     },
-    /// To be done with the secrets and the reach of `app`.
+    /// The job is to be done with the secrets and the reach of `app`.
     Job {
         program: u64,
         app: Arc<App>,
@@ -70,13 +70,13 @@ pub enum Command {
         request: u64,
         reply: Reply,
     },
-    /// For the outbox. `id` is the same if another node tells of the same thing.
+    /// This goes to the outbox. `id` is the same if another node tells of the same thing.
     Event {
         kind: &'static str,
         id: String,
         data: Value,
     },
-    /// For the log.
+    /// This goes to the log.
     Fault {
         call: CallId,
         app: String,
@@ -84,40 +84,36 @@ pub enum Command {
     },
 }
 
-/// A recording that has ended.
 #[derive(Debug, Clone)]
 pub struct Awaited {
     pub id: RecordingId,
     pub app: Arc<App>,
-    /// The store of its domain.
+    /// This is the store of its domain.
     pub place: String,
     pub(super) call: CallId,
     pub(super) program: u64,
     pub(super) callback: String,
 }
 
-/// A recording that the calls API was asked for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wanted {
     pub id: RecordingId,
     pub tenant: String,
     pub place: String,
-    /// The sound, and not its description.
+    /// The sound is wanted, and not its description.
     pub as_sound: bool,
 }
 
-/// A request of the calls API.
 #[derive(Clone)]
 pub struct Request {
     pub token: String,
     pub is_post: bool,
     pub path: String,
     pub params: Vec<(String, String)>,
-    /// Random. It names the call if one is placed.
+    /// This is random. It names the call if one is placed.
     pub fresh: CallId,
 }
 
-/// An HTTP status and its JSON.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Reply {
     pub status: u16,
@@ -125,7 +121,7 @@ pub struct Reply {
 }
 
 impl Reply {
-    /// An error in the shape that client libraries read.
+    /// Makes an error in the shape that client libraries read.
     pub fn error(status: u16, message: &str) -> Self {
         let code = match status {
             400 => 20_001,
@@ -137,26 +133,24 @@ impl Reply {
     }
 }
 
-/// A program as operators see it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Summary {
     pub call: CallId,
     pub app: String,
     pub verb: String,
-    /// `None` while the POP of the call is lost.
+    /// This is `None` while the POP of the call is lost.
     pub owner: Option<PopId>,
 }
 
-/// Totals.
 #[derive(Debug, Clone, Default)]
 pub struct Counters {
     pub started: u64,
-    /// Programs that went on here after the loss of a node or a POP.
+    /// This counts the programs that went on here after the loss of a node or a POP.
     pub resumed: u64,
-    /// Calls, taps and messages that were not taken, by reason.
+    /// This counts the calls, taps and messages that were not taken, by reason.
     pub refused: BTreeMap<&'static str, u64>,
     pub faults: BTreeMap<Reason, u64>,
     pub ignored_attributes: u64,
-    /// Frames of sound that were left out because the node was behind.
+    /// This counts the frames of sound that were left out because the node was behind.
     pub skipped_frames: u64,
 }

@@ -4,7 +4,7 @@
 //! the same idempotency key, attempt and recording. Time is counted in ticks, so it stands still
 //! while the caller is away, and every wait for somebody else has a limit.
 //!
-//! Deliberately not here: packets, routes, sockets and what a tenant may do.
+//! This module deliberately leaves out packets, routes, sockets and what a tenant may do.
 
 mod dial;
 mod gather;
@@ -36,12 +36,12 @@ pub use crate::job::{Fault, Job, JobId, Method, Reason, Report};
 pub use crate::sound::{FRAME, Frame, Track, Tracks};
 use crate::sound::{FRAMES_A_SECOND, SILENCE, Timeline};
 
-/// A document of 16 KiB with its URLs, streams and recordings. Usual: 500 bytes.
+/// This fits a document of 16 KiB with its URLs, streams and recordings. A usual state has 500 bytes.
 pub const STATE_BYTES_MAX: usize = 24 << 10;
 pub const TICK: Duration = Duration::from_millis(20);
-/// For a job. The shell gives up sooner, and knows better why.
+/// A job may take this long. The shell gives up sooner, and knows better why.
 const PATIENCE_FRAMES: u32 = 30 * FRAMES_A_SECOND;
-/// How long a call that has ended waits to tell the app of its recordings.
+/// A call that has ended waits this long to tell the app of its recordings.
 const LINGER_FRAMES: u32 = 120 * FRAMES_A_SECOND;
 const TYPED_AHEAD_MAX: usize = 32;
 
@@ -53,22 +53,22 @@ pub struct Program {
     unsaved: bool,
     document: Document,
     stage: Stage,
-    /// Since the stage began.
+    /// This counts since the stage began.
     frames: u32,
     outbox: Outbox,
     prompts: Prompts,
     sessions: BTreeMap<JobId, Session>,
-    /// Only while somebody listens.
+    /// This exists only while somebody listens.
     inbound: Option<Timeline>,
     outbound: Option<Timeline>,
-    /// Keys pressed while the next document was on its way.
+    /// These keys were pressed while the next document was on its way.
     typed_ahead: VecDeque<char>,
-    /// Documents since the caller last heard or did something.
+    /// This counts the documents since the caller last heard or did something.
     idle_documents: u32,
     suspended: bool,
-    /// By the calls API.
+    /// The calls API has paused them.
     recordings_paused: bool,
-    /// The last [`Effect::Listen`].
+    /// This is the last [`Effect::Listen`].
     listening: bool,
     began: Instant,
     now: Instant,
@@ -84,7 +84,7 @@ enum Stage {
     Dialling(Box<crate::document::Dial>),
     Streaming(JobId),
     Recording(Box<Message>),
-    /// Not even the apology could be spoken: three rising tones.
+    /// Not even the apology could be spoken, so three rising tones play.
     Failing,
     Ended,
 }
@@ -190,7 +190,7 @@ impl Program {
         self.settle();
     }
 
-    /// Each packet as it comes, at 8 kHz and of any length. `Outbound` comes only from a tap.
+    /// Takes each packet as it comes, at 8 kHz and of any length. `Outbound` comes only from a tap.
     pub fn handle_audio(&mut self, track: Track, timestamp: u32, samples: &[i16], now: Instant) {
         self.now = now;
         if let Some(timeline) = self.timeline(track) {
@@ -200,7 +200,7 @@ impl Program {
         }
     }
 
-    /// Whether [`Self::handle_audio`] would use anything.
+    /// Returns whether [`Self::handle_audio`] would use anything.
     pub fn wants_audio(&self) -> bool {
         match &self.stage {
             Stage::Gathering(gathering) if gathering.listens() => true,
@@ -209,8 +209,8 @@ impl Program {
         }
     }
 
-    /// The only clock: due each [`TICK`], also before the answer and after the end. Returns what
-    /// the caller hears; nothing while unanswered, talking with a callee, suspended or ended.
+    /// This is the only clock, due each [`TICK`], also before the answer and after the end. Returns what the
+    /// caller hears; nothing while unanswered, talking with a callee, suspended or ended.
     pub fn tick(&mut self, now: Instant) -> Option<Frame> {
         self.now = now;
         let frame = if self.suspended { SILENCE } else { self.play() };
@@ -232,7 +232,7 @@ impl Program {
         self.outbox.effects.pop_front()
     }
 
-    /// For operators. `Webhook` while a document is awaited.
+    /// Names the verb for operators. It is `Webhook` while a document is awaited.
     pub fn verb(&self) -> &'static str {
         match self.stage {
             Stage::Fetching(_) => "Webhook",
@@ -241,7 +241,7 @@ impl Program {
         }
     }
 
-    /// The call has ended, and nothing is left to tell the app.
+    /// Returns whether the call has ended, and nothing is left to tell the app.
     pub fn is_finished(&self) -> bool {
         let awaits = self.state.recordings.iter().any(|recording| recording.callback.is_some());
         self.has_ended()
@@ -338,7 +338,7 @@ impl Program {
         Ok(())
     }
 
-    /// On to the next verb.
+    /// Goes on to the next verb.
     fn advance(&mut self) {
         self.state.step_to(self.state.position + 1);
         self.stage = Stage::Next;

@@ -5,7 +5,7 @@ use crate::document::Output;
 use crate::job::{Fault, Job, JobId, Prompt, Reason};
 use crate::sound::{FRAME, FRAMES_A_SECOND, Frame, SILENCE, Sound};
 
-/// The prompt that plays, and those after it.
+/// This counts the prompt that plays, and those after it.
 const READY_MAX: usize = 3;
 const KEY_FRAMES: u32 = 10;
 
@@ -84,7 +84,7 @@ impl Player {
         (self.frames, self.stopped) = (0, false);
     }
 
-    /// None: all is played.
+    /// Returns `None` when all is played.
     pub(super) fn play(
         &mut self,
         prompts: &mut Prompts,
@@ -121,7 +121,7 @@ impl Player {
     }
 }
 
-/// The frame of this number in a sound that repeats without a seam.
+/// Returns the frame of this number in a sound that repeats without a seam.
 fn cut_frame(sound: &[i16], number: usize, times: usize) -> Option<Frame> {
     let left = (sound.len() * times).checked_sub(number * FRAME).filter(|left| *left > 0)?;
     let rest = sound.get(number * FRAME % sound.len()..)?;

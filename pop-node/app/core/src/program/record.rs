@@ -8,18 +8,18 @@ use crate::job::{Fault, Job, Reason};
 use crate::sound::{FRAMES_A_SECOND, Frame, SILENCE, VoiceDetector, tone};
 
 const RUNNING_MAX: usize = 3;
-/// With those that have stopped and are not stored yet.
+/// This includes those that have stopped and are not stored yet.
 const KNOWN_MAX: usize = 6;
 const BEEP_FRAMES: u32 = 15;
 
-/// What a caller says in a Record.
+/// This is what a caller says in a Record.
 #[derive(Debug)]
 pub(super) struct Message {
     verb: Record,
     beep_left: u32,
     frames: u32,
     voice: VoiceDetector,
-    /// Only for `sendTo`: a node cannot read what recorders have sealed.
+    /// This is kept only for `sendTo`: a node cannot read what recorders have sealed.
     sound: Vec<i16>,
 }
 
@@ -49,7 +49,7 @@ impl Message {
     }
 }
 
-/// How requests name a recording.
+/// Returns how requests name a recording.
 pub(super) fn name(recording: &Recording) -> [(&str, &str); 2] {
     [("RecordingSid", &recording.sid), ("RecordingUrl", &recording.url)]
 }

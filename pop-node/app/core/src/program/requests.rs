@@ -7,7 +7,7 @@ use crate::document::{Document, Hook};
 use crate::job::{Fault, Job, Method, Reason, Request};
 use crate::sound::{FRAMES_A_SECOND, Frame, SILENCE, ringback, tone};
 
-/// Documents in a row of which the caller notices nothing.
+/// The caller may notice nothing of this many documents in a row.
 const IDLE_DOCUMENTS_MAX: u32 = 20;
 /// A caller who has waited so long for a document is answered and hears ringing: carriers and
 /// people give up on silence before the fallback's turn comes.
@@ -15,7 +15,7 @@ const SLOW_FRAMES: u32 = 3 * FRAMES_A_SECOND;
 const APOLOGY: &str = "<Response><Say language=\"en\">Sorry, we cannot take your call at the \
     moment. Please call again later.</Say></Response>";
 
-/// Names and values of a request, beside those that all have.
+/// These are names and values of a request, beside those that all have.
 pub(super) type Params<'a> = [(&'a str, &'a str)];
 
 fn post(url: &str) -> Option<Hook> {
@@ -37,7 +37,7 @@ impl Program {
         }
     }
 
-    /// A verb is over: on to the document of its action, or else to the next verb.
+    /// Ends a verb and goes on to the document of its action, or else to the next verb.
     pub(super) fn proceed(&mut self, action: Option<Hook>, params: &Params<'_>) {
         self.advance();
         if !self.state.ended_as.is_empty() {
@@ -109,7 +109,7 @@ impl Program {
         }
     }
 
-    /// The document cannot go on: the fallback, else a spoken apology, else tones.
+    /// Gives up the document and plays the fallback, else a spoken apology, else tones.
     pub(super) fn fail(&mut self, fault: Fault) {
         self.note(fault);
         self.interrupt();
@@ -132,7 +132,7 @@ impl Program {
         }
     }
 
-    /// The special information tone of ITU-T E.180, and the end.
+    /// Plays the special information tone of ITU-T E.180, and ends the call.
     pub(super) fn play_failure(&mut self) -> Frame {
         let Some(hz) = [950, 1400, 1800].get(self.frames as usize / 17).copied() else {
             self.hang_up(false);

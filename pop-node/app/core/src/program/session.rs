@@ -18,11 +18,10 @@ use crate::stream::{FromBot, PIECE, mark_cost};
 #[derive(Debug)]
 struct Mark {
     name: String,
-    /// Due when so many samples are played.
+    /// The mark is due when so many samples are played.
     after: usize,
 }
 
-/// Our end of one socket.
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) stream: Stream,
@@ -32,7 +31,7 @@ pub(super) struct Session {
     pub(super) closed: bool,
     /// Only the first unreadable message is told of.
     pub(super) complained: bool,
-    /// For the socket; the program drains them after each event.
+    /// These are for the socket; the program drains them after each event.
     pub(super) jobs: Vec<Job>,
     call: Value,
     sequence: u64,
@@ -134,7 +133,7 @@ impl Session {
         }
     }
 
-    /// The next 20 ms of the bot.
+    /// Returns the next 20 ms of the bot.
     pub(super) fn play(&mut self) -> Frame {
         self.return_marks();
         // Padding a piece whose rest is on its way would be heard as a click.

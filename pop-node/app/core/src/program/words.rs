@@ -7,11 +7,11 @@ use crate::document::Target;
 use crate::job::{Fault, Job, JobId, Method, Report};
 use crate::sound::Tracks;
 
-/// What the node knows of the call and its app.
+/// This is what the node knows of the call and its app.
 #[derive(Debug, Clone)]
 pub struct Context {
     pub call: CallId,
-    /// `AccountSid` of requests and streams.
+    /// This is the `AccountSid` of requests and streams.
     pub account: String,
     /// `from`, `to` and `outbound` are kept in the state; a resumed program ignores these.
     pub from: String,
@@ -20,17 +20,16 @@ pub struct Context {
     pub outbound: bool,
     /// The call is answered already: it is outbound, or an earlier node answered it.
     pub answered: bool,
-    /// Asked for a document when another one fails. Empty: there is none.
+    /// This URL, unless it is empty, is asked for a document when another one fails.
     pub fallback_url: String,
-    /// Told when the call has ended. Empty: there is none.
+    /// This URL, unless it is empty, is told when the call has ended.
     pub status_url: String,
     /// What is typed in a Gather reaches no recording, stream or state.
     pub sensitive: bool,
-    /// The wall clock at the moment the program is made, for opening hours.
+    /// This is the wall clock at the moment the program is made, for opening hours.
     pub unix_ms: u64,
 }
 
-/// Where a program gets its first document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Source {
     Url {
@@ -38,15 +37,15 @@ pub enum Source {
         method: Method,
     },
     Xml(String),
-    /// An encoded menu. It travels in the state, so the call keeps its version.
+    /// The encoded menu travels in the state, so the call keeps its version.
     Menu(Bytes),
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Input {
-    /// One key, once: `0`-`9`, `*`, `#`, `A`-`D`.
+    /// Each key comes once, and is one of `0`-`9`, `*`, `#`, `A`-`D`.
     Digit(char),
-    /// From the shell's jobs.
+    /// This comes from the shell's jobs.
     Report(JobId, Report),
     /// A target of [`Effect::Dial`] answered and talks with the caller.
     DialAnswered {
@@ -62,13 +61,13 @@ pub enum Input {
         attempt: u32,
         why: String,
     },
-    /// The answer to [`Effect::StartRecording`]: `RecordingSid` and `RecordingUrl`.
+    /// This answers [`Effect::StartRecording`] with `RecordingSid` and `RecordingUrl`.
     RecordingStarted {
         number: u32,
         sid: String,
         url: String,
     },
-    /// The recording can be fetched. May come after [`Input::Ended`].
+    /// The recording can be fetched. This may come after [`Input::Ended`].
     RecordingStored {
         number: u32,
         seconds: u32,
@@ -91,18 +90,18 @@ pub enum Input {
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Effect {
-    /// For the owner to keep. It precedes the effects of the step that it describes.
+    /// The owner keeps this. It precedes the effects of the step that it describes.
     Save {
         state: Bytes,
         verb: &'static str,
     },
-    /// Comes at most once, before the first sound.
+    /// This comes at most once, before the first sound.
     Answer,
-    /// Refuses a call that was not answered: 486 if busy, else 603. Implies [`Input::Ended`].
+    /// Refuses a call that was not answered: 486 if busy, else 603. It implies [`Input::Ended`].
     Reject {
         busy: bool,
     },
-    /// Implies [`Input::Ended`].
+    /// This implies [`Input::Ended`].
     Hangup,
     /// Sends a key to the caller. The program leaves 200 ms for each.
     SendDigit(char),
@@ -113,7 +112,7 @@ pub enum Effect {
     CancelDial {
         attempt: u32,
     },
-    /// Whether streams need both tracks from a tap, because the caller talks with somebody else.
+    /// This says whether streams need both tracks from a tap, because the caller talks with somebody else.
     Listen(bool),
     /// A resumed program repeats it with the same number for each recording that runs.
     StartRecording {
@@ -125,9 +124,9 @@ pub enum Effect {
     },
     /// A Gather of a sensitive app begins (true) or is over.
     PauseRecordings(bool),
-    /// For the shell's jobs, unread.
+    /// The node passes this to the shell's jobs unread.
     Job(JobId, Job),
-    /// To log, count by `reason.label()` and show. The program tells the app itself.
+    /// The node logs it, counts it by `reason.label()` and shows it. The program tells the app itself.
     Fault(Fault),
     /// A document had so many harmless attributes that mean nothing here.
     Ignored(u32),
@@ -135,11 +134,11 @@ pub enum Effect {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dial {
-    /// Grows with each Dial of the call, from 1.
+    /// This grows with each Dial of the call, from 1.
     pub attempt: u32,
     /// All ring at once; the first answer wins.
     pub targets: Vec<Target>,
-    /// None: the caller's own number.
+    /// `None` stands for the caller's own number.
     pub caller_id: Option<String>,
     pub ring_s: u32,
     /// The program ends the talk after so long, by [`Effect::CancelDial`].

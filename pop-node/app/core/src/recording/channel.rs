@@ -12,10 +12,10 @@ use super::Decoding;
 
 /// The time of a packet is counted in ticks.
 pub(super) const TICKS_PER_MS: u32 = 8;
-/// Ten seconds of short packets. One that finds no room is marked as lost like any other.
+/// This holds ten seconds of short packets. One that finds no room is marked as lost like any other.
 const WAITING_MAX: usize = 1_024;
 
-/// Time without sound that should have had some.
+/// This is time without sound that should have had some.
 #[derive(Debug)]
 pub(super) struct Hole {
     pub(super) ms: Range<u32>,
@@ -26,12 +26,12 @@ pub(super) struct Hole {
 pub(super) struct Channel {
     pub(super) track: Track,
     waiting: BTreeMap<u32, Tapped>,
-    /// What the last packets hold beyond the time that was taken.
+    /// This is what the last packets hold beyond the time that was taken.
     rest: Vec<u8>,
     decoding: Option<Decoding>,
     run: Option<u16>,
     next_number: u32,
-    /// Where the last sound ends.
+    /// The last sound ends here.
     pub(super) heard_ms: u32,
     /// Packets came since then that could not be decoded.
     pub(super) is_undecoded: bool,
@@ -59,7 +59,7 @@ impl Channel {
         }
     }
 
-    /// The sound of a time that begins where the last one ended.
+    /// Returns the sound of a time that begins where the last one ended.
     pub(super) fn take(&mut self, ms: Range<u32>, encoding: Encoding) -> Vec<u8> {
         let ms_bytes = encoding.samples_per_ms() * encoding.sample_bytes();
         let tick_bytes = ms_bytes / TICKS_PER_MS as usize;

@@ -13,12 +13,12 @@ pub struct Decoding {
 }
 
 impl Decoding {
-    /// To 8,000 or 16,000 samples a second.
+    /// Decodes to 8,000 or 16,000 samples a second.
     pub fn new(rate: u32) -> Self {
         Self { rate, decoder: None, up: None, down: None }
     }
 
-    /// `None` for a broken packet, and for a codec that the mesh only relays.
+    /// Returns `None` for a broken packet, and for a codec that the mesh only relays.
     pub fn decode(&mut self, codec: Codec, payload: &[u8]) -> Option<Vec<i16>> {
         let rate = if codec == Codec::Opus { self.rate } else { codec.sample_rate() };
         if self.decoder.as_ref().is_none_or(|decoder| decoder.codec() != codec) {

@@ -3,7 +3,7 @@
 //! Invariant: the pieces of a recording follow each other without a break. Time without packets is
 //! silence, so a recording is as long as its call whatever was lost.
 //!
-//! Deliberately not here: sealing and storing (the shell's), and merging (`proto::recording`).
+//! This module deliberately leaves out sealing and storing (the shell's), and merging (`proto::recording`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -25,18 +25,18 @@ mod tests;
 pub use decoding::Decoding;
 use recorder::Recorder;
 
-/// Recordings at one node.
+/// One node makes at most this many recordings at once.
 const RECORDERS_MAX: usize = 2_000;
-/// Between two pieces of a recording.
+/// This much time lies between two pieces of a recording.
 const PIECE: Duration = Duration::from_secs(1);
 /// All recordings are looked at so often.
 const ROUND: Duration = Duration::from_millis(50);
 /// The last packets may come after the word that ends their tap.
 const LINGER: Duration = Duration::from_millis(100);
-/// How long another POP may take to go on with a call.
+/// Another POP may take this long to go on with a call.
 const TAKEOVER: Duration = Duration::from_secs(60);
 
-/// The purpose of a tap that is to be recorded.
+/// This is the purpose of a tap that is to be recorded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Order {
     pub id: RecordingId,
@@ -49,7 +49,7 @@ impl Order {
         format!("{}\n{}\n{}", self.id, self.tenant, self.domain).into()
     }
 
-    /// `None` for a tap with another purpose.
+    /// Returns `None` for a tap with another purpose.
     pub fn decode(purpose: &[u8]) -> Option<Self> {
         let mut lines = str::from_utf8(purpose).ok()?.split('\n');
         let id = lines.next()?.parse().ok()?;
@@ -57,18 +57,18 @@ impl Order {
     }
 }
 
-/// What is recorded, and where it goes.
+/// This says what is recorded, and where it goes.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Subject {
     pub id: RecordingId,
     pub call: CallId,
     pub tenant: String,
-    /// The domain's, as this node knew them at the beginning. No POP can name others.
+    /// These are the domain's, as this node knew them at the beginning. No POP can name others.
     pub store: String,
     pub public_key: String,
 }
 
-/// For the shell to seal. A part can begin with any piece.
+/// The shell seals each piece. A part can begin with any piece.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Piece {
     pub subject: Arc<Subject>,
@@ -96,13 +96,13 @@ struct Running {
     due: Instant,
 }
 
-/// All recordings of a node. Each tap is known by the name that the node gave its media.
+/// This holds all recordings of a node. Each tap is known by the name that the node gave its media.
 #[derive(Debug, Default)]
 pub struct Recorders {
     running: BTreeMap<RecordingId, Running>,
     streams: BTreeMap<StreamId, RecordingId>,
     round: Option<Instant>,
-    /// At most one for each recording and timeout.
+    /// There is at most one for each recording and timeout.
     pieces: VecDeque<Piece>,
 }
 

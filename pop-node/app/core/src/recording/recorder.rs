@@ -21,7 +21,7 @@ const SILENCE_LAG_MS: u32 = 10_000;
 const LEAP_MS_MAX: u32 = 30_000;
 /// Less than this without packets beside a pause, or before the end, is no gap.
 const EDGE_MS: u32 = 200;
-/// Pauses that are remembered, to keep them out of the holes around them.
+/// This many pauses are remembered, to keep them out of the holes around them.
 const PAUSES_MAX: usize = 32;
 
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub(super) struct Recorder {
     /// The first packet decides.
     encoding: Option<Encoding>,
     age: Age,
-    /// The latest time that a packet or the POP has named.
+    /// This is the latest time that a packet or the POP has named.
     newest_ms: u32,
     written_ms: u32,
     paused_ms: Option<u32>,
@@ -113,19 +113,19 @@ impl Recorder {
         }
     }
 
-    /// What no further packet can change.
+    /// Returns what no further packet can change.
     pub(super) fn take_settled(&mut self, now: Instant) -> Option<Piece> {
         let by_packets = self.newest_ms.saturating_sub(DISORDER_MS);
         let to_ms = by_packets.max(self.age_ms(now).saturating_sub(SILENCE_LAG_MS));
         (to_ms > self.written_ms || !self.marks.is_empty()).then(|| self.take(to_ms))
     }
 
-    /// All that has come.
+    /// Returns all that has come.
     pub(super) fn take_all(&mut self) -> Piece {
         self.take(self.newest_ms)
     }
 
-    /// `is_over`: the POP said so. Otherwise the call may go on without this recorder.
+    /// `is_over` means that the POP said so. Otherwise the call may go on without this recorder.
     pub(super) fn finish(mut self, is_over: bool) -> Piece {
         self.end_pause(self.newest_ms.max(self.written_ms));
         let mut piece = self.take_all();
@@ -178,7 +178,7 @@ fn interleave<const N: usize>(left: &[u8], right: &[u8]) -> Vec<u8> {
     frames.into_flattened().into_flattened()
 }
 
-/// What pauses do not explain of a hole.
+/// Returns what pauses do not explain of a hole.
 fn outside(hole: Range<u32>, pauses: &[Range<u32>]) -> Vec<Range<u32>> {
     let (mut rest, mut start) = (Vec::new(), hole.start);
     for pause in pauses.iter().filter(|pause| pause.start < hole.end && hole.start < pause.end) {

@@ -65,7 +65,7 @@ fn params(leg: u32, codec: Codec) -> LegParams {
     }
 }
 
-/// The byte that fills the packet which a leg's peer says at this time. It is never silence.
+/// Returns the byte that fills the packet which a leg's peer says at this time. It is never silence.
 fn word(leg: u32, ms: u32) -> u8 {
     ((leg * 31 + ms / 20) % 80) as u8
 }
@@ -80,7 +80,7 @@ struct Node {
     media: Media,
     recorders: Recorders,
     parts: BTreeMap<RecordingId, Part>,
-    /// Percent of its datagrams.
+    /// This percentage of its datagrams is lost.
     loss: u32,
 }
 
@@ -93,7 +93,7 @@ struct World {
     calls: u32,
     ms: u32,
     random: u32,
-    /// All bytes that left the POP for a node.
+    /// This holds all bytes that left the POP for a node.
     wire: Vec<u8>,
 }
 
@@ -279,7 +279,7 @@ impl World {
     }
 }
 
-/// The 20 ms of a channel from this time on.
+/// Returns the 20 ms of a channel from this time on.
 fn frame(merged: &Merged, channel: u32, ms: u32) -> Vec<i16> {
     let rate = merged.format.encoding.samples_per_ms();
     let rest = &merged.samples[ms as usize * rate * 2 + channel as usize..];

@@ -40,7 +40,7 @@ pub fn encode_wav(samples: &[i16]) -> Vec<u8> {
     let bytes = 2 * samples.len() as u32;
     let mut file = b"RIFF".to_vec();
     file.extend((36 + bytes).to_le_bytes());
-    // 16 bytes of format: PCM, one channel, 8,000 samples and 16,000 bytes a second, 16 bits.
+    // The 16 bytes of format say PCM, one channel, 8,000 samples and 16,000 bytes a second, 16 bits.
     file.extend(b"WAVEfmt \x10\0\0\0\x01\0\x01\0\x40\x1f\0\0\x80\x3e\0\0\x02\0\x10\0data");
     file.extend(bytes.to_le_bytes());
     file.extend(samples.iter().flat_map(|sample| sample.to_le_bytes()));
@@ -100,7 +100,7 @@ fn read_mp3(file: &[u8]) -> Result<Mono, &'static str> {
     Ok(mono)
 }
 
-/// Down to 8 kHz by a sinc under a Hann window, tabled for fractions of an input sample.
+/// Resamples down to 8 kHz by a sinc under a Hann window, tabled for fractions of an input sample.
 fn resample(mono: &Mono) -> Sound {
     const PHASES: usize = 128;
     const CUTOFF_HZ: f32 = 3750.0;

@@ -21,9 +21,9 @@ pub type Sound = Arc<[i16]>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Track {
-    /// What the caller says.
+    /// The caller says this.
     Inbound,
-    /// What the caller hears.
+    /// The caller hears this.
     Outbound,
 }
 
@@ -44,7 +44,7 @@ impl Tracks {
     }
 }
 
-/// The frame of this number in a steady tone.
+/// Returns the frame of this number in a steady tone.
 pub(crate) fn tone(hz: usize, number: u32) -> Frame {
     let first = (number % FRAMES_A_SECOND) as usize * FRAME;
     std::array::from_fn(|n| {
@@ -53,7 +53,7 @@ pub(crate) fn tone(hz: usize, number: u32) -> Frame {
     })
 }
 
-/// The ringing tone of ITU-T E.180: 425 Hz for one second in five.
+/// Returns the ringing tone of ITU-T E.180: 425 Hz for one second in five.
 pub(crate) fn ringback(number: u32) -> Frame {
     if number % (5 * FRAMES_A_SECOND) < FRAMES_A_SECOND { tone(425, number) } else { SILENCE }
 }
@@ -61,16 +61,16 @@ pub(crate) fn ringback(number: u32) -> Frame {
 /// Tells speech from the noise of the line by its level.
 #[derive(Debug, Default)]
 pub(crate) struct VoiceDetector {
-    /// The mean amplitude between words: it falls at once and rises slowly.
+    /// This is the mean amplitude between words: it falls at once and rises slowly.
     noise: u32,
     loud_frames: u32,
     pub(crate) has_spoken: bool,
-    /// Since the last speech, or since the beginning.
+    /// This counts since the last speech, or since the beginning.
     pub(crate) quiet_frames: u32,
 }
 
 impl VoiceDetector {
-    /// About -43 and -30 dBFS: below the first nothing is speech, and above the second all is.
+    /// These are about -43 and -30 dBFS: below the first nothing is speech, and above the second all is.
     const THRESHOLD_MIN: u32 = 200;
     const THRESHOLD_MAX: u32 = 900;
     /// Anything shorter is a click.

@@ -3,7 +3,7 @@ use proto::time::Instant;
 
 use super::*;
 
-/// 50 ms of 1 kHz at half of the full scale, as sox and lame write it.
+/// Each file holds 50 ms of 1 kHz at half of the full scale, as sox and lame write it.
 const FILES: [&[u8]; 7] = [
     include_bytes!("../../testdata/sound/mulaw.wav"),
     include_bytes!("../../testdata/sound/alaw.wav"),

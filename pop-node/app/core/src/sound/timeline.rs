@@ -16,10 +16,10 @@ const JUMP: usize = RATE / 2;
 
 #[derive(Debug)]
 pub(crate) struct Timeline {
-    /// The timestamp that follows the last packet.
+    /// This timestamp follows the last packet.
     expected: Option<u32>,
     last_packet: Instant,
-    /// Samples of silence since then.
+    /// This counts the samples of silence since then.
     filled: usize,
     samples: VecDeque<i16>,
 }

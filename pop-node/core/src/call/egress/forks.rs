@@ -15,7 +15,7 @@ use crate::sip::answers::plain;
 use crate::sip::digest::RETRIES_MAX;
 use crate::sip::{ClientTx, Dialog, HeaderName, Method, RAck, Request, Response, Text};
 
-/// Forks with media or reliable responses. Further ones may answer, but get no PRACK.
+/// This limits the forks with media or reliable responses. Further ones may answer, but get no PRACK.
 const FORKS_MAX: usize = 8;
 
 #[derive(Debug, Default)]
@@ -23,9 +23,9 @@ pub(super) struct Forks {
     /// The key is the To tag. Forks are boxed: nearly always there is one, and a node of the map has room
     /// for eleven.
     forks: BTreeMap<Text, Box<Fork>>,
-    /// The session of the INVITE, kept while the leg has that of a fork which went beyond it.
+    /// This is the session of the INVITE, kept while the leg has that of a fork which went beyond it.
     offered: Option<Box<Negotiation>>,
-    /// The last PRACK that reused the credentials of the INVITE.
+    /// This is the last PRACK that reused the credentials of the INVITE.
     signed: Option<Request>,
 }
 
@@ -35,19 +35,19 @@ struct Fork {
     /// The last reliable response had this number.
     rseq: Option<u32>,
     prack: Option<Prack>,
-    /// Its answer in a 18x: a 2xx without one means the same (RFC 3261 §13.2.1).
+    /// This is its answer in a 18x: a 2xx without one means the same (RFC 3261 §13.2.1).
     answer: Option<Bytes>,
     update: Option<Box<Update>>,
 }
 
-/// The last offer of a fork, and the session after our answer.
+/// This is the last offer of a fork, and the session after our answer.
 #[derive(Debug)]
 struct Update {
     offer: Offer,
     negotiation: Negotiation,
 }
 
-/// A PRACK that may be challenged.
+/// This is a PRACK that may be challenged.
 #[derive(Debug)]
 struct Prack {
     tx: ClientTx,
@@ -63,8 +63,8 @@ impl Forks {
         self.signed = None;
     }
 
-    /// Takes a provisional response, and acknowledges it if it is reliable. False if it is not to be acted on:
-    /// a repeat, or one that overtook another (RFC 3262 §4).
+    /// Takes a provisional response, and acknowledges it if it is reliable. Returns false if it is not to be
+    /// acted on: a repeat, or one that overtook another (RFC 3262 §4).
     pub(super) fn acknowledge(
         &mut self,
         invite: &Request,
@@ -163,7 +163,7 @@ impl Forks {
         Some(agreed)
     }
 
-    /// The response to a request of a callee that has not answered yet; the caller wants `wish`.
+    /// Returns the response to a request of a callee that has not answered yet; the caller wants `wish`.
     pub(super) fn respond(
         &mut self,
         request: &Request,

@@ -18,9 +18,9 @@ pub(crate) struct Inviting {
     tx: ClientTx,
     request: Request,
     addresses: VecDeque<SocketAddr>,
-    /// How many challenges of this address were answered.
+    /// This counts how many challenges of this address were answered.
     challenges: u8,
-    /// The session timer we ask for.
+    /// We ask for this session timer.
     timer: Wish,
     forks: Forks,
     wait: Wait,
@@ -81,7 +81,7 @@ impl Inviting {
                 State::Inviting(self)
             }
             Input::Sip(SipInput::Failed { tx, reason }) if tx == self.tx => {
-                // RFC 3261 §8.1.3.1
+                // The statuses are those of RFC 3261 §8.1.3.1.
                 let status = if reason == FailReason::Timeout { 408 } else { 503 };
                 self.next_address(Failure::Unreachable(status), turn)
             }
@@ -136,8 +136,8 @@ impl Inviting {
         turn.tell(Kind::Progress(CallProgress { status, media, invited: None }));
     }
 
-    /// The response to a request in an early dialog. The other half hears of a new offer if more than the
-    /// address changes.
+    /// Returns the response to a request in an early dialog. The other half hears of a new offer if more than
+    /// the address changes.
     fn respond(&mut self, request: &Request, turn: &mut Turn<'_>) -> Response {
         let before = turn.half.leg.media.agreed;
         let response = self.forks.respond(request, media::direction(&self.wanted.media), turn);
@@ -230,7 +230,7 @@ impl Inviting {
         Failure::Refused(refusal).end(turn)
     }
 
-    /// Our INVITE again, for another session interval (RFC 4028 §7.3).
+    /// Returns our INVITE again, for another session interval (RFC 4028 §7.3).
     fn with_timer(&self, timer: Wish, turn: &mut Turn<'_>) -> Option<Request> {
         let CSeq { number, method } = self.request.headers.cseq()?;
         let mut again = self.request.clone();

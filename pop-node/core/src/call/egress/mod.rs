@@ -44,14 +44,14 @@ use crate::sip::{
 
 pub(crate) use inviting::Inviting;
 
-/// INVITEs to one address, not counting those that answer a challenge.
+/// This limits the INVITEs to one address, not counting those that answer a challenge.
 const INVITES_MAX: u32 = 4;
 
-/// A setup whose fields are checked.
+/// This is a setup whose fields are checked.
 #[derive(Debug)]
 struct Wanted {
     trunk: TrunkId,
-    /// The port that the trunk names, for the Request-URI.
+    /// This is the port that the trunk names, for the Request-URI.
     port: Option<u16>,
     from: Option<E164>,
     to: E164,
@@ -199,7 +199,7 @@ fn check(
     Ok((wanted, trunk))
 }
 
-/// The address of a host that has no name.
+/// Returns the address of a host that has no name.
 fn literal(host: &str) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).parse().ok()
 }
@@ -241,7 +241,7 @@ fn give_up(cause: EndCause, turn: &mut Turn<'_>) -> State {
     State::Over
 }
 
-/// Why the other half's message or silence ends a set-up; `None` if it does not.
+/// Returns why the other half's message or silence ends a set-up, or `None` if it does not.
 fn gave_up(input: &Input) -> Option<EndCause> {
     match input {
         Input::Far(Kind::Cancel(_) | Kind::Bye(_)) => Some(EndCause::CallerCancelled),

@@ -19,7 +19,6 @@ use crate::sip::{ClientTx, Response, reason_phrase};
 /// More addresses of one trunk are not tried for one call.
 const ADDRESSES_MAX: usize = 3;
 
-/// Why a server did not take the call.
 pub(super) enum Failure {
     /// It said nothing; the status stands for that (RFC 3261 §8.1.3.1).
     Unreachable(u16),
@@ -42,7 +41,7 @@ impl Failure {
     }
 }
 
-/// Whether the other half should try its other ways first.
+/// Returns whether the other half should try its other ways first.
 pub(super) fn is_passed_over(setup: &CallSetup, resources: &mut Resources, now: Instant) -> bool {
     let is_passed = setup.has_alternative
         && TrunkId::new(&setup.trunk_id)
@@ -61,7 +60,7 @@ pub(super) fn choose(mut addresses: Vec<SocketAddr>, turn: &mut Turn<'_>) -> Vec
     addresses.into()
 }
 
-/// The waiting times of an INVITE that is sent now.
+/// Returns the waiting times of an INVITE that is sent now.
 pub(super) fn wait(turn: &Turn<'_>) -> Wait {
     let (options, timing) = (
         failover::options(turn.resources.view.trunk(&turn.half.leg.trunk)),
@@ -106,10 +105,10 @@ pub(super) fn cancel(tx: ClientTx, input: &Input, turn: &mut Turn<'_>) {
     turn.abandon(tx);
 }
 
-/// A final response as the other half is told it.
+/// Returns a final response as the other half is told it.
 pub(super) fn refusal(response: &Response) -> CallReject {
     let status = match response.status {
-        // Asked of us, not of the caller: another trunk might not.
+        // These ask something of us, not of the caller: another trunk might not.
         420..=422 => 500,
         status => status,
     };
@@ -121,7 +120,7 @@ pub(super) fn refusal(response: &Response) -> CallReject {
     }
 }
 
-/// Whether the refusal is this server's, and not the trunk's (RFC 3263 §4.3).
+/// Returns whether the refusal is this server's, and not the trunk's (RFC 3263 §4.3).
 pub(super) fn leads_to_next(
     refusal: &CallReject,
     wait: &Wait,

@@ -35,7 +35,6 @@ use crate::sip::{Dialog, HeaderName, Method, Request, Response, ServerTx};
 
 pub(crate) use self::ringing::Early;
 
-/// An offer that a request carries.
 #[derive(Debug)]
 pub(crate) struct Offer {
     pub(crate) description: SessionDescription,
@@ -43,7 +42,8 @@ pub(crate) struct Offer {
 }
 
 impl Offer {
-    /// The offer of a request, `encrypted` if it must be; `Ok(None)` if it has no body, `Err(status)` if that is of no use.
+    /// Reads the offer of a request, `encrypted` if it must be. Returns `Ok(None)` if it has no body, and
+    /// `Err(status)` if that is of no use.
     pub(crate) fn of(
         request: &Request,
         allowed: &[Codec],
@@ -73,7 +73,7 @@ pub(crate) struct Hunt {
     pub(crate) offer: Option<Offer>,
     pub(crate) setup: CallSetup,
     pub(crate) candidates: VecDeque<Candidate>,
-    /// Candidates passed over because the link to their POP is down.
+    /// These candidates were passed over because the link to their POP is down.
     pub(crate) linkless: Vec<Candidate>,
     /// The first of those links must be up until then.
     pub(crate) link_limit: Option<Instant>,
@@ -85,7 +85,7 @@ pub(crate) struct Hunt {
     pub(crate) early: Early,
     /// Only a caller that acknowledges provisional responses has this.
     pub(crate) reliable: Option<Reliable>,
-    /// What the record says, and the caller is told, if no candidate is left.
+    /// This is what the record says, and the caller is told, if no candidate is left.
     pub(crate) failure: (EndCause, u16),
 }
 
@@ -152,7 +152,7 @@ impl Hunt {
         State::Hunting(self)
     }
 
-    /// The next candidate that can be reached; others are kept for when there is none.
+    /// Returns the next candidate that can be reached; others are kept for when there is none.
     fn choose(&mut self, turn: &mut Turn<'_>) -> Option<Candidate> {
         if std::mem::replace(&mut self.waiting, false) {
             for Candidate { pop, .. } in &self.linkless {
@@ -189,7 +189,7 @@ impl Hunt {
         turn.half.link = Some(Link::Local(key));
     }
 
-    /// What the caller offers; without an offer, all the trunk may use.
+    /// Returns what the caller offers or, without an offer, all that the trunk may use.
     pub(super) fn media(&self, half: &Half) -> Media {
         let allowed = half.leg.media.treatment.presume(&half.leg.media.allowed);
         match &self.offer {
@@ -220,7 +220,7 @@ impl Hunt {
             Input::Far(Kind::Bye(bye)) => {
                 turn.drop_link();
                 if self.reliable.as_ref().is_some_and(Reliable::holds_answer) {
-                    // Hung up before the caller heard that it was answered.
+                    // The callee hung up before the caller heard that it was answered.
                     return self.refuse(turn.half.far_ended(&bye), 480, turn);
                 }
                 self.fail_candidate(EndCause::Rejected, status(bye.status, 503), turn)
@@ -264,8 +264,8 @@ impl Hunt {
         turn.part(Kind::Cancel(CallCancel::default()));
     }
 
-    /// A request of the caller before the answer. BYE in an early dialog ends the call as CANCEL
-    /// does (RFC 3261 §15).
+    /// Handles a request of the caller before the answer. BYE in an early dialog ends the call as CANCEL does
+    /// (RFC 3261 §15).
     fn request(mut self: Box<Self>, tx: ServerTx, request: &Request, turn: &mut Turn<'_>) -> State {
         match request.method {
             _ if !is_of(&self.dialog, request) => {
@@ -381,7 +381,7 @@ impl Hunt {
         self.next(turn)
     }
 
-    /// The caller's final answer; the endpoint sees it acknowledged.
+    /// Sends the caller's final answer; the endpoint sees it acknowledged.
     fn refuse(self: Box<Self>, cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
         let mut response: Response = self.dialog.respond(&self.request, status);
         if let Some(refusal) = self.ways.refusal.as_ref().filter(|_| self.failure.0 == cause) {

@@ -15,12 +15,12 @@ use crate::media::Direction;
 use crate::sip::answers::{ALLOW, plain};
 use crate::sip::{HeaderName, Request, Response, ServerTx};
 
-/// How far offer and answer with the caller have come.
+/// This says how far offer and answer with the caller have come.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Early {
     /// We have described nothing.
     Undescribed,
-    /// Our answer, which later responses repeat (RFC 3261 §13.2.1).
+    /// This is our answer, which later responses repeat (RFC 3261 §13.2.1).
     Answered(Bytes),
     /// Our offer is not answered yet.
     Offered,
@@ -64,7 +64,7 @@ impl Hunt {
         }
     }
 
-    /// Our answer for a response to the INVITE, the same each time; `None` if it is to have none.
+    /// Returns our answer for a response to the INVITE, the same each time, or `None` if it is to have none.
     pub(super) fn answer(
         &mut self,
         far: FarMedia,
@@ -85,13 +85,13 @@ impl Hunt {
         }
     }
 
-    /// The response to an UPDATE or PRACK, with the answer to its offer if it has one.
+    /// Returns the response to an UPDATE or PRACK, with the answer to its offer if it has one.
     pub(super) fn update(&mut self, request: &Request, turn: &mut Turn<'_>) -> Response {
         let mut response = self.dialog.respond(request, 200);
         if request.body.is_empty() {
             return response;
         }
-        // RFC 3311 §5.2
+        // This follows RFC 3311 §5.2.
         let exchanged = match self.early {
             Early::Undescribed => Err(500),
             Early::Offered => Err(491),

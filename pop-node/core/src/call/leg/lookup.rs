@@ -13,16 +13,16 @@ use crate::sdp::offer_answer::NamedHost;
 use crate::sip::Transport;
 use crate::view::Block;
 
-/// Addresses of a name that media is taken from.
+/// This limits the addresses of a name that media is taken from.
 const ADDRESSES_MAX: usize = 8;
 
 #[derive(Debug)]
 pub(super) struct Lookup {
     named: NamedHost,
     query: u64,
-    /// None until the query is answered. Media goes to the first.
+    /// There are none until the query is answered. Media goes to the first.
     addresses: Vec<IpAddr>,
-    /// All that was agreed on but those.
+    /// This holds all that was agreed on but the addresses.
     params: LegParams,
 }
 

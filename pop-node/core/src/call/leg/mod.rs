@@ -24,10 +24,8 @@ pub(crate) use peer::SipPeer;
 pub(super) use peer::{authorize, credentials, sip_options};
 pub(crate) use session::MediaSession;
 
-/// What SDP bodies are called.
 pub(crate) const SDP: &str = "application/sdp";
 
-/// What offer and answer came to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Agreed {
     pub(crate) codec: Codec,
@@ -36,14 +34,14 @@ pub(crate) struct Agreed {
     pub(crate) direction: Direction,
 }
 
-/// The media of the other half, as it told us.
+/// This is the media of the other half, as it told us.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FarMedia {
-    /// What is between the halves.
+    /// This is what is between the halves.
     pub(crate) codec: Codec,
     pub(crate) telephone_event: bool,
     pub(crate) send: StreamId,
-    /// Milliseconds per packet it wants, and what of Opus.
+    /// These say how many milliseconds per packet it wants, and what it wants of Opus.
     pub(crate) ptime_ms: u32,
     pub(crate) opus: Option<EncoderConfig>,
     /// Its peer takes comfort noise.
@@ -60,12 +58,11 @@ pub(crate) struct Leg {
     closed: bool,
 }
 
-/// How the leg sounds.
 #[derive(Debug, Default)]
 pub(crate) struct Measurements {
-    /// The latest report, until the last one comes.
+    /// This is the latest report, until the last one comes.
     pub(crate) quality: Option<Box<QualityReport>>,
-    /// What it received over time, and what came for it from another POP.
+    /// These say what it received over time, and what came for it from another POP.
     pub(crate) timeline: Timeline,
     pub(crate) hop: Timeline,
 }
@@ -77,28 +74,27 @@ impl Measurements {
     }
 }
 
-/// What we have said of our media so far. Each fork of an INVITE goes on from the same offer.
+/// This is what we have said of our media so far. Each fork of an INVITE goes on from the same offer.
 #[derive(Debug, Clone)]
 pub(super) struct Negotiation {
     session: LocalSession,
     pub(super) described: Option<Description>,
 }
 
-/// Ports tried for one leg before its call is refused.
+/// This limits the ports tried for one leg before its call is refused.
 const PORT_TRIES: u32 = 8;
 
-/// What identifies a leg at its beginning.
 #[derive(Debug)]
 pub(crate) struct Opening {
     pub(crate) id: LegId,
     pub(crate) trunk: TrunkId,
     pub(crate) flow: Flow,
     pub(crate) call_id: Text,
-    /// Our tag, if the dialog began at another POP.
+    /// This is our tag, if the dialog began at another POP.
     pub(crate) tag: Option<Text>,
-    /// Where the peer sends media already, if that is no address of ours.
+    /// The peer sends media here already, if that is no address of ours.
     pub(crate) media: Option<SocketAddr>,
-    /// Where the peer has its media, as far as that is known: ours is of the same family.
+    /// The peer has its media here, as far as that is known: ours is of the same family.
     pub(crate) peer: IpAddr,
 }
 
@@ -177,9 +173,9 @@ impl Leg {
         true
     }
 
-    /// The peer has its media there: if ours is of the other family and there is an address of that one,
-    /// it moves. True if so: its port is yet to be opened. The port is ours at all media addresses and open at
-    /// one, because a leg open at both would have two sockets more.
+    /// The peer has its media there: if ours is of the other family and there is an address of that one, it
+    /// moves. Returns true if so: its port is yet to be opened. The port is ours at all media addresses and
+    /// open at one, because a leg open at both would have two sockets more.
     pub(crate) fn face(&mut self, peer: IpAddr, resources: &mut Resources) -> bool {
         if peer.is_ipv4() == self.media.session.address.is_ipv4() {
             return false;
@@ -285,7 +281,7 @@ impl FarMedia {
         }
     }
 
-    /// The far side for the media plane.
+    /// Returns the far side for the media plane.
     pub(crate) fn far(
         self,
         link: &Link,

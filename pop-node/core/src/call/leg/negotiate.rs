@@ -11,7 +11,7 @@ use crate::sdp::offer_answer::{Description, RemoteMedia, both, reversed};
 use crate::view::Block;
 
 impl Leg {
-    /// Our answer to `offer` with one codec, and its consequences for the media plane.
+    /// Makes our answer to `offer` with one codec, and applies it to the media plane.
     pub(crate) fn answer(
         &mut self,
         offer: &SessionDescription,
@@ -34,7 +34,7 @@ impl Leg {
         bytes
     }
 
-    /// The same answer as before, for an offer that changes nothing but perhaps the address.
+    /// Returns the same answer as before, for an offer that changes nothing but perhaps the address.
     pub(crate) fn answer_again(
         &mut self,
         offer: &SessionDescription,
@@ -49,7 +49,7 @@ impl Leg {
         Some(self.answer(offer, remote, what, resources))
     }
 
-    /// The peer's answer to our offer; `None` if it is of no use, which is counted.
+    /// Takes the peer's answer to our offer; `None` if it is of no use, which is counted.
     pub(crate) fn accept_answer(
         &mut self,
         body: &[u8],

@@ -19,7 +19,7 @@ pub(crate) struct SipPeer {
     pub(crate) tag: Text,
     /// A peer that asks for none has none.
     credentials: Option<Credentials>,
-    /// The addresses from which it may speak.
+    /// It may speak from these addresses.
     peers: Vec<IpAddr>,
     closed: bool,
 }
@@ -55,7 +55,7 @@ impl SipPeer {
         }
     }
 
-    /// Where requests in a dialog go. The peer may speak from there, and from the address it names.
+    /// Returns where requests in a dialog go. The peer may speak from there, and from the address it names.
     pub(crate) fn dialog_flow(
         &mut self,
         dialog: &Dialog,
@@ -72,8 +72,8 @@ impl SipPeer {
         flow
     }
 
-    /// The connection of the dialog died: from now on a new one to its next hop (RFC 3261 §18.4,
-    /// §12.2.1.1). False if there is no such way.
+    /// The connection of the dialog died: from now on a new one to its next hop (RFC 3261 §18.4, §12.2.1.1).
+    /// Returns false if there is no such way.
     pub(crate) fn reconnect(
         &mut self,
         dialog: &Dialog,
@@ -101,7 +101,7 @@ impl SipPeer {
         }
     }
 
-    /// The same request with credentials and the next CSeq (RFC 3261 §22.2); `None` if we have no
+    /// Returns the same request with credentials and the next CSeq (RFC 3261 §22.2), or `None` if we have no
     /// credentials for this challenge.
     pub(crate) fn authorize(
         &self,
@@ -113,12 +113,12 @@ impl SipPeer {
     }
 }
 
-/// How dialogs with a trunk are held.
+/// Returns how dialogs with a trunk are held.
 pub(in crate::call) fn sip_options(trunk: &Trunk) -> SipOptions {
     trunk.profile.as_ref().and_then(|profile| profile.sip).unwrap_or_default()
 }
 
-/// What a trunk wants to hear of us.
+/// Returns what a trunk wants to hear of us.
 pub(in crate::call) fn credentials(trunk: &Trunk) -> Option<Credentials> {
     let auth = trunk.outbound_auth.as_ref()?;
     Some(Credentials { username: auth.username.clone(), password: auth.password.clone() })

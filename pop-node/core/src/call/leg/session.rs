@@ -20,31 +20,32 @@ const THEIRS_BYTES_MAX: usize = 1_500;
 
 #[derive(Debug)]
 pub(crate) struct MediaSession {
-    /// Codecs the trunk may use, in its order.
+    /// The trunk may use these codecs, in this order.
     pub(crate) allowed: Vec<Codec>,
     pub(crate) treatment: Treatment,
     pub(crate) agreed: Option<Agreed>,
     pub(crate) remote: Option<RemoteMedia>,
-    /// Why an answer of the peer was of no use.
+    /// This says why an answer of the peer was of no use.
     pub(crate) bad_answer: Option<NegotiationError>,
     pub(super) session: LocalSession,
     /// This is one of our own ports; the session has another while the leg is `away`.
     pub(super) port: u16,
     /// It has the addresses of the lost POP it was at before.
     pub(super) away: bool,
-    /// The peer's last description, for our heir; empty if there is none, or it could not use it.
+    /// This is the peer's last description, for our heir. It is empty if there is none, or it could not use
+    /// it.
     pub(super) theirs: Bytes,
-    /// What our last offer or answer said.
+    /// This is what our last offer or answer said.
     pub(super) described: Option<Description>,
     /// The last description named another POP or address, and none has named this one yet.
     pub(super) resumed: bool,
-    /// The codecs of the other party, by its last offer or answer.
+    /// These are the codecs of the other party, by its last offer or answer.
     pub(super) far_codecs: Vec<Codec>,
     pub(super) lookup: Option<Box<Lookup>>,
     pub(super) connected: Option<Far>,
-    /// The trunk's sources: its media may come from there.
+    /// These are the trunk's sources: its media may come from there.
     pub(super) sources: Vec<Block>,
-    /// Media ports that another program had.
+    /// This counts the media ports that another program had.
     pub(super) taken: u32,
 }
 
@@ -54,12 +55,12 @@ impl MediaSession {
         self.session.security().insists()
     }
 
-    /// SRTP was agreed on.
+    /// Returns whether SRTP was agreed on.
     pub(crate) fn is_encrypted(&self) -> bool {
         self.session.security().keys().is_some()
     }
 
-    /// What another POP needs to go on with the session; `None` before there is one.
+    /// Returns what another POP needs to go on with the session, or `None` before there is one.
     pub(in crate::call) fn carry(&self) -> Option<(Carried, Description)> {
         self.session.carry().zip(self.repeatable())
     }
@@ -76,12 +77,11 @@ impl MediaSession {
         self.resumed = true;
     }
 
-    /// The addresses of another POP are in use.
+    /// Returns whether the addresses of another POP are in use.
     pub(crate) const fn is_away(&self) -> bool {
         self.away
     }
 
-    /// The peer's last description, for our heir.
     pub(in crate::call) const fn theirs(&self) -> &Bytes {
         &self.theirs
     }
@@ -111,7 +111,7 @@ impl MediaSession {
         }
     }
 
-    /// What of our last description may be offered without asking the other half: whichever of these
+    /// Returns what of our last description may be offered without asking the other half: whichever of these
     /// codecs the peer then chooses, the other party can stay with its own.
     pub(in crate::call) fn repeatable(&self) -> Option<Description> {
         let mut what = self.described.clone()?;
@@ -124,13 +124,14 @@ impl MediaSession {
         Some(what)
     }
 
-    /// What our last offer or answer said, to be said again.
+    /// Returns what our last offer or answer said, to be said again.
     pub(crate) fn offer_again(&mut self) -> Option<Bytes> {
         let what = self.repeatable()?;
         Some(self.offer(what))
     }
 
-    /// Our offer for an update of the other half. Its `a=fmtp` is not kept, since the peer may refuse it.
+    /// Returns our offer for an update of the other half. Its `a=fmtp` is not kept, since the peer may refuse
+    /// it.
     pub(crate) fn propose(&mut self, far: &Media, what: Description) -> Bytes {
         let before = (self.session.fmtp.clone(), self.far_codecs.clone());
         self.note_far(far);
@@ -139,7 +140,7 @@ impl MediaSession {
         bytes
     }
 
-    /// Our offer (RFC 3264 §5).
+    /// Returns our offer (RFC 3264 §5).
     pub(crate) fn offer(&mut self, what: Description) -> Bytes {
         let what = self.treatment.describe(what);
         let bytes = self.session.offer(&what);
@@ -148,7 +149,7 @@ impl MediaSession {
         bytes
     }
 
-    /// What the peer's description means for the other half.
+    /// Returns what the peer's description means for the other half.
     pub(crate) fn to_far(&self, remote: &RemoteMedia, receive: StreamId) -> Media {
         media::to_far(remote, &self.allowed, self.treatment, receive)
     }

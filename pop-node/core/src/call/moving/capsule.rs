@@ -1,9 +1,9 @@
 //! An answered half as data: what another POP needs to go on with it (`proto::call::Capsule`).
 //!
-//! No RTP state is in it, and no key: whoever takes the half over offers media of its own, with a new
-//! SSRC and new keys, so no packet index is ever used twice. Of the dialog and of the session
-//! description all that must stay the same is there.
-//! Deliberately absent: exchanges under way. Their peer hears 491 or nothing, and asks again.
+//! No RTP state is in it, and no key: whoever takes the half over offers media of its own, with a new SSRC
+//! and new keys, so no packet index is ever used twice. Of the dialog and of the session description all that
+//! must stay the same is there. Exchanges under way are deliberately absent. Their peer hears 491 or nothing,
+//! and asks again.
 
 use std::net::SocketAddr;
 
@@ -56,7 +56,7 @@ impl Name {
         HalfName { call_id: self.call_id.0.to_vec(), egress: self.side == Side::Egress }
     }
 
-    /// The other half of the same call.
+    /// Returns the other half of the same call.
     pub(crate) const fn other(self) -> Self {
         let side = match self.side {
             Side::Egress => Side::Ingress,
@@ -66,27 +66,27 @@ impl Name {
     }
 }
 
-/// A capsule that was read: all that is in it is valid.
+/// This is a capsule that was read: all that is in it is valid.
 #[derive(Debug, Clone)]
 pub(crate) struct RestoredHalf {
     pub(crate) name: Name,
     pub(crate) trunk: TrunkId,
-    /// POP of the other half, if another.
+    /// This is the POP of the other half, if another.
     pub(crate) peer: Option<PopId>,
     pub(crate) guardians: Vec<(PopId, Epoch)>,
     /// It still has the Contact of the POP that it comes from.
     pub(crate) dialog: Dialog,
     pub(crate) transport: Transport,
-    /// Where requests were sent.
+    /// Requests were sent to this address.
     pub(crate) remote: SocketAddr,
     /// The media between the halves uses this lane.
     pub(crate) lane: Lane,
-    /// What its POP's heir needs to go on in its place.
+    /// This is what its POP's heir needs to go on in its place.
     pub(crate) place: Option<Place>,
     pub(crate) carried: Carried,
     pub(crate) described: Description,
     pub(crate) codec: Codec,
-    /// What the peer of the leg said it would do.
+    /// This is what the peer of the leg said it would do.
     pub(crate) direction: Direction,
     pub(crate) far: FarMedia,
     pub(crate) wish: Direction,
@@ -95,19 +95,19 @@ pub(crate) struct RestoredHalf {
     pub(crate) program: Option<Box<RestoredProgram>>,
 }
 
-/// Where a peer finds the half, and what it said of its own media: then it need not be told that the
+/// This is where a peer finds the half, and what it said of its own media: then it need not be told that the
 /// half has moved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Place {
-    /// Our SIP address.
+    /// This is our SIP address.
     pub(crate) sip: SocketAddr,
-    /// Where we receive RTP.
+    /// We receive RTP here.
     pub(crate) media: SocketAddr,
     pub(crate) theirs: RemoteMedia,
 }
 
 impl Place {
-    /// None if its media is encrypted: no key is in a capsule.
+    /// Returns `None` if its media is encrypted: no key is in a capsule.
     fn read(local: &str, theirs: &[u8], carried: &Carried) -> Option<Self> {
         let sip = local.parse().ok()?;
         let theirs = SessionDescription::parse(theirs).ok()?;
@@ -118,8 +118,8 @@ impl Place {
 }
 
 impl Session {
-    /// The half as it is now, without version, guardians and clock; `None` while it cannot be moved,
-    /// as nothing was agreed on yet.
+    /// Returns the half as it is now, without version, guardians and clock, or `None` while it cannot be
+    /// moved, as nothing was agreed on yet.
     pub(in crate::call) fn capsule(&self, half: &Half) -> Option<Capsule> {
         let leg = &half.leg;
         let (carried, described) = leg.media.carry()?;

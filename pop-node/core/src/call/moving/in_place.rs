@@ -17,10 +17,10 @@ use crate::sdp::offer_answer::RemoteMedia;
 /// routers.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// A half that did not tell its peer.
+/// This is a half that did not tell its peer.
 #[derive(Debug, Default)]
 pub(crate) struct InPlace {
-    /// What the peer said of its media, and the codec agreed on, until the port is ours.
+    /// This is what the peer said of its media, and the codec agreed on, until the port is ours.
     session: Option<(RemoteMedia, Codec)>,
     /// The peer's media comes here.
     heard: bool,
@@ -53,7 +53,7 @@ impl Session {
         State::Talking(self)
     }
 
-    /// The first packet of the peer.
+    /// Handles the first packet of the peer.
     pub(in crate::call) fn note_first_packet(&mut self, turn: &mut Turn<'_>) {
         let Some(moving) = &mut self.moving else { return };
         if let Some(place) = moving.in_place.as_mut().filter(|place| !place.leaves) {

@@ -1,12 +1,11 @@
 //! A half that goes on at this POP: made of its capsule, it sends its peer a re-INVITE with
 //! our Contact and our media (RFC 3261 §14, §12.2.1.1).
 //!
-//! The peer may be in the middle of anything: 491 is tried again as RFC 3261 §14.1 says, 500 (our CSeq
-//! is not above what its POP sent last) with a higher one, 503 when it says, 488 with all we could do.
-//! What cannot be saved ends with a BYE and a record that says why; what nobody can even try to save, too
-//! (`farewell`).
-//! Carriers take only so many at once, so a half may wait for its turn; that costs it nothing else.
-//! Bounds: [`TRIES_MAX`] tries, [`LIMIT`] from the first on.
+//! The peer may be in the middle of anything: 491 is tried again as RFC 3261 §14.1 says, 500 (our CSeq is not
+//! above what its POP sent last) with a higher one, 503 when it says, 488 with all we could do. What cannot
+//! be saved ends with a BYE and a record that says why; what nobody can even try to save, too (`farewell`).
+//! Carriers take only so many at once, so a half may wait for its turn; that costs it nothing else. It gets
+//! [`TRIES_MAX`] tries, within [`LIMIT`] of the first.
 
 pub(super) mod capsule;
 mod in_place;
@@ -50,7 +49,7 @@ pub(crate) struct Move {
     from: PopId,
     /// The media port is ours: the offer names it.
     pub(in crate::call) opened: bool,
-    /// The next try; `None`: one is under way.
+    /// The next try is due then; `None` means that one is under way.
     pub(in crate::call) at: Option<Instant>,
     pub(in crate::call) since: Instant,
     /// The time limit counts from here, not from the wait before it.
@@ -60,7 +59,7 @@ pub(crate) struct Move {
     aborted: bool,
     /// The offer was refused: the next one has all we could do.
     wide: bool,
-    /// What the peer said it would do, at the POP before.
+    /// This is what the peer said it would do, at the POP before.
     direction: Direction,
     /// The POP before lives, and waits to hear how it went.
     pub(in crate::call) asked: bool,
@@ -86,7 +85,6 @@ pub(in crate::call) fn jump(dialog: &mut Dialog, times: u32) {
     dialog.local_cseq = dialog.local_cseq.saturating_add(times * CSEQ_JUMP).min(CSEQ_MAX);
 }
 
-/// How a leg came over.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Arrival {
     pub(crate) name: Name,
@@ -107,21 +105,21 @@ pub(crate) struct Taking {
     pub(crate) key: CallKey,
     pub(crate) leg: LegId,
     pub(crate) from: PopId,
-    /// When the peer is re-INVITEd.
+    /// The peer is re-INVITEd at this time.
     pub(crate) at: Instant,
     /// Its POP asked for it.
     pub(crate) asked: bool,
     /// Its POP does not reach the peer, and ends the call then.
     pub(crate) until: Option<Instant>,
-    /// The POP of the other half, if that stays where it is.
+    /// This is the POP of the other half, if that stays where it is.
     pub(crate) far: Option<PopId>,
     /// It goes on there, without a word to the peer.
     pub(crate) place: Option<Place>,
 }
 
 impl Call {
-    /// The half of a capsule, at this POP; `None` if there is no port, no trunk or no SIP address
-    /// of ours for it.
+    /// Makes the half of a capsule at this POP. Returns `None` if there is no port, no trunk or no SIP
+    /// address of ours for it.
     pub(crate) fn adopt(
         restored: RestoredHalf,
         taking: Taking,
@@ -195,7 +193,7 @@ impl Call {
         Some(Self { half, state: State::Talking(Box::new(session)) })
     }
 
-    /// Its other half is out of reach.
+    /// Returns whether its other half is out of reach.
     pub(crate) fn is_orphan(&self) -> bool {
         matches!(&self.state, State::Talking(session) if session.orphaned.is_some())
     }
@@ -209,15 +207,15 @@ impl Call {
         }
     }
 
-    /// It was taken over from a POP that is lost, and others would have done it but for `own`: if that
-    /// one is lost, too, they do.
+    /// Returns whether it was taken over from a POP that is lost, and others would have done it but for
+    /// `own`: if that one is lost, too, they do.
     pub(crate) fn is_others(&self, own: &PopId) -> bool {
         let State::Talking(session) = &self.state else { return false };
         let moving = session.moving.as_ref().filter(|moving| !moving.asked);
         moving.is_some_and(|moving| moving.guardians.iter().any(|(id, _)| id != own))
     }
 
-    /// The POP of its other half, which has not heard where this one is, and who else guards both.
+    /// Returns the POP of its other half, which has not heard where this one is, and who else guards both.
     pub(crate) fn unjoined(&self) -> Option<(&PopId, &[(PopId, Epoch)])> {
         let State::Talking(session) = &self.state else { return None };
         let peer = self.half.unjoined()?;
@@ -232,20 +230,20 @@ impl Call {
         }
     }
 
-    /// When its peer is re-INVITEd; `None`: it need not be, or its re-INVITE is under way.
+    /// Returns when its peer is re-INVITEd, or `None` if it need not be or its re-INVITE is under way.
     pub(crate) fn reinvite_at(&self) -> Option<Instant> {
         let State::Talking(session) = &self.state else { return None };
         session.moving.as_ref()?.at
     }
 
-    /// Its POP before is lost, and its peer has yet to follow to `own`.
+    /// Returns whether its POP before is lost, and its peer has yet to follow to `own`.
     pub(crate) fn is_taken_over(&self, own: &PopId) -> bool {
         let State::Talking(session) = &self.state else { return false };
         let moving = session.moving.as_ref().filter(|_| session.moves_peer());
         moving.is_some_and(|moving| !moving.asked && moving.from != *own)
     }
 
-    /// Its peer is still to be re-INVITEd.
+    /// Returns whether its peer is still to be re-INVITEd.
     pub(crate) fn is_moving(&self) -> bool {
         matches!(&self.state, State::Talking(session) if session.moving.is_some())
     }
@@ -282,7 +280,7 @@ impl Call {
 }
 
 impl Session {
-    /// The peer has yet to follow a re-INVITE that refreshes the session, too.
+    /// Returns whether the peer has yet to follow a re-INVITE that refreshes the session, too.
     pub(in crate::call) fn moves_peer(&self) -> bool {
         let moving = self.moving.as_ref();
         moving.is_some_and(|moving| moving.in_place.is_none() && !moving.followed)
@@ -367,7 +365,7 @@ impl Session {
         request.set_body(SDP, body);
         self.invite(Draft::of_move(request), turn);
         if matches!(self.exchange, Exchange::Idle) {
-            // No room for a transaction now.
+            // There is no room for a transaction now.
             self.reinvite_here_later(turn.now + RETRY);
         }
         State::Talking(self)
@@ -428,8 +426,8 @@ impl Session {
         State::Talking(self)
     }
 
-    /// The peer is here; what it said it would do at the POP before. Until the other half knows where this
-    /// one is, another guardian may have to take both.
+    /// Notes that the peer is here, and returns what it said it would do at the POP before. Until the other
+    /// half knows where this one is, another guardian may have to take both.
     pub(in crate::call) fn finish_move(&mut self, turn: &mut Turn<'_>) -> Option<Direction> {
         if turn.half.unjoined().is_some() {
             let moving = self.moving.as_mut()?;
@@ -530,8 +528,8 @@ impl Move {
     }
 }
 
-/// How long after 491 (RFC 3261 §14.1): longer for whoever chose the Call-ID, which is the side that
-/// called.
+/// Returns how long to wait after 491 (RFC 3261 §14.1): longer for whoever chose the Call-ID, which is the
+/// side that called.
 fn glare(turn: &Turn<'_>) -> Duration {
     let spread = |range| turn.spread(Duration::from_millis(range));
     match turn.half.side {

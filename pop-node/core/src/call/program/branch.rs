@@ -17,7 +17,7 @@ use crate::route::Candidate;
 
 #[derive(Debug)]
 pub(super) struct Branch {
-    /// Which of the targets it is.
+    /// This says which of the targets it is.
     pub(super) index: u32,
     pub(super) call_id: CallId,
     pub(super) record: Record,
@@ -35,7 +35,7 @@ pub(super) struct Attempt {
     candidate: Candidate,
     pub(super) link: Link,
     pub(super) receive: StreamId,
-    /// Of a callee at this POP: the address to which it sends its mail, and its leg.
+    /// For a callee at this POP, this holds the address to which it sends its mail, and its leg.
     pub(super) local: Option<(CallKey, LegId)>,
     silence_limit: Option<Instant>,
     progress_limit: Option<Instant>,

@@ -15,7 +15,7 @@ use crate::call::session::Session;
 use crate::call::{Input, LinkInput, Name, Side, Turn, cause};
 use crate::resources::{EndCause, Link, Record, Which};
 
-/// The call that has the program.
+/// This is the call that has the program.
 #[derive(Debug, Clone)]
 pub(super) struct Parent {
     pub(super) name: Name,

@@ -33,7 +33,7 @@ impl Ringing {
         self.branches.iter().filter_map(Branch::deadline).fold(self.until, Instant::min)
     }
 
-    /// The refusal that says most about the callees.
+    /// Returns the refusal that says most about the callees.
     fn best_status(&self) -> u16 {
         let statuses = self.branches.iter().map(|branch| branch.failure.1);
         statuses
@@ -43,7 +43,7 @@ impl Ringing {
 }
 
 impl Program {
-    /// The order for the latest attempt, unless the node has taken it back.
+    /// Returns the order for the latest attempt, unless the node has taken it back.
     pub(super) fn standing_order(&self) -> Option<&CallConnect> {
         let connect = self.kept.orders.as_ref()?.connect.as_ref()?;
         (connect.attempt == self.kept.outcome?.attempt).then_some(connect)
@@ -211,7 +211,8 @@ fn join_callee(media: Media, state: &mut State, turn: &mut Turn<'_>) -> Option<I
     None
 }
 
-/// The POPs of the named trunk, or else the routes of the number. A half has one program, so apps are left out.
+/// Returns the POPs of the named trunk, or else the routes of the number. A half has one program, so apps are
+/// left out.
 fn find_ways(to: &E164, trunk: &str, turn: &mut Turn<'_>) -> Option<VecDeque<Candidate>> {
     let (random, now) = (turn.resources.ids.random(), turn.now);
     let (view, router, local) =

@@ -39,10 +39,9 @@ const VERB_BYTES_MAX: usize = 32;
 /// What cannot be done now is tried again after this.
 const RETRY: Duration = Duration::from_millis(250);
 
-/// A program as operators see it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProgramSummary {
-    /// The id that the program knows. A call that it dials has another.
+    /// This is the id that the program knows. A call that it dials has another.
     pub call_id: CallId,
     pub app: String,
     /// This is empty before the first verb.
@@ -52,7 +51,7 @@ pub struct ProgramSummary {
     pub node: Option<PopId>,
 }
 
-/// The part of a program that outlives its POP.
+/// This is the part of a program that outlives its POP.
 #[derive(Debug, Clone)]
 struct Kept {
     app: String,
@@ -72,7 +71,7 @@ pub(crate) struct Program {
     kept: Kept,
     node: Node,
     ringing: Option<Ringing>,
-    /// When and why the callee went, if the half is still bridged in name.
+    /// This says when and why the callee went, if the half is still bridged in name.
     parted: Option<(Instant, EndCause)>,
     are_taps_due: bool,
     deadline: Option<Instant>,
@@ -142,7 +141,7 @@ impl Program {
         Some(Self::new(kept, node.clone()))
     }
 
-    /// The program in the setup of an application node.
+    /// Returns the program in the setup of an application node.
     pub(super) fn of_placed_call(
         setup: &CallSetup,
         back: &Link,
@@ -271,12 +270,12 @@ fn age_ms(since: Instant, now: Instant) -> u64 {
 }
 
 impl Half {
-    /// Whether it has a program in place of another half.
+    /// Returns whether it has a program in place of another half.
     pub(crate) fn is_alone(&self) -> bool {
         self.program.as_ref().is_some_and(|program| !program.is_bridged())
     }
 
-    /// Whether callees ring for it. They would not follow it to another POP.
+    /// Returns whether callees ring for it. They would not follow it to another POP.
     pub(crate) fn is_dialling(&self) -> bool {
         self.program.as_ref().is_some_and(|program| program.ringing.is_some())
     }

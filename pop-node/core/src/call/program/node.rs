@@ -46,8 +46,8 @@ impl Node {
     }
 }
 
-/// What an answered half offers to nodes and callees; `None` until its peer has agreed on media. A hold
-/// is left out, because they would not hear of its end before they are joined.
+/// Returns what an answered half offers to nodes and callees, or `None` until its peer has agreed on media. A
+/// hold is left out, because they would not hear of its end before they are joined.
 pub(super) fn offer(half: &Half) -> Option<Media> {
     let agreed = half.leg.media.agreed?;
     let codec = if agreed.codec.is_relayed() { Codec::Pcmu } else { agreed.codec };

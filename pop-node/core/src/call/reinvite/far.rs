@@ -56,7 +56,7 @@ impl Session {
             self.exchange = Exchange::Idle;
             return draft.fail(503, turn);
         };
-        // A little less than the other half waits, so that it hears our verdict.
+        // We wait a little less than the other half waits, so that it hears our verdict.
         let deadline = turn.now + turn.resources.config.timing.update_limit.mul_f32(0.9);
         // A POP that gives its half up waits no longer than that.
         let until = self.moving.as_ref().and_then(|moving| moving.until);
@@ -65,7 +65,7 @@ impl Session {
         self.exchange = Exchange::Inviting { invite, deadline };
     }
 
-    /// A response to our re-INVITE.
+    /// Handles a response to our re-INVITE.
     pub(in crate::call) fn handle_reinvite_response(
         mut self: Box<Self>,
         tx: ClientTx,
@@ -210,7 +210,7 @@ impl Session {
                 self.drop_offer(then, 500, turn.resources, turn.now);
                 State::Talking(self)
             }
-            // Answered only provisionally for so long: nobody knows what the peer thinks.
+            // The peer has answered only provisionally for so long: nobody knows what the peer thinks.
             Exchange::Inviting { invite, .. } if invite.draft.moves_peer => {
                 turn.abandon(invite.tx);
                 self.handle_move_failure(FailReason::Timeout, turn)

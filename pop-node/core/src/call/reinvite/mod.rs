@@ -1,11 +1,11 @@
 //! Offer/answer exchanges within an answered call (RFC 3261 §14, RFC 3264 §8).
 //!
-//! A re-INVITE of the near peer becomes a `MediaUpdate` to the other half, which re-INVITEs its own
-//! peer; the result comes back the same way. One exchange at a time: whatever meets a running one
-//! gets 491 (glare, §14.1) or, while an INVITE of the same peer is unanswered, 500 with Retry-After
-//! (§14.2). An offer that changes neither codecs nor direction is answered here. An UPDATE with an
-//! offer (RFC 3311) is treated alike, but for the ACK. A refresh of the session timer (RFC 4028) is
-//! a re-INVITE without an update behind it.
+//! A re-INVITE of the near peer becomes a `MediaUpdate` to the other half, which re-INVITEs its own peer; the
+//! result comes back the same way. One exchange runs at a time: whatever meets a running one gets 491 (glare,
+//! §14.1) or, while an INVITE of the same peer is unanswered, 500 with Retry-After (§14.2). An offer that
+//! changes neither codecs nor direction is answered here. An UPDATE with an offer (RFC 3311) is treated
+//! alike, but for the ACK. A refresh of the session timer (RFC 4028) is a re-INVITE without an update behind
+//! it.
 
 mod far;
 mod near;
@@ -32,7 +32,7 @@ pub(super) use self::realign::Mismatch;
 /// An UPDATE must be answered before its client gives up (Timer F, RFC 3261 §17.1.2.2).
 const UPDATE_LIMIT: Duration = Duration::from_secs(25);
 
-/// The one exchange that may run.
+/// This is the one exchange that may run.
 #[derive(Debug)]
 pub(crate) enum Exchange {
     Idle,
@@ -57,7 +57,7 @@ pub(crate) enum Exchange {
     },
 }
 
-/// What to do with the other half's answer.
+/// This says what to do with the other half's answer.
 #[derive(Debug)]
 pub(crate) enum Then {
     /// Answer the near peer's INVITE.
@@ -68,7 +68,7 @@ pub(crate) enum Then {
     Undo,
 }
 
-/// An INVITE of the near peer.
+/// This is an INVITE of the near peer.
 #[derive(Debug, Clone)]
 struct Asked {
     tx: ServerTx,
@@ -82,12 +82,12 @@ pub(crate) struct Pending {
     remote: RemoteMedia,
 }
 
-/// An INVITE of ours, and the update it is for; none: a refresh.
+/// This is an INVITE of ours and the update that it is for. A refresh has no update.
 #[derive(Debug)]
 pub(crate) struct Draft {
     request: Request,
     media: Option<Media>,
-    /// How often it was sent again, with credentials or a longer interval.
+    /// This counts how often it was sent again, with credentials or a longer interval.
     retries: u8,
     /// It was sent over a new connection already.
     moved: bool,
@@ -190,7 +190,7 @@ fn reject_update(status: u16, turn: &mut Turn<'_>) {
     turn.tell(Kind::UpdateReject(reject));
 }
 
-/// All we could do on a leg, what is in use first.
+/// Returns all we could do on a leg, what is in use first.
 pub(super) fn full_offer(half: &Half, direction: Direction) -> Description {
     let used = half.leg.media.agreed.map(|agreed| agreed.codec);
     let used = used.filter(|used| half.far.is_none_or(|far| used.reaches(far.codec)));
@@ -206,7 +206,7 @@ pub(super) fn full_offer(half: &Half, direction: Direction) -> Description {
     }
 }
 
-/// Our answer to an offer, in the name of the far party: its codec if that was offered, else the
+/// Returns our answer to an offer, in the name of the far party: its codec if that was offered, else the
 /// offer's first and this POP transcodes.
 pub(super) fn answer_description(
     remote: &RemoteMedia,

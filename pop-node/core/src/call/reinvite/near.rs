@@ -4,7 +4,7 @@ use super::*;
 use crate::sip::answers::ALLOW;
 
 impl Session {
-    /// A re-INVITE of the near peer.
+    /// Handles a re-INVITE of the near peer.
     pub(in crate::call) fn handle_reinvite(
         mut self: Box<Self>,
         tx: ServerTx,
@@ -109,8 +109,8 @@ impl Session {
         }
     }
 
-    /// 200 to an INVITE or UPDATE of the peer, with the session timer it agrees on anew
-    /// (RFC 4028 §9). An UPDATE without a body is that and no more.
+    /// Sends 200 to an INVITE or UPDATE of the peer, with the session timer it agrees on anew (RFC 4028 §9).
+    /// An UPDATE without a body is that and no more.
     pub(in crate::call) fn accept_refresh(
         &mut self,
         request: &Request,

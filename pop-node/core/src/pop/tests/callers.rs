@@ -36,7 +36,7 @@ fn set(trunk: &mut proto::control::Trunk, setting: &str) {
 struct Scene(World);
 
 impl Scene {
-    /// With these options of the two trunks. Carol takes emergency calls, too.
+    /// Begins with these options of the two trunks. Carol takes emergency calls, too.
     fn new(alice: &[&str], carol: &[&str]) -> Self {
         let mut resources = numbers::resources();
         for resource in &mut resources {
@@ -70,7 +70,7 @@ impl Scene {
         }
     }
 
-    /// What a phone would send, with one more part before its description.
+    /// Returns what a phone would send, with one more part before its description.
     fn compose(&mut self, line: &str, part: Option<&str>) -> Message {
         let words: Vec<&str> = line.split(' ').collect();
         let bytes = script::phone(&mut self.0, words[0], &words[1..]).unwrap();
@@ -101,7 +101,7 @@ impl Scene {
         invite.serialize()
     }
 
-    /// The INVITE that reaches Carol.
+    /// Returns the INVITE that reaches Carol.
     fn call(&mut self, uri: &str, lines: &[&str], part: Option<&str>) -> String {
         let invite = self.invite(uri, lines, part);
         self.0.phone_sends("alice", &invite);
@@ -109,7 +109,7 @@ impl Scene {
         self.heard()
     }
 
-    /// The requests that Carol got since this was last asked.
+    /// Returns the requests that Carol got since this was last asked.
     fn heard(&mut self) -> String {
         let text = |request: Request| String::from_utf8_lossy(&request.serialize()).into_owned();
         self.0.phones.get_mut("carol").unwrap().requests.drain(..).map(text).collect()

@@ -31,7 +31,7 @@ fn feed(world: &mut World, peer: &str) -> CallStream {
     stream
 }
 
-/// The half at fra1, with these guardians.
+/// Returns the half at fra1, with these guardians.
 fn guarded_by(world: &World, pops: &[&str]) -> Capsule {
     let guardians = pops.iter().map(|id| Guardian { pop_id: (*id).to_owned(), epoch: 1 }).collect();
     Capsule { guardians, ..capsule(world, "fra1") }
@@ -101,7 +101,7 @@ fn a_copy_of_our_own_capsule_does_not_part_our_half_from_the_other() {
 fn a_half_that_was_not_offered_is_not_given_up() {
     let mut world = talking();
     let half = capsule(&world, "sin1").half;
-    // The second stream for capsules that sin1 has opened.
+    // This is the second stream for capsules that sin1 has opened.
     let feed = CallStream { initiator: Initiator::Local, ..stream("iad1", (1 << 62) + 2) };
     hears(&mut world, &feed, Guarding::Taken(HandoverResult { half, status: 200 }));
     assert_eq!(

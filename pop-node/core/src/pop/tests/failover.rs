@@ -9,15 +9,15 @@ use super::{numbers, script};
 use crate::sip::Method;
 use crate::view::ViewUpdate;
 
-/// By Bob at the caller's POP, then by Carol at another.
+/// This call goes by Bob at the caller's POP, then by Carol at another.
 pub(super) const NEAR: &str = "alice calls +442079460000 pcmu";
-/// By Carol, then by Bob.
+/// This call goes by Carol, then by Bob.
 pub(super) const FAR: &str = "alice calls +6561234567 pcmu | wait 50ms";
 
 pub(super) struct Story(pub(super) World);
 
 impl Story {
-    /// With options of one trunk, as an operator writes them.
+    /// Begins with options of one trunk, as an operator writes them.
     pub(super) fn new(trunk: &str, options: &str) -> Self {
         let mut resources = numbers::resources();
         let second = |id: &str| RouteCandidate {

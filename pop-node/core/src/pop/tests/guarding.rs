@@ -43,7 +43,7 @@ fn stream(number: u64) -> CallStream {
     CallStream { peer: PopId::new("fra1").unwrap(), number, initiator: Initiator::Remote }
 }
 
-/// sin1 hears a message about guarding from fra1; what it answers.
+/// sin1 hears a message about guarding from fra1. Returns what it answers.
 pub(super) fn hears(world: &mut World, stream: &CallStream, kind: Guarding) -> Vec<Guarding> {
     says(world, stream, Kind::Guard(GuardMessage { kind: Some(kind) }))
         .into_iter()
@@ -89,7 +89,7 @@ fn a_half_is_said_in_little_and_read_as_it_was() {
     let later = world.now + Duration::from_secs(10);
     let kept = RestoredHalf::read(capsule.clone(), later).unwrap();
     assert_eq!(kept.name, Name::read(capsule.half.as_ref()).unwrap());
-    // Told 10 s later by another clock: as old as it was when it was said.
+    // Told 10 s later by another clock, it is as old as it was when it was said.
     let age = |at: Instant, from: Instant| at.since(from);
     assert_eq!(age(later, kept.record.started), world.now.since(Instant::ZERO));
     assert!(capsule.session.unwrap().sent.windows(6).all(|w| w != b"crypto"));
@@ -158,7 +158,7 @@ fn an_epoch_that_is_over_says_nothing_any_more() {
     let mut world = talking();
     let good = capsule(&world, "fra1");
     let open = |epoch| Guarding::Open(GuardOpen { epoch });
-    // A newer registration, then a verdict.
+    // A newer registration comes, then a verdict.
     world.declare("fra1", |pop| pop.epoch = 2);
     hears(&mut world, &stream(901), open(1));
     assert_eq!(refused(&mut world, Refusal::StaleEpoch), 1);

@@ -51,7 +51,7 @@ fn leg_at<'a>(world: &'a World, pop: &str) -> &'a LegParams {
     &world.legs[&PopId::new(pop).unwrap()].1
 }
 
-/// Through the set-up, a hold, a re-INVITE without an offer and the loss of either POP.
+/// Checks the relay through the set-up, a hold, a re-INVITE without an offer and the loss of either POP.
 fn is_relayed(codecs: &str, said: &str) {
     let gets = |who: &str, what: &str| format!("-> {who}: {what}…({said},DTMF ");
     for (pop, peer) in [("fra1", "alice"), ("sin1", "carol")] {

@@ -113,7 +113,7 @@ fn a_call_keeps_its_timeline_also_when_it_is_over() {
     let ended = Instant::from_millis(1_100);
     assert_eq!(past.ended, Some((ended, crate::call::EndCause::CallerHungUp)));
     assert_eq!((past.legs.len(), rated(&past.legs[0])), (2, vec![Some(4.4), Some(3.0)]));
-    // The last report: the world's media plane counts a leg's number.
+    // This is the last report: the world's media plane counts a leg's number.
     assert_eq!(past.legs[0].quality.as_ref().map(|quality| quality.received), Some(2));
 }
 

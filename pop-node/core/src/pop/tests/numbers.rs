@@ -9,35 +9,35 @@ use proto::control::{DigestCredentials, Pop, Resource, Route, RouteCandidate, Tr
 use super::phone::Phone;
 use crate::resources::ResolveError;
 
-/// Name, address, POPs of its trunk, what calls to it begin with.
+/// Each entry has a name, an address, the POPs of its trunk, and what calls to it begin with.
 pub(super) const NAMES: [(&str, &str, &[&str], &str); 14] = [
     ("alice", "10.0.0.1", &["fra1"], "41"),
     ("bob", "10.0.0.2", &["fra1"], "49"),
     ("carol", "10.0.0.3", &["sin1"], "65"),
     ("dave", "10.0.0.4", &["sin1"], "1"),
-    // Must answer our challenge.
+    // Erin must answer our challenge.
     ("erin", "10.0.0.5", &["fra1"], "31"),
-    // Challenges us.
+    // Frank challenges us.
     ("frank", "10.0.0.6", &["fra1"], "33"),
-    // Called by name.
+    // Grace is called by name.
     ("grace", "10.0.0.7", &["fra1"], "34"),
-    // At most one call; calls us from nowhere.
+    // Henry takes at most one call, and calls us from nowhere.
     ("henry", "10.0.0.8", &["fra1"], "39"),
     // Its host has no socket of ours.
     ("ivan", "2001:db8::9", &["fra1"], "48"),
-    // Two ways out.
+    // Judy has two ways out.
     ("judy", "10.0.0.10", &["sin1", "fra1"], "36"),
-    // Called over TCP.
+    // Kate is called over TCP.
     ("kate", "10.0.0.11", &["fra1"], "45"),
     // His link carries little.
     ("leo", "10.0.0.12", &["sin1"], "47"),
-    // Called by a name that has addresses of both families.
+    // Nina is called by a name that has addresses of both families.
     ("nina", "2001:db8::14", &["fra1"], "43"),
-    // No trunk at all.
+    // Mallory has no trunk at all.
     ("mallory", "10.0.0.66", &[], ""),
 ];
 
-/// POPs and their regions; the last has no trunk of its own.
+/// These are the POPs and their regions; the last has no trunk of its own.
 pub(super) const POPS: [(&str, &str); 3] = [("fra1", "eu"), ("sin1", "as"), ("iad1", "us")];
 
 fn credentials(name: &str) -> DigestCredentials {
@@ -98,10 +98,10 @@ pub(super) fn resources() -> Vec<Resource> {
         kinds.push(Kind::Trunk(trunk(name, address, pops)));
         kinds.push(route(prefix, &[name]));
     }
-    // Bob first, then Carol.
+    // Bob is tried first, then Carol.
     kinds.push(route("44", &["bob", "carol"]));
     kinds.push(route("46", &["kate", "bob"]));
-    // Emergencies of Switzerland.
+    // This route takes the emergencies of Switzerland.
     kinds.push(route("41112", &["bob"]));
     kinds.extend(pops().into_values().map(Kind::Pop));
     kinds.into_iter().map(|kind| Resource { kind: Some(kind) }).collect()

@@ -21,31 +21,29 @@ const CHALLENGE: &str = "Digest realm=\"r\", nonce=\"n\", qop=\"auth\", algorith
 pub(super) struct Phone {
     pub(super) name: String,
     pub(super) address: SocketAddr,
-    /// Where its media is.
     pub(super) media: IpAddr,
-    /// What it writes instead of that address.
+    /// It writes this instead of its media address.
     pub(super) media_host: Option<String>,
-    /// Where the POP wants media, by its last description.
+    /// This says where the POP wants media, by its last description.
     pub(super) told: Option<SocketAddr>,
-    /// The POP it talks to.
     pub(super) pop: SocketAddr,
-    /// Its TCP connection, if it speaks TCP.
+    /// This is set if it speaks TCP.
     pub(super) connection: Option<u64>,
-    /// What the POP last sent on.
+    /// The POP last sent on this flow.
     pub(super) heard_on: Option<Flow>,
     sent: u32,
-    /// Of the last description it sent.
+    /// This is the version of the last description it sent.
     version: u32,
     dialog: Option<Dialog>,
-    /// The last INVITE it sent, and its last response.
+    /// These are the last INVITE it sent, and its last response.
     invite: Option<Request>,
     pub(super) response: Option<Response>,
-    /// The last INVITE and other request it received.
+    /// These are the last INVITE and other request it received.
     invited: Option<Request>,
     request: Option<Request>,
-    /// All requests it received.
+    /// This holds all requests it received.
     pub(super) requests: Vec<Request>,
-    /// Headers it adds to INVITE, UPDATE and what it answers to any request.
+    /// These are the headers it adds to INVITE, UPDATE and what it answers to any request.
     pub(super) extra: Vec<(HeaderName, String)>,
 }
 
@@ -72,7 +70,7 @@ impl Phone {
         }
     }
 
-    /// As the POP sees it.
+    /// Returns the flow as the POP sees it.
     pub(super) fn flow(&self) -> Flow {
         match self.connection {
             Some(connection) => Flow { connection, ..Flow::tcp(self.pop, self.address) },
@@ -88,8 +86,8 @@ impl Phone {
         NameAddr::new(Uri::sip(Some(&self.name), self.address))
     }
 
-    /// `pcmu,opus,red,dtmf`, with a direction or `zero` for the old way to hold. `srtp1`: encrypted,
-    /// with the first of its keys; `srtp9`: with one that answers no line of ours.
+    /// Describes codecs such as `pcmu,opus,red,dtmf`, with a direction or `zero` for the old way to hold.
+    /// `srtp1` encrypts with the first of its keys, and `srtp9` with one that answers no line of ours.
     pub(super) fn describe(&mut self, codecs: &str, direction: &str) -> Bytes {
         self.version += 1;
         let ip = if let Some(host) = &self.media_host {
@@ -127,7 +125,7 @@ impl Phone {
                 "dtmf16" => (103, "telephone-event/16000"),
                 "opus" => (96, "opus/48000/2"),
                 "dtmf" => (101, "telephone-event/8000"),
-                // Redundant audio of Opus.
+                // This is redundant audio of Opus.
                 "red" => (63, "red/48000/2\r\na=fmtp:63 96/96"),
                 other => panic!("no codec {other}"),
             };
@@ -161,7 +159,7 @@ impl Phone {
         self.extra.iter().for_each(|(name, value)| headers.push(name.clone(), value.as_str()));
     }
 
-    /// A request outside of a dialog.
+    /// Makes a request outside of a dialog.
     pub(super) fn request(&mut self, method: Method, number: &str, max_forwards: u32) -> Request {
         let mut request = Request::new(method.clone(), Uri::sip(Some(number), self.pop));
         let from = NameAddr::new(Uri::sip(Some("+41446681800"), self.address));
@@ -190,7 +188,7 @@ impl Phone {
         self.send(request)
     }
 
-    /// The last INVITE again, with credentials.
+    /// Repeats the last INVITE with credentials.
     pub(super) fn authenticates(&mut self, password: &str) -> Option<Bytes> {
         let mut request = self.invite.clone()?;
         request.headers.remove(&HeaderName::Via);
@@ -213,7 +211,7 @@ impl Phone {
         Some(request.serialize())
     }
 
-    /// A response to the INVITE it received; `fork` names another early dialog.
+    /// Makes a response to the INVITE it received; `fork` names another early dialog.
     pub(super) fn answers(
         &mut self,
         status: u16,
@@ -264,7 +262,7 @@ impl Phone {
         Some(self.send(ack))
     }
 
-    /// A request in its dialog.
+    /// Makes a request in its dialog.
     pub(super) fn says(&mut self, method: Method, codecs: &str, direction: &str) -> Option<Bytes> {
         if self.dialog.is_none() {
             let (invite, response) = (self.invite.as_ref()?, self.response.as_ref()?);
@@ -278,13 +276,13 @@ impl Phone {
         Some(self.send(request))
     }
 
-    /// 401 to the last request that was no INVITE.
+    /// Answers 401 to the last request that was no INVITE.
     pub(super) fn challenges(&mut self) -> Option<Bytes> {
         let response = Response::to_request(&self.request.take()?, 401);
         Some(response.with_header(HeaderName::WwwAuthenticate, CHALLENGE).serialize())
     }
 
-    /// 200 to the last request that was no INVITE.
+    /// Answers 200 to the last request that was no INVITE.
     pub(super) fn oks(&mut self) -> Option<Bytes> {
         self.refuses(200)
     }
@@ -310,7 +308,7 @@ impl Phone {
         Some(self.send(prack))
     }
 
-    /// A key out of band.
+    /// Presses a key out of band.
     pub(super) fn presses(&mut self, key: &str, kind: &'static str) -> Option<Bytes> {
         let mut request = self.dialog.as_mut()?.request(Method::Info);
         request.set_body(kind, Bytes::from(format!("Signal={key}")));
@@ -353,7 +351,7 @@ impl Phone {
         let failed = response.status >= 300 && response.method() == Some(Method::Invite);
         let mut acks = Vec::new();
         if failed && let Some(invite) = &self.invite {
-            // RFC 3261 §17.1.1.3
+            // This ACK follows RFC 3261 §17.1.1.3.
             let mut ack = Request::new(Method::Ack, invite.uri.clone());
             for name in [HeaderName::Via, HeaderName::From, HeaderName::CallId] {
                 ack.headers.copy(&name, &invite.headers);
@@ -370,19 +368,19 @@ impl Phone {
     }
 }
 
-/// How a key is called: how it begins.
+/// Names a key by how it begins.
 pub(super) fn key(key: &MasterKey) -> String {
     let line = Crypto { tag: 1, key: key.clone() }.to_string();
     line.rsplit(':').next().unwrap().chars().take(4).collect()
 }
 
-/// With its `a=fmtp`, where that is passed on.
+/// Names a codec with its `a=fmtp`, where that is passed on.
 fn codec_name(format: &Negotiated) -> String {
     let fmtp = format.fmtp.as_ref().filter(|_| format.codec.is_relayed());
     format!("{}{}", format.codec.name(), fmtp.map_or(String::new(), |fmtp| format!("[{fmtp}]")))
 }
 
-/// One line for a message.
+/// Returns one line for a message.
 pub(super) fn describe(bytes: &Bytes) -> String {
     let Ok(message) = parse(bytes, Transport::Udp) else { return "something malformed".to_owned() };
     let body = match SessionDescription::parse(message.body()) {
@@ -434,7 +432,7 @@ pub(super) fn describe(bytes: &Bytes) -> String {
     }
 }
 
-/// What RFC 3262 and RFC 4028 add.
+/// Returns what RFC 3262 and RFC 4028 add.
 fn extensions(headers: &Headers) -> String {
     let names = [HeaderName::SessionExpires, HeaderName::MinSe, HeaderName::RSeq, HeaderName::RAck];
     let of = |name: &HeaderName| headers.get_str(name).map(|value| format!(" {name:?}:{value}"));

@@ -12,7 +12,7 @@ use crate::resources::{Cdr, CdrRole, Refusal};
 use crate::route::tests::{list, rate};
 use crate::view::ViewUpdate;
 
-/// As Alice dials it in Switzerland.
+/// This is written as Alice dials it in Switzerland.
 const LONDON: &str = "00442079460123";
 
 /// London is reached by Bob at fra1, and for these prices by Carol at sin1.
@@ -74,7 +74,7 @@ fn billed(world: &World) -> &Cdr {
     world.cdrs.iter().rfind(|cdr| cdr.role != CdrRole::Egress).unwrap()
 }
 
-/// The Call-IDs of the legs that there are, the caller's first.
+/// Returns the Call-IDs of the legs that there are, the caller's first.
 fn call_ids(world: &World) -> Vec<String> {
     let calls = world.pops.values().flat_map(|pop| pop.calls.values());
     calls.map(|call| call.half.leg.sip.call_id.to_string()).collect()

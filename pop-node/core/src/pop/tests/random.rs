@@ -128,7 +128,8 @@ fn every_call_ends_in_one_record_and_nothing_is_left() {
                 world.trace
             );
         }
-        // Not always of the POP where it came in: a peer that answers nothing there may follow to another.
+        // The record is not always of the POP where it came in: a peer that answers nothing there may follow
+        // to another.
         let calls = world.pops.values().map(|pop| pop.counters());
         let calls: u64 = calls.map(|counters| counters.calls_in + counters.calls_refused).sum();
         assert_eq!(billed.len() as u64, calls, "seed {seed}\n{}", world.trace);

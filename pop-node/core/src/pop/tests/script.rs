@@ -9,7 +9,7 @@ use crate::media::{MediaEvent, Point, QualityReport, SilenceCause, Summary};
 use crate::resources::LinkState;
 use crate::sip::{HeaderName, Method};
 
-/// Longer than any timer of ours but the ring limit.
+/// This is longer than any timer of ours but the ring limit.
 const LONG: Duration = Duration::from_secs(60);
 
 /// Plays a script, then waits until all must be over, and checks that nothing is left.
@@ -59,7 +59,7 @@ pub(super) fn act(world: &mut World, words: &[&str]) -> Option<()> {
             world.phones.get_mut(*name)?.connection = Some(connection.parse().ok()?);
         }
         ["fail", name] => world.fail(name)?,
-        // At most so long; in steps, to answer in time.
+        // This waits at most so long, and in steps, to answer in time.
         ["until", name, "is", "asked", time] => {
             let end = world.now + duration(time)?;
             while !world.phones.get(*name)?.is_asked() {
@@ -101,11 +101,11 @@ pub(super) fn act(world: &mut World, words: &[&str]) -> Option<()> {
     Some(())
 }
 
-/// About the end of a process.
+/// Plays a line about the end of a process.
 fn stop(world: &mut World, word: &str, pop: &str) -> Option<()> {
     let (id, now) = (PopId::new(pop).ok()?, world.now);
     match word {
-        // SIGTERM.
+        // This stands for SIGTERM.
         "stops" => world.pop(&id).stop(Duration::from_secs(10), now),
         // Time passes until it may.
         "exits" => {
@@ -117,7 +117,7 @@ fn stop(world: &mut World, word: &str, pop: &str) -> Option<()> {
         }
         // No majority of the control nodes answers it any more.
         "unheard" => world.pop(&id).handle_lease(now + Duration::from_millis(1), now),
-        // SIGTERM without time to drain and without a control plane.
+        // This stands for SIGTERM without time to drain and without a control plane.
         _ => {
             world.pop(&id).guard.last_lease = None;
             world.pop(&id).stop(Duration::ZERO, now);
@@ -127,14 +127,14 @@ fn stop(world: &mut World, word: &str, pop: &str) -> Option<()> {
     Some(())
 }
 
-/// What the media plane of a POP tells of a leg.
+/// Plays what the media plane of a POP tells of a leg.
 fn tell(world: &mut World, words: &[&str]) -> Option<()> {
     let [word, pop, leg, rest @ ..] = words else { return None };
     let (leg, now) = (LegId(leg.parse().ok()?), world.now);
     let event = match (*word, rest) {
         ("silent", []) => MediaEvent::Silent { leg, since: now, cause: SilenceCause::NoPackets },
         ("lossy", [percent]) => MediaEvent::Lossy { leg, percent: percent.parse().ok()? },
-        // Its last 5 s, and all packets so far.
+        // The numbers cover its last 5 s, and all packets so far.
         ("rates", [mos, received]) => {
             let point = Point { end: now, ..point(0, mos.parse().ok()?) };
             let (received, summary) = (received.parse().ok()?, Summary::told(Some(point), None));
@@ -149,7 +149,7 @@ fn tell(world: &mut World, words: &[&str]) -> Option<()> {
     Some(())
 }
 
-/// About the addresses of POPs, and one that has those of a lost one.
+/// Plays a line about the addresses of POPs, and one that has those of a lost one.
 fn inherit(world: &mut World, words: &[&str]) -> Option<()> {
     let (id, now) = (|pop: &str| PopId::new(pop).ok(), world.now);
     match words {
@@ -160,7 +160,7 @@ fn inherit(world: &mut World, words: &[&str]) -> Option<()> {
         [pop, "inherits", "nothing", "of", from] => {
             world.pop(&id(pop)?).handle_not_inherited(&id(from)?, now);
         }
-        // The first packet of a leg's peer.
+        // The first packet of a leg's peer arrives.
         ["hears", pop, leg] => {
             let event = MediaEvent::FirstPacket { leg: LegId(leg.parse().ok()?) };
             world.pop(&id(pop)?).handle_media_event(event, now);
@@ -171,14 +171,14 @@ fn inherit(world: &mut World, words: &[&str]) -> Option<()> {
     Some(())
 }
 
-/// What the control plane says of a POP.
+/// Plays what the control plane says of a POP.
 fn declare(world: &mut World, word: &str, pop: &str) -> Option<()> {
     let change: fn(&mut proto::control::Pop) = match word {
         "expired" => |pop| pop.expired = true,
         "cordon" => |pop| pop.cordoned = true,
         "uncordon" => |pop| pop.cordoned = false,
         "lost" => |pop| (pop.expired, pop.fenced) = (true, true),
-        // A new process of a lost one.
+        // A lost POP gets a new process.
         "returns" => |pop| (pop.epoch, pop.expired, pop.fenced) = (pop.epoch + 1, false, false),
         // A newer process has the name.
         "superseded" => |pop| pop.epoch += 1,

@@ -22,7 +22,7 @@ fn setup(trunk: &str, epoch: u64) -> CallSetup {
     }
 }
 
-/// What sin1 answers first.
+/// Returns what sin1 answers first.
 fn verdict(world: &mut World, number: u64, peer: &str, setup: CallSetup) -> Kind {
     let (sin1, peer) = (PopId::new("sin1").unwrap(), PopId::new(peer).unwrap());
     let stream = CallStream { peer, number, initiator: Initiator::Remote };

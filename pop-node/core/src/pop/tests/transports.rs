@@ -99,7 +99,7 @@ impl Edge {
         self.wait(0);
     }
 
-    /// The last message with this beginning.
+    /// Returns the last message with this beginning.
     fn last(&self, beginning: &str) -> (Flow, String) {
         let found = self.sent.iter().rfind(|(_, text)| text.starts_with(beginning));
         found.unwrap_or_else(|| panic!("no {beginning} in {:#?}", self.sent)).clone()
@@ -139,7 +139,7 @@ impl Edge {
         flow
     }
 
-    /// The trunk of the call, or why it was refused.
+    /// Returns the trunk of the call, or why it was refused.
     fn outcome(&mut self) -> String {
         let pop = self.pop();
         let trunk = pop.calls().first().and_then(|call| call.trunk_in.clone());

@@ -39,7 +39,7 @@ fn tell(world: &mut World, story: &str) {
     }
 }
 
-/// The report of a test in which this happens. It leaves one record, and nothing else.
+/// Returns the report of a test in which this happens. It leaves one record, and nothing else.
 fn tested(world: &mut World, trunk: &str, story: &str) -> TestReport {
     let order = order(world, trunk);
     assert!(matches!(ask(world, "t", &order), Ok(TestState::Calling)));

@@ -24,10 +24,10 @@ use crate::resources::{
 use crate::sip::{Flow, TimerValues, Transport};
 use crate::view::ViewUpdate;
 
-/// One way between POPs.
+/// One way between POPs takes this long.
 const LATENCY: Duration = Duration::from_millis(10);
 
-/// Of the POPs, with their seeds.
+/// These are the addresses of the POPs, with their seeds.
 const ADDRESSES: [(&str, u64); 3] = [("127.0.1.1", 1), ("127.0.2.1", 2), ("127.0.3.1", 3)];
 
 pub(super) struct World {
@@ -36,22 +36,22 @@ pub(super) struct World {
     pub(super) phones: BTreeMap<String, Phone>,
     pub(super) cdrs: Vec<Cdr>,
     pub(super) nodes: Nodes,
-    /// Whom each open leg hears.
+    /// This says whom each open leg hears.
     pub(super) joined: BTreeMap<(PopId, proto::id::LegId), Far>,
-    /// The leg that was set last at each POP.
+    /// This holds the leg that was set last at each POP.
     pub(super) legs: BTreeMap<PopId, (proto::id::LegId, crate::media::LegParams)>,
     /// Log lines are in the trace, too.
     pub(super) tells_log: bool,
     pub(super) trace: String,
-    /// Media ports that another program has, at all POPs.
+    /// These are the media ports that another program has, at all POPs.
     pub(super) taken: BTreeSet<u16>,
-    /// POPs that say nothing more over their links.
+    /// These POPs say nothing more over their links.
     pub(super) mute: BTreeSet<PopId>,
-    /// POPs that have no route to a phone.
+    /// These POPs have no route to a phone.
     pub(super) cut: BTreeSet<(PopId, String)>,
-    /// POPs whose process is dead, or stopped.
+    /// The processes of these POPs are dead, or stopped.
     pub(super) dead: BTreeSet<PopId>,
-    /// Addresses of lost POPs that others have, and that of one more POP.
+    /// These are the addresses of lost POPs that others have, and that of one more POP.
     inherited: BTreeMap<IpAddr, PopId>,
     /// Capsules are in the trace, too.
     pub(super) tells_guarding: bool,
@@ -85,7 +85,7 @@ pub(super) fn config(id: &str, address: &str, seed: u64) -> PopConfig {
     }
 }
 
-/// A POP that has registered, and knows of those that all stories have.
+/// Returns a POP that has registered, and knows of those that all stories have.
 fn begin(config: PopConfig, now: Instant) -> Pop {
     let mut pop = Pop::new(config, now);
     let resources = numbers::resources();
@@ -145,12 +145,12 @@ impl World {
         self.drain();
     }
 
-    /// Where packets to an address of a POP arrive.
+    /// Returns where packets to an address of a POP arrive.
     fn pop_at(&self, address: SocketAddr) -> PopId {
         self.inherited.get(&address.ip()).cloned().unwrap_or_else(|| pop_at(address))
     }
 
-    /// One more POP, in the region of fra1 and without a trunk, before anything else is declared.
+    /// Adds one more POP, in the region of fra1 and without a trunk, before anything else is declared.
     pub(super) fn open(&mut self, id: &PopId) {
         let known = proto::control::Pop {
             pop_id: id.as_str().to_owned(),
@@ -441,7 +441,7 @@ impl World {
     }
 }
 
-/// Of the POP with that place in [`POPS`], if it has one.
+/// Returns the IPv6 address of the POP with that place in [`POPS`], if it has one.
 fn ipv6(at: usize) -> IpAddr {
     IpAddr::from([0x2001, 0xdb8, u16::try_from(at + 1).unwrap(), 0, 0, 0, 0, 1])
 }

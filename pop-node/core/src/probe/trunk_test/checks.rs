@@ -12,7 +12,6 @@ use crate::health::Fault;
 use crate::resources::ResolveError;
 use crate::sip::{Method, Response};
 
-/// How a check came out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Grade {
     Ok,
@@ -23,7 +22,7 @@ pub enum Grade {
 }
 
 impl Grade {
-    /// The name for programs.
+    /// Returns the name for programs.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Ok => "ok",
@@ -33,28 +32,26 @@ impl Grade {
     }
 }
 
-/// One finding of a test.
 #[derive(Debug, Clone)]
 pub struct Check {
-    /// `dns`, `tls`, `options`, `codecs`, `nat` or `auth`.
+    /// This is `dns`, `tls`, `options`, `codecs`, `nat` or `auth`.
     pub topic: &'static str,
-    /// How it came out.
     pub grade: Grade,
-    /// What was found, and for a warning what to do.
+    /// This says what was found, and for a warning what to do.
     pub finding: String,
 }
 
-/// The facts that only checks need.
+/// This holds the facts that only checks need.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Seen {
-    /// What the host's name resolved to.
+    /// This is what the host's name resolved to.
     pub(super) addresses: Vec<SocketAddr>,
-    /// `None` while it is under way.
+    /// An outcome is `None` while its ping is under way.
     pub(super) pings: BTreeMap<SocketAddr, Option<Result<u16, Fault>>>,
-    /// Where the peer's media came from, and where its description has it.
+    /// These say where the peer's media came from, and where its description has it.
     pub(super) media_source: Option<SocketAddr>,
     media_described: Option<SocketAddr>,
-    /// Our address as our Via has it, and as the peer saw it (RFC 3581).
+    /// These are our address as our Via has it, and as the peer saw it (RFC 3581).
     sent_by: Option<IpAddr>,
     received: Option<IpAddr>,
     contact: Option<IpAddr>,
@@ -102,7 +99,7 @@ impl Seen {
 type Finding = (Grade, String);
 
 impl TestReport {
-    /// The findings, in the order in which a call meets their topics.
+    /// Returns the findings, in the order in which a call meets their topics.
     pub fn checks(&self) -> Vec<Check> {
         let mut all = vec![("dns", self.check_dns()), ("tls", self.check_tls())];
         all.extend(

@@ -4,7 +4,7 @@
 //! record as any other. A [`Test`] stands where the ingress half would: it gets that half's mail,
 //! has the media plane play and listen, and hangs up.
 //!
-//! Deliberately absent: guardians. A test call ends with its POP.
+//! Guardians are deliberately absent. A test call ends with its POP.
 
 mod checks;
 mod report;
@@ -41,17 +41,15 @@ const LAST_WORDS: Duration = Duration::from_secs(10);
 const TESTS_MAX: usize = 20;
 const KEPT: Duration = Duration::from_secs(600);
 
-/// A test call that is asked for.
 #[derive(Debug, Clone)]
 pub struct TestOrder {
-    /// The trunk as the control plane has it now.
+    /// This is the trunk as the control plane has it now.
     pub trunk: Trunk,
     pub to: E164,
     /// The call is anonymous without it.
     pub from: Option<E164>,
 }
 
-/// How far a test is.
 #[derive(Debug, Clone)]
 pub enum TestState {
     /// The view does not have the trunk as it was ordered yet: nothing was done.
@@ -61,12 +59,12 @@ pub enum TestState {
     Done(Box<TestReport>),
 }
 
-/// Why there is no such test.
+/// This says why there is no such test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TestRefusal {
     #[error("that may be an emergency number: a test calls ordinary numbers only")]
     Emergency,
-    /// One at a time.
+    /// Only one test runs at a time.
     #[error("another test of this trunk is under way: try again in half a minute")]
     Running,
     #[error("this POP has placed {TESTS_MAX} test calls within ten minutes: try again later")]
@@ -86,7 +84,7 @@ enum Stage {
 #[derive(Debug)]
 struct Test {
     id: String,
-    /// Where the egress half sends its mail.
+    /// The egress half sends its mail here.
     key: CallKey,
     egress: CallKey,
     leg: LegId,
@@ -96,7 +94,7 @@ struct Test {
     report: TestReport,
 }
 
-/// The tests of the last minutes.
+/// This holds the tests of the last minutes.
 #[derive(Debug, Default)]
 pub(crate) struct Tests(Vec<Test>);
 
@@ -220,7 +218,7 @@ impl Tests {
         }
     }
 
-    /// Mail for a half that is none of the calls.
+    /// Handles mail for a half that is none of the calls.
     pub(crate) fn mail(
         &mut self,
         key: CallKey,

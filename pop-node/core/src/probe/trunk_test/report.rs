@@ -18,45 +18,43 @@ const LOST_PERCENT_MAX: u64 = 5;
 /// A carrier's own words are cut to this length.
 const WORDS_MAX: usize = 200;
 
-/// What a test call saw.
 #[derive(Debug, Clone)]
 pub struct TestReport {
-    /// What was asked for.
     pub order: TestOrder,
     pub pop: PopId,
     /// The record has the same id; `None` if the POP placed no call.
     pub call_id: Option<CallId>,
-    /// Why the POP itself refused or ended the call, by the name in metrics and records.
+    /// This says why the POP itself refused or ended the call, by the name in metrics and records.
     pub hindrance: Option<String>,
-    /// Why the host has no address.
+    /// This says why the host has no address.
     pub unresolved: Option<ResolveError>,
     /// The last INVITE went this way.
     pub flow: Option<Flow>,
     /// An INVITE could not be sent, or its connection failed.
     pub unreachable: bool,
-    /// The last response to an INVITE: its status, and the carrier's words for it.
+    /// This is the last response to an INVITE: its status, and the carrier's words for it.
     pub response: Option<(u16, String)>,
     /// The carrier asked for credentials.
     pub challenged: bool,
-    /// Why its session description was of no use.
+    /// This says why its session description was of no use.
     pub bad_answer: Option<NegotiationError>,
     /// This counts from the beginning of the test.
     pub answered_after: Option<Duration>,
     /// The call ended before the test hung up.
     pub hung_up: bool,
-    /// What its audio was.
+    /// This says what its audio was.
     pub heard: Option<Heard>,
-    /// How its packets came.
+    /// This says how its packets came.
     pub quality: Option<Box<QualityReport>>,
-    /// The TLS handshake in words: what was agreed on, or what is wrong and the fix.
+    /// This is the TLS handshake in words: what was agreed on, or what is wrong and the fix.
     pub handshake: Option<Result<String, String>>,
     pub(super) seen: Seen,
 }
 
-/// Whether a trunk works, or the first thing that is wrong with it.
+/// This says whether a trunk works, or the first thing that is wrong with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TestVerdict {
-    /// Answered, and sound came.
+    /// The call was answered, and sound came.
     Works,
     /// The POP could not place or finish the call.
     NotTested,
@@ -73,9 +71,9 @@ pub enum TestVerdict {
     /// They are missing, or were not accepted.
     Credentials,
     Refused,
-    /// No codec or encryption in common.
+    /// There is no codec or encryption in common.
     NoCommonMedia,
-    /// Answered, and no packet was taken.
+    /// The call was answered, and no packet was taken.
     NoAudio,
     /// Packets came with nothing in them.
     Silence,
@@ -84,7 +82,7 @@ pub enum TestVerdict {
 }
 
 impl TestVerdict {
-    /// The name for programs.
+    /// Returns the name for programs.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Works => "works",
@@ -126,7 +124,7 @@ impl TestReport {
         }
     }
 
-    /// What happens to the egress half before the answer.
+    /// Notes what happens to the egress half before the answer.
     pub(super) fn note_input(&mut self, input: &Input) {
         self.seen.note_input(input);
         match input {
@@ -158,7 +156,7 @@ impl TestReport {
         }
     }
 
-    /// What all that comes to.
+    /// Returns what all that comes to.
     pub fn verdict(&self) -> TestVerdict {
         if self.hindrance.is_some() {
             return TestVerdict::NotTested;
@@ -196,7 +194,7 @@ impl TestReport {
     }
 }
 
-/// Reason phrase, Reason and Warning, without what could steer the operator's terminal.
+/// Returns the reason phrase, Reason and Warning, without what could steer the operator's terminal.
 fn words(response: &Response) -> String {
     let more = [HeaderName::Reason, HeaderName::Warning];
     let more = more.iter().filter_map(|name| response.headers.get(name));

@@ -13,12 +13,12 @@ use crate::codec::Codec;
 use crate::media::QualityReport;
 use crate::resources::{Details, Refusal};
 
-/// Whom a call was for. Printed, it is redacted.
+/// This says whom a call was for. Printed, it is redacted.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Called {
-    /// A number, or a short code with its country.
+    /// This is a number, or a short code with its country.
     Number(E164),
-    /// What was dialled and could not be read as either; such a call is refused.
+    /// This is what was dialled and could not be read as either; such a call is refused.
     Unread(String),
 }
 
@@ -37,7 +37,7 @@ impl Called {
         }
     }
 
-    /// Whether it is short enough to be an emergency call.
+    /// Returns whether it is short enough to be an emergency call.
     pub fn is_short(&self) -> bool {
         match self {
             Self::Number(number) => number.short_code().is_some(),
@@ -57,7 +57,7 @@ impl fmt::Debug for Called {
     }
 }
 
-/// Which part of the call this POP had.
+/// This says which part of the call this POP had.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CdrRole {
     /// It left here; it came in elsewhere.
@@ -68,7 +68,6 @@ pub enum CdrRole {
     Local,
 }
 
-/// Why a call ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum EndCause {
     /// Our 2xx was never acknowledged.
@@ -85,7 +84,7 @@ pub enum EndCause {
     LinkLost,
     /// No media could be agreed on although the call was answered.
     NoMedia,
-    /// No route to the number.
+    /// There is no route to the number.
     NoRoute,
     /// The POP that had the leg was lost, and the peer did not follow to another one.
     NotMoved,
@@ -97,7 +96,7 @@ pub enum EndCause {
     RingTimeout,
     /// This POP did not admit it.
     Refused(Refusal),
-    /// Refused by the callee, or by the carrier of the last candidate.
+    /// It was refused by the callee, or by the carrier of the last candidate.
     Rejected,
     /// The peer of a leg answers nothing any more: no probe, no refresh, no PRACK.
     PeerVanished,
@@ -114,7 +113,7 @@ pub enum EndCause {
 }
 
 impl EndCause {
-    /// The name in records and metrics.
+    /// Returns the name in records and metrics.
     pub const fn name(self) -> &'static str {
         match self {
             Self::AckMissing => "ack_missing",
@@ -140,7 +139,7 @@ impl EndCause {
         }
     }
 
-    /// What the record of a call says that was refused for this reason.
+    /// Returns what the record of a call says that was refused for this reason.
     pub(crate) const fn of_refusal(refusal: Refusal) -> Self {
         match refusal {
             Refusal::NoRoute => Self::NoRoute,
@@ -149,7 +148,7 @@ impl EndCause {
         }
     }
 
-    /// Why a candidate failed, by the reason that the other half gave.
+    /// Returns why a candidate failed, by the reason that the other half gave.
     pub(crate) fn of_reject(reason: &str) -> Self {
         if let Some(refusal) = Refusal::ALL.iter().find(|refusal| refusal.name() == reason) {
             return match Self::of_refusal(*refusal) {
@@ -161,7 +160,7 @@ impl EndCause {
         told.into_iter().find(|cause| cause.name() == reason).unwrap_or(Self::Rejected)
     }
 
-    /// Why the other half ended the call, by the name it gave.
+    /// Returns why the other half ended the call, by the name it gave.
     pub(crate) fn of_other_half(name: &str) -> Self {
         let told = [
             Self::NoMedia,
@@ -174,65 +173,63 @@ impl EndCause {
     }
 }
 
-/// What is known of a call when it is over. Times are on the POP's own clock.
+/// This is what is known of a call when it is over. Times are on the POP's own clock.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Cdr {
-    /// The call, the same at each POP.
+    /// This is the same at each POP.
     pub call_id: CallId,
     pub pop: PopId,
-    /// Which part it had.
     pub role: CdrRole,
     /// An anonymous caller has none.
     pub from: Option<E164>,
     pub to: Called,
-    /// Where it came in, if here.
+    /// This is set if the call came in here.
     pub trunk_in: Option<TrunkId>,
-    /// Where it left, or was last tried.
+    /// The call left by this trunk, or tried it last.
     pub trunk_out: Option<TrunkId>,
-    /// The POP with the other half, if another.
+    /// This is the POP with the other half, if another.
     pub peer: Option<PopId>,
-    /// INVITE or setup received.
+    /// The INVITE or setup came then.
     pub started: Instant,
     /// The first 18x came then.
     pub ringing: Option<Instant>,
-    /// 2xx.
+    /// The 2xx came then.
     pub answered: Option<Instant>,
     pub ended: Instant,
     pub cause: EndCause,
-    /// SIP status: 200 after an answer, else what the caller was told.
+    /// The SIP status is 200 after an answer, else what the caller was told.
     pub status: u16,
     /// So many candidates were tried.
     pub attempts: u32,
-    /// The POP that had a half of the call before this one took it over.
+    /// This is the POP that had a half of the call before this one took it over.
     pub moved_from: Option<PopId>,
-    /// Codec towards the caller (for `Egress`: of the overlay).
+    /// This is the codec towards the caller (for `Egress`: of the overlay).
     pub codec_in: Option<Codec>,
-    /// Codec towards the callee (for `Ingress`: of the overlay).
+    /// This is the codec towards the callee (for `Ingress`: of the overlay).
     pub codec_out: Option<Codec>,
-    /// What the leg to the caller received.
+    /// This is what the leg to the caller received.
     pub quality_in: Option<QualityReport>,
-    /// What the leg to the callee received; of one at another POP, what that said last.
+    /// This is what the leg to the callee received; of one at another POP, what that said last.
     pub quality_out: Option<QualityReport>,
-    /// Call-IDs, numbers as they were written, price.
     pub details: Details,
 }
 
-/// The record while the call lives.
+/// This is the record while the call lives.
 #[derive(Debug, Clone)]
 pub(crate) struct Record {
     pub(crate) from: Option<E164>,
     pub(crate) to: E164,
     pub(crate) trunk_in: Option<TrunkId>,
     pub(crate) trunk_out: Option<TrunkId>,
-    /// The POP of the other half, if another.
+    /// This is the POP of the other half, if another.
     pub(crate) peer: Option<PopId>,
     pub(crate) started: Instant,
     pub(crate) ringing: Option<Instant>,
     pub(crate) answered: Option<Instant>,
     pub(crate) attempts: u32,
-    /// The POP that had this half before.
+    /// This is the POP that had this half before.
     pub(crate) moved_from: Option<PopId>,
-    /// The POP that had the other half before it came here.
+    /// This is the POP that had the other half before it came here.
     pub(crate) other_from: Option<PopId>,
     pub(crate) details: Details,
 }
@@ -243,7 +240,7 @@ impl Record {
         self.details.app.is_some() && self.answered.is_some()
     }
 
-    /// The record of a call that ended without media; the POP and its role are the caller's.
+    /// Returns the record of a call that ended without media; the POP and its role are the caller's.
     pub(crate) fn close(
         self,
         pop: PopId,

@@ -27,15 +27,15 @@ pub struct Details {
     pub side_in: Option<SipSide>,
     /// This describes our INVITE.
     pub side_out: Option<SipSide>,
-    /// What `trunk_out` charged when the call began.
+    /// This is what `trunk_out` charged when the call began.
     pub rate: Option<CallRate>,
-    /// The cause that a peer gave.
+    /// This is the cause that a peer gave.
     pub q850: Option<u8>,
     /// The caller asked not to be shown.
     pub withheld: bool,
-    /// The app that answered or placed the call.
+    /// This is the app that answered or placed the call.
     pub app: Option<String>,
-    /// The call whose program dialled this one.
+    /// This is the call whose program dialled this one.
     pub parent: Option<CallId>,
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn sip_side(invite: &Request, to: &str) -> SipSide {
 }
 
 impl Cdr {
-    /// The Q.850 cause that a peer gave, else the one that fits the end (RFC 3398).
+    /// Returns the Q.850 cause that a peer gave, else the one that fits the end (RFC 3398).
     pub fn q850(&self) -> u8 {
         self.details.q850.unwrap_or_else(|| q850_of(self.cause, self.status))
     }
@@ -87,7 +87,7 @@ impl Cdr {
     }
 }
 
-/// The Q.850 cause of a call whose peers gave none; of a status by RFC 3398 §8.2.6.1.
+/// Returns the Q.850 cause of a call whose peers gave none. A status is mapped by RFC 3398 §8.2.6.1.
 const fn q850_of(cause: EndCause, status: u16) -> u8 {
     match (cause, status) {
         (EndCause::CalleeHungUp | EndCause::CallerHungUp | EndCause::CallerCancelled, _) => 16,

@@ -18,12 +18,11 @@ pub use details::Details;
 pub(crate) use details::sip_side;
 pub use past::{CallTimeline, LegTimeline};
 
-/// Records of one kind of refusal in a minute. Anybody can forge a trunk's address, and must not fill
-/// the disk that way.
+/// One kind of refusal gets at most this many records in a minute. Anybody can forge a trunk's address, and
+/// must not fill the disk that way.
 pub(crate) const REFUSALS_MAX: u32 = 600;
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Which leg of the record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Which {
     /// The leg faces the caller.
@@ -48,7 +47,7 @@ pub(crate) struct Records {
     legs: BTreeMap<LegId, u64>,
     deadlines: BTreeSet<(Instant, u64)>,
     ready: Vec<Cdr>,
-    /// Refusals since `minute` began: by trunk, cause, and whether a short code was called.
+    /// This counts the refusals since `minute` began: by trunk, cause, and whether a short code was called.
     refusals: BTreeMap<(Option<TrunkId>, EndCause, bool), u32>,
     minute: Instant,
     pub(crate) past: Past,
@@ -101,7 +100,7 @@ impl Records {
         true
     }
 
-    /// The last report of a leg.
+    /// Takes the last report of a leg.
     pub(crate) fn report(&mut self, leg: LegId, report: QualityReport) {
         let Some(id) = self.legs.remove(&leg) else { return };
         let Some(pending) = self.pending.get_mut(&id) else { return };

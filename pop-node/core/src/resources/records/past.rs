@@ -8,28 +8,27 @@ use proto::time::Instant;
 use crate::media::{QualityReport, Timeline};
 use crate::resources::{EndCause, Which};
 
-/// Answered calls kept; the oldest goes first. 19 MB at most: two legs a call, each with a report of 1.3 KB
-/// and twice 61 points of 64 bytes. Calls of three minutes take a third of that.
+/// This many answered calls are kept; the oldest goes first. They take 19 MB at most: two legs a call, each
+/// with a report of 1.3 KB and twice 61 points of 64 bytes. Calls of three minutes take a third of that.
 const CALLS_MAX: usize = 1_000;
 
-/// What a leg of a call received, from its beginning until now.
+/// This is what a leg of a call received, from its beginning until now.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LegTimeline {
     pub which: Which,
-    /// Points of 5 s and more.
+    /// Its points cover 5 s or more.
     pub timeline: Timeline,
-    /// The same of what came for it from another POP.
+    /// This is the timeline of what came for it from another POP.
     pub hop: Timeline,
-    /// The latest report.
     pub quality: Option<QualityReport>,
 }
 
-/// How a call sounds, or sounded.
+/// This says how a call sounds, or sounded.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct CallTimeline {
-    /// When it was over, and why.
+    /// This says when it was over, and why.
     pub ended: Option<(Instant, EndCause)>,
-    /// Its legs at this POP, that of the caller first.
+    /// These are its legs at this POP, that of the caller first.
     pub legs: Vec<LegTimeline>,
 }
 
@@ -48,7 +47,7 @@ impl Past {
             past.ended = Some((now, cause));
             self.order.push_back(call);
         }
-        // Two at most, whatever other POPs call their calls.
+        // A call has two at most, whatever other POPs call their calls.
         past.legs.retain(|known| known.which != leg.which);
         let (timeline, hop) = (leg.timeline.shortened(), leg.hop.shortened());
         past.legs.push(LegTimeline { timeline, hop, ..leg });
@@ -60,7 +59,7 @@ impl Past {
         }
     }
 
-    /// The last report of a leg.
+    /// Takes the last report of a leg.
     pub(crate) fn report(&mut self, call: CallId, which: Which, report: &QualityReport) {
         let legs = self.calls.get_mut(&call).into_iter().flat_map(|past| &mut past.legs);
         for leg in legs.filter(|leg| leg.which == which) {

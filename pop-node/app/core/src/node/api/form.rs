@@ -36,7 +36,7 @@ impl<'a> Form<'a> {
         }
     }
 
-    /// Empty if it is not given.
+    /// Returns an empty string if the parameter is not given.
     pub(super) fn get(self, name: &str) -> &'a str {
         self.0.iter().find(|(given, _)| given == name).map_or("", |(_, value)| value)
     }
@@ -47,7 +47,7 @@ impl<'a> Form<'a> {
             .ok_or_else(|| invalid(&format!("{name} is missing")))
     }
 
-    /// One of `choices`, or empty.
+    /// Returns one of `choices`, or an empty string.
     pub(super) fn choose(
         self,
         name: &str,

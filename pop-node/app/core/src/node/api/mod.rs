@@ -22,13 +22,13 @@ use super::shared::Shared;
 use super::words::{ACCOUNTS, Command, Reply, Request, Wanted};
 use crate::program::Input;
 
-/// A request about one call, as nodes pass it to each other.
+/// This is a request about one call, as nodes pass it to each other.
 #[derive(Debug, Serialize, Deserialize)]
 struct Question {
     tenant: String,
     call: [u8; 16],
     about: About,
-    /// The parameters of a change. `None` only reads.
+    /// These are the parameters of a change. `None` only reads.
     change: Option<Vec<(String, String)>>,
 }
 
@@ -39,7 +39,6 @@ enum About {
     Recording(String),
 }
 
-/// What one node knows.
 #[derive(Debug, Serialize, Deserialize)]
 struct Answer {
     reply: Reply,
@@ -60,7 +59,7 @@ fn moving() -> Reply {
 }
 
 impl Node {
-    /// A request of the calls API. `Command::Reply` or `Command::Fetch` with this number follows.
+    /// Handles a request of the calls API. `Command::Reply` or `Command::Fetch` with this number follows.
     pub fn handle_request(&mut self, number: u64, request: &Request, now: Instant) {
         if let Err(reply) = self.route_request(number, request, now) {
             self.shared.commands.push_back(Command::Reply { request: number, reply });

@@ -18,7 +18,7 @@ use crate::node::words::{Command, Reply};
 const PATIENCE: Duration = Duration::from_secs(2);
 /// A message of a call stream has at most 64 KiB.
 const QUESTION_BYTES_MAX: usize = 60 << 10;
-/// So long a program waits for an owner.
+/// A program waits this long for an owner.
 const ORPHAN: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
@@ -32,7 +32,8 @@ pub(crate) struct Survey {
 #[derive(Debug, Clone, Copy)]
 enum Asker {
     Request(u64),
-    /// A half that has waited long enough. Its app is told of the end unless another node has the call.
+    /// This is a half that has waited long enough. Its app is told of the end unless another node has the
+    /// call.
     Orphan(u64),
 }
 
@@ -94,7 +95,7 @@ impl Node {
         self.shared.close(stream);
     }
 
-    /// What a node answered, or with `None` that it did not.
+    /// Handles what a node answered, or with `None` that it did not.
     pub(crate) fn follow_survey(
         &mut self,
         stream: CallStream,

@@ -35,19 +35,19 @@ const RING_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Half {
-    /// Names it at this node, and its leg and its jobs too.
+    /// This names the half at this node, and its leg and its jobs too.
     pub(super) key: u64,
     pub(super) record: Record,
     pub(super) leg: Leg,
-    /// `None` until a placed call is answered.
+    /// This is `None` until a placed call is answered.
     pub(super) program: Option<Program>,
     pub(super) owner: Option<CallStream>,
-    /// Since when the owner is lost or out of sight.
+    /// This says since when the owner is lost or out of sight.
     pub(super) suspended: Option<Instant>,
     /// The program goes on at another node.
     pub(super) has_moved: bool,
     app: Arc<App>,
-    /// What the owner is to do. Its state is filled in when it is sent.
+    /// The owner is to carry this out. Its state is filled in when it is sent.
     orders: CallProgram,
     /// The owner has yet to hear of a change.
     is_changed: bool,
@@ -296,7 +296,7 @@ impl Half {
     }
 }
 
-/// The first document that the calls API named, if it did.
+/// Returns the first document that the calls API named, if it did.
 pub(super) fn source_of(placed: &Placed) -> Option<Source> {
     let method = if placed.by_get { Method::Get } else { Method::Post };
     let url = (!placed.url.is_empty()).then(|| Source::Url { url: placed.url.clone(), method });

@@ -19,11 +19,11 @@ const FIRST_WORD: Duration = Duration::from_secs(4);
 #[derive(Debug)]
 pub(crate) struct Placing {
     ways: VecDeque<(PopId, TrunkId)>,
-    /// The trunk that is being tried.
+    /// This is the trunk that is being tried.
     trunk: Option<TrunkId>,
     first_word_by: Option<Instant>,
     answer_by: Instant,
-    /// `StatusCallbackEvent`
+    /// These are the values of `StatusCallbackEvent`.
     events: Vec<String>,
     callbacks: u32,
 }
@@ -49,7 +49,7 @@ impl Half {
     pub(crate) fn place(&mut self, placing: Placing, shared: &mut Shared, now: Instant) {
         self.placing = Some(placing);
         self.record.status = Status::Queued;
-        // Spreads such calls over the media threads of a POP.
+        // This spreads such calls over the media threads of a POP.
         self.leg.lane.0 = self.record.call.0[0] % 8;
         self.report_status("initiated", shared);
         self.try_next(Status::Failed, shared, now);
@@ -128,7 +128,7 @@ impl Half {
         }
     }
 
-    /// The status callback, for the end and for events that were asked for. From the answer on it is
+    /// Sends the status callback, for the end and for events that were asked for. From the answer on it is
     /// the program that tells.
     pub(super) fn report_status(&mut self, event: &str, shared: &mut Shared) {
         let record = &self.record;

@@ -18,7 +18,7 @@ use crate::sound::{Track, Tracks};
 const RECORDERS: usize = 2;
 /// An owner takes eight taps.
 const RUNNING_MAX: usize = 3;
-/// Recordings of a call that are remembered; the oldest stopped one makes room.
+/// A call remembers this many recordings; the oldest stopped one makes room.
 const KEPT_MAX: usize = 16;
 /// Those that the calls API begins are numbered from here on, and those of the program from 1.
 const API_NUMBERS: u32 = 0x8000;
@@ -149,8 +149,8 @@ impl Half {
         Ok(id)
     }
 
-    /// The nodes of a domain that are in sight. Those in the owner's region come first, and calls
-    /// are spread over equals.
+    /// Returns the nodes of a domain that are in sight. Those in the owner's region come first, and calls are
+    /// spread over equals.
     fn rank_recorders(&self, domain: &str, shared: &Shared) -> Vec<PopId> {
         let Some(domain) = shared.view.domain(domain) else { return Vec::new() };
         let near = self

@@ -8,7 +8,7 @@ const ASKED: usize = 2;
 const PLACE: &str = "From=%2B4930901820&To=%2B493012345678";
 
 impl World {
-    /// A GET, or with a form a POST. `CA` in the path stands for the call.
+    /// Sends a GET, or with a form a POST. `CA` in the path stands for the call.
     fn ask(&mut self, token: &str, path: &str, form: &str) -> Reply {
         let request = Request {
             token: token.into(),

@@ -83,7 +83,7 @@ fn media(codecs: &[call::Codec]) -> Option<call::Media> {
     Some(call::Media { codecs, stream: 9, ..call::Media::default() })
 }
 
-/// Of an owner that keeps this, or of a new call.
+/// Makes the setup of an owner that keeps this, or of a new call.
 fn setup(kept: Option<CallProgram>) -> CallSetup {
     let (app_id, tenant_id, answered_ms) =
         ("support".into(), "acme".into(), kept.as_ref().map(|_| 500));
@@ -104,7 +104,7 @@ fn setup(kept: Option<CallProgram>) -> CallSetup {
     }
 }
 
-/// A stream between a POP and one of the nodes.
+/// This is a stream between a POP and one of the nodes.
 #[derive(Clone)]
 struct Line {
     node: usize,
@@ -114,7 +114,7 @@ struct Line {
 struct World {
     nodes: Vec<Node>,
     now: Instant,
-    /// What each node asked of its shell.
+    /// This holds what each node asked of its shell.
     done: Vec<(usize, Command)>,
 }
 
@@ -193,7 +193,7 @@ impl World {
         line
     }
 
-    /// A call from fra1 to the first node, whose app answers with these verbs.
+    /// Places a call from fra1 to the first node, whose app answers with these verbs.
     fn call(&mut self, verbs: &str) -> Line {
         let line = self.set_up("fra1", 0, setup(None));
         let Some((_, Command::Job { program, id, .. })) = self.done.last() else {
@@ -222,7 +222,7 @@ impl World {
         self.done.iter().filter_map(on_line).collect()
     }
 
-    /// What the owner at this line keeps.
+    /// Returns what the owner at this line keeps.
     fn kept(&self, line: &Line) -> CallProgram {
         let orders = |kind| {
             let Kind::Program(message) = kind else { return None };
@@ -237,7 +237,7 @@ impl World {
         })
     }
 
-    /// One parameter of each request to this path of the app.
+    /// Returns one parameter of each request to this path of the app.
     fn posted(&self, path: &str, name: &str) -> Vec<String> {
         let value = |request: &job::Request| {
             Some(request.params.iter().find(|param| param.0 == name)?.1.clone())

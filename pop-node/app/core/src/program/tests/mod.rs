@@ -13,7 +13,6 @@ use crate::job::{Prompt, Request};
 struct Call {
     program: Program,
     now: Instant,
-    /// All so far.
     effects: Vec<Effect>,
     /// The engine of Say answers.
     speaks: bool,
@@ -63,7 +62,7 @@ impl Call {
         self.effects.iter().filter_map(state).collect()
     }
 
-    /// The same call on another node.
+    /// Returns the same call on another node.
     fn moved(&self) -> Self {
         let context = Context { unix_ms: self.program.unix_ms(), ..self.program.context.clone() };
         Self::of(Program::resume(context, self.states().last().unwrap(), Instant::ZERO))
@@ -111,7 +110,7 @@ impl Call {
         self.speak(0, frames)
     }
 
-    /// The newest first.
+    /// The newest comes first.
     fn jobs(&self) -> impl Iterator<Item = (JobId, &Job)> {
         self.effects.iter().rev().filter_map(|effect| {
             if let Effect::Job(id, job) = effect { Some((*id, job)) } else { None }
@@ -129,7 +128,7 @@ impl Call {
         self.report(|job| matches!(job, Job::Fetch(_)), Report::Document { url, xml });
     }
 
-    /// The latest to this path.
+    /// Returns the latest request to this path.
     fn request(&self, path: &str) -> Option<&Request> {
         self.jobs().find_map(|(_, job)| match job {
             Job::Fetch(request) | Job::Notify(request) | Job::Deliver(request, _)
@@ -141,7 +140,7 @@ impl Call {
         })
     }
 
-    /// The values of these parameters in it.
+    /// Returns the values of these parameters in the latest request to this path.
     fn told(&self, path: &str, names: &str) -> String {
         let request = self.request(path).unwrap_or_else(|| panic!("{path} was not asked"));
         names.split(' ').map(|name| param(request, name)).collect::<Vec<_>>().join(" ")

@@ -7,7 +7,7 @@ use crate::stream::FromBot;
 
 const CONNECT: &str = "<Connect><Stream url='/ws' statusCallback='/s'><Parameter name='a' value='\"b'/></Stream></Connect>";
 const FORK: &str = "<Start><Stream url='/ws' name='n' track='both_tracks'/></Start>";
-/// What the mu-law byte 0x80 means.
+/// This is what the mu-law byte 0x80 means.
 const LOUD: i16 = 32_124;
 
 impl Call {
@@ -26,7 +26,7 @@ impl Call {
         self.bot_sends(json!({ "event": "mark", "mark": { "name": mark } }));
     }
 
-    /// This string of each message that has it.
+    /// Returns this string of each message that has it.
     fn sent(&self, pointer: &str) -> Vec<String> {
         let field = |effect: &Effect| {
             let Effect::Job(_, Job::Send(text)) = effect else { return None };

@@ -10,7 +10,7 @@ const TO_FRANK: &str = "alice calls +33142685300 pcmu";
 const EDGE: &str = r#"Proxy-Authenticate: Digest realm="edge", qop="auth", nonce="a""#;
 const CORE: &str = r#"WWW-Authenticate: Digest realm="core", qop="auth", nonce="b""#;
 
-/// The nonce counts of the answers to the edge and to the exchange, whose hashes must be right.
+/// Returns the nonce counts of the answers to the edge and to the exchange, whose hashes must be right.
 #[track_caller]
 fn counts(request: &Request) -> [u32; 2] {
     [("edge", HeaderName::ProxyAuthorization), ("core", HeaderName::Authorization)].map(

@@ -27,7 +27,7 @@ impl Story {
         Self { world: World::new(), step: 0 }
     }
 
-    /// With settings, one a line, on the trunk of `name`.
+    /// Begins with settings, one a line, on the trunk of `name`.
     fn with(name: &str, setting: &str) -> Self {
         let mut story = Self::new();
         let mut resources = numbers::resources();
@@ -65,7 +65,7 @@ impl Story {
         self
     }
 
-    /// The message that a phone would send for this line.
+    /// Returns the message that a phone would send for this line.
     fn write(&mut self, line: &str) -> String {
         let words: Vec<&str> = line.split(' ').collect();
         let bytes = script::phone(&mut self.world, words[0], &words[1..]).unwrap();
@@ -78,7 +78,7 @@ impl Story {
         self
     }
 
-    /// One line, with parts of its message replaced.
+    /// Plays one line, with parts of its message replaced.
     fn vary(&mut self, line: &str, changes: &[(&str, &str)]) -> &mut Self {
         let mut text = self.write(line);
         for (old, new) in changes {
@@ -88,12 +88,12 @@ impl Story {
         self.send(line.split(' ').next().unwrap(), text)
     }
 
-    /// One line, with more headers in its message.
+    /// Plays one line, with more headers in its message.
     fn add(&mut self, line: &str, headers: &str) -> &mut Self {
         self.vary(line, &[("CSeq:", &format!("{headers}\r\nCSeq:"))])
     }
 
-    /// A request of Alice with this description.
+    /// Sends a request of Alice with this description.
     fn describe(&mut self, line: &str, body: Bytes) -> &mut Self {
         let Ok(Message::Request(mut request)) = parse(&self.write(line).into(), Transport::Udp)
         else {
@@ -103,7 +103,7 @@ impl Story {
         self.send("alice", request.serialize())
     }
 
-    /// The last request of this method that a phone received.
+    /// Returns the last request of this method that a phone received.
     fn last(&mut self, name: &str, method: &str) -> Request {
         let requests = &self.phone(name).requests;
         requests.iter().rfind(|request| request.method.as_str() == method).unwrap().clone()

@@ -25,12 +25,12 @@ use crate::sip::Method;
 const CALL: &str = "alice calls +81312345678 pcmu,dtmf; wait 50ms";
 const BOB: &str = "+4930901820";
 const CAROL: &str = "+6561234567";
-/// What all nodes call the media that they receive.
+/// All nodes give this name to the media that they receive.
 const STREAM: u32 = 7_777;
 
 #[derive(Default)]
 pub(super) struct Nodes {
-    /// The node that was set up last, and its stream.
+    /// This is the node that was set up last, and its stream.
     running: Option<(PopId, CallStream)>,
     setups: Vec<CallSetup>,
     outcome: Option<CallOutcome>,
@@ -121,7 +121,7 @@ impl World {
 
 struct Story {
     world: World,
-    /// How many of its requests each phone has looked at.
+    /// This says how many of its requests each phone has looked at.
     seen: BTreeMap<String, usize>,
     hung_up: BTreeSet<String>,
 }
@@ -202,7 +202,7 @@ impl Story {
         story
     }
 
-    /// Lines of a script. While time passes, the phones answer all requests in their dialogs.
+    /// Plays lines of a script. While time passes, the phones answer all requests in their dialogs.
     fn play(&mut self, script: &str) {
         for line in script.split(';') {
             let words: Vec<&str> = line.split_whitespace().collect();
@@ -268,7 +268,7 @@ impl Story {
         assert_eq!(self.heard(), name);
     }
 
-    /// Whom Alice hears, by what the media planes were told.
+    /// Returns whom Alice hears, by what the media planes were told.
     fn heard(&self) -> String {
         let world = &self.world;
         let legs: Vec<_> = world
