@@ -25,31 +25,30 @@ use crate::shares::{Share, Shares, Taker, prefix};
 use crate::telemetry::{self, ConnectionRefused};
 use crate::tls;
 
-/// Open connections at most: each POP, peer and operator has one or two.
+/// Each POP, peer and operator has one or two open connections.
 const CONNECTIONS_MAX: usize = 2_048;
-/// Of one network, which may be the one that most of a mesh stands in.
+/// One network may be the one that most of a mesh stands in.
 const CONNECTIONS_PER_PREFIX: usize = 1_536;
-/// Of one identity: a program may run many times.
+/// A program may run many times under one identity.
 const CONNECTIONS_PER_IDENTITY: usize = 256;
-/// Of one network, without a certificate that counts.
+/// A stranger is a caller without a certificate that counts.
 const STRANGERS_PER_PREFIX: usize = 32;
 /// A join takes no longer.
 const STRANGER_STAYS: Duration = Duration::from_secs(30);
 /// Who is revoked has this long to hear why his requests are refused.
 const REVOKED_STAYS: Duration = Duration::from_secs(2);
-/// Handshakes at once of one network.
+/// One network may have this many handshakes at once.
 const HANDSHAKES_PER_PREFIX: usize = 128;
-/// Handshakes at once: those who never end one must not take the places of those who did.
+/// Callers who never end a handshake must not take the places of those who did.
 const HANDSHAKES_MAX: usize = 512;
-/// Handshakes at once of one address.
+/// One address may have this many handshakes at once.
 const HANDSHAKES_PER_IP: usize = 32;
 /// A handshake takes two round trips; longer than this is no client of ours.
 const HANDSHAKE: Duration = Duration::from_secs(5);
 
-/// Who is at the other end, or why nobody of this mesh is.
+/// This says who is at the other end, or why nobody of this mesh is.
 pub type Caller = Result<Holder, Arc<str>>;
 
-/// A connection of a caller.
 pub struct Connection {
     stream: Cut<TlsStream<TcpStream>>,
     caller: Caller,
@@ -64,16 +63,15 @@ impl Drop for Open {
     }
 }
 
-/// Who is let in.
 #[derive(Debug, Clone)]
 pub enum Guests {
-    /// Those with a certificate; who is of this mesh has a name afterwards.
+    /// Callers need a certificate, and those of this mesh have a name afterwards.
     Mesh(Arc<str>, Revocations),
-    /// Everybody: TLS asks for no certificate.
+    /// TLS asks for no certificate, so everybody is let in.
     Strangers,
 }
 
-/// The TLS settings of the moment; open connections keep those they began with.
+/// Open connections keep the TLS settings that they began with.
 pub type Tls = watch::Receiver<Arc<ServerConfig>>;
 
 /// Accepts until the receiver is gone.
@@ -90,7 +88,7 @@ pub async fn run(
             () = connections.closed() => return,
         };
         let Ok((stream, address)) = accepted else {
-            // Out of file descriptors, most likely: wait for some to close.
+            // The process is most likely out of file descriptors, so it waits for some to close.
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };
@@ -104,7 +102,7 @@ pub async fn run(
             let connection = handshake(stream, &tls, &guests, &slots).await;
             drop(begun);
             if let Some(connection) = connection {
-                // Only fails when the server is gone.
+                // This only fails when the server is gone.
                 let _ = connections.send(Ok(connection)).await;
             }
         });
@@ -119,7 +117,7 @@ fn begin_handshake(handshakes: &Shares, address: IpAddr) -> Option<Share> {
     ])
 }
 
-/// Open connections. Strangers and the revoked are counted apart, and take no place of a member.
+/// Strangers and the revoked are counted apart, and take no place of a member.
 #[derive(Default, Clone)]
 struct Slots {
     members: Shares,

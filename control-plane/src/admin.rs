@@ -1,7 +1,8 @@
 //! The admin page, plain HTTP/1.1: `/metrics` for Prometheus, `/healthz` for whoever starts and
 //! watches the process.
 //!
-//! Read-only. Deliberately absent: TLS and users. Listen on loopback or a management network.
+//! The page is read-only and deliberately has no TLS and no users. Listen on loopback or a management
+//! network.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -22,17 +23,15 @@ use crate::driver::Progress;
 use crate::liveness::Liveness;
 use crate::telemetry;
 
-/// Connections at once; more wait in the backlog.
+/// Further connections wait in the backlog.
 const CONNECTIONS_MAX: usize = 32;
 /// A client sends its request within this.
 const REQUEST: Duration = Duration::from_secs(5);
 /// The driver turns at every tick; one that does not for so long hangs, most likely on its disk.
 const TURN: Duration = Duration::from_secs(2);
 
-/// What the page shows.
 pub struct Page {
     pub prometheus: PrometheusHandle,
-    /// How the replica stands.
     pub progress: watch::Receiver<Progress>,
     pub liveness: Arc<Liveness>,
 }

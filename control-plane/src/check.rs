@@ -20,7 +20,7 @@ use crate::problem::Problem;
 use crate::rescue::Sealing;
 use crate::tls::Credentials;
 
-/// Everything that keeps this node from starting.
+/// Returns everything that keeps this node from starting.
 pub fn check(config: &Config, now: SystemTime) -> Vec<Problem> {
     let mut problems = Vec::new();
     problems.extend(credentials(config, now).err());
@@ -38,7 +38,7 @@ pub fn check(config: &Config, now: SystemTime) -> Vec<Problem> {
     problems.extend(listen("api.listen", free(config.api)).err());
     problems.extend(listen("admin.listen", free(config.admin)).err());
     if let Some(all) = &config.dns {
-        // The key and each address by themselves, so that no problem hides another.
+        // The key and each address are checked by themselves, so that no problem hides another.
         problems.extend(dns(&DnsConfig { listen: Vec::new(), ..all.clone() }).err());
         for address in &all.listen {
             let one = DnsConfig { listen: vec![free(*address)], dnssec_key: None, ..all.clone() };
@@ -48,14 +48,14 @@ pub fn check(config: &Config, now: SystemTime) -> Vec<Problem> {
     problems
 }
 
-/// The node's certificate, if it may use it now.
+/// Returns the node's certificate, if it may use it now.
 pub fn credentials(config: &Config, now: SystemTime) -> Result<Credentials, Problem> {
     let credentials = Credentials::load(&config.tls)?;
     credentials.check_for(config, now)?;
     Ok(credentials)
 }
 
-/// Who signs, on a node with `[ca]`. A signer is not asked: the node must start without it.
+/// Returns who signs, on a node with `[ca]`. A signer is not asked: the node must start without it.
 pub fn authority(config: &Config) -> Result<Option<pki::signer::Signer>, Problem> {
     let Some(ca) = &config.ca else { return Ok(None) };
     let authority = match &ca.key {
@@ -69,7 +69,7 @@ pub fn authority(config: &Config) -> Result<Option<pki::signer::Signer>, Problem
     Err(Problem::new("ca.key", what, "give the key of this mesh's authority"))
 }
 
-/// What seals the archive, on a node that is told to.
+/// Returns what seals the archive, on a node that is told to.
 pub fn sealing(config: &Config) -> Result<Option<Sealing>, Problem> {
     let path = config.backup.as_ref().and_then(|backup| backup.seal_with.as_deref());
     let key = path.map(PublicKey::read).transpose().map_err(|error| {
@@ -111,7 +111,7 @@ pub fn listen(field: &str, address: SocketAddr) -> Result<TcpListener, Problem> 
     listener.map_err(|error| unusable(field, address, &error))
 }
 
-/// The sockets DNS is served on, and the key of its zone.
+/// Returns the sockets DNS is served on, and the key of its zone.
 pub fn dns(config: &DnsConfig) -> Result<dns::Ready, Problem> {
     let zone = &config.settings.zone;
     let load = |path: &PathBuf| Signer::load("dns.dnssec_key", path, zone);

@@ -14,18 +14,18 @@ use tokio::sync::watch;
 
 use crate::telemetry;
 
-/// Events kept for those who come back: an hour of a busy day.
+/// Watches that come back find the events of an hour of a busy day.
 const EVENTS_MAX: usize = 65_536;
-/// Events a watch takes at once.
+/// A watch takes this many events at once.
 const BATCH: usize = 256;
 /// After a restart all POPs come at once: they share a snapshot of about this age.
 const SNAPSHOT_AGE: Duration = Duration::from_secs(2);
 
-/// Everything that is watched, at one revision.
+/// A snapshot holds everything that is watched, at one revision.
 #[derive(Debug)]
 pub struct Snapshot {
     pub revision: Revision,
-    /// Its parts, the last one marked.
+    /// The last part is marked.
     pub parts: Vec<SnapshotPart>,
 }
 
@@ -33,7 +33,7 @@ pub struct Hub {
     log: Mutex<WatchLog>,
     snapshot: Mutex<Option<(Instant, Arc<Snapshot>)>>,
     revision: watch::Sender<Revision>,
-    /// Where open watches are; gone with them.
+    /// Each open watch has a position here, which goes with it.
     places: Mutex<Vec<Weak<AtomicU64>>>,
 }
 
@@ -73,7 +73,7 @@ impl Hub {
         telemetry::watches(lock(&self.log).len(), self.lag());
     }
 
-    /// Events the slowest watch has still to take.
+    /// Returns the events the slowest watch has still to take.
     fn lag(&self) -> u64 {
         let newest = self.revision.borrow().0;
         let mut places = lock(&self.places);
@@ -88,13 +88,13 @@ impl Hub {
         self.revision.subscribe()
     }
 
-    /// Some events after `revision`, in order, without a gap.
+    /// Returns some events after `revision`, in order, without a gap.
     pub fn since(&self, revision: Revision) -> Result<Vec<Arc<Event>>, Compacted> {
         let log = lock(&self.log);
         Ok(log.since(revision)?.take(BATCH).collect())
     }
 
-    /// A recent snapshot from which watching can go on.
+    /// Returns a recent snapshot from which watching can go on.
     pub fn recent_snapshot(&self, now: Instant) -> Option<Arc<Snapshot>> {
         let (at, snapshot) = lock(&self.snapshot).clone()?;
         let young = now.saturating_duration_since(at) <= SNAPSHOT_AGE;

@@ -1,6 +1,6 @@
 //! The shell of a control node, and what `meshctl` shares with it.
 //!
-//! Holds the sockets, the disk and the clock around `control_core`, which decides.
+//! This crate holds the sockets, the disk and the clock around `control_core`, which decides.
 
 pub mod accept;
 pub mod access;

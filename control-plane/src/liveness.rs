@@ -18,21 +18,20 @@ use crate::driver::Driver;
 use crate::pace::Pace;
 use crate::telemetry;
 
-/// More POPs than any mesh has; certificates bound them before this does.
+/// This is more POPs than any mesh has; certificates bound them before this does.
 const POPS_MAX: usize = 10_000;
 const EVERY: Duration = Duration::from_millis(100);
-/// Between two looks at all POPs of the state.
+/// All POPs of the state are looked at this often.
 const ROSTER_EVERY: Duration = Duration::from_secs(5);
 /// After a finding the state is looked at each time for so long: it takes it, or not.
 const ROSTER_SOON: Duration = Duration::from_secs(2);
 
-/// The last heartbeat of a POP.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Beat {
     pub at: Instant,
     pub epoch: u64,
     pub calls: u32,
-    /// Revision of the view it works with.
+    /// The POP works with the view of this revision.
     pub view_revision: u64,
 }
 
@@ -42,7 +41,6 @@ impl Beat {
     }
 }
 
-/// Heartbeats, and what follows from them.
 pub struct Liveness {
     origin: Instant,
     inner: Mutex<Inner>,
@@ -51,13 +49,12 @@ pub struct Liveness {
 
 struct Inner {
     beats: BTreeMap<String, Beat>,
-    /// The last heartbeat stream of each POP.
+    /// This holds the last heartbeat stream of each POP.
     streams: BTreeMap<String, u64>,
     begun: u64,
     core: core::Liveness,
 }
 
-/// A heartbeat stream of a POP, numbered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HeartStreamId {
     pub pop_id: String,
@@ -66,7 +63,7 @@ pub struct HeartStreamId {
 }
 
 impl Liveness {
-    /// Of this node, that begins to listen now.
+    /// The node `own` begins to listen now.
     pub fn new(own: NodeId) -> Self {
         let core = core::Liveness::new(own.0, proto::time::Instant::ZERO);
         let (beats, streams) = (BTreeMap::new(), BTreeMap::new());
@@ -74,7 +71,7 @@ impl Liveness {
         Self { origin: Instant::now(), inner, question: watch::Sender::default() }
     }
 
-    /// And looks at what it hears, until the node stops.
+    /// Starts a task that looks at what this node hears, until the node stops.
     pub fn start(own: NodeId, driver: &Driver, pace: &Pace) -> Arc<Self> {
         let liveness = Arc::new(Self::new(own));
         tokio::spawn(liveness.clone().run(driver.clone(), pace.clone()));
@@ -108,7 +105,7 @@ impl Liveness {
         HeartStreamId { pop_id: pop_id.to_owned(), epoch, number }
     }
 
-    /// It broke, with no goodbye: evidence, unless a newer one is there.
+    /// A stream that broke with no goodbye is evidence, unless a newer one is there.
     pub fn broke(&self, stream: &HeartStreamId, now: Instant) {
         let at = self.time(now);
         let mut inner = self.lock();
@@ -122,7 +119,6 @@ impl Liveness {
         }
     }
 
-    /// Last heartbeat of a POP.
     pub fn last(&self, pop_id: &str) -> Option<Beat> {
         self.lock().beats.get(pop_id).cloned()
     }
@@ -132,12 +128,12 @@ impl Liveness {
         self.lock().core.heard(now)
     }
 
-    /// What a leader asks the other nodes, now and from now on.
+    /// Returns what a leader asks the other nodes, now and from now on.
     pub fn question(&self) -> watch::Receiver<Arc<Vec<PopEpoch>>> {
         self.question.subscribe()
     }
 
-    /// What this node hears of them.
+    /// Returns what this node hears of them.
     pub fn answer(&self, asked: &[PopEpoch]) -> Vec<PopSighting> {
         if asked.is_empty() {
             return Vec::new();
@@ -230,7 +226,7 @@ fn say(record: &RecordPops) {
     }
 }
 
-/// The POPs of the state, and who decides.
+/// Returns the POPs of the state, and who decides.
 fn roster(replica: &Replica) -> (Vec<Pop>, Vec<u64>) {
     (replica.state().pops_and_app_nodes().collect(), replica.voters())
 }

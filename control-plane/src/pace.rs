@@ -19,7 +19,7 @@ const SAMPLES: usize = 8;
 /// No path on Earth is longer; what is was a pause.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
-/// Shared by all who measure and by the driver.
+/// The pace is shared by all who measure and by the driver.
 #[derive(Debug, Clone)]
 pub struct Pace {
     timers: Timers,
@@ -49,28 +49,29 @@ impl Pace {
         self.lock().remove(&member);
     }
 
-    /// To the member that is farthest away.
+    /// Returns the round trip to the member that is farthest away.
     pub fn longest(&self) -> Duration {
         let samples = self.lock();
         samples.values().filter_map(|own| own.iter().min().copied()).max().unwrap_or_default()
     }
 
-    /// Grain of raft's time, now.
+    /// Returns the current grain of raft's time.
     pub fn tick(&self) -> Duration {
         if self.timers.fixed { self.timers.tick } else { self.timers.tick + self.longest() / 5 }
     }
 
-    /// Silence after which a POP may expire.
+    /// Returns the silence after which a POP may expire.
     pub fn pop_ttl(&self) -> Duration {
         self.timers.pop_ttl.unwrap_or_else(|| TTL + self.longest() * 4)
     }
 
-    /// As long for a POP whose heartbeat stream broke: it connects anew in three round trips.
+    /// Returns the silence allowed for a POP whose heartbeat stream broke: it connects anew in three round
+    /// trips.
     pub fn pop_patience(&self) -> Duration {
         PATIENCE + self.longest() * 4
     }
 
-    /// Silence after which an election may begin.
+    /// Returns the silence after which an election may begin.
     pub fn election(&self) -> Duration {
         self.tick().saturating_mul(self.timers.election_ticks().0)
     }

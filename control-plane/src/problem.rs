@@ -2,14 +2,12 @@
 
 use std::fmt;
 
-/// One obstacle: the thing, what is wrong with it, and what to do. Prints as one sentence.
+/// A problem names the thing, what is wrong with it, and what to do. It prints as one sentence.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
-    /// The configuration field, file or address, such as `api.listen`.
+    /// This names the configuration field, file or address, such as `api.listen`.
     pub field: String,
-    /// What is wrong with it.
     pub what: String,
-    /// What to do about it.
     pub fix: String,
 }
 
@@ -27,7 +25,7 @@ impl fmt::Display for Problem {
 
 impl std::error::Error for Problem {}
 
-/// All that was found at once, one sentence a line.
+/// All problems that were found at once print as one sentence a line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problems(pub Vec<Problem>);
 

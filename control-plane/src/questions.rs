@@ -6,24 +6,23 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use proto::control::{PopAnswer, PopQuestion};
 use tokio::sync::{mpsc, oneshot};
 
-/// Questions that wait for a POP's stream.
+/// This many questions may wait for a POP's stream.
 const WAITING_MAX: usize = 8;
-/// Questions of all POPs without an answer.
+/// This many questions to all POPs together may lack an answer.
 const OPEN_MAX: usize = 1_024;
 
-/// Which POPs can be asked, and what they were asked.
+/// This holds which POPs can be asked, and what they were asked.
 #[derive(Debug, Default)]
 pub struct Questions(Mutex<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
     next: u64,
-    /// The newest heartbeat stream of each POP.
+    /// This holds the newest heartbeat stream of each POP.
     streams: BTreeMap<String, (u64, mpsc::Sender<PopQuestion>)>,
     open: BTreeMap<u64, (String, oneshot::Sender<PopAnswer>)>,
 }
 
-/// Why a question was not put.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NotAsked {
     /// The POP has no heartbeat stream to this node.
@@ -38,7 +37,7 @@ impl Questions {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A POP opened a heartbeat stream: the questions for it, until [`Self::end`] with the number.
+    /// A POP opened a heartbeat stream. Returns the questions for it, until [`Self::end`] with the number.
     pub fn begin(&self, pop_id: &str) -> (u64, mpsc::Receiver<PopQuestion>) {
         let (sender, questions) = mpsc::channel(WAITING_MAX);
         let mut inner = self.lock();
@@ -81,7 +80,7 @@ impl Questions {
         Ok(answer)
     }
 
-    /// A POP answers: only what it was asked itself.
+    /// A POP may answer only what it was asked itself.
     pub fn answered(&self, pop_id: &str, answer: PopAnswer) {
         let mut inner = self.lock();
         if inner.open.get(&answer.number).is_some_and(|(asked, _)| asked == pop_id)

@@ -7,12 +7,11 @@ use std::fmt::{self, Write as _};
 
 use slog::{Drain, KV as _, Key, Level, Logger, Never, OwnedKVList, Record, Serializer};
 
-/// A logger for the replica of this node.
 pub fn logger() -> Logger {
     Logger::root(Tracing, slog::o!())
 }
 
-/// Hands records to `tracing`, under the target "raft".
+/// This hands records to `tracing`, under the target "raft".
 struct Tracing;
 
 impl Drain for Tracing {
@@ -58,7 +57,7 @@ const fn level(level: Level) -> tracing::Level {
     }
 }
 
-/// " key=value" for each.
+/// Each pair is written as " key=value".
 struct Pairs(String);
 
 impl Serializer for Pairs {

@@ -1,7 +1,8 @@
 //! Puts a control node together, runs it, takes it down.
 //!
-//! Down: a leader hands over first, then connections and long streams end, open requests get a
-//! moment, and the driver makes the disk durable. A node that loses its disk, or may not go on, ends with an error.
+//! On the way down, a leader hands over first, then connections and long streams end, open requests get a
+//! moment, and the driver makes the disk durable. A node that loses its disk, or may not go on, ends with an
+//! error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,16 +44,15 @@ use crate::wal::{Health, Opened, Options, Owner, Wal, WalError};
 const DRAIN: Duration = Duration::from_secs(2);
 /// A leader that is asked to stop has this long to hand over.
 const HAND_OVER: Duration = Duration::from_millis(300);
-/// What this version's nodes keep: one group keeps everything.
+/// In this version one group keeps everything.
 const GROUP: GroupId = GroupId::ROOT;
 /// A start that found no room on the disk is tried again after this.
 const ROOM_AGAIN: Duration = Duration::from_secs(1);
-/// Between looks for revocations in a state that changes all the time.
+/// The state changes all the time, so looks for revocations are this far apart.
 const REVOCATIONS_EVERY: Duration = Duration::from_millis(100);
-/// Connections whose handshake is done and that wait to be served.
+/// This many connections may wait to be served after their handshake.
 const ACCEPTED: usize = 64;
 
-/// Why a node did not start or did not end well.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// It stopped while running.
@@ -65,7 +65,7 @@ pub enum RunError {
     Io(#[from] std::io::Error),
     #[error("metrics cannot be served ({0})")]
     Metrics(#[from] BuildError),
-    /// Something named in the configuration.
+    /// Something that the configuration names is wrong.
     #[error(transparent)]
     Problem(#[from] Problem),
     /// What the disk holds does not fit.
@@ -82,7 +82,7 @@ pub enum RunError {
 }
 
 impl RunError {
-    /// 1: refused to start. 3: ran, and stopped itself (2 is for wrong arguments).
+    /// Returns 1 if the node refused to start, and 3 if it ran and stopped itself. 2 is for wrong arguments.
     pub const fn exit_code(&self) -> u8 {
         match self {
             Self::Driver(_) | Self::Transport(_) => 3,
@@ -96,7 +96,7 @@ impl RunError {
     }
 }
 
-/// A node that has everything but has not begun.
+/// This node has everything but has not begun.
 struct Ready {
     config: Config,
     credentials: Credentials,
@@ -108,7 +108,7 @@ struct Ready {
     prometheus: PrometheusHandle,
 }
 
-/// The replica, and what is known of the others' data directories.
+/// This holds the replica, and what is known of the others' data directories.
 struct Restored {
     replica: Replica,
     wal: Wal,
@@ -208,7 +208,7 @@ impl Ready {
         tokio::spawn(accept::run(self.api, rotation.server(), guests, accepted));
         let mut serving = tokio::spawn(api.serve(connections));
         let node = self.config.node.id;
-        // Itself too: it may be the one that issues.
+        // The node asks itself too: it may be the one that issues.
         let own = channel(node, &self.config.api.to_string(), &rotation.client())?;
         tokio::spawn(rotation.run(own, peers));
         tracing::info!(%node, api = %self.config.api, admin = %self.config.admin, "control node");
@@ -238,7 +238,7 @@ fn steer(config: &Config, ready: Option<dns::Ready>, driver: &Driver) -> std::io
     told.map_or(Ok(()), |(config, ready)| dns::start(config, ready, driver))
 }
 
-/// The revocations of the applied state, now and from now on.
+/// Returns the revocations of the applied state, now and from now on.
 fn revocations(driver: &Driver) -> Revocations {
     let (revocations, mut progress) = (Revocations::default(), driver.progress());
     let mut known = progress.borrow().policy.clone();
@@ -261,12 +261,12 @@ fn revocations(driver: &Driver) -> Revocations {
 fn let_in(at: Vec<String>, tls: Arc<Credentials>, driver: Driver, own: ClusterMember) {
     tokio::spawn(async move {
         let members = peer::join(&at, &tls, &own, GROUP).await;
-        // Fails when this node is stopping.
+        // This fails when this node is stopping.
         let _ = driver.introduce(members).await;
     });
 }
 
-/// On nodes that let new machines in.
+/// Serves joins on nodes that let new machines in.
 fn serve_joins(listener: Option<TcpListener>, rotation: &Rotation, api: &Api) {
     if let (Some(listener), Some(tls)) = (listener, rotation.join()) {
         let (accepted, connections) = mpsc::channel(ACCEPTED);
@@ -337,7 +337,7 @@ fn failed(ended: Result<Result<(), DriverError>, oneshot::error::RecvError>) -> 
     }
 }
 
-/// Waits while the disk has no room even for what a start needs; `None`: asked to end meanwhile.
+/// Waits while the disk has no room even for what a start needs. Returns `None` if asked to end meanwhile.
 async fn with_room(
     config: &Config,
     mut asked: std::pin::Pin<&mut impl Future<Output = ()>>,
@@ -405,7 +405,7 @@ fn limits(config: &Config, health: &Health) -> Limits {
     Limits { log_entries_max, log_entries_kept: log_entries_max / 2, log_bytes_max, ..usual }
 }
 
-/// The first members, as every node of a new cluster has them in its file.
+/// Returns the first members, as every node of a new cluster has them in its file.
 fn founders(config: &Config) -> Vec<ClusterMember> {
     let founder = |member: &Member| ClusterMember {
         node_id: member.id.0,
@@ -418,7 +418,7 @@ fn founders(config: &Config) -> Vec<ClusterMember> {
     config.members.iter().map(founder).collect()
 }
 
-/// This node, as it introduces itself.
+/// Returns this node, as it introduces itself.
 fn joining(config: &Config, incarnation: &str) -> ClusterMember {
     let address = config.node.address.clone();
     ClusterMember {
@@ -436,7 +436,7 @@ fn levels(config: &Config) -> (u32, u32) {
     (oldest, config.node.feature_level_max.unwrap_or(newest).clamp(oldest, newest))
 }
 
-/// 128 random bits, for names that must never meet.
+/// Returns 128 random bits, for names that must never meet.
 fn random_id() -> String {
     let mut bytes = [0u8; 16];
     let random = rustls::crypto::aws_lc_rs::default_provider().secure_random;

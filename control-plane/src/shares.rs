@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The network of an address: /24 or /48, the smallest that are routed on the internet.
+/// Returns the network of an address: /24 or /48, the smallest that are routed on the internet.
 pub fn prefix(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(v4) => IpAddr::V4((v4.to_bits() & (u32::MAX << 8)).into()),
@@ -12,24 +12,18 @@ pub fn prefix(address: IpAddr) -> IpAddr {
     }
 }
 
-/// Whom a share is counted for.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Taker {
-    /// Everybody together.
     All,
-    /// One address.
     Address(IpAddr),
-    /// One [`prefix`].
     Prefix(IpAddr),
-    /// One principal.
     Principal(String),
 }
 
-/// How many each has taken.
 #[derive(Debug, Default, Clone)]
 pub struct Shares(Arc<Mutex<BTreeMap<Taker, usize>>>);
 
-/// One of them, until it is dropped.
+/// A share is held until it is dropped.
 #[derive(Debug)]
 pub struct Share {
     of: Shares,

@@ -21,13 +21,13 @@ use serde::{Deserialize, Serialize};
 use crate::config::TlsFiles;
 use crate::hex::{hex, unhex};
 
-/// Comes before all that is signed, so that no signature can pass for one of a TLS handshake.
+/// This comes before all that is signed, so that no signature can pass for one of a TLS handshake.
 const PREFIX: &str = "voxmesh signature 1\n";
 
-/// A signature, in hexadecimal digits.
+/// A signature is written in hexadecimal digits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Signature {
-    /// In DER, the signer's first.
+    /// The certificates are in DER, and the signer's comes first.
     certificates: Vec<String>,
     value: String,
 }
@@ -48,7 +48,7 @@ impl Signature {
     }
 }
 
-/// The authorities whose members' signatures count.
+/// Signatures count if they come from members of these authorities.
 #[derive(Debug)]
 pub struct Trust(Arc<dyn ClientCertVerifier>);
 
@@ -93,7 +93,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().with_context(name)
 }
 
-/// The files of a member such as `control/1` of the mesh in `dir`, which is made if need be.
+/// Returns the files of a member such as `control/1` of the mesh in `dir`, which is made if need be.
 #[cfg(test)]
 pub(crate) fn member(dir: &Path, principal: &str) -> TlsFiles {
     let ca = dir.join("ca.pem");

@@ -1,7 +1,7 @@
 //! Every metric of a control node, in one table, and the log.
 //!
-//! Names: `control_…`, base units (Prometheus). Reasons are labels with a bounded set of values.
-//! Never personal data in a label: no numbers, no names of callers.
+//! Names are `control_…`, in base units (Prometheus). Reasons are labels with a bounded set of values. A
+//! label never holds personal data: no numbers, no names of callers.
 
 use std::io::BufWriter;
 use std::sync::OnceLock;
@@ -118,7 +118,6 @@ table! {
     WATCHERS_CUT = "control_watchers_cut_total", Counter, "Watches ended by this node, by reason";
 }
 
-/// Why a raft message went nowhere.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PeerDrop {
     /// It is about another group's log.
@@ -133,7 +132,7 @@ pub enum PeerDrop {
     Sender,
     /// It is no member, and no member vouches for it.
     Stranger,
-    /// No connection to the peer.
+    /// There is no connection to the peer.
     Unconnected,
 }
 
@@ -151,10 +150,9 @@ impl PeerDrop {
     }
 }
 
-/// Why a connection was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConnectionRefused {
-    /// No handshake in time.
+    /// There was no handshake in time.
     HandshakeTimeout,
     /// As many as are allowed are open.
     Limit,
@@ -255,7 +253,7 @@ pub fn api_request(method: &'static str, code: tonic::Code) {
     counter!(API_REQUESTS, "method" => method, "code" => code_name(code)).increment(1);
 }
 
-/// As PromQL readers expect it: `UNAVAILABLE`.
+/// Spells the code as PromQL readers expect it: `UNAVAILABLE`.
 fn code_name(code: tonic::Code) -> &'static str {
     use tonic::Code;
     match code {
@@ -288,7 +286,7 @@ pub fn connection_refused(reason: ConnectionRefused) {
     counter!(CONNECTIONS_REFUSED, "reason" => reason.as_str()).increment(1);
 }
 
-/// Seconds until the certificate ends.
+/// Records the seconds until the certificate ends.
 pub fn certificate_left(seconds: i64) {
     gauge!(CERTIFICATE_LEFT).set(seconds as f64);
 }
@@ -298,7 +296,7 @@ pub fn dns_query(outcome: crate::dns::answer::Outcome) {
     counter!(DNS_QUERIES, "outcome" => outcome.name()).increment(1);
 }
 
-/// Addresses that DNS steers calls to.
+/// Records the addresses that DNS steers calls to.
 pub fn dns_targets(count: usize) {
     gauge!(DNS_TARGETS).set(count as f64);
 }
@@ -308,7 +306,7 @@ pub fn heartbeat() {
     counter!(HEARTBEATS).increment(1);
 }
 
-/// POPs heard within the liveness window.
+/// Records the POPs heard within the liveness window.
 pub fn pops_alive(count: usize) {
     gauge!(POPS_ALIVE).set(count as f64);
 }
@@ -323,7 +321,7 @@ pub fn pops_found(record: &proto::raft::RecordPops) {
     }
 }
 
-/// POPs that a leader does not let expire, though a majority does not hear them.
+/// Records the POPs that a leader does not let expire, though a majority does not hear them.
 pub fn pops_held(count: usize) {
     gauge!(POPS_HELD).set(count as f64);
 }
@@ -343,7 +341,7 @@ pub fn frame_dropped(reason: PeerDrop) {
     counter!(PEER_DROPPED, "reason" => reason.as_str()).increment(1);
 }
 
-/// The shortest of the last round trips to a member.
+/// Records the shortest of the last round trips to a member.
 pub fn peer_round_trip(member: proto::id::NodeId, took: Duration) {
     gauge!(PEER_ROUND_TRIP, "peer" => member.to_string()).set(took.as_secs_f64());
 }
@@ -393,7 +391,7 @@ pub fn turned(took: Duration) {
     histogram!(TURN_SECONDS).record(took);
 }
 
-/// Events kept for watches, and how many the slowest open one has still to take.
+/// Records the events kept for watches, and how many the slowest open one has still to take.
 pub fn watches(buffered: usize, lag: u64) {
     gauge!(WATCH_BUFFER).set(buffered as f64);
     gauge!(WATCH_LAG).set(lag as f64);
@@ -416,7 +414,7 @@ pub fn audit_export_failed() {
     counter!(AUDIT_EXPORT_FAILED).increment(1);
 }
 
-/// What the replica counted, and how far the others are.
+/// Records what the replica counted, and how far the others are.
 fn raft(replica: &control_core::replica::Replica, status: &control_core::replica::Status) {
     let counters = replica.counters();
     counter!(RAFT_ELECTED).absolute(counters.elected);
@@ -442,7 +440,7 @@ fn raft(replica: &control_core::replica::Replica, status: &control_core::replica
     }
 }
 
-/// Gauges of the replica, once a second.
+/// Sets the gauges of the replica, once a second.
 pub fn replica(replica: &control_core::replica::Replica) {
     let status = replica.status();
     let leads = status.role == control_core::replica::Role::Leader;
@@ -467,10 +465,10 @@ pub fn replica(replica: &control_core::replica::Replica) {
     }
 }
 
-/// Pools with gauges of their own.
+/// At most this many pools get gauges of their own.
 const POOLS_MAX: usize = 100;
 
-/// As the label says them.
+/// The states are spelled as in the label.
 const NUMBER_STATES: [(NumberState, &str); 11] = [
     (NumberState::Active, "active"),
     (NumberState::Available, "available"),
@@ -496,7 +494,7 @@ pub fn tables_merged(took: Duration, bytes: u64) {
     gauge!(TABLES_MERGE_BYTES).set(bytes as f64);
 }
 
-/// The disk, and what is on it.
+/// Records the disk, and what is on it.
 pub fn disk(health: &Health, log_bytes: u64, tables_bytes: u64) {
     gauge!(DISK_FREE).set(health.free_bytes() as f64);
     gauge!(DISK_LOW).set(f64::from(u8::from(health.is_low())));
@@ -514,12 +512,12 @@ pub fn watcher_cut(reason: &'static str) {
     counter!(WATCHERS_CUT, "reason" => reason).increment(1);
 }
 
-/// Lines of the log that may wait; about 2 MB.
+/// This many lines of the log may wait, which is about 2 MB.
 const LOG_LINES_MAX: usize = 8_192;
 static LOG_QUEUE: OnceLock<ErrorCounter> = OnceLock::new();
 
-/// Sends the log to standard error; `VOXMESH_LOG` chooses, `info` without it. Through a bounded queue:
-/// whoever reads it, or the disk behind it, may be slow, and no election waits for that. What still
+/// Sends the log to standard error; `VOXMESH_LOG` chooses, `info` without it. Lines go through a bounded
+/// queue: whoever reads it, or the disk behind it, may be slow, and no election waits for that. What still
 /// waits is written when the guard is dropped. hickory-proto warns of each odd record that a stranger sends.
 pub fn log() -> WorkerGuard {
     let filter = enroll::log::filter("RUST_LOG")

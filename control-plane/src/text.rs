@@ -9,20 +9,18 @@ use std::path::Path;
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
-/// What a file says.
 pub struct Decoded {
-    /// Without a byte order mark.
+    /// The text has no byte order mark.
     pub text: String,
-    /// The first line that is not UTF-8, if Windows-1252 had to be assumed.
+    /// This is the first line that is not UTF-8, if Windows-1252 had to be assumed.
     pub guessed_at: Option<usize>,
 }
 
-/// A file in which only ASCII matters, such as PEM.
+/// Reads a file in which only ASCII matters, such as PEM.
 pub fn read(path: &Path) -> io::Result<String> {
     Ok(decode(&std::fs::read(path)?, None)?.text)
 }
 
-/// The text of a file's bytes.
 pub fn decode(bytes: &[u8], named: Option<&'static Encoding>) -> io::Result<Decoded> {
     let invalid = |what: String| Err(io::Error::new(io::ErrorKind::InvalidData, what));
     if bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"\xd0\xcf\x11\xe0") {

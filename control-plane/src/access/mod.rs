@@ -5,7 +5,7 @@
 //! message names. Roles come from this node's applied state: a right taken away on one node ends
 //! on another when that has applied it, some milliseconds later. An RPC without a row is refused.
 //!
-//! Not in `apply`: every replica would ask the same question, and an RPC that moves to another
+//! The check is not in `apply`: every replica would ask the same question, and an RPC that moves to another
 //! resource would change what old entries of the log come to.
 
 mod table;
@@ -18,30 +18,28 @@ use proto::identity::{Identity, Kind};
 
 pub use table::{Row, row};
 
-/// What an RPC takes.
 pub enum Needs {
-    /// No certificate at all: the message proves itself.
+    /// No certificate is needed, because the message proves itself.
     Nothing,
-    /// A certificate of this mesh, whoever's.
+    /// Any certificate of this mesh will do.
     Identity,
-    /// A control node's certificate: raft, which no role may stand above.
+    /// Raft takes a control node's certificate, and no role may stand above that.
     ControlNode,
-    /// This verb on this resource.
+    /// The caller needs this verb on this resource.
     Fixed(&'static str, &'static str),
-    /// This verb on the caller's own entry under this prefix.
+    /// The caller needs this verb on the caller's own entry under this prefix.
     Own(&'static str, &'static str),
-    /// This verb on all resources the message names; none when it is of another type.
+    /// The caller needs this verb on all resources the message names. The function gives `None` for a message
+    /// of another type.
     Named(&'static str, fn(&dyn Any) -> Option<Vec<String>>),
 }
 
-/// The way into one RPC.
 #[derive(Clone)]
 pub struct Gate {
     row: &'static Row,
     policy: Arc<Policy>,
 }
 
-/// Why not: verb, resource and principal.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{principal} may not {verb} {resource}")]
 pub struct Denied {
@@ -58,12 +56,11 @@ impl Denied {
 }
 
 impl Gate {
-    /// To the RPC of this row, under this policy.
     pub fn new(row: &'static Row, policy: Arc<Policy>) -> Self {
         Self { row, policy }
     }
 
-    /// What can be said before the message is read.
+    /// Checks what can be said before the message is read.
     pub fn admit(&self, caller: &Identity) -> Result<(), Denied> {
         match self.row.needs {
             Needs::Nothing | Needs::Identity | Needs::Named(..) => Ok(()),
@@ -76,7 +73,7 @@ impl Gate {
         }
     }
 
-    /// What the message decides.
+    /// Checks what the message decides.
     pub fn admit_message(&self, caller: &Identity, message: &dyn Any) -> Result<(), Denied> {
         let Needs::Named(verb, resources) = self.row.needs else { return Ok(()) };
         if self.policy.is_unlimited(&caller.principal(), verb) {
@@ -92,7 +89,7 @@ impl Gate {
         resources.iter().try_for_each(|resource| self.check(caller, verb, resource))
     }
 
-    /// Whether the caller may do this.
+    /// Checks whether the caller may do this.
     pub fn check(&self, caller: &Identity, verb: &str, resource: &str) -> Result<(), Denied> {
         match self.policy.check(&caller.principal(), verb, resource) {
             Some(_) => Ok(()),

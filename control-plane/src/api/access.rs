@@ -17,7 +17,7 @@ use tonic::{Code, Request};
 use super::read::{Freshness, Reads};
 use super::{Answer, Api, Failure, answer, authorise};
 
-/// Between looks whether the first administrator can be named.
+/// The node checks this often whether the first administrator can be named.
 const LOOK: Duration = Duration::from_millis(100);
 
 #[tonic::async_trait]

@@ -8,9 +8,9 @@ use tonic::Request;
 use super::read::Reads as _;
 use super::{Answer, Api, Failure, answer, authorise};
 
-/// Rows of a page, unless asked otherwise.
+/// A page has this many rows unless the caller asks otherwise.
 const PAGE: usize = 1_000;
-/// Rows of a page at most: below what a client takes in one message.
+/// A page stays below what a client takes in one message.
 const PAGE_MAX: usize = 5_000;
 
 #[tonic::async_trait]

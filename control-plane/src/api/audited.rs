@@ -15,7 +15,6 @@ use crate::access;
 
 type Response = http::Response<Body>;
 
-/// A router whose answers are audited.
 #[derive(Clone)]
 pub(super) struct Audited<S>(pub(super) Api, pub(super) S);
 

@@ -27,16 +27,16 @@ use crate::peer::{Peers, jittered};
 use crate::telemetry;
 use crate::wal::Health;
 
-/// How long a request goes on trying: an election and what follows fit in.
+/// A request goes on trying for this long, so that an election and what follows fit in.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// One try at the leader.
+/// One try at the leader may take this long.
 const ATTEMPT: Duration = Duration::from_secs(2);
-/// Before the next try at the same leader, ± a half.
+/// The next try at the same leader waits this long, ± a half.
 const PAUSE: Duration = Duration::from_millis(40);
-/// The feature level that every released version knows.
+/// Every released version knows this feature level.
 const LEVEL_OF_ALL: u32 = 6;
 
-/// The replicated state, as this node reaches it.
+/// This node reaches the replicated state through this.
 #[derive(Clone)]
 pub struct Cluster {
     driver: Driver,
@@ -46,16 +46,14 @@ pub struct Cluster {
     groups: Arc<Groups>,
 }
 
-/// Why one try did not do.
 enum Again {
-    /// Never; tell the caller.
+    /// No further try helps, so the caller is told.
     No(Failure),
-    /// Soon; tell this if time is up.
+    /// Another try may help. The caller gets this failure if time is up.
     Soon(Failure),
 }
 
 impl Cluster {
-    /// This node's replica and its peers.
     pub fn new(driver: Driver, peers: Peers, health: Arc<Health>, group: GroupId) -> Self {
         Self { driver, peers, health, group, groups: Arc::default() }
     }
@@ -69,7 +67,6 @@ impl Cluster {
         Err(Failure::new(Code::FailedPrecondition, WRONG_GROUP, message))
     }
 
-    /// The driver of this node.
     pub fn driver(&self) -> &Driver {
         &self.driver
     }
@@ -84,7 +81,7 @@ impl Cluster {
         self.write_as(caller.principal(), options, kind).await
     }
 
-    /// As `write`, for those who have no certificate.
+    /// Works like `write`, for callers who have no certificate.
     pub(super) async fn write_as(
         &self,
         principal: String,
@@ -134,7 +131,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// What a write would come to, asked of this node's state, which holds all that was acknowledged.
+    /// Asks this node's state, which holds all that was acknowledged, what a write would come to.
     async fn rehearse(&self, command: Command) -> Result<(Outcome, ResponseHeader), Failure> {
         let node = self.driver.progress().borrow().node;
         growth::check(node, &self.health, command.kind.as_ref())?;
@@ -216,7 +213,7 @@ impl Cluster {
         }
     }
 
-    /// Whether a known member vouches for one that is not known here.
+    /// Returns whether a known member vouches for one that is not known here.
     pub(super) async fn vouch(&self, node: NodeId, incarnation: &str) -> bool {
         self.peers.vouch(node, incarnation).await
     }
@@ -235,7 +232,7 @@ impl Cluster {
         look: impl FnOnce(&Replica) -> T + Send + 'static,
     ) -> Result<(T, ResponseHeader), Failure> {
         let deadline = Instant::now() + PATIENCE;
-        // The header on the driver's thread too: it must not be newer than what was seen.
+        // The header is made on the driver's thread too: it must not be newer than what was seen.
         let look = move |replica: &Replica| (look(replica), driver::header(replica));
         if !self.fresh(freshness, deadline).await? {
             return self.agreed(look, deadline).await;
@@ -293,7 +290,7 @@ impl Cluster {
         }
     }
 
-    /// The leader and its term, as known here.
+    /// Returns the leader and its term, as known here.
     fn led(&self) -> Led {
         *self.driver.led().borrow()
     }
@@ -313,7 +310,7 @@ impl Cluster {
         }
     }
 
-    /// Whether there is time for another try: at a new leader at once, at the same one a little
+    /// Returns whether there is time for another try: at a new leader at once, at the same one a little
     /// later.
     async fn pause(&self, led: Led, deadline: Instant) -> bool {
         let soon = async {
@@ -344,24 +341,24 @@ impl Cluster {
         }
     }
 
-    /// The leader, unless nobody or this node is believed to be it.
+    /// Returns the leader, unless nobody or this node is believed to be it.
     fn other(&self, leader: Option<NodeId>) -> Result<NodeId, Again> {
         let own = self.driver.progress().borrow().node;
         leader.filter(|leader| *leader != own).ok_or_else(|| Again::Soon(no_leader()))
     }
 }
 
-/// What a node of another group answers.
+/// A node of another group answers with this reason.
 const WRONG_GROUP: &str = "WRONG_GROUP";
 const OUTCOME_UNKNOWN: &str = "OUTCOME_UNKNOWN";
-/// Names a rehearsal where a write has its id.
+/// This names a rehearsal where a write has its id.
 const REHEARSAL: &str = "rehearsal";
 const REHEARSAL_WITH_ID: &str = "options.request_id must be empty with options.validate_only: a \
     node that knows no rehearsals refuses that, and would carry out a write with an id";
-/// What a node answers that was taken for the leader.
+/// A node that was taken for the leader answers with this reason.
 pub(super) const NOT_LEADER: &str = "NOT_LEADER";
 
-/// What to do after the leader, or the connection to it, answered a write with `status`.
+/// Returns what to do after the leader, or the connection to it, answered a write with `status`.
 fn after(status: &tonic::Status) -> Again {
     let failure = Failure::from_peer(status);
     match status.code() {

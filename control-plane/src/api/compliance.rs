@@ -178,7 +178,7 @@ fn fits(wanted: &str, value: &str) -> bool {
     wanted.is_empty() || wanted == value
 }
 
-/// A country there is, or nobody's.
+/// Accepts a country that exists, or the code for no country.
 fn known(name: &str, country: &str) -> Result<(), Failure> {
     if country == WORLD || numbering::country(country).is_some() {
         return Ok(());

@@ -49,8 +49,7 @@ impl Api {
         refusal.map_or(Ok(()), |why| Err(Failure::forbidden(why)))
     }
 
-    /// For a write that names no tenant: the number must be the caller's, and stay so until the write
-    /// is applied.
+    /// If a write names no tenant, the number must be the caller's, and stay so until the write is applied.
     async fn pin_owner(
         &self,
         caller: &Identity,

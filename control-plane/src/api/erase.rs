@@ -36,7 +36,7 @@ impl Api {
         let row = Read { principal: caller.principal(), resource, count: 1, ..Read::default() };
         let changes = !erasure.validate_only;
         if erasure.begin && changes {
-            // First, so that nothing is erased without a trace.
+            // This row is written first, so that nothing is erased without a trace.
             self.write_row(Read { action: "begin_erasure".into(), ..row.clone() }).await?;
         } else if erasure.begin {
             self.0.reads.note(&caller, "people/records");

@@ -1,10 +1,10 @@
 //! Why a request failed, and the one place where that becomes a gRPC status.
 //!
-//! As google.rpc.Status (AIP-193): code, a sentence, and the details. Always an ErrorInfo with a
-//! stable reason and, in its metadata, the `fix`; then what the code asks for: RetryInfo where
-//! waiting helps, PreconditionFailure for a state that has to change first, QuotaFailure for a
-//! bound that was reached, BadRequest for a field. The reason is also in the metadata key
-//! `voxmesh-reason`, for clients without google.rpc.
+//! A failure is sent as google.rpc.Status (AIP-193): code, a sentence, and the details. There is always an
+//! ErrorInfo with a stable reason and, in its metadata, the `fix`; then what the code asks for: RetryInfo
+//! where waiting helps, PreconditionFailure for a state that has to change first, QuotaFailure for a bound
+//! that was reached, BadRequest for a field. The reason is also in the metadata key `voxmesh-reason`, for
+//! clients without google.rpc.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,10 +19,10 @@ use tonic_types::{ErrorDetails, StatusExt as _};
 use crate::access::Denied;
 use crate::driver::Stopped;
 
-/// Whose reasons these are (ErrorInfo.domain).
+/// ErrorInfo.domain says whose reasons these are.
 pub(super) const DOMAIN: &str = "voxmesh";
 
-/// What the caller can do, by reason. One that is not here has its fix in the message only.
+/// This lists what the caller can do, by reason. One that is not here has its fix in the message only.
 const FIXES: &[(&str, &str)] = &[
     ("ALREADY_EXISTS", "choose another id, or change the one that is there"),
     ("BEHIND", "ask another control node"),
@@ -66,16 +66,15 @@ const FIXES: &[(&str, &str)] = &[
     ("WRONG_GROUP", "ask a control node of the group that keeps it"),
 ];
 
-/// A request that failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Failure {
     pub(super) code: Code,
-    /// Stable, for programs: `NUMBER_ALLOCATED`.
+    /// The reason, such as `NUMBER_ALLOCATED`, is stable, so programs can rely on it.
     pub(super) reason: String,
     pub(super) message: String,
     /// Waiting this long helps.
     pub(super) retry_after: Option<Duration>,
-    /// What programs want to know beside the reason. Boxed: failures are rare.
+    /// Programs read these beside the reason. They are boxed because failures are rare.
     #[expect(clippy::box_collection, reason = "a map is three words, and most have none")]
     facts: Option<Box<BTreeMap<String, String>>>,
 }
@@ -86,7 +85,7 @@ impl Failure {
         Self { code, reason: reason.into(), message, retry_after: None, facts: None }
     }
 
-    /// With a fact for the ErrorInfo's metadata: `compact_revision`, `field`, `subject`.
+    /// Adds a fact for the ErrorInfo's metadata: `compact_revision`, `field`, `subject`.
     pub(super) fn with(mut self, key: &str, value: impl ToString) -> Self {
         self.facts.get_or_insert_default().insert(key.into(), value.to_string());
         self
@@ -133,7 +132,7 @@ impl Failure {
         Self::new(Code::Internal, "INTERNAL", message)
     }
 
-    /// A status of another node: its reason, facts and patience are kept.
+    /// Converts the status of another node and keeps its reason, facts and patience.
     pub(super) fn from_peer(status: &Status) -> Self {
         let reason = status.metadata().get(REASON).and_then(|r| r.to_str().ok());
         let mut failure = Self::new(status.code(), reason.unwrap_or(NO_REASON), status.message());
@@ -178,7 +177,7 @@ fn fix(reason: &str) -> Option<&'static str> {
     FIXES.iter().find(|(name, _)| *name == reason).map(|(_, fix)| *fix)
 }
 
-/// The field a message begins with, if it begins with one of the schema.
+/// Returns the field a message begins with, if it begins with one of the schema.
 fn field_of(message: &str) -> Option<&str> {
     let first = message.split_whitespace().next()?;
     let name = first.rsplit('.').next().unwrap_or(first);
@@ -227,11 +226,11 @@ impl From<Stopped> for Failure {
     }
 }
 
-/// Stands for the reason of a status that has none: the transport made it, not a node.
+/// This stands for the reason of a status that has none: the transport made it, not a node.
 pub(super) const NO_REASON: &str = "PEER";
-/// Metadata key of the reason.
+/// This metadata key holds the reason.
 pub(super) const REASON: &str = "voxmesh-reason";
-/// Metadata key of the fact of that name: a process that was fenced by verdict may register anew.
+/// This metadata key holds the fact of that name. A process that was fenced by verdict may register anew.
 const VERDICT: &str = "voxmesh-verdict";
 
 impl From<Failure> for Status {

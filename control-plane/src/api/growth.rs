@@ -1,5 +1,5 @@
-//! Which commands make the state grow: refused while the disk is low. Everything that frees, ends
-//! or keeps the mesh running goes on.
+//! Commands that make the state grow are refused while the disk is low. Everything that frees, ends or keeps
+//! the mesh running goes on.
 
 use proto::raft::command::Kind;
 use tonic::Code;
@@ -7,8 +7,8 @@ use tonic::Code;
 use super::Failure;
 use crate::wal::Health;
 
-/// What is refused while the disk of this node is low, or that of a voter, which has to store all
-/// that the leader takes.
+/// Refuses growth while the disk of this node is low, or that of a voter, which has to store all that the
+/// leader takes.
 pub(super) fn check(
     node: proto::id::NodeId,
     health: &Health,

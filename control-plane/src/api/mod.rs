@@ -57,22 +57,19 @@ pub use cluster::Cluster;
 use failure::Failure;
 pub use shelves::checked_shelf;
 
-/// How long leadership may take to move: an election would be over.
+/// Leadership may take this long to move, by when an election would be over.
 const TRANSFER: Duration = Duration::from_secs(2);
-/// Requests at once on a connection.
 const STREAMS_MAX: u32 = 256;
-/// HTTP/2 pings: a dead client is noticed after interval and timeout.
+/// HTTP/2 pings notice a dead client after this interval and the timeout.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
-/// How long a ping may take.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A join is one write and a signature.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(12);
-/// Requests at once on a connection of somebody unknown.
+/// An unknown caller may have this many requests at once on a connection.
 const JOIN_STREAMS_MAX: u32 = 2;
-/// HTTP/2 windows: a peer far away must not wait for window updates.
+/// A peer far away must not wait for HTTP/2 window updates.
 const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 
-/// What the services share.
 #[derive(Clone)]
 pub struct Api(Arc<Shared>);
 
@@ -84,41 +81,34 @@ struct Shared {
     mesh: String,
     issuing: Option<Issuing>,
     reads: reads::Reads,
-    /// Data directories other nodes came with.
+    /// Other nodes came with these data directories.
     incarnations: Mutex<BTreeMap<NodeId, String>>,
-    /// Snapshots that come in.
     inbox: Arc<Inbox>,
     /// This limits how many backups run at once.
     backups: Arc<Semaphore>,
     stop: signal::Receiver<bool>,
 }
 
-/// What it takes to issue certificates.
 pub struct Issuing {
-    /// Signs.
     pub signer: Signer,
-    /// The authority that join tokens name.
+    /// Join tokens name this authority.
     pub authority: rustls_pki_types::CertificateDer<'static>,
     pub config: CaConfig,
-    /// All authorities of the mesh, for new machines.
+    /// New machines get all authorities of the mesh.
     pub ca_pem: String,
 }
 
-/// What the API is made of.
 pub struct Parts {
-    /// Writes and consistent reads.
     pub cluster: Cluster,
     pub hub: Arc<Hub>,
     pub liveness: Arc<Liveness>,
-    /// Name of the mesh.
     pub mesh: String,
-    /// On nodes that let new machines in.
+    /// Only nodes that let new machines in have this.
     pub issuing: Option<Issuing>,
-    /// Data directories other nodes are known to have.
+    /// Other nodes are known to have these data directories.
     pub incarnations: BTreeMap<NodeId, String>,
-    /// Snapshots that come in.
     pub inbox: Inbox,
-    /// Turns true when long streams have to end.
+    /// This turns true when long streams have to end.
     pub stop: signal::Receiver<bool>,
 }
 
@@ -203,7 +193,6 @@ fn caller(extensions: &Extensions) -> Result<Arc<Identity>, Failure> {
     Ok(holder(extensions)?.identity.clone())
 }
 
-/// The certificate of who called.
 fn holder(extensions: &Extensions) -> Result<&Holder, Failure> {
     match extensions.get::<Caller>() {
         Some(Ok(holder)) => Ok(holder),
@@ -212,7 +201,7 @@ fn holder(extensions: &Extensions) -> Result<&Holder, Failure> {
     }
 }
 
-/// The caller and its request, if its roles allow what it names (`crate::access`).
+/// Returns the caller and its request, if its roles allow what it names (`crate::access`).
 fn authorise<T: 'static>(request: Request<T>) -> Result<(Arc<Identity>, T), Failure> {
     let identity = caller(request.extensions())?;
     let gate = request.extensions().get::<Gate>().cloned();

@@ -25,7 +25,7 @@ use super::{Answer, Api, Failure, answer, caller};
 use crate::driver::{Proposed, wall_ms};
 use crate::telemetry::{self, PeerDrop};
 
-/// Answers that wait for a member.
+/// This many answers may wait for a member.
 const ACKS: usize = 256;
 
 type Acks = Pin<Box<dyn Stream<Item = Result<RaftAck, Status>> + Send>>;
@@ -116,7 +116,7 @@ fn not_leader() -> Failure {
     Failure::unavailable(NOT_LEADER, "this node does not lead")
 }
 
-/// What a follower may pass on: commands of clients, valid ones, nothing of raft's own.
+/// A follower may pass on only valid commands of clients, and nothing of raft's own.
 fn from_a_client(command: &Command) -> Result<(), Failure> {
     let internal = matches!(
         command.kind,
@@ -140,7 +140,7 @@ impl Api {
         members.borrow().iter().find(|m| m.node_id == id.0).cloned()
     }
 
-    /// Whether it is a member now, and this its data directory.
+    /// Returns whether it is a member now, and this its data directory.
     fn is_current(&self, member: &ClusterMember, incarnation: &str) -> bool {
         let known = self.0.incarnations.lock().unwrap_or_else(PoisonError::into_inner);
         let known = match member.incarnation.as_str() {
@@ -164,9 +164,9 @@ impl Api {
         Ok(())
     }
 
-    /// The first frame of a stream: one that is not known here must be known to others, or
-    /// whoever has a certificate of a control node could ask for votes. The price: a node whose
-    /// known members are all dead cannot be led by new ones.
+    /// Judges the first frame of a stream. A node that is not known here must be known to others, or whoever
+    /// has a certificate of a control node could ask for votes. The price is that a node whose known members
+    /// are all dead cannot be led by new ones.
     pub(super) async fn admit(&self, from: NodeId, incarnation: &str) -> Result<(), Failure> {
         let cluster = &self.0.cluster;
         if self.known(from).is_some() || cluster.vouch(from, incarnation).await {
@@ -251,7 +251,7 @@ impl Api {
             let changed = std::mem::replace(&mut told_low, storage_low) != storage_low;
             let ended = match taken.map(|ack| ack.or_else(|| changed.then(RaftAck::default))) {
                 Ok(None) => false,
-                // Fails when the peer is gone, or takes no answers.
+                // This fails when the peer is gone, or takes no answers.
                 Ok(Some(ack)) => acks.try_send(Ok(RaftAck { storage_low, ..ack })).is_err(),
                 Err(failure) => {
                     let _ = acks.send(Err(failure.into())).await;
@@ -286,8 +286,8 @@ impl Api {
         Ok(None)
     }
 
-    /// Whether it is from the node the certificate names, for this one, and from the data
-    /// directory that node always had.
+    /// Checks whether it is from the node the certificate names, for this one, and from the data directory
+    /// that node always had.
     pub(super) async fn check_frame(
         &self,
         caller: NodeId,
@@ -310,7 +310,8 @@ impl Api {
         Ok(())
     }
 
-    /// Whether this is the first time it comes; refused if it came with another one before.
+    /// Returns whether the node comes for the first time. Refuses it if it came with another directory
+    /// before.
     fn is_new_incarnation(&self, from: NodeId, incarnation: &str) -> Result<bool, Failure> {
         let members = self.0.cluster.driver().members();
         let joined = members.borrow().iter().find(|m| m.node_id == from.0).cloned();

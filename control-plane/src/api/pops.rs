@@ -25,7 +25,7 @@ use crate::liveness::HeartStreamId;
 use crate::questions::NotAsked;
 use crate::telemetry;
 
-/// Feature level from which POPs expire by the log.
+/// POPs expire by the log from this feature level on.
 const EXPIRING_LEVEL: u32 = 3;
 /// Below it, a POP is alive that was heard within this.
 const HEARD: Duration = Duration::from_secs(3);
@@ -230,7 +230,6 @@ async fn next(asked: &mut Option<(u64, mpsc::Receiver<PopQuestion>)>) -> Option<
     }
 }
 
-/// Why the heartbeats of a stream ended.
 enum StreamEnd {
     /// This node stops, or refused them.
     Ours,
@@ -240,7 +239,6 @@ enum StreamEnd {
     Broke,
 }
 
-/// The heartbeats of one POP.
 struct HeartStream {
     api: Api,
     pop_id: String,

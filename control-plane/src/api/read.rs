@@ -1,9 +1,9 @@
 //! How fresh an answer must be.
 //!
-//! LINEARIZABLE: everything acknowledged before the request; asks the quorum. AT_LEAST_REVISION:
-//! what the caller has seen, or later; waits for it here. BOUNDED_STALENESS: from here, if log
-//! time says that this is recent enough, else as LINEARIZABLE; clocks of nodes may differ, and so
-//! may what they take for recent. LOCAL: whatever is here, even when cut off.
+//! LINEARIZABLE asks the quorum and sees everything acknowledged before the request. AT_LEAST_REVISION waits
+//! here for what the caller has seen, or later. BOUNDED_STALENESS answers from here if log time says that
+//! this is recent enough, else as LINEARIZABLE; clocks of nodes may differ, and so may what they take for
+//! recent. LOCAL gives whatever is here, even when cut off.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -22,10 +22,9 @@ use super::Failure;
 /// A bound above this is a mistake of units.
 const STALENESS_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// Entries looked at for one page at most: on the thread that drives the replica.
+/// One page looks at no more entries than this, because it runs on the thread that drives the replica.
 const WORK_MAX: usize = 10_000;
 
-/// How fresh an answer must be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Freshness {
     Linearizable,
@@ -34,7 +33,6 @@ pub(super) enum Freshness {
     Local,
 }
 
-/// A request that reads.
 pub(super) trait Reads {
     fn freshness(&self) -> Result<Freshness, Failure>;
 }
@@ -59,7 +57,7 @@ reads! {
 }
 
 impl Freshness {
-    /// From the old field and the options; these win.
+    /// The options win over the old field.
     pub(super) fn of(consistency: i32, options: Option<&ReadOptions>) -> Result<Self, Failure> {
         let (name, asked) = match options {
             Some(options) => ("read.consistency", options.consistency),
@@ -90,7 +88,7 @@ impl Freshness {
     }
 }
 
-/// Entries of a page: as asked, `usual` for 0.
+/// Returns the page size that was asked for, or `usual` for 0.
 pub(super) fn page(asked: u32, usual: u32, most: u32) -> Result<usize, Failure> {
     match asked {
         0 => Ok(usual as usize),
@@ -99,13 +97,13 @@ pub(super) fn page(asked: u32, usual: u32, most: u32) -> Result<usize, Failure> 
     }
 }
 
-/// A filter; empty: none.
+/// An empty text means no filter.
 pub(super) fn given(text: &str) -> Option<&str> {
     (!text.is_empty()).then_some(text)
 }
 
-/// The first `limit` wanted entries, and the token of the page after them; empty: there is none.
-/// The work of a page is bounded: it may be short, even empty, and have a next one.
+/// Returns the first `limit` wanted entries, and the token of the page after them, which is empty if there is
+/// none. The work of a page is bounded: it may be short, even empty, and have a next one.
 pub(super) fn paged<T>(
     entries: impl Iterator<Item = T>,
     wanted: impl Fn(&T) -> bool,
@@ -125,7 +123,7 @@ pub(super) fn paged<T>(
     (page, String::new())
 }
 
-/// Whether a state of this log time is recent enough now.
+/// Returns whether a state of this log time is recent enough now.
 pub(super) fn recent(log_time_ms: u64, bound: Duration, now: SystemTime) -> bool {
     let then = UNIX_EPOCH + Duration::from_millis(log_time_ms);
     // A log time ahead of this clock is as recent as can be.

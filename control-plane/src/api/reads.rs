@@ -14,17 +14,17 @@ use proto::raft::{RecordReads, command};
 
 use super::{Api, Failure};
 
-/// Between two writes.
+/// Rows are written this often.
 const EVERY: Duration = Duration::from_secs(5);
-/// Rows of reads, or of renewals, in one write.
+/// One write holds this many rows of reads, or of renewals.
 const PLACES: usize = 128;
-/// Rows of denials in one write, and the most that their ration saves up.
+/// One write holds this many rows of denials, and their ration saves up no more.
 const DENIAL_PLACES: usize = 32;
 /// The ration grows by one row in so many turns: a minute.
 const TURNS_PER_DENIAL: usize = 12;
-/// Rows of one principal in one write, so that it hides nobody else.
+/// One principal gets this many rows in a write, so that it hides nobody else.
 const PLACES_EACH: usize = 4;
-/// Stands for all that has no place of its own.
+/// This stands for all that has no place of its own.
 const OTHERS: &str = "others";
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,7 +34,7 @@ struct Subject {
     resource: String,
 }
 
-/// Counts by subject. What finds no place loses its details, never its count.
+/// This counts by subject. What finds no place loses its details, never its count.
 #[derive(Default)]
 struct Tally(BTreeMap<Subject, u64>);
 
@@ -71,7 +71,7 @@ impl Tally {
     }
 }
 
-/// What happened since the last write.
+/// This holds what happened since the last write.
 #[derive(Default)]
 pub(super) struct Reads(Mutex<Waiting>);
 
@@ -80,7 +80,7 @@ struct Waiting {
     reads: Tally,
     renewals: Tally,
     denials: Tally,
-    /// Turns until the ration of denials is whole again.
+    /// The ration of denials is whole again after this many turns.
     owed: usize,
 }
 
@@ -106,7 +106,7 @@ impl Reads {
         }
     }
 
-    /// The writes of one turn. Reads go apart, because they need no new feature level.
+    /// Takes the writes of one turn. Reads go apart, because they need no new feature level.
     fn take(&self, is_last: bool) -> [Vec<Read>; 2] {
         let mut waiting = self.lock();
         let mut others = waiting.renewals.take(false);

@@ -28,10 +28,10 @@ use super::{Api, Failure, caller, holder};
 use crate::access::{self, Gate, Needs};
 use crate::driver::Progress;
 
-/// Largest request of clients: 10,000 numbers and room to spare.
+/// A client's request may hold 10,000 numbers with room to spare.
 const REQUEST_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// All services on one port.
+/// All services share one port.
 #[derive(Clone)]
 pub(super) struct Router {
     admin: AdminServer<Api>,
@@ -77,7 +77,7 @@ impl Router {
         }
     }
 
-    /// Asked before the body is read: nobody sends megabytes to be told no.
+    /// This is asked before the body is read: nobody sends megabytes to be told no.
     fn admit(&self, request: &mut http::Request<Body>) -> Result<(), Failure> {
         let row = access::row(request.uri().path()).ok_or_else(|| {
             let message = "this node has no such method: it may be older than you";
@@ -136,11 +136,11 @@ impl Service<http::Request<Body>> for Router {
     }
 }
 
-/// What somebody without a certificate may ask: to be let in.
+/// A caller without a certificate may only ask to be let in.
 #[derive(Clone)]
 pub(super) struct JoinRouter(EnrollmentServer<Api>);
 
-/// The only path of the join address.
+/// The join address serves only this path.
 const JOIN: &str = "/voxmesh.control.v1.Enrollment/Join";
 /// A secret and a certificate request are far smaller.
 const JOIN_BYTES_MAX: usize = 16 * 1024;

@@ -7,16 +7,16 @@ use proto::identity::{Identity, Kind};
 
 use super::Failure;
 
-/// A POP that watches.
+/// The audience is a POP that watches.
 pub(super) struct Audience {
-    /// The name in its certificate.
+    /// The name comes from the POP's certificate.
     pop: String,
-    /// Stands for a password that callers must know.
+    /// This stands for a password that callers must know.
     decoy: String,
 }
 
 impl Audience {
-    /// `None` for who is no POP: the right to watch includes all secrets then.
+    /// Returns `None` for a caller who is no POP, whose right to watch includes all secrets.
     pub(super) fn of(caller: &Identity) -> Result<Option<Self>, Failure> {
         if caller.kind != Kind::Pop {
             return Ok(None);

@@ -1,6 +1,6 @@
 //! Where numbers belong when they come in: country, area and type by the numbering plans.
 //!
-//! Done here, before a command is proposed, and written into it: replicas of two versions with
+//! This is done here, before a command is proposed, and written into it: replicas of two versions with
 //! different plans still agree. What the caller says is kept; what it leaves open is filled in.
 
 use control_core::command::{IMPORT_MAX, check_block};
@@ -10,19 +10,18 @@ use proto::numbering::{self, Class, Kind, WORLD};
 
 use super::Failure;
 
-/// The type of a number of ours.
 pub(super) fn number_type(kind: Option<Kind>) -> NumberType {
     match kind {
         Some(Kind::Local) => NumberType::Local,
         Some(Kind::Mobile) => NumberType::Mobile,
         Some(Kind::National | Kind::SharedCost | Kind::Personal) => NumberType::National,
         Some(Kind::TollFree) => NumberType::TollFree,
-        // Nothing to hand out without a second thought.
+        // These numbers must not be handed out without a second thought.
         Some(Kind::Premium) | None => NumberType::Unspecified,
     }
 }
 
-/// Single numbers as blocks: runs of consecutive ones that belong together.
+/// Turns single numbers into blocks of consecutive ones that belong together.
 pub(super) fn runs(request: ImportNumbersRequest) -> Result<Vec<Block>, Failure> {
     let given = Shelf {
         pool: request.pool,
@@ -63,7 +62,7 @@ fn block(first: &str, shelf: Shelf, tags: &[Tag]) -> Block {
     Block { first, count: 1, shelf: Some(shelf), tags: tags.to_vec(), imported_ms: 0 }
 }
 
-/// Blocks, each with what its shelf leaves open.
+/// Returns blocks, each with what its shelf leaves open.
 pub(super) fn blocks(mut blocks: Vec<Block>) -> Result<Vec<Block>, Failure> {
     for (at, block) in blocks.iter_mut().enumerate() {
         block.shelf = Some(shelf_of(block).map_err(|failure| within(at, failure))?);
@@ -71,8 +70,8 @@ pub(super) fn blocks(mut blocks: Vec<Block>) -> Result<Vec<Block>, Failure> {
     Ok(blocks)
 }
 
-/// The shelf that a node would give a block, or what it would refuse. meshctl asks this of each
-/// line before it sends any.
+/// Returns the shelf that a node would give a block, or what it would refuse. meshctl asks this of each line
+/// before it sends any.
 pub fn checked_shelf(block: &Block) -> Result<Shelf, String> {
     check_block(block).map_err(|what| what.trim_start_matches("shelf.").to_owned())?;
     shelf_of(block).map_err(|failure| failure.message)
@@ -121,13 +120,13 @@ fn within(at: usize, mut failure: Failure) -> Failure {
     failure.with("field", field)
 }
 
-/// The last of `count` numbers, of the same length; `None` when there are not so many.
+/// Returns the last of `count` numbers of the same length, or `None` when there are not so many.
 fn last(first: &E164, count: u64) -> Option<String> {
     let last = value(first).checked_add(count.checked_sub(1)?)?.to_string();
     (last.len() == first.digits().len()).then(|| format!("+{last}"))
 }
 
-/// A shelf with what it leaves open, by the plan of this number.
+/// Fills in what a shelf leaves open, by the plan of this number.
 pub(super) fn filled(given: &Shelf, e164: &E164) -> Result<Shelf, Failure> {
     let complete = !given.country.is_empty()
         && !given.area.is_empty()
@@ -173,13 +172,13 @@ fn check_country(iso: &str, e164: &E164) -> Result<(), Failure> {
     Err(Failure::invalid(message))
 }
 
-/// A number, or what is wrong with this field.
+/// Returns a number, or what is wrong with this field.
 pub(super) fn parse(name: &str, text: &str) -> Result<E164, Failure> {
     E164::parse(text)
         .map_err(|error| Failure::invalid(format!("{name} {error}")).with("field", name))
 }
 
-/// At most 15 digits: fits.
+/// A number has at most 15 digits, so it fits.
 fn value(e164: &E164) -> u64 {
     e164.digits().parse().unwrap_or_default()
 }

@@ -66,7 +66,6 @@ impl Tokens for Api {
 }
 
 impl Api {
-    /// What this node issues certificates with.
     pub(super) fn issuing(&self) -> Result<&Issuing, Failure> {
         self.0.issuing.as_ref().ok_or_else(|| {
             let message =

@@ -24,11 +24,11 @@ use crate::wal::spool::Spool;
 
 pub(super) type Haves = Pin<Box<dyn Stream<Item = Result<SnapshotHave, Status>> + Send>>;
 pub(super) type BackupParts = Pin<Box<dyn Stream<Item = Result<BackupPart, Status>> + Send>>;
-/// Answers that wait to be sent: as many as there are pieces under way.
+/// As many answers may wait to be sent as there are pieces under way.
 pub(super) const HAVES: usize = 2 * WINDOW;
-/// Backups at once, and more of them wait.
+/// Further backups wait.
 pub(super) const BACKUPS_MAX: usize = 2;
-/// Pieces of a backup that wait to be sent.
+/// This many pieces of a backup may wait to be sent.
 pub(super) const PIECES: usize = 2;
 /// The sender hears so often that the file is being read.
 const STILL_HERE: Duration = Duration::from_secs(2);
@@ -71,7 +71,7 @@ impl Api {
             taken = self.pieces(from, &mut parts, &haves) => taken,
             _ = stop.wait_for(|stop| *stop) => Err(Failure::unavailable("STOPPING", "this node is stopping")),
         };
-        // Fails when the sender is gone: it comes again.
+        // This fails when the sender is gone: it comes again.
         let _ = match taken {
             Ok(()) => haves.send(Ok(SnapshotHave { taken: true, ..<_>::default() })).await,
             Err(failure) => haves.send(Err(failure.into())).await,
@@ -145,8 +145,8 @@ impl Api {
         done.map_err(|error| Failure::internal(&error.to_string()))?.map_err(Failure::from)
     }
 
-    /// All tables, with everything that was acknowledged before this: a node that is cut off or
-    /// far behind gives no backup, another one does.
+    /// Returns all tables, with everything that was acknowledged before this: a node that is cut off or far
+    /// behind gives no backup, another one does.
     pub(super) async fn fresh_spool(&self) -> Result<(Arc<Spool>, BackupPart), Failure> {
         let (acknowledged, _) =
             self.0.cluster.read(Freshness::Linearizable, Replica::changed).await?;
@@ -154,7 +154,7 @@ impl Api {
         self.spool().await
     }
 
-    /// All tables, as they are on the disk of this node now.
+    /// Returns all tables, as they are on the disk of this node now.
     pub(super) async fn spool(&self) -> Result<(Arc<Spool>, BackupPart), Failure> {
         let spool = self.0.cluster.driver().spool().await??;
         let node_id = self.0.cluster.driver().progress().borrow().node.0;

@@ -27,18 +27,18 @@ use super::{Answer, Api, Failure, answer, authorise};
 use crate::hub::Snapshot;
 use crate::telemetry;
 
-/// Progress marks when nothing happens.
+/// A progress mark is sent this often when nothing happens.
 const PROGRESS: Duration = Duration::from_secs(1);
-/// How long a node may take to catch up with a client.
+/// A node may take this long to catch up with a client.
 const CATCH_UP: Duration = Duration::from_secs(5);
-/// Resources of one part.
+/// One part holds at most this many resources.
 const PART: usize = 500;
 /// A part ends once it has so many bytes: far below the 4 MiB that clients take.
 const PART_BYTES: usize = 512 * 1024;
-/// Messages that wait for a client; then it is the client's turn.
+/// This many messages may wait for a client. Then it is the client's turn.
 const WAITING: usize = 4;
 
-/// Marks in a row without a leader until clients are sent away: longer than any election.
+/// Clients are sent away after this many marks in a row without a leader, which outlasts any election.
 const LEADERLESS_MAX: u32 = 5;
 
 type Changes = Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>;
@@ -78,7 +78,7 @@ struct Watcher {
     changes: mpsc::Sender<Result<WatchResponse, Status>>,
 }
 
-/// Marks in a row without a leader. A node that is cut off knows of no change any more, and would
+/// This counts marks in a row without a leader. A node that is cut off knows of no change any more, and would
 /// keep its clients from those that do.
 #[derive(Default)]
 struct Leaderless(u32);
@@ -94,7 +94,6 @@ impl Leaderless {
     }
 }
 
-/// Why a watch ends.
 enum End {
     /// The client is gone, or this node stops.
     Gone,
@@ -155,7 +154,7 @@ impl Watcher {
         }
     }
 
-    /// Until something happens, with marks meanwhile.
+    /// Waits until something happens, and sends marks meanwhile.
     async fn idle(&self, at: Revision, new: &mut signal::Receiver<Revision>) -> Result<(), End> {
         let mut leaderless = Leaderless::default();
         let progress = self.api.0.cluster.driver().progress();
@@ -198,7 +197,8 @@ impl Watcher {
         if let Some(snapshot) = hub.recent_snapshot(Instant::now()) {
             return Ok(snapshot);
         }
-        // Looked for again when it is our turn: of all that came at once, the first one takes it.
+        // The snapshot is looked for again when it is our turn: of all that came at once, the first one takes
+        // it.
         let look = move |replica: &Replica| {
             hub.recent_snapshot(Instant::now()).unwrap_or_else(|| {
                 let (state, revision) = (replica.state(), replica.state().revision());
@@ -220,7 +220,7 @@ impl Watcher {
     }
 }
 
-/// With the revision after which events are still here, if that would help.
+/// The failure names the revision after which events are still here, if that would help.
 fn compacted(from: Revision, why: &str, oldest: Option<Revision>) -> Failure {
     let message = format!("cannot go on after revision {from} ({why}): begin anew");
     let failure = Failure::new(Code::OutOfRange, "REVISION_COMPACTED", message);
@@ -230,7 +230,7 @@ fn compacted(from: Revision, why: &str, oldest: Option<Revision>) -> Failure {
     }
 }
 
-/// At least one part, the last one marked.
+/// Returns at least one part and marks the last one.
 fn parts(revision: Revision, resources: impl Iterator<Item = Resource>) -> Vec<SnapshotPart> {
     let mut resources = resources.peekable();
     let mut parts = Vec::new();

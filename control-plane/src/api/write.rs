@@ -10,7 +10,7 @@ use proto::raft::{command, outcome};
 use super::{Api, Failure};
 
 impl Api {
-    /// A write and the part of its outcome that `take` finds.
+    /// Writes, and returns the part of the outcome that `take` finds.
     async fn write_for<T>(
         &self,
         caller: &Identity,
@@ -25,7 +25,7 @@ impl Api {
         Ok((header, taken))
     }
 
-    /// A write that answers nothing but that it is done.
+    /// Makes a write that answers nothing but that it is done.
     pub(super) async fn write(
         &self,
         caller: &Identity,
@@ -51,7 +51,6 @@ impl Api {
         Ok(NumberResponse { header: Some(header), number: Some(number) })
     }
 
-    /// A write of several numbers.
     pub(super) async fn write_numbers(
         &self,
         caller: &Identity,

@@ -58,7 +58,7 @@ pub async fn fetch(store: Store, revision: Option<u64>, to: &Path) -> Result<()>
     get_archive(&store, &contents.sorted(), &inside, revision, to).await
 }
 
-/// The newest tables that are not beyond the revision, and the log behind them.
+/// Fetches the newest tables that are not beyond the revision, and the log behind them.
 async fn get_archive(
     store: &Store,
     contents: &Contents,
@@ -86,7 +86,7 @@ async fn get_archive(
     bail!("{store} has no backup of so old a revision")
 }
 
-/// What the names of the only archive begin with.
+/// Returns what the names of the only archive begin with.
 fn the_archive(store: &Store, names: &[String]) -> Result<String> {
     let of_tables = |name: &String| {
         let (above, file) = name.strip_suffix(MANIFEST)?.rsplit_once("tables-")?;

@@ -1,9 +1,9 @@
 //! An archive of a cluster: backups of all tables, and between them the log, so that any revision
 //! since the oldest backup can be had again.
 //!
-//! A directory: `tables-INDEX/` are backups as `rescue::backup` makes them, `log-FIRST-LAST.log`
-//! the entries after FIRST - 1 up to LAST. Every file is written beside, synced and renamed: what
-//! has its name is whole. [`ship`] writes it beside a running node, [`restore`] reads it.
+//! An archive is a directory: `tables-INDEX/` are backups as `rescue::backup` makes them,
+//! `log-FIRST-LAST.log` the entries after FIRST - 1 up to LAST. Every file is written beside, synced and
+//! renamed: what has its name is whole. [`ship`] writes it beside a running node, [`restore`] reads it.
 
 pub mod fetch;
 mod place;
@@ -29,7 +29,6 @@ const ENTRY_BYTES_MAX: u32 = 16 * 1024 * 1024;
 
 pub use target::Target;
 
-/// A part of the log.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Segment {
     pub first: u64,
@@ -38,16 +37,17 @@ pub struct Segment {
 }
 
 impl Segment {
-    /// What it is sealed as, so that it cannot pass for another part or for one of another cluster.
+    /// A segment is sealed under this label, so that it cannot pass for another part or for one of another
+    /// cluster.
     fn label(&self, cluster: &str) -> String {
         format!("log {cluster} {} {}", self.first, self.last)
     }
 }
 
-/// What an archive holds, in order.
+/// The contents of an archive are listed in order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Contents {
-    /// Log index and place of each backup.
+    /// Each backup has a log index and a path.
     pub tables: Vec<(u64, PathBuf)>,
     pub segments: Vec<Segment>,
 }
@@ -63,7 +63,7 @@ impl Contents {
         Ok(contents.sorted())
     }
 
-    /// What a directory or an object of this name is.
+    /// Notes what a directory or an object of this name is.
     fn note(&mut self, name: &str, path: PathBuf) {
         let index = |text: &str| u64::from_str_radix(text, 16).ok();
         if let Some(index) = name.strip_prefix("tables-").and_then(index) {
@@ -79,7 +79,7 @@ impl Contents {
         self
     }
 
-    /// Where the log ends that begins behind this index without a gap.
+    /// Returns where the log ends that begins behind this index without a gap.
     pub fn reaches(&self, index: u64) -> u64 {
         self.segments.iter().fold(index, |end, segment| {
             if segment.first <= end + 1 { end.max(segment.last) } else { end }
@@ -92,12 +92,11 @@ fn segment(name: &str) -> Option<(u64, u64)> {
     Some((u64::from_str_radix(first, 16).ok()?, u64::from_str_radix(last, 16).ok()?))
 }
 
-/// Name of the backup of this index.
 fn tables_name(index: u64) -> String {
     format!("tables-{index:016x}")
 }
 
-/// Entries that follow each other, as a file: its name and content.
+/// Encodes consecutive entries as a file, and returns its name and content.
 fn encode(entries: &[LogEntry]) -> Result<Option<(Segment, Vec<u8>)>> {
     let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Ok(None) };
     let (first, last) = (first.index, last.index);
@@ -134,12 +133,12 @@ fn write_segment(dir: &Path, segment: &Segment, text: &[u8]) -> Result<Segment> 
     Ok(Segment { path, ..*segment })
 }
 
-/// The entries of a segment, one by one, every byte checked. What is damaged ends it with an error;
-/// what comes before is good.
+/// This yields the entries of a segment one by one and checks every byte. What is damaged ends it with an
+/// error; what comes before is good.
 struct Entries<'a> {
     segment: &'a Segment,
     bytes: Bytes,
-    /// The entry that comes.
+    /// This entry comes next.
     next: u64,
     ended: bool,
 }
@@ -185,7 +184,7 @@ impl Iterator for Entries<'_> {
     }
 }
 
-/// The first entry and its length.
+/// Returns the first entry and its length.
 fn parse(bytes: &Bytes) -> Option<(LogEntry, usize)> {
     let (head, tail) = bytes.split_at_checked(20)?;
     let (crc, tail) = tail.split_first_chunk::<4>()?;

@@ -12,7 +12,6 @@ use super::{Contents, Segment, Target, encode, tables_name, write_segment};
 use crate::rescue::{self, MANIFEST, Manifest, Sealing};
 use crate::wal::spool::{Spool, file_name};
 
-/// The archive of one node.
 #[derive(Debug)]
 pub(super) struct Place {
     site: Site,
@@ -47,7 +46,7 @@ impl Place {
         Ok(Self { site, cluster: cluster.to_owned(), sealing })
     }
 
-    /// What it holds, and when its newest tables were made. Takes long: a week is 120,000 names.
+    /// Returns what it holds, and when its newest tables were made. This takes long: a week is 120,000 names.
     pub(super) async fn contents(&self) -> Result<(Contents, Option<SystemTime>)> {
         match &self.site {
             Site::Directory(dir) => {
@@ -75,13 +74,13 @@ impl Place {
         }
     }
 
-    /// Whether the tables of this index are there, whole.
+    /// Returns whether the tables of this index are there, whole.
     pub(super) async fn has_tables(&self, index: u64) -> Result<bool> {
         let name = tables_name(index);
         match &self.site {
             Site::Directory(dir) => Ok(dir.join(name).exists()),
             Site::Bucket(store) => {
-                // By a listing, so that a node needs no right to read what it saved.
+                // This uses a listing, so that a node needs no right to read what it saved.
                 let objects = store.objects_in(&name).await?;
                 Ok(objects.iter().any(|object| object.name.ends_with(MANIFEST)))
             }
@@ -170,8 +169,8 @@ impl Place {
         }
     }
 
-    /// Whole as long as they have their name, or their manifest: a crash in between leaves no half
-    /// backup.
+    /// Tables count as whole as long as they have their name, or their manifest: a crash in between leaves no
+    /// half backup.
     async fn remove_tables(&self, index: u64, path: &Path) -> Result<()> {
         match &self.site {
             Site::Directory(_) => {

@@ -16,8 +16,8 @@ use tokio_stream::{Stream, StreamExt as _};
 
 use super::Target;
 
-/// Bytes of a part of a long object: the least that S3 takes, for a part that breaks is sent again
-/// whole. 10,000 parts are allowed, ten times what the largest tables need.
+/// A part of a long object has the least size that S3 takes, for a part that breaks is sent again whole.
+/// 10,000 parts are allowed, ten times what the largest tables need.
 const PART_BYTES: u64 = 5 * 1024 * 1024;
 /// Parts of an unfinished upload are billed but not listed. So an object with this ending holds the
 /// id of the upload until it has ended, for whoever cleans up after a crash or a lost link.
@@ -26,7 +26,7 @@ const UPLOAD: &str = ".upload";
 const RETRIES: usize = 4;
 const RETRY: Duration = Duration::from_secs(180);
 
-/// A bucket, below a prefix.
+/// A store is the part of a bucket below a prefix.
 #[derive(Debug)]
 pub struct Store {
     store: AmazonS3,
@@ -44,7 +44,6 @@ impl std::fmt::Display for Store {
 pub struct Object {
     /// The name is relative to the prefix.
     pub name: String,
-    /// When it was written.
     pub made: SystemTime,
 }
 
@@ -64,18 +63,18 @@ impl Store {
         Self { prefix: prefix + name, said: format!("{}/{name}", self.said), ..self }
     }
 
-    /// All objects, by name.
+    /// Lists all objects, by name.
     pub async fn objects(&self) -> Result<Vec<Object>> {
         let prefix = (!self.prefix.is_empty()).then(|| Path::from(self.prefix.as_str()));
         self.collect(self.store.list(prefix.as_ref())).await
     }
 
-    /// Those whose names begin with `folder` and a slash.
+    /// Lists the objects whose names begin with `folder` and a slash.
     pub(super) async fn objects_in(&self, folder: &str) -> Result<Vec<Object>> {
         self.collect(self.store.list(Some(&self.path(folder)))).await
     }
 
-    /// Those whose names sort after `name`.
+    /// Lists the objects whose names sort after `name`.
     pub(super) async fn objects_after(&self, name: &str) -> Result<Vec<Object>> {
         self.collect(self.store.list_with_offset(Some(&self.path("")), &self.path(name))).await
     }
@@ -101,7 +100,7 @@ impl Store {
         put.map(|_| ()).with_context(|| self.failed(&format!("take {name}")))
     }
 
-    /// The same with what a file holds.
+    /// Writes a file as an object, whole or not at all.
     pub async fn put_file(&self, name: &str, from: &FilePath) -> Result<()> {
         let said = || from.display().to_string();
         if from.metadata().with_context(said)?.len() <= PART_BYTES {
@@ -153,14 +152,14 @@ impl Store {
         self.remove(vec![name.to_owned()]).await
     }
 
-    /// What an object holds; small ones only.
+    /// Reads an object, which must be small.
     pub async fn get(&self, name: &str) -> Result<Bytes> {
         let failed = || self.failed(&format!("give {name}"));
         let got = self.store.get(&self.path(name)).await.with_context(failed)?;
         got.bytes().await.with_context(failed)
     }
 
-    /// The same into a new file.
+    /// Reads an object into a new file.
     pub async fn get_file(&self, name: &str, to: &FilePath) -> Result<()> {
         let failed = || self.failed(&format!("give {name}"));
         let said = || to.display().to_string();

@@ -7,16 +7,16 @@ use std::path::PathBuf;
 pub enum Target {
     /// The path is absolute.
     Directory(PathBuf),
-    /// S3, or what speaks it.
+    /// The bucket is in s3, or what speaks it.
     Bucket {
         bucket: String,
-        /// Names of all objects begin with it and a slash; may be empty.
+        /// Names of all objects begin with it and a slash. It may be empty.
         prefix: String,
     },
 }
 
 impl Target {
-    /// As it is written; why it names no place.
+    /// Parses a target, or says why it names no place.
     pub fn parse(target: &str) -> Result<Self, String> {
         let path = match target.split_once("://") {
             None => target,

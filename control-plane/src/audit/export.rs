@@ -23,11 +23,11 @@ pub struct Export {
     pub dir: PathBuf,
     /// A larger file is followed by another one.
     pub rotate_bytes: u64,
-    /// Of directories that have to be made.
+    /// Directories that have to be made get this mode.
     pub mode: u32,
 }
 
-/// The files, open where they end.
+/// The files are open where they end.
 #[derive(Debug)]
 pub struct Files {
     config: Export,
@@ -53,17 +53,17 @@ impl Files {
         Ok(Self { config, verifier, open })
     }
 
-    /// Number of the last row written.
+    /// Returns the number of the last row written.
     pub fn last(&self) -> u64 {
         self.verifier.last().map_or(0, |(sequence, _)| sequence)
     }
 
-    /// Whether this is the last row written.
+    /// Returns whether this is the last row written.
     pub(super) fn end_with(&self, row: &AuditRow) -> bool {
         self.verifier.last() == Some((row.sequence, row.hash.as_slice()))
     }
 
-    /// Appends rows, in order, durably: how many are missing before the first of them.
+    /// Appends rows, in order, durably. Returns how many are missing before the first of them.
     pub fn append(&mut self, rows: Vec<AuditRow>) -> Result<u64, ExportError> {
         let mut missing = 0;
         let mut lines = String::new();
@@ -179,7 +179,7 @@ mod tests {
         assert_eq!((files.last(), files.append(rows[..15].to_vec()).unwrap()), (0, 0));
         assert_eq!(last(dir.path()), 15);
         drop(files);
-        // A crash in the middle of a write.
+        // This imitates a crash in the middle of a write.
         let newest = super::files(&dir.path().join("audit")).unwrap().pop().unwrap();
         let length = std::fs::metadata(&newest).unwrap().len();
         OpenOptions::new().write(true).open(&newest).unwrap().set_len(length - 7).unwrap();

@@ -16,11 +16,9 @@ use crate::config::{Config, TlsFiles};
 use crate::driver::{Driver, Stopped};
 use crate::telemetry;
 
-/// Between two looks.
 const EVERY: Duration = Duration::from_secs(1);
-/// After a failure.
+/// The next try after a failure waits this long.
 const AGAIN: Duration = Duration::from_secs(10);
-/// Rows at once.
 const ROWS: usize = 2_000;
 
 /// Exports where there is a place, and watches in any case.
@@ -30,8 +28,8 @@ pub fn start(config: &Config, driver: &Driver) {
     tokio::spawn(run(config.clone(), driver.clone(), exported));
 }
 
-/// As configured, else beside the archive. Rows are not sealed and are appended to, so a node with
-/// a sealed archive or a bucket keeps them with its data.
+/// The export goes where configured, else beside the archive. Rows are not sealed and are appended to, so a
+/// node with a sealed archive or a bucket keeps them with its data.
 fn place(config: &Config, cluster: &str) -> Option<Export> {
     config.audit.clone().or_else(|| {
         let backup = config.backup.as_ref()?;

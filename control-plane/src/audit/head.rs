@@ -23,14 +23,13 @@ struct Head {
     signature: Signature,
 }
 
-/// What a head vouches for.
 #[derive(Debug)]
 pub struct Signed {
-    /// The principal of the control node.
+    /// This is the principal of the control node.
     pub by: String,
-    /// The rows that cannot have been changed.
+    /// These rows cannot have been changed.
     pub rows: RangeInclusive<u64>,
-    /// The whole chain, which may have grown since.
+    /// The whole chain may have grown since it was signed.
     pub chain: Verifier,
 }
 

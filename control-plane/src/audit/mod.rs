@@ -24,7 +24,6 @@ pub use row::Row;
 const PREFIX: &str = "audit-";
 const SUFFIX: &str = ".ndjson";
 
-/// Why a file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ExportError {
     #[error("{path} cannot be used ({error})")]
@@ -39,7 +38,6 @@ pub enum ExportError {
     },
 }
 
-/// What is wrong with a line.
 #[derive(Debug, thiserror::Error)]
 pub enum LineError {
     /// It does not read as a row.
@@ -83,7 +81,7 @@ fn verify_file(
     Ok(())
 }
 
-/// The files of an export, oldest first.
+/// Returns the files of an export, oldest first.
 fn files(dir: &Path) -> Result<Vec<PathBuf>, ExportError> {
     let entries = std::fs::read_dir(dir).map_err(ExportError::io(dir))?;
     let mut found = Vec::new();

@@ -8,26 +8,25 @@ use crate::hex::{hex, unhex};
 
 const ACCEPTED: &str = "accepted";
 
-/// A row in a file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Row {
-    /// Number in the chain, from 1.
+    /// Rows are numbered in the chain from 1.
     pub sequence: u64,
-    /// Of the state after it.
+    /// The state has this revision after the row.
     pub revision: u64,
-    /// Unix time, ms, by the log.
+    /// This is Unix time in milliseconds, by the log.
     pub log_time_ms: u64,
     pub principal: String,
     pub action: String,
     pub resource: String,
     pub request_id: String,
-    /// "accepted", or the reason of the refusal.
+    /// This is "accepted", or the reason of the refusal.
     pub outcome: String,
-    /// Hash of what was changed, before.
+    /// What was changed had this hash before.
     pub before: String,
     pub after: String,
-    /// Of this row and the one before.
+    /// The hash covers this row and the one before.
     pub hash: String,
 }
 
@@ -37,7 +36,7 @@ impl Row {
         row.try_into()
     }
 
-    /// Its line, with the end of it.
+    /// Returns the row's line, including the line end.
     pub fn line(row: AuditRow) -> String {
         // Strings and numbers always become JSON.
         let mut line = serde_json::to_string(&Self::from(row)).unwrap_or_default();
@@ -51,7 +50,7 @@ impl From<AuditRow> for Row {
         let outcome = match Reason::try_from(row.reason) {
             Ok(Reason::Unspecified) => ACCEPTED.to_owned(),
             Ok(reason) => reason.as_str_name().trim_start_matches("REASON_").to_owned(),
-            // Of a newer version.
+            // The reason comes from a newer version.
             Err(_) => row.reason.to_string(),
         };
         Self {

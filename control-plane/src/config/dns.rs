@@ -17,9 +17,9 @@ use crate::problem::Problem;
 
 /// Resolvers forget what they heard after this, unless told otherwise.
 const TTL: Duration = Duration::from_secs(5);
-/// Far more than resolvers with a cache ask.
+/// This is far more than resolvers with a cache ask.
 const ANSWERS_PER_SECOND: u32 = 500;
-/// Longer is no steering.
+/// A longer time would defeat steering.
 const TTL_MAX: Duration = Duration::from_secs(300);
 /// All of them are looked at for a query.
 const PREFIXES_MAX: usize = 4_096;
@@ -84,7 +84,7 @@ fn name(field: &str, text: &str, problems: &mut Vec<Problem>) -> Option<Name> {
     })
 }
 
-/// `name`, or `name=address,address` of those within the zone.
+/// Parses `name`, or `name=address,address` of those within the zone.
 fn servers(texts: &[String], zone: &Name, problems: &mut Vec<Problem>) -> Vec<(Name, Vec<IpAddr>)> {
     let mut servers = Vec::new();
     for text in texts {

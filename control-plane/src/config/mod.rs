@@ -1,8 +1,8 @@
 //! The bootstrap facts of one control node: identity, addresses, certificates, members, timers.
 //! Everything else is replicated state.
 //!
-//! One TOML file, parsed once into types that cannot be wrong. Unknown keys are refused. What can
-//! only be known by touching the machine (ports, files, clock) is asked in `check`.
+//! One TOML file is parsed once into types that cannot be wrong. Unknown keys are refused. What can only be
+//! known by touching the machine (ports, files, clock) is asked in `check`.
 
 mod dns;
 mod raw;
@@ -20,135 +20,130 @@ use crate::audit::export::Export;
 use crate::dns::DnsConfig;
 use crate::problem::{Problem, Problems};
 
-/// The most voters of one group: more only slow each write down.
+/// More voters in one group only slow each write down.
 const MEMBERS_MAX: usize = 7;
-/// The longest silence a POP may be allowed.
+/// No POP may be allowed a longer silence.
 const POP_TTL_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
     pub node: Node,
-    /// Where the gRPC API listens, for operators, POPs and the other members.
+    /// The gRPC API listens here for operators, POPs and the other members.
     pub api: SocketAddr,
-    /// Where `/metrics` and `/healthz` are served, over plain HTTP: keep it on a private address.
+    /// `/metrics` and `/healthz` are served here over plain HTTP, so the address should be private.
     pub admin: SocketAddr,
-    /// All voters, this node among them, by id.
+    /// This lists all voters, this node among them, by id.
     pub members: Vec<Member>,
     pub tls: TlsFiles,
-    /// On nodes that let new machines in.
+    /// Only nodes that let new machines in have this.
     pub ca: Option<CaConfig>,
     pub timers: Timers,
     pub storage: Storage,
-    /// Where the log is shipped.
+    /// This says where the log is shipped.
     pub backup: Option<BackupConfig>,
-    /// Where this node answers DNS for the SIP domain, if it does.
+    /// This says where this node answers DNS for the SIP domain, if it does.
     pub dns: Option<DnsConfig>,
-    /// Where this node keeps the whole audit log, if it does.
+    /// This says where this node keeps the whole audit log, if it does.
     pub audit: Option<Export>,
 }
 
-/// An archive that this node keeps.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BackupConfig {
-    /// A directory, on another disk than the data, or a bucket.
+    /// The target is a directory, on another disk than the data, or a bucket.
     pub target: Target,
-    /// How often the log is shipped: what a loss of all nodes costs.
+    /// The log is shipped this often, which is what a loss of all nodes costs.
     pub every: Duration,
-    /// How often all tables are.
+    /// All tables are shipped this often.
     pub tables_every: Duration,
     /// So many of these stay.
     pub keep: usize,
-    /// The public key that seals it.
+    /// This public key seals the archive.
     pub seal_with: Option<PathBuf>,
 }
 
-/// What is kept free on the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Storage {
-    /// Below this, writes that grow the state are refused. `None`: a tenth of the disk, at most
-    /// 512 MiB.
+    /// Below this, writes that grow the state are refused. `None` means a tenth of the disk, at most 512 MiB.
     pub low_water_bytes: Option<u64>,
-    /// Entries the log keeps: members that are further behind get all tables. `None`: 100,000.
+    /// The log keeps this many entries, 100,000 for `None`. Members that are further behind get all tables.
     pub log_entries: Option<usize>,
 }
 
-/// Who this node is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
-    /// Raft id; never 0, never used again for another node.
+    /// A raft id is never 0 and is never used again for another node.
     pub id: NodeId,
     pub region: String,
-    /// Name of the mesh; part of every identity.
+    /// The name of the mesh is part of every identity.
     pub mesh: String,
     /// Log and state live here. Losing it loses this node's vote.
     pub data_dir: PathBuf,
-    /// A higher one wins elections among equals. Default 0.
+    /// A higher one wins elections among equals. The default is 0.
     pub priority: i64,
-    /// Where a cluster can be joined, `host:port` each; empty for one of its first members.
+    /// A cluster can be joined at each `host:port`. The list is empty for one of its first members.
     pub join: Vec<String>,
-    /// `host:port` of the API as others reach it; without it, `api.listen`. For nodes that join.
+    /// Others reach the API of a joining node at this `host:port`. The default is `api.listen`.
     pub address: Option<String>,
-    /// Newest feature level this node may know, to hold an upgrade back.
+    /// This node may know no newer feature level, which holds an upgrade back.
     pub feature_level_max: Option<u32>,
-    /// The operator who becomes the administrator of a mesh that has never named one.
+    /// This operator becomes the administrator of a mesh that has never named one.
     pub first_admin: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     pub id: NodeId,
-    /// `host:port` of its API.
+    /// The member's API is at this `host:port`.
     pub address: String,
     pub region: String,
-    /// A higher one wins elections among equals. Default 0.
+    /// A higher one wins elections among equals. The default is 0.
     pub priority: i64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFiles {
     pub ca: PathBuf,
-    /// This node's certificate, leaf first.
+    /// The file holds this node's certificate, leaf first.
     pub cert: PathBuf,
     pub key: PathBuf,
 }
 
-/// The mesh's authority on this node: who gets at its key can be anybody in the mesh.
+/// Whoever gets at the key of the mesh's authority on this node can be anybody in the mesh.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CaConfig {
-    /// Where its private key is.
     pub key: CaKey,
-    /// Where join tokens are taken, without a client certificate. A port of its own, so that the
+    /// Join tokens are taken here, without a client certificate. They have a port of their own, so that the
     /// API never has to look at anybody without one.
     pub listen: SocketAddr,
-    /// What join tokens name: `host:port` of this node, and of others that take tokens.
+    /// Join tokens name the `host:port` of this node and of others that take tokens.
     pub advertise: Vec<String>,
-    /// Days of validity of what it signs. Default 90.
+    /// What the authority signs is valid for this many days, 90 by default.
     pub days: u32,
 }
 
-/// Where the authority's key is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CaKey {
-    /// In this PEM file; the certificate is found in `tls.ca`.
+    /// The key is in this PEM file; the certificate is found in `tls.ca`.
     File(PathBuf),
-    /// With the signer that listens on this socket.
+    /// The key is with the signer that listens on this socket.
     Signer(PathBuf),
 }
 
-/// Days of validity, unless configured.
+/// Certificates are valid for this many days unless configured otherwise.
 pub const CA_DAYS: u32 = 90;
 
-/// Raft's clockwork, in wall units.
+/// Raft's timers are given in wall time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timers {
-    /// Grain of the others. Default 25 ms, and a fifth of the longest round trip more.
+    /// The tick is the grain of the other timers. The default is 25 ms plus a fifth of the longest round
+    /// trip.
     pub tick: Duration,
     /// The default is 2 ticks.
     pub heartbeat: Duration,
-    /// Silence before an election, randomised up to 1.5 times. At least 8 heartbeats. Default 16
-    /// ticks.
+    /// An election follows this much silence, randomised up to 1.5 times. It is at least 8 heartbeats, and 16
+    /// ticks by default.
     pub election: Duration,
-    /// Silence after which a POP expires. Default 2 s and four of the longest round trips.
+    /// A POP expires after this much silence. The default is 2 s plus four of the longest round trips.
     pub pop_ttl: Option<Duration>,
     /// The file says so: the tick does not follow the measured round trips.
     pub fixed: bool,
@@ -161,7 +156,7 @@ impl Default for Timers {
 }
 
 impl Timers {
-    /// The usual multiples of this tick.
+    /// Returns the usual multiples of this tick.
     fn with_tick(tick: Duration) -> Self {
         let (heartbeat, election) = (tick.saturating_mul(2), tick.saturating_mul(16));
         Self { tick, heartbeat, election, pop_ttl: None, fixed: false }
@@ -171,7 +166,7 @@ impl Timers {
         ticks(self.heartbeat, self.tick)
     }
 
-    /// Ticks of silence before an election: shortest and longest.
+    /// Returns the ticks of silence before an election: shortest and longest.
     pub fn election_ticks(&self) -> (u32, u32) {
         let shortest = ticks(self.election, self.tick);
         (shortest, shortest.saturating_add(shortest / 2))
@@ -194,8 +189,8 @@ impl Config {
         Self::flawless(Self::examine_text(text, name))
     }
 
-    /// All problems of a file, and as much of it as can be understood. With problems, harmless
-    /// values stand in for the wrong ones: that is good for `check` to go on with, not for a start.
+    /// Returns all problems of a file, and as much of it as can be understood. With problems, harmless values
+    /// stand in for the wrong ones: that is good for `check` to go on with, not for a start.
     pub fn examine(path: &Path) -> (Option<Self>, Vec<Problem>) {
         let name = path.display().to_string();
         match std::fs::read_to_string(path) {
@@ -218,12 +213,12 @@ impl Config {
         config.filter(|_| problems.is_empty()).ok_or(Problems(problems))
     }
 
-    /// This node's own entry in `members`.
+    /// Returns this node's own entry in `members`.
     pub fn own_member(&self) -> Option<&Member> {
         self.members.iter().find(|m| m.id == self.node.id)
     }
 
-    /// All members but this node.
+    /// Returns all members but this node.
     pub fn peers(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|m| m.id != self.node.id)
     }

@@ -119,7 +119,7 @@ struct RawTimers {
 }
 
 impl File {
-    /// `None` when it does not say who the node is or where its data lies.
+    /// Returns `None` when it does not say who the node is or where its data lies.
     pub(super) fn validate(self, problems: &mut Vec<Problem>) -> Option<Config> {
         let region = label("node.region", self.node.region, problems);
         let mesh = label("node.mesh", self.node.mesh, problems);
@@ -178,11 +178,10 @@ impl File {
     }
 }
 
-/// What a loss of all nodes may cost.
+/// A loss of all nodes may cost the writes of this long.
 const SHIP_EVERY: Duration = Duration::from_secs(5);
-/// Between backups of all tables.
 const TABLES_EVERY: Duration = Duration::from_secs(24 * 3_600);
-/// Backups of all tables that stay.
+/// This many backups of all tables stay.
 const KEEP: usize = 7;
 
 /// Fewer would send tables for nothing, more would not fit into memory.
@@ -395,7 +394,7 @@ fn bytes(text: &str) -> Option<u64> {
     number.parse::<u64>().ok()?.checked_mul(unit)
 }
 
-/// A TOML error in our words: file, line, what, fix.
+/// Puts a TOML error in our words: file, line, what, fix.
 pub(super) fn explain(error: &toml::de::Error, text: &str, name: &str) -> Problem {
     let line = error
         .span()

@@ -1,6 +1,6 @@
 //! One message in, one out: RFC 1035, EDNS (RFC 6891) with the client's subnet (RFC 7871).
 //!
-//! Total: whatever bytes come, there is an answer or a reason for none, and neither takes long.
+//! Whatever bytes come, there is an answer or a reason for none, and neither takes long.
 
 use std::net::IpAddr;
 
@@ -11,16 +11,15 @@ use hickory_proto::rr::{DNSClass, RecordType};
 use super::regions::{Located, width};
 use super::zone::Zone;
 
-/// What a datagram may hold on any path (DNS flag day 2020), and without EDNS.
+/// These are the sizes a datagram may have on any path (DNS flag day 2020), and without EDNS.
 const DATAGRAM_MAX: u16 = 1_232;
 const DATAGRAM_MIN: u16 = 512;
-/// An EDNS option of ours (RFC 6891 §9: for local use): answer as to clients in the region named by
-/// it. So an operator sees what callers elsewhere are told.
+/// This EDNS option of ours (RFC 6891 §9: for local use) asks for an answer as to clients in the region named
+/// by it. So an operator sees what callers elsewhere are told.
 pub const REGION: u16 = 65_001;
 /// A DNS header has this many bytes.
 const HEADER: usize = 12;
 
-/// What became of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
     /// There was what it asked for.
@@ -33,14 +32,14 @@ pub enum Outcome {
     Malformed,
     /// The answer did not fit: the client comes back by TCP.
     Truncated,
-    /// No answer at all: it was no query.
+    /// It was no query, so it gets no answer.
     Dropped,
     /// Its network has had its share.
     Limited,
 }
 
 impl Outcome {
-    /// As a label of metrics.
+    /// Returns the label for metrics.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Answered => "answered",
@@ -54,20 +53,18 @@ impl Outcome {
     }
 }
 
-/// How a query came.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
-    /// In a datagram: the answer must fit into one.
+    /// The answer must fit into one datagram.
     Udp,
     Tcp,
 }
 
-/// Whence and when a query came.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Arrival {
     pub source: IpAddr,
     pub way: Way,
-    /// Unix time, in seconds.
+    /// This is unix time, in seconds.
     pub now: u64,
 }
 
@@ -94,7 +91,7 @@ pub fn answer(zone: &Zone, query: &[u8], arrival: Arrival) -> (Outcome, Option<V
     }
 }
 
-/// An empty answer that has the client ask again over TCP.
+/// Returns an empty answer that has the client ask again over TCP.
 pub fn send_to_tcp(query: &[u8]) -> Option<Vec<u8>> {
     let query = Message::from_vec(query).ok();
     let query = query.filter(|query| query.metadata.message_type == MessageType::Query)?;
@@ -103,7 +100,7 @@ pub fn send_to_tcp(query: &[u8]) -> Option<Vec<u8>> {
     reply.truncate().to_vec().ok()
 }
 
-/// FORMERR to what has a header of a query, at least.
+/// Returns FORMERR to what has a header of a query, at least.
 fn unreadable(query: &[u8]) -> Option<Message> {
     let &[high, low, flags, ..] = query.get(..HEADER)? else { return None };
     let is_query = flags & 0x80 == 0;
@@ -192,7 +189,7 @@ fn sign(zone: &Zone, asked: &Query, now: u64, reply: &mut Message) {
     }
 }
 
-/// The client's subnet as a resolver told it; `Err`: not as RFC 7871 §6 wants it.
+/// Returns the client's subnet as a resolver told it, or `Err` if it breaks RFC 7871 §6.
 fn subnet(query: &Message) -> Result<Option<ClientSubnet>, ()> {
     let option = query.edns.as_ref().and_then(|edns| edns.option(EdnsCode::Subnet));
     let Some(EdnsOption::Subnet(subnet)) = option else { return Ok(None) };
@@ -206,7 +203,7 @@ fn subnet(query: &Message) -> Result<Option<ClientSubnet>, ()> {
     if too_long || more || subnet.scope_prefix() != 0 { Err(()) } else { Ok(Some(*subnet)) }
 }
 
-/// By the client's subnet, else by who asks. A client that wants not to be located is not.
+/// Locates by the client's subnet, else by who asks. A client that wants not to be located is not.
 fn locate(zone: &Zone, subnet: Option<ClientSubnet>, source: IpAddr) -> Located<'_> {
     let regions = &zone.settings().regions;
     match subnet {
@@ -216,7 +213,7 @@ fn locate(zone: &Zone, subnet: Option<ClientSubnet>, source: IpAddr) -> Located<
     }
 }
 
-/// As bytes, and whether something had to be left out that was asked for.
+/// Returns the bytes, and whether something had to be left out that was asked for.
 fn fit(mut reply: Message, limit: usize) -> Option<(Vec<u8>, bool)> {
     let fits = |reply: &Message| reply.to_vec().ok().filter(|bytes| bytes.len() <= limit);
     if let Some(bytes) = fits(&reply) {

@@ -1,10 +1,10 @@
 //! DNS that steers new calls: authoritative answers for the mesh's SIP domain, from the state this
 //! node has applied. A follower answers as a leader does, and so does a node without a quorum.
 //!
-//! NAPTR and SRV name the POPs that live, those of the client's region first. UDP and TCP, no
-//! recursion, no transfers. One task for each socket answers one query after the other; nothing
-//! is kept of them. Deliberately absent: what a packet means (`answer`), what the zone holds
-//! (`zone`). Messages are hickory-proto's; hickory-server is not used, for its zones are files.
+//! NAPTR and SRV name the POPs that live, those of the client's region first. The server speaks UDP and TCP,
+//! without recursion or transfers. One task for each socket answers one query after the other; nothing is
+//! kept of them. Other modules say what a packet means (`answer`) and what the zone holds (`zone`). Messages
+//! are hickory-proto's; hickory-server is not used, for its zones are files.
 
 pub mod answer;
 mod rate;
@@ -34,32 +34,30 @@ use zone::{Settings, Zone};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DnsConfig {
-    /// Where queries come in, over UDP and TCP.
+    /// Queries come in here, over UDP and TCP.
     pub listen: Vec<SocketAddr>,
     pub settings: Settings,
-    /// PEM file of the private key that signs it; `None`: it is not signed.
+    /// The private key in this PEM file signs the zone. Without it the zone is not signed.
     pub dnssec_key: Option<PathBuf>,
-    /// Answers over UDP to one network, at each address; 0: no limit.
+    /// This limits the answers over UDP to one network, at each address. 0 means no limit.
     pub answers_per_second: u32,
 }
 
 /// A query is a few hundred bytes; of a larger one the rest is cut off, and it is malformed.
 const QUERY_MAX: usize = 4_096;
 const CONNECTIONS_MAX: usize = 128;
-/// Connections at once of one network.
 const CONNECTIONS_PER_PREFIX: usize = 16;
 const QUERIES_PER_CONNECTION: usize = 128;
 /// A connection that is silent is closed.
 const IDLE: Duration = Duration::from_secs(5);
-/// After an error of a socket.
+/// A socket rests this long after an error.
 const ERROR: Duration = Duration::from_millis(1);
-/// Between looks at a state that changes all the time.
+/// The state changes all the time, so looks at it are this far apart.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// What it takes to serve the zone.
 #[derive(Debug)]
 pub struct Ready {
-    /// UDP and TCP of each address, bound.
+    /// Each address is bound for UDP and TCP.
     pub sockets: Vec<(std::net::UdpSocket, std::net::TcpListener)>,
     pub signer: Option<Signer>,
 }
@@ -125,7 +123,7 @@ async fn datagrams(mut socket: udp::Socket, zone: Current, mut rate: Rate) {
     let mut buffer = vec![0; QUERY_MAX];
     loop {
         let Ok((length, client)) = socket.receive(&mut buffer).await else {
-            // An ICMP error of an answer before: there is nobody to tell.
+            // This is the ICMP error of an earlier answer, and there is nobody to tell.
             tokio::time::sleep(ERROR).await;
             continue;
         };
@@ -138,7 +136,7 @@ async fn datagrams(mut socket: udp::Socket, zone: Current, mut rate: Rate) {
             }
         };
         if let Some(reply) = reply {
-            // A full buffer: the client asks again.
+            // If the buffer is full, the client asks again.
             let _ = socket.answer(&client, &reply);
         }
     }
@@ -147,7 +145,7 @@ async fn datagrams(mut socket: udp::Socket, zone: Current, mut rate: Rate) {
 async fn connections(listener: TcpListener, zone: Current, slots: Shares) {
     loop {
         let Ok((stream, source)) = listener.accept().await else {
-            // Out of file descriptors, most likely: wait for some to close.
+            // The process is most likely out of file descriptors, so it waits for some to close.
             tokio::time::sleep(PAUSE).await;
             continue;
         };
@@ -165,7 +163,7 @@ async fn connections(listener: TcpListener, zone: Current, slots: Shares) {
     }
 }
 
-/// Queries with their lengths before them (RFC 1035 §4.2.2).
+/// Each query has its length before it (RFC 1035 §4.2.2).
 async fn connection(mut stream: TcpStream, source: IpAddr, zone: &Current) -> std::io::Result<()> {
     let mut buffer = vec![0; QUERY_MAX];
     for _ in 0..QUERIES_PER_CONNECTION {

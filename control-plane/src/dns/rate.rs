@@ -11,7 +11,6 @@ use crate::shares::prefix;
 /// Networks share so many counters by a secret hash, so forged sources cost no memory.
 const COUNTERS: usize = 1 << 14;
 
-/// What becomes of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
     Answer,
@@ -20,7 +19,7 @@ pub(super) enum Verdict {
 }
 
 pub(super) struct Rate {
-    /// 0: no limit.
+    /// 0 means no limit.
     per_second: u32,
     hasher: RandomState,
     second: u64,

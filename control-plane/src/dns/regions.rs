@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-/// A prefix of client addresses. Addresses are compared by their bits, left-aligned.
+/// Client addresses are compared by their bits, left-aligned.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Prefix {
     v6: bool,
@@ -11,21 +11,19 @@ struct Prefix {
     region: String,
 }
 
-/// Client prefixes and their regions.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Regions(Vec<Prefix>);
 
-/// What a client's address comes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Located<'a> {
-    /// Where it is; `None`: in no prefix.
+    /// This is `None` for an address in no prefix.
     pub region: Option<&'a str>,
     /// The same holds for all addresses with so many first bits in common (RFC 7871 §7.2.1).
     pub scope: u8,
 }
 
 impl Regions {
-    /// Adds `address/length`. False if that is no prefix, or is there already.
+    /// Adds `address/length`. Returns false if that is no prefix, or is there already.
     pub fn add(&mut self, region: &str, prefix: &str) -> bool {
         let Some((address, length)) = prefix.split_once('/') else { return false };
         let (Ok(address), Ok(length)) = (address.parse::<IpAddr>(), length.parse::<u8>()) else {
@@ -40,7 +38,7 @@ impl Regions {
         true
     }
 
-    /// Of an address of which the first `known` bits are known. Where those do not suffice, it is the
+    /// Locates an address of which the first `known` bits are known. Where those do not suffice, it is the
     /// first address with them, and the scope says so.
     pub fn locate(&self, address: IpAddr, known: u8) -> Located<'_> {
         let (v6, address) = bits(address);
@@ -63,7 +61,7 @@ impl Regions {
     }
 }
 
-/// Bits of an address.
+/// Returns the bits of an address.
 pub const fn width(v6: bool) -> u8 {
     if v6 { 128 } else { 32 }
 }
@@ -142,7 +140,7 @@ mod tests {
                 regions.add(&region.to_string(), &format!("{}/{length}", Ipv4Addr::from_bits(bits)));
             }
             let located = regions.locate(Ipv4Addr::from_bits(address).into(), known);
-            // Another address with as many bits in common, all of it known.
+            // This makes another address with as many bits in common, all of it known.
             let base = first(first(u128::from(address) << 96, known), located.scope);
             let rest = (u128::from(other) << 96) & !first(u128::MAX, located.scope);
             let neighbor = Ipv4Addr::from_bits(((base | rest) >> 96) as u32);

@@ -1,9 +1,9 @@
 //! Signs answers (DNSSEC, RFC 4033 to 4035) with one key, the same on all nodes (ECDSA P-256,
 //! RFC 6605).
 //!
-//! Answers change with the POPs, so they are signed when they are given. All signatures of an hour
-//! have the same times: equal records are equal data to sign, and that is done once. Deliberately
-//! absent: the clock, and what is signed (`answer`).
+//! Answers change with the POPs, so they are signed when they are given. All signatures of an hour have the
+//! same times: equal records are equal data to sign, and that is done once. The clock and the choice of what
+//! is signed (`answer`) are deliberately elsewhere.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,10 +24,9 @@ use crate::problem::Problem;
 /// Signatures begin to be valid an hour before theirs, and end a day after it: clocks differ.
 const HOUR: u64 = 3_600;
 const DAY: u64 = 86_400;
-/// Signatures that are kept, 150 bytes each: of all that a hundred POPs come to in all regions.
+/// A kept signature takes 150 bytes. The limit covers all that a hundred POPs come to in all regions.
 const KEPT_MAX: usize = 16_384;
 
-/// The key of a zone.
 pub struct Signer {
     key: EcdsaSigningKey,
     zone: Name,
@@ -36,7 +35,7 @@ pub struct Signer {
     made: Mutex<Made>,
 }
 
-/// Signatures of an hour, by the hash of what they sign.
+/// This keeps the signatures of an hour, by the hash of what they sign.
 #[derive(Default)]
 struct Made {
     hour: u64,
@@ -44,7 +43,7 @@ struct Made {
 }
 
 impl Signer {
-    /// From a file with a private key; `field` is what named the file.
+    /// Loads the key from a file with a private key; `field` is what named the file.
     pub fn load(field: &str, path: &Path, zone: &Name) -> Result<Self, Problem> {
         let problem = |what: &str, error: &dyn fmt::Display| {
             let fix = "give the file that `meshctl dns key` wrote (PKCS#8 in PEM, ECDSA P-256)";
@@ -63,17 +62,17 @@ impl Signer {
         Ok(Self { key, zone, dnskey, tag, made: Mutex::default() })
     }
 
-    /// The zone's record of it.
+    /// Returns the zone's record of it.
     pub const fn dnskey(&self) -> &DNSKEY {
         &self.dnskey
     }
 
-    /// The parent zone's record of it.
+    /// Returns the parent zone's record of it.
     pub fn ds(&self) -> Result<DS, DnsSecError> {
         DS::from_key(&self.key.to_public_key()?, &self.zone, DigestType::SHA256)
     }
 
-    /// A signature of each set of records with the same name and type, at this time (Unix, in
+    /// Returns a signature of each set of records with the same name and type, at this time (Unix, in
     /// seconds). Should one fail, resolvers reject that set, and ask another server.
     pub fn sign(&self, records: &[Record], now: u64) -> Vec<Record> {
         let mut sets: BTreeMap<(&Name, RecordType), Vec<&Record>> = BTreeMap::new();
@@ -84,7 +83,7 @@ impl Signer {
     }
 
     fn sign_set(&self, mut set: Vec<&Record>, hour: u64) -> Option<Record> {
-        // RFC 4034 §6.3: in this order, and each but once.
+        // RFC 4034 §6.3 wants the records in this order, and each only once.
         set.sort();
         set.dedup();
         let first = *set.first()?;
@@ -145,7 +144,7 @@ impl fmt::Debug for Signer {
     }
 }
 
-/// RFC 4034 §3.1.5: seconds, and they wrap.
+/// Times are seconds that wrap (RFC 4034 §3.1.5).
 #[expect(clippy::cast_possible_truncation, reason = "serial numbers wrap (RFC 1982)")]
 fn serial(seconds: u64) -> SerialNumber {
     SerialNumber::new(seconds as u32)

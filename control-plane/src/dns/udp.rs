@@ -20,7 +20,7 @@ pub(super) struct Socket {
     control: Vec<u8>,
 }
 
-/// Who asked, and which of our addresses.
+/// This says who asked, and which of our addresses.
 pub(super) struct Client {
     pub(super) address: SocketAddr,
     asked: Option<Asked>,
@@ -28,7 +28,7 @@ pub(super) struct Client {
 
 enum Asked {
     V4(in_pktinfo),
-    /// Also IPv4 that came to `[::]`, as a mapped address.
+    /// This includes IPv4 that came to `[::]`, as a mapped address.
     V6(in6_pktinfo),
 }
 
@@ -41,7 +41,7 @@ impl Socket {
         Ok(Self { socket: UdpSocket::from_std(socket)?, control: nix::cmsg_space!(in6_pktinfo) })
     }
 
-    /// The length of the next query, and where its answer goes.
+    /// Returns the length of the next query, and where its answer goes.
     pub(super) async fn receive(&mut self, buffer: &mut [u8]) -> io::Result<(usize, Client)> {
         let Self { socket, control } = self;
         socket.async_io(Interest::READABLE, || read(socket, buffer, control)).await
@@ -61,7 +61,7 @@ impl Socket {
 fn read(socket: &UdpSocket, buffer: &mut [u8], control: &mut [u8]) -> io::Result<(usize, Client)> {
     let (fd, mut parts) = (socket.as_raw_fd(), [IoSliceMut::new(buffer)]);
     let message = recvmsg::<SockaddrStorage>(fd, &mut parts, Some(control), MsgFlags::empty())?;
-    // Without the interface: the way back may be another one than the way here.
+    // The interface is left out: the way back may be another one than the way here.
     let asked = message.cmsgs()?.find_map(|told| match told {
         ControlMessageOwned::Ipv4PacketInfo(info) => {
             Some(Asked::V4(in_pktinfo { ipi_ifindex: 0, ..info }))

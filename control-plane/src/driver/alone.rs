@@ -29,7 +29,7 @@ pub(crate) struct Alone {
 }
 
 impl Alone {
-    /// With a log of at most so many entries.
+    /// Starts a node with a log of at most so many entries.
     pub(crate) async fn start(log_entries: usize) -> Self {
         let home = tempfile::tempdir().unwrap();
         let (dir, own) = (home.path().join("data"), NodeId(1));
@@ -73,7 +73,7 @@ impl Alone {
         self.write_long(numbers, 9).await;
     }
 
-    /// With hosts of such a length.
+    /// Puts trunks with hosts of such a length.
     pub(crate) async fn write_long(&self, numbers: Range<u64>, length: usize) {
         for n in numbers {
             let trunk =
@@ -88,13 +88,13 @@ impl Alone {
         }
     }
 
-    /// All that was written is in the tables on disk.
+    /// Returns when all that was written is in the tables on disk.
     pub(crate) async fn settle(&self) {
         let changed = self.driver.query(Replica::changed).await.unwrap();
         self.driver.tables_reach(changed).await.unwrap();
     }
 
-    /// Index of the last applied entry.
+    /// Returns the index of the last applied entry.
     pub(crate) async fn applied(&self) -> u64 {
         self.driver.query(Replica::applied).await.unwrap()
     }

@@ -8,15 +8,14 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::Proposed;
 
-/// Tells somebody who waits.
+/// A delivery tells somebody who waits.
 pub(super) type Delivery = Box<dyn FnOnce() + Send>;
 
-/// Turns that wait to be handed out; beyond that the driver does it itself.
+/// This many turns may wait to be handed out; beyond that the driver does it itself.
 const TURNS: usize = 64;
 /// So few are not worth another task's turn.
 const FEW: usize = 2;
 
-/// An answer and who waits for it.
 pub(super) enum Answer {
     Proposed(oneshot::Sender<Proposed>, Proposed),
     Other(Delivery),
@@ -32,7 +31,6 @@ impl Answer {
     }
 }
 
-/// The answers of this turn.
 pub(super) struct Answers {
     turn: Vec<Answer>,
     turns: mpsc::Sender<Vec<Answer>>,
@@ -54,7 +52,7 @@ impl Answers {
         self.turn.push(answer);
     }
 
-    /// Before anything that takes long.
+    /// This must be called before anything that takes long.
     pub(super) fn hand_over(&mut self) {
         if self.turn.len() <= FEW {
             return self.turn.drain(..).for_each(Answer::deliver);

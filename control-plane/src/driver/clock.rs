@@ -7,12 +7,12 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use proto::id::NodeId;
 
-/// How far a stamp may be from the middle.
+/// A stamp may be this far from the middle clock.
 const AWAY_MAX_MS: u64 = 500;
 /// What a node said longer ago says nothing of its clock now.
 const AGE_MAX: Duration = Duration::from_secs(60);
 
-/// The clocks of the other nodes, as they told.
+/// This holds the clocks of the other nodes, as they told.
 #[derive(Debug, Default)]
 pub(super) struct Clocks(BTreeMap<NodeId, (u64, Instant)>);
 
@@ -21,7 +21,7 @@ impl Clocks {
         self.0.insert(node, (wall_ms, now));
     }
 
-    /// `own_ms` within the bounds that it and the clocks of `voters` set, as far as they told.
+    /// Returns `own_ms` within the bounds that it and the clocks of `voters` set, as far as they told.
     pub(super) fn bounded(&self, own_ms: u64, voters: &[u64], now: Instant) -> u64 {
         let told = |id: &u64| {
             let (wall_ms, at) = self.0.get(&NodeId(*id))?;
@@ -31,13 +31,13 @@ impl Clocks {
         };
         let mut clocks: Vec<u64> = voters.iter().filter_map(told).chain([own_ms]).collect();
         clocks.sort_unstable_by(|a, b| b.cmp(a));
-        // The middle one; of two the one behind: waiting is better than expiring too early.
+        // The middle clock counts, and of two the one behind: waiting is better than expiring too early.
         let Some(middle) = clocks.get(clocks.len() / 2) else { return own_ms };
         own_ms.clamp(middle.saturating_sub(AWAY_MAX_MS), middle.saturating_add(AWAY_MAX_MS))
     }
 }
 
-/// Wall time; before 1970 it is 1970.
+/// A wall time before 1970 counts as 1970.
 pub(crate) fn wall_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)

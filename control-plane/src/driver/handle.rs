@@ -22,27 +22,24 @@ use crate::wal::{Health, Tables, WalError};
 #[error("this node is stopping")]
 pub struct Stopped;
 
-/// Where the replica stands, for readers that wait.
+/// This tells waiting readers where the replica stands.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Progress {
     pub node: NodeId,
     pub applied: u64,
-    /// Revision of the state.
     pub revision: Revision,
-    /// Log time of the state.
     pub log_time_ms: u64,
     pub term: u64,
     pub leader: Option<NodeId>,
     pub leads: bool,
-    /// Empty until the cluster has one.
+    /// This is empty until the cluster has one.
     pub cluster_id: Arc<str>,
     pub policy: Arc<Policy>,
-    /// When the loop last turned; old when the disk hangs.
+    /// The loop last turned at this time, which grows old when the disk hangs.
     pub turned: Instant,
 }
 
 impl Progress {
-    /// Of this replica, now.
     pub(crate) fn of(replica: &Replica) -> Self {
         let state = replica.state();
         Self {
@@ -59,7 +56,7 @@ impl Progress {
         }
     }
 
-    /// Brings it up to date; whether anything but the time of the turn changed.
+    /// Brings it up to date, and returns whether anything but the time of the turn changed.
     pub(super) fn update(&mut self, replica: &Replica) -> bool {
         let new = Self::of(replica);
         let changed = Self { turned: self.turned, ..new.clone() } != *self;
@@ -67,7 +64,6 @@ impl Progress {
         changed
     }
 
-    /// For answers of the API.
     pub fn header(&self) -> ResponseHeader {
         ResponseHeader {
             cluster_id: self.cluster_id.to_string(),
@@ -79,7 +75,7 @@ impl Progress {
     }
 }
 
-/// The same, right from the replica: for each answer.
+/// Builds the header of an answer straight from the replica.
 pub(crate) fn header(replica: &Replica) -> ResponseHeader {
     let state = replica.state();
     ResponseHeader {
@@ -91,10 +87,9 @@ pub(crate) fn header(replica: &Replica) -> ResponseHeader {
     }
 }
 
-/// The leader and its term.
+/// This is the leader and its term.
 pub type Led = (Option<NodeId>, u64);
 
-/// A handle to the driver's thread.
 #[derive(Clone)]
 pub struct Driver {
     api: mpsc::Sender<ApiInput>,
@@ -103,7 +98,7 @@ pub struct Driver {
     shared: Shared,
 }
 
-/// What can be seen without the driver's turn.
+/// These can be seen without the driver's turn.
 #[derive(Clone)]
 pub(super) struct Shared {
     pub(super) progress: watch::Receiver<Progress>,
@@ -167,7 +162,7 @@ impl Driver {
         answer.await.map_err(|_| Stopped)
     }
 
-    /// Begins to hand leadership to `to`, or to the best voter: which one.
+    /// Begins to hand leadership to `to`, or to the best voter, and returns which one.
     pub async fn transfer_leader(
         &self,
         to: Option<NodeId>,
@@ -215,7 +210,7 @@ impl Driver {
         self.peer.send(PeerInput::Clock(node, wall_ms)).await.map_err(|_| Stopped)
     }
 
-    /// Who the members are, until the state says so.
+    /// Tells the driver who the members are, until the state says so.
     pub async fn introduce(&self, members: Vec<ClusterMember>) -> Result<(), Stopped> {
         self.peer.send(PeerInput::Introduce(members)).await.map_err(|_| Stopped)
     }
@@ -236,25 +231,24 @@ impl Driver {
         self.peer.send(input).await.map_err(|_| Stopped)
     }
 
-    /// A node got more of the tables that go to it. May be lost.
+    /// A node got more of the tables that go to it. This notice may be lost.
     pub fn snapshot_progress(&self, to: NodeId) {
         // A full queue means that the driver has other things to do, and more will follow.
         let _ = self.peer.try_send(PeerInput::SnapshotProgress(to));
     }
 
-    /// Tables as one file, as they are on disk now.
+    /// Returns the tables as one file, as they are on disk now.
     pub async fn spool(&self) -> Result<Result<Arc<Spool>, WalError>, Stopped> {
         let (tables, health) = (self.shared.tables.clone(), self.shared.health.clone());
         let made = tokio::task::spawn_blocking(move || Spool::make(&tables, &health)).await;
         Ok(made.map_err(|_| Stopped)?.map(Arc::new))
     }
 
-    /// How the disk is.
     pub fn health(&self) -> &Health {
         &self.shared.health
     }
 
-    /// Log index of the tables on disk.
+    /// Returns the log index of the tables on disk.
     pub fn tables_at(&self) -> u64 {
         self.shared.tables.applied()
     }
@@ -278,32 +272,32 @@ impl Driver {
         self.peer.send(PeerInput::Unreachable(node)).await.map_err(|_| Stopped)
     }
 
-    /// Where the replica stands, now and from now on.
+    /// Returns where the replica stands, now and from now on.
     pub fn progress(&self) -> watch::Receiver<Progress> {
         self.shared.progress.clone()
     }
 
-    /// Who leads: changes seldom, so that each write under way can wait for it.
+    /// Returns who leads. That changes seldom, so that each write under way can wait for it.
     pub fn led(&self) -> watch::Receiver<Led> {
         self.shared.led.clone()
     }
 
-    /// All that are or were members.
+    /// Returns all that are or were members.
     pub fn members(&self) -> watch::Receiver<Members> {
         self.shared.members.clone()
     }
 
-    /// Feature levels this node may know.
+    /// Returns the feature levels this node may know.
     pub fn levels(&self) -> (u32, u32) {
         self.shared.levels
     }
 
-    /// Where this node's log ends: at least at what it acknowledged to the leader.
+    /// Returns where this node's log ends: at least at what it acknowledged to the leader.
     pub fn log_end(&self) -> Position {
         *self.shared.log_end.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether a write has been under way for longer than an election takes.
+    /// Returns whether a write has been under way for longer than an election takes.
     pub fn stalled(&self) -> watch::Receiver<bool> {
         self.shared.stalled.clone()
     }

@@ -4,7 +4,7 @@
 //! Writes are synced on this thread: a disk that hangs stops this node's heartbeats too, and the
 //! others elect a leader that can write. What arrives meanwhile shares the next sync.
 //!
-//! Order of sources, first one first: the clock, peers, the API.
+//! The clock is served first, then peers, then the API.
 
 #[cfg(test)]
 pub(crate) mod alone;
@@ -46,16 +46,14 @@ use crate::telemetry::{self, PeerDrop};
 use crate::wal::spool::Spool;
 use crate::wal::{Wal, WalError};
 
-/// Inputs of one turn: they share one sync.
+/// The inputs of one turn share one sync.
 const BATCH: usize = 256;
-/// Waiting API inputs; beyond that the API answers RESOURCE_EXHAUSTED.
+/// When more inputs wait, the API answers RESOURCE_EXHAUSTED.
 const API_QUEUE: usize = 1_024;
-/// Waiting peer messages; beyond that the peer's stream waits.
+/// When more peer messages wait, the peer's stream waits.
 const PEER_QUEUE: usize = 256;
-/// How often the gauges are set.
 const GAUGES_EVERY: Duration = Duration::from_secs(1);
 
-/// Why the loop ended for good.
 #[derive(Debug, thiserror::Error)]
 pub enum DriverError {
     /// The replica must not go on.
@@ -65,17 +63,15 @@ pub enum DriverError {
     Wal(#[from] WalError),
 }
 
-/// What a proposal came to.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Proposed {
-    /// Applied; the header describes the state after it.
+    /// It was applied; the header describes the state after it.
     Applied(Box<(Outcome, ResponseHeader)>),
     /// A new leader may or may not have it.
     Lost,
     Refused(ProposeError),
 }
 
-/// Why a linearizable read did not look.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unread {
     /// No majority answered in time.
@@ -85,7 +81,7 @@ pub enum Unread {
 
 type Query = Box<dyn FnOnce(&Replica) -> Delivery + Send>;
 
-/// Looks when the state holds everything acknowledged before, or is told why not.
+/// A reader looks when the state holds everything acknowledged before, or is told why not.
 type Reader = Box<dyn FnOnce(Result<&Replica, Unread>) -> Delivery + Send>;
 
 enum ApiInput {
@@ -99,21 +95,21 @@ enum ApiInput {
 }
 
 enum PeerInput {
-    /// What its clock shows.
+    /// The node told what its clock shows.
     Clock(NodeId, u64),
     /// Its process has ended.
     Gone(NodeId),
-    /// The members, for a node that joins.
+    /// A node that joins learns the members.
     Introduce(Vec<ClusterMember>),
-    /// Feature levels it knows.
+    /// The node knows these feature levels.
     Levels(NodeId, (u32, u32)),
-    /// Where its log ends, for the reader's round of this number.
+    /// The node told where its log ends, for the reader's round of this number.
     LogEnd(NodeId, u64, Position),
-    /// A raft message, as the certificate names the sender.
+    /// A raft message came from the sender that the certificate names.
     Message(NodeId, Bytes),
     /// Another node came with this data directory for the first time.
     Remember(NodeId, String),
-    /// A whole snapshot of it.
+    /// The node sent a whole snapshot.
     Snapshot(NodeId, Box<Arrival>),
     /// It got more of the tables that go to it.
     SnapshotProgress(NodeId),
@@ -123,25 +119,22 @@ enum PeerInput {
     Unreachable(NodeId),
 }
 
-/// What the loop is made of.
 pub struct Parts {
     pub replica: Replica,
     pub wal: Wal,
     pub hub: Arc<Hub>,
-    /// Where raft messages go.
     pub outboxes: Outboxes,
-    /// How fast raft's time goes.
     pub pace: Pace,
-    /// The members until the state knows them.
+    /// These are the members until the state knows them.
     pub founders: Vec<ClusterMember>,
-    /// Feature levels this node may know.
+    /// This node may know these feature levels.
     pub levels: (u32, u32),
 }
 
-/// All that are or were members.
+/// These are all that are or were members.
 pub type Members = Arc<Vec<ClusterMember>>;
 
-/// Whom this node knows. A cluster that begins anew forgot who was a member, and its configuration
+/// Returns whom this node knows. A cluster that begins anew forgot who was a member, and its configuration
 /// may name the lost ones still: only who votes or learns now is believed before the state says.
 pub(crate) fn members(replica: &Replica, founders: &[ClusterMember]) -> Members {
     let known: Vec<ClusterMember> = replica.state().members().collect();
@@ -154,7 +147,6 @@ pub(crate) fn members(replica: &Replica, founders: &[ClusterMember]) -> Members 
     Arc::new(believed.cloned().collect())
 }
 
-/// A proposal under way.
 struct Waiting {
     reply: oneshot::Sender<Proposed>,
     since: Instant,
@@ -169,7 +161,7 @@ struct Loop {
     led: watch::Sender<Led>,
     proposals: BTreeMap<u64, Waiting>,
     reads: BTreeMap<u64, Vec<Reader>>,
-    /// Readers of this turn; they share one round.
+    /// The readers of this turn share one round.
     new_reads: Vec<Reader>,
     answers: Answers,
     clocks: Clocks,
@@ -265,8 +257,8 @@ impl Loop {
                 _ = stop.wait_for(|stop| *stop) => break,
                 () = tick.as_mut() => {
                     self.tick()?;
-                    // From now on: after a pause of the process, time that nobody lived through
-                    // must not elect leaders.
+                    // The next tick counts from now: after a pause of the process, time that nobody lived
+                    // through must not elect leaders.
                     tick.as_mut().reset(tokio::time::Instant::now() + self.pace.tick());
                 }
                 Some(input) = peer.recv() => {
@@ -407,12 +399,12 @@ impl Loop {
         }
     }
 
-    /// This node's clock, as far as the others' agree.
+    /// Returns this node's clock, as far as the others' agree.
     fn wall_ms(&self) -> u64 {
         self.clocks.bounded(wall_ms(), &self.replica.voters(), Instant::now())
     }
 
-    /// The next command. What is committed is applied on the way to it.
+    /// Returns the next command. What is committed is applied on the way to it.
     fn poll(&mut self) -> Option<ReplicaCommand> {
         let (began, before) = (Instant::now(), self.replica.applied());
         let command = self.replica.poll_command();
@@ -472,7 +464,8 @@ impl Loop {
     }
 
     fn persist(&mut self, persist: &Persist) -> Result<(), DriverError> {
-        // Before it: what acknowledges these entries leaves after it, and readers ask meanwhile.
+        // The end is published first: what acknowledges these entries leaves after it, and readers ask
+        // meanwhile.
         *self.log_end.lock().unwrap_or_else(PoisonError::into_inner) = self.replica.log_end();
         let began = Instant::now();
         self.writing.begins();

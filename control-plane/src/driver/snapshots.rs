@@ -19,21 +19,20 @@ use crate::wal::{Health, Tables, WalError};
 /// Tables that go to nobody are kept so long: the next one who is behind may take them.
 const KEEP: Duration = Duration::from_secs(60);
 
-/// What is under way.
 pub(super) struct Snapshots {
     own: mpsc::Sender<PeerInput>,
-    /// Wanted from this index on.
+    /// Tables are wanted from this index on.
     wanted: Option<u64>,
     making: bool,
     /// The disk is too full for them.
     no_room: bool,
     spool: Option<(Arc<Spool>, Instant)>,
-    /// To whom tables go.
+    /// Tables go to these nodes.
     shipped: BTreeSet<NodeId>,
 }
 
 impl Snapshots {
-    /// Nothing is. `own`: the driver's own queue.
+    /// `own` is the driver's own queue.
     pub(super) fn new(own: mpsc::Sender<PeerInput>) -> Self {
         let (making, no_room) = (false, false);
         Self { own, wanted: None, making, no_room, spool: None, shipped: BTreeSet::new() }
@@ -66,7 +65,7 @@ impl Loop {
         let own = self.snapshots.own.clone();
         let make = move || {
             let made = Spool::make(&tables, &health);
-            // Fails when this node is stopping.
+            // This fails when this node is stopping.
             let _ = own.blocking_send(PeerInput::SnapshotTaken(made));
         };
         match std::thread::Builder::new().name("spool".into()).spawn(make) {
@@ -75,7 +74,7 @@ impl Loop {
         }
     }
 
-    /// While the disk is low nothing is begun; looked at again at each tick.
+    /// While the disk is low nothing is begun; it is looked at again at each tick.
     fn has_room(&mut self, tables: &Tables, health: &Health) -> bool {
         let room = health.check_room(&spool::outgoing(health.dir()), tables.bytes());
         let was = std::mem::replace(&mut self.snapshots.no_room, room.is_err());

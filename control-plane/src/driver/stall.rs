@@ -11,14 +11,13 @@ use tokio::sync::watch;
 use crate::pace::Pace;
 use crate::telemetry;
 
-/// How often to look.
 const LOOK_EVERY: Duration = Duration::from_millis(25);
 
-/// Since when a write is under way.
+/// This says since when a write is under way.
 #[derive(Debug)]
 pub(super) struct Writing {
     start: Instant,
-    /// Milliseconds after `start`, and one; 0 for none.
+    /// This is the milliseconds after `start` plus one, or 0 when no write is under way.
     since: AtomicU64,
 }
 

@@ -27,23 +27,21 @@ use crate::liveness::Liveness;
 use crate::pace::Pace;
 use crate::telemetry;
 
-/// Reconnect after this much, doubled up to the other, each time ± a half.
+/// The pause before a reconnect starts here and doubles up to `BACKOFF_MAX`, each time ± a half.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
-/// The longest pause between two tries: a leader must be heard again within an election.
+/// A leader must be heard again within an election.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// A refusal by the peer (wrong data directory, not a member) needs a person: try rarely.
 const BACKOFF_REFUSED: Duration = Duration::from_secs(5);
 const PING_EVERY: Duration = Duration::from_millis(500);
-/// Pings without an answer that are remembered.
+/// This many unanswered pings are remembered.
 const PINGS_MAX: usize = 16;
-/// How long to look whether an address refuses connections.
+/// A look at whether an address refuses connections may take this long.
 const PROBE: Duration = Duration::from_millis(500);
 /// A process that ends closes its streams a moment before it stops to listen.
 const PROBE_AGAIN: Duration = Duration::from_millis(10);
-/// How often to look again.
 const PROBES_MAX: usize = 10;
 
-/// The stream to one member.
 pub(super) struct Link {
     pub(super) to: NodeId,
     pub(super) address: String,
@@ -89,7 +87,7 @@ impl Link {
         }
     }
 
-    /// Until the stream ends: whether it ever began, and why it ended.
+    /// Runs until the stream ends. Returns whether it ever began, and why it ended.
     async fn stream(&self) -> (bool, Status) {
         let (frames, receiver) = mpsc::channel::<RaftFrame>(8);
         let mut client = PeerClient::new(self.channel.clone());
@@ -183,7 +181,7 @@ impl Link {
             }
             if let Some(end) = ack.log_end {
                 let position = Position { index: end.index, term: end.term };
-                // Fails when this node is stopping.
+                // This fails when this node is stopping.
                 let _ = self.driver.log_end_of(self.to, end.round, position).await;
             }
         }
@@ -205,7 +203,7 @@ impl Link {
     }
 }
 
-/// Whether nobody listens at the address any more. Never true when it only is slow.
+/// Returns whether nobody listens at the address any more. That is never true when it only is slow.
 async fn has_ended(address: &str) -> bool {
     for _ in 0..PROBES_MAX {
         match tokio::time::timeout(PROBE, TcpStream::connect(address)).await {

@@ -35,31 +35,29 @@ use crate::problem::Problem;
 use crate::snapshot::courier::Courier;
 use crate::tls::Credentials;
 
-/// How long to wait for a TCP and TLS connection.
+/// This covers both TCP and TLS.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// HTTP/2 pings: a dead peer is noticed after interval and timeout.
+/// HTTP/2 pings notice a dead peer after this interval and the timeout.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
-/// How long a ping may take.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A member says whether it knows another one, or does not count.
 const VOUCH: Duration = Duration::from_secs(1);
-/// One try to be let in.
+/// One try to be let in may take this long.
 const JOIN: Duration = Duration::from_secs(6);
-/// Between two rounds of tries.
+/// Two rounds of tries are this far apart.
 const JOIN_AGAIN: Duration = Duration::from_secs(1);
 
-/// Whom raft messages come from.
 #[derive(Debug, Clone)]
 pub struct Sender {
     pub node: NodeId,
-    /// Of its data directory.
+    /// This names the sender's data directory.
     pub incarnation: String,
-    /// Whose log it replicates.
+    /// The sender replicates this group's log.
     pub group: GroupId,
 }
 
-/// Clients of all other members; they come and go.
+/// This holds clients of all other members, who come and go.
 #[derive(Clone)]
 pub struct Peers(Arc<Shared>);
 
@@ -68,18 +66,15 @@ struct Shared {
     open: Mutex<BTreeMap<NodeId, Peer>>,
 }
 
-/// What connections are made of.
 pub struct Parts {
-    /// This node's certificate and the authorities, of the moment.
+    /// This holds this node's certificate and the authorities, of the moment.
     pub tls: Tls,
     pub sender: Sender,
-    /// Where the driver puts what goes out.
     pub outboxes: Outboxes,
-    /// Takes what comes in.
     pub driver: Driver,
-    /// Learns of round trips.
+    /// This learns of round trips.
     pub pace: Pace,
-    /// Asks the others which POPs they hear.
+    /// This asks the others which POPs they hear.
     pub liveness: Arc<Liveness>,
 }
 
@@ -91,7 +86,7 @@ struct Peer {
 }
 
 impl Peers {
-    /// Connected to the members from now on.
+    /// Connects to the members from now on.
     pub fn start(parts: Parts) -> Self {
         let peers = Self(Arc::new(Shared { parts, open: Mutex::default() }));
         tokio::spawn(peers.clone().follow());
@@ -165,7 +160,7 @@ impl Peers {
         Ok(Peer { address: address.to_owned(), channel, link, courier })
     }
 
-    /// Channels to all other members.
+    /// Returns the channels to all other members.
     pub fn channels(&self) -> Vec<Channel> {
         self.lock().values().map(|peer| peer.channel.clone()).collect()
     }
@@ -193,8 +188,8 @@ impl Peers {
         within(patience, client.propose(request)).await.map(tonic::Response::into_inner)
     }
 
-    /// Whether any member that is known here, and answers, knows `node` with this data directory as
-    /// a member too.
+    /// Returns whether any member that is known here, and answers, knows `node` with this data directory as a
+    /// member too.
     pub async fn vouch(&self, node: NodeId, incarnation: &str) -> bool {
         let mut asked = tokio::task::JoinSet::new();
         for channel in self.channels() {
@@ -218,7 +213,7 @@ impl Peers {
     }
 }
 
-/// Asks the cluster at `addresses` to let this node in, until it does: its members.
+/// Asks the cluster at `addresses` to let this node in, until it does. Returns its members.
 pub async fn join(
     addresses: &[String],
     credentials: &Credentials,
@@ -246,7 +241,7 @@ pub async fn join(
     }
 }
 
-/// A channel to a member that connects when first used, with the certificate of that moment. The
+/// Returns a channel to a member that connects when first used, with the certificate of that moment. The
 /// member is dialed by the DNS name of its node.
 pub fn channel(to: NodeId, address: &str, tls: &Tls) -> Result<Channel, Problem> {
     let unusable = |error: String| {
@@ -269,7 +264,7 @@ fn alive(endpoint: Endpoint) -> Endpoint {
         .keep_alive_while_idle(true)
 }
 
-/// How to reach a control node.
+/// Returns how to reach a control node.
 pub fn endpoint(address: &str, name: &str, tls: &Credentials) -> Result<Endpoint, Problem> {
     let unusable = |error: tonic::transport::Error| {
         let fix = "write host:port and the mesh's certificates";
@@ -289,7 +284,8 @@ async fn within<T>(
     }
 }
 
-/// Half to one and a half of it, so that nodes that lost each other at once do not meet in step.
+/// Returns half to one and a half of the pause, so that nodes that lost each other at once do not meet in
+/// step.
 pub fn jittered(pause: Duration) -> Duration {
     use std::hash::{BuildHasher, RandomState};
     let random = RandomState::new().hash_one(0u8) % 1_000;

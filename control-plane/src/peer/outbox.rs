@@ -10,12 +10,11 @@ use tokio::sync::{Notify, watch};
 use crate::snapshot::courier::{Shipment, Slot};
 use crate::telemetry::{self, PeerDrop};
 
-/// As many messages as raft keeps in flight, and some.
+/// The queue holds a few more messages than raft keeps in flight.
 const MESSAGES_MAX: usize = 2_048;
-/// Their bytes, if there is more than one.
+/// This limit applies only if more than one message waits.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// What goes to a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Parcel {
     Raft(Bytes),
@@ -32,7 +31,6 @@ impl Parcel {
     }
 }
 
-/// The queue to one member.
 #[derive(Default)]
 pub struct Outbox {
     queue: Mutex<Queue>,
@@ -80,7 +78,7 @@ impl Outbox {
         Open(self)
     }
 
-    /// The oldest message, when there is one.
+    /// Returns the oldest message, when there is one.
     pub(super) async fn next(&self) -> Parcel {
         loop {
             let message = self.lock().pop();
@@ -96,7 +94,7 @@ impl Outbox {
     }
 }
 
-/// A connection that drains the queue.
+/// This guard stands for a connection that drains the queue.
 pub(super) struct Open<'a>(&'a Outbox);
 
 impl Drop for Open<'_> {
@@ -105,16 +103,16 @@ impl Drop for Open<'_> {
     }
 }
 
-/// The queues to all other members; they come and go.
+/// This holds the queues to all other members, who come and go.
 #[derive(Clone, Default)]
 pub struct Outboxes {
     queues: Arc<Mutex<BTreeMap<NodeId, Arc<Outbox>>>>,
-    /// Tables that are to go to them.
+    /// Tables for the members wait here.
     slots: Arc<Mutex<BTreeMap<NodeId, Slot>>>,
 }
 
 impl Outboxes {
-    /// The one to this node, made when it is new.
+    /// Returns the queue to this node, and makes it if it is new.
     pub fn to(&self, node: NodeId) -> Arc<Outbox> {
         self.lock().entry(node).or_default().clone()
     }
@@ -132,12 +130,12 @@ impl Outboxes {
         }
     }
 
-    /// Where a courier to this node waits for tables.
+    /// Returns where a courier to this node waits for tables.
     pub fn slot(&self, node: NodeId) -> watch::Receiver<Option<Shipment>> {
         self.slots().entry(node).or_insert_with(|| watch::channel(None).0).subscribe()
     }
 
-    /// Tables go to this node; whether it is a member.
+    /// Sends tables to this node, and returns whether it is a member.
     pub fn ship(&self, to: NodeId, shipment: Shipment) -> bool {
         let slots = self.slots();
         slots.get(&to).is_some_and(|slot| slot.send(Some(shipment)).is_ok())

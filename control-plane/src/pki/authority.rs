@@ -15,25 +15,23 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use super::{leaf_params, mesh_of};
 use crate::problem::Problem;
 
-/// Why a request is not signed.
 #[derive(Debug, thiserror::Error)]
 pub enum SignError {
-    /// Not PKCS #10, or not signed by its own key.
+    /// The request is not PKCS #10, or not signed by its own key.
     #[error("csr is no certificate request (PKCS #10, DER) signed by its own key ({0})")]
     Request(rcgen::Error),
-    /// The authority's own trouble.
     #[error("the authority cannot sign ({0})")]
     Authority(rcgen::Error),
 }
 
-/// A key and the certificate of the mesh's authority that belongs to it.
+/// This holds a key and the certificate of the mesh's authority that belongs to it.
 pub struct Authority {
     certificate: CertificateDer<'static>,
     issuer: Issuer<'static, KeyPair>,
     mesh: String,
 }
 
-/// A request that proved its key.
+/// This request has proved its key.
 pub struct Requested(CertificateSigningRequestParams);
 
 impl Requested {
@@ -42,14 +40,14 @@ impl Requested {
         CertificateSigningRequestParams::from_der(&der).map(Self).map_err(SignError::Request)
     }
 
-    /// SHA-256 of its key (SubjectPublicKeyInfo).
+    /// Returns the SHA-256 of its key (SubjectPublicKeyInfo).
     pub fn key_sha256(&self) -> Vec<u8> {
         Sha256::digest(self.0.public_key.subject_public_key_info()).to_vec()
     }
 }
 
 impl Authority {
-    /// The certificate of `bundle` that belongs to `key`.
+    /// Loads the certificate of `bundle` that belongs to `key`.
     pub fn load(bundle: &Path, key: &Path) -> Result<Self, Problem> {
         let read = |field: &str, path: &Path| {
             std::fs::read_to_string(path).map_err(|error| {
@@ -81,17 +79,16 @@ impl Authority {
         Ok(Self { certificate, issuer, mesh })
     }
 
-    /// The mesh it signs for.
     pub fn mesh(&self) -> &str {
         &self.mesh
     }
 
-    /// Its certificate, to be shown in handshakes.
+    /// Returns its certificate, to be shown in handshakes.
     pub fn certificate(&self) -> CertificateDer<'static> {
         self.certificate.clone()
     }
 
-    /// A certificate for the key of `request`, as PEM.
+    /// Returns a certificate for the key of `request`, as PEM.
     pub fn sign(
         &self,
         identity: &Identity,

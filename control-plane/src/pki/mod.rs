@@ -26,21 +26,19 @@ use crate::problem::Problem;
 
 pub use authority::{Authority, Requested, SignError};
 
-/// How long an authority is valid.
 const CA_VALIDITY: Duration = Duration::from_secs(10 * 365 * 86_400);
 /// Validity begins this much before now: clocks of a fleet differ.
 const BACKDATE: Duration = Duration::from_secs(300);
-/// Default validity of a leaf, in days.
+/// A leaf is valid for this many days by default.
 pub const LEAF_DAYS: u32 = 397;
 
-/// Whom to issue a certificate to.
 #[derive(Debug, Clone)]
 pub struct Request {
     pub kind: Kind,
-    /// POP id, node id, or operator's name.
+    /// This is the POP id, node id, or operator's name.
     pub name: String,
     pub region: String,
-    /// Addresses for clients that verify those instead of our names.
+    /// These are addresses for clients that verify those instead of our names.
     pub ips: Vec<IpAddr>,
     pub days: u32,
     pub force: bool,
@@ -53,7 +51,6 @@ impl Default for Request {
     }
 }
 
-/// Where an issued certificate went.
 #[derive(Debug, Clone)]
 pub struct Issued {
     pub identity: Identity,
@@ -130,7 +127,7 @@ pub fn issue(ca: &Path, request: &Request, out: &Path) -> Result<Issued, Problem
     Ok(Issued { identity, cert: cert_path, key: key_path })
 }
 
-/// A new key and its certificate from the authority in `ca`, in one text, as renewal keeps them.
+/// Returns a new key and its certificate from the authority in `ca`, in one text, as renewal keeps them.
 pub fn issue_text(ca: &Path, identity: &Identity, days: u32) -> Result<String, Problem> {
     let (_, issuer) = authority(ca)?;
     let key = KeyPair::generate().map_err(failed)?;
@@ -140,7 +137,7 @@ pub fn issue_text(ca: &Path, identity: &Identity, days: u32) -> Result<String, P
     Ok(format!("{}{}", key.serialize_pem(), cert.pem()))
 }
 
-/// Name of the files, without extension. Those of the authority and of control nodes are theirs.
+/// Returns the name of the files, without extension. Those of the authority and of control nodes are theirs.
 fn stem(request: &Request) -> Result<String, Problem> {
     let name = &request.name;
     match request.kind {

@@ -20,34 +20,30 @@ use super::{Authority, BACKDATE, Requested, now_ms};
 
 /// An order and its answer are far smaller.
 const MESSAGE_BYTES_MAX: u64 = 128 * 1024;
-/// For one exchange.
+/// One exchange may take this long.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The most that `[ca] days` can be.
+/// `[ca] days` can be no more than this.
 const DAYS_MAX: u32 = 825;
 
-/// A certificate that is wanted.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Order {
-    /// Whom it names, as a URI.
+    /// The identity is a URI.
     pub identity: String,
-    /// PKCS #10, DER.
+    /// The request is PKCS #10 in DER.
     pub csr: Vec<u8>,
-    /// Days of validity.
     pub days: u32,
-    /// What revocations are held against; a renewal keeps it.
+    /// Revocations are held against this time, and a renewal keeps it.
     pub first_issued_ms: u64,
 }
 
-/// Who signs for a control node.
 pub enum Signer {
-    /// The node itself.
     Here(Box<Authority>),
-    /// The process at this socket.
+    /// The process at this socket signs.
     At(PathBuf),
 }
 
 impl Signer {
-    /// The certificate, as PEM.
+    /// Returns the certificate, as PEM.
     pub async fn sign(&self, order: &Order) -> anyhow::Result<String> {
         match self {
             Self::Here(authority) => fulfil(authority, order),

@@ -1,9 +1,9 @@
 //! What an operator does with data directories: verify, back up, restore, and recover a cluster
 //! that lost its majority for good.
 //!
-//! Works on files only; nothing here talks to a node. A backup may be made beside a running node:
-//! table files never change; `crate::archive` keeps many and the log between them. Everything that writes builds a directory beside and renames it; what
-//! was there before is kept.
+//! This module works on files only; nothing here talks to a node. A backup may be made beside a running node:
+//! table files never change; `crate::archive` keeps many and the log between them. Everything that writes
+//! builds a directory beside and renames it; what was there before is kept.
 
 mod recover;
 mod sealed;
@@ -31,40 +31,32 @@ use crate::wal::offline::{self, Inspected};
 /// A restored cluster's revisions begin so far behind the old ones: no watcher of the old cluster
 /// can go on in the new one by chance.
 const REVISIONS_APART: u64 = 1_000_000_000;
-/// The layout of a backup and of a plan.
+/// This numbers the layout of a backup and of a plan.
 const FORMAT: u32 = 1;
 pub(crate) const MANIFEST: &str = "manifest.json";
 
-/// What a directory holds, for people and programs.
+/// A report tells people and programs what a directory holds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// Name of the mesh.
     pub mesh: String,
     pub node: u64,
-    /// Name of the directory.
+    /// This names the directory.
     pub incarnation: String,
-    /// Name of the cluster.
     pub cluster_id: String,
     pub voters: Vec<u64>,
     pub revision: u64,
-    /// Log index the tables are right for.
+    /// The tables are right for this log index.
     pub applied: u64,
     pub commit: u64,
     pub term: u64,
-    /// End of the log.
     pub last_index: u64,
-    /// Term of that entry.
     pub last_term: u64,
-    /// Rows of all tables.
     pub rows: usize,
-    /// Entries in the log.
     pub entries: usize,
-    /// Segments of the log.
     pub segments: usize,
     pub frames: u64,
-    /// Hash of the tables.
     pub hash: String,
-    /// A last write that never ended: harmless.
+    /// A last write that never ended is harmless.
     pub torn: Option<String>,
     /// The node lost what it acknowledged and waits for it.
     pub repairing: bool,
@@ -106,7 +98,6 @@ fn report(inspected: &Inspected, examined: &Examined) -> Report {
     }
 }
 
-/// What a backup is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
@@ -114,11 +105,10 @@ pub struct Manifest {
     pub cluster_id: String,
     pub voters: Vec<u64>,
     pub revision: u64,
-    /// Log index they are right for.
+    /// The tables are right for this log index.
     pub applied: u64,
     pub log_time_ms: u64,
     pub rows: usize,
-    /// Hash of the tables.
     pub hash: String,
 }
 
@@ -129,7 +119,7 @@ pub fn backup(dir: &Path, to: &Path) -> Result<Manifest> {
     finish(&beside, to)
 }
 
-/// A new directory for what becomes the backup `to`; readable by its owner only, for it holds the
+/// Makes a new directory for what becomes the backup `to`. It is readable by its owner only, for it holds the
 /// passwords of trunks.
 pub fn begin(to: &Path) -> Result<PathBuf> {
     ensure!(!to.exists(), "{} is there already: name a new directory", to.display());
@@ -142,7 +132,7 @@ pub fn begin(to: &Path) -> Result<PathBuf> {
     made(&beside)
 }
 
-/// Where what becomes `to` is made.
+/// Returns where what becomes `to` is made.
 pub fn beside(to: &Path) -> PathBuf {
     let mut name = to.as_os_str().to_owned();
     name.push(".partial");
@@ -157,7 +147,7 @@ pub fn finish(beside: &Path, to: &Path) -> Result<Manifest> {
     Ok(manifest)
 }
 
-/// What the file of tables in this directory is.
+/// Returns what the file of tables in this directory is.
 pub fn describe_copy(dir: &Path) -> Result<Manifest> {
     let (applied, rows) = offline::read_copy(dir)?;
     let count = rows.len();
@@ -178,14 +168,14 @@ fn describe(state: &State, applied: Position, rows: usize) -> Manifest {
     }
 }
 
-/// What a backup says that it is.
+/// Returns what a backup says that it is.
 pub fn manifest(backup: &Path) -> Result<Manifest> {
     let manifest: Manifest = read_json(&backup.join(MANIFEST))?;
     ensure!(manifest.format == FORMAT, "the backup has format {}", manifest.format);
     Ok(manifest)
 }
 
-/// The tables of a backup, every byte checked, and where they stand.
+/// Returns the tables of a backup, every byte checked, and where they stand.
 pub fn load(
     backup: &Path,
     manifest: &Manifest,
@@ -203,8 +193,8 @@ pub fn load(
     Ok((state, applied))
 }
 
-/// Makes `dir` the data directory of a node of a new cluster that begins with a backup, or with
-/// the tables an archive has of `revision`. Restore the same on all voters before any is started.
+/// Makes `dir` the data directory of a node of a new cluster that begins with a backup, or with the tables an
+/// archive has of `revision`. Restore the same on all voters before any is started.
 pub fn restore(
     from: &Path,
     dir: &Path,
@@ -269,7 +259,7 @@ fn free_name(dir: &Path, what: &str) -> PathBuf {
     names.into_iter().find(|path| !path.exists()).unwrap_or_else(|| dir.with_extension(what))
 }
 
-/// The same on no other directory: the cluster is new, and a node has one directory in it.
+/// No other directory has this name: the cluster is new, and a node has one directory in it.
 fn new_name(cluster: &str, node: NodeId) -> String {
     format!("{cluster}-{node}")
 }

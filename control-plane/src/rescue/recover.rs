@@ -13,22 +13,20 @@ use super::{
 };
 use crate::wal::offline::{self, Inspected};
 
-/// How to go on without a majority.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
     pub format: u32,
-    /// The survivor with the longest log: the only voter of what comes.
+    /// The survivor with the longest log becomes the only voter.
     pub chosen: Report,
-    /// All that were looked at.
     pub survivors: Vec<Report>,
-    /// Entries nobody left knows to be committed. They are kept: some may have been acknowledged.
+    /// Nobody left knows these entries to be committed. They are kept: some may have been acknowledged.
     pub uncertain: Vec<Uncertain>,
-    /// Name of the cluster that comes.
+    /// This names the new cluster.
     pub cluster_id: String,
 }
 
-/// An entry of the log that is not known to be committed.
+/// This entry of the log is not known to be committed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Uncertain {
@@ -62,7 +60,7 @@ pub fn plan(survivors: &[PathBuf]) -> Result<Plan> {
     let whole = found.into_iter().filter(|(report, _)| !report.repairing);
     let best = whole.max_by_key(|(r, _)| (r.last_term, r.last_index, r.commit));
     let Some((chosen, examined)) = best else { bail!("no survivor has a whole log") };
-    // A voter that may have been added or removed: who may go on is not for a file to say.
+    // A voter may have been added or removed: who may go on is not for a file to say.
     let members = |record: &LogRecord| {
         let kind = record.command.as_ref().and_then(|command| command.kind.as_ref());
         matches!(kind, Some(Kind::ChangeMembers(_)))
@@ -87,8 +85,8 @@ pub fn save_plan(plan: &Plan, file: &Path) -> Result<()> {
     write_json(file, plan)
 }
 
-/// Carries out a plan on the chosen node's directory: from then on that node is the only voter.
-/// What was there is kept beside; its place.
+/// Carries out a plan on the chosen node's directory: from then on that node is the only voter. What was
+/// there is kept beside, and its place is returned.
 pub fn apply_plan(file: &Path, dir: &Path) -> Result<PathBuf> {
     let plan: Plan = read_json(file)?;
     ensure!(plan.format == FORMAT, "the plan has format {}", plan.format);
@@ -100,7 +98,7 @@ pub fn apply_plan(file: &Path, dir: &Path) -> Result<PathBuf> {
         dir.display()
     );
     let Inspected { owner, restored, .. } = inspected;
-    // A term nobody voted in. The tail stays, and is committed by the one voter.
+    // Nobody voted in the new term. The tail stays, and is committed by the one voter.
     let HardState { term, commit, .. } = restored.hard_state;
     let hard_state = HardState { term: term + 1, vote: 0, commit };
     let mut state = examined.state;
@@ -125,7 +123,7 @@ pub fn apply_plan(file: &Path, dir: &Path) -> Result<PathBuf> {
     Ok(kept)
 }
 
-/// The end of a log, for people.
+/// Returns the end of a log, for people.
 pub fn end_of(report: &Report) -> Position {
     Position { index: report.last_index, term: report.last_term }
 }

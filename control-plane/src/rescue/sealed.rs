@@ -21,12 +21,11 @@ use crate::wal::spool::file_name;
 /// A signature with a long chain of certificates is shorter.
 const SIGNATURE_BYTES_MAX: u64 = 64 * 1024;
 
-/// What writing takes.
 #[derive(Debug)]
 pub struct Sealing {
-    /// Opens nothing.
+    /// This key opens nothing.
     pub key: PublicKey,
-    /// Whose signature the files get.
+    /// The files are signed with these credentials.
     pub signer: TlsFiles,
 }
 
@@ -74,20 +73,18 @@ impl Sealing {
     }
 }
 
-/// What reading takes. It refuses a file that is not sealed, which anybody could have put there.
+/// Reading refuses a file that is not sealed, which anybody could have put there.
 #[derive(Debug)]
 pub struct Opening {
-    /// The private half.
     pub key: PrivateKey,
-    /// The mesh's authorities.
     pub trust: Trust,
-    /// The principal that must have signed. `None`: any control node.
+    /// This principal must have signed. `None` accepts any control node.
     pub signed_by: Option<String>,
-    /// A new directory, for the tables while they are read.
+    /// This new directory holds the tables while they are read.
     pub scratch: PathBuf,
 }
 
-/// A directory with opened tables, removed with this value.
+/// The directory with the opened tables is removed with this value.
 pub(super) struct Opened(pub(super) PathBuf);
 
 impl Drop for Opened {

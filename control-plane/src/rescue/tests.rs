@@ -13,7 +13,7 @@ fn owner(node: u64) -> Owner {
     Owner { mesh: "demo".into(), node: NodeId(node) }
 }
 
-/// A replica on its disk, alone or as one of three that hears nobody.
+/// Opens a replica on its disk, alone or as one of three that hears nobody.
 fn open(dir: &Path, node: u64, voters: &[u64]) -> (Replica, Wal) {
     fs::create_dir_all(dir).unwrap();
     let opened =
@@ -32,7 +32,7 @@ fn open(dir: &Path, node: u64, voters: &[u64]) -> (Replica, Wal) {
     (Replica::new(config, opened.restored).unwrap(), opened.wal)
 }
 
-/// Executes what waits; the number of outcomes.
+/// Executes what waits, and returns the number of outcomes.
 fn drain(replica: &mut Replica, wal: &mut Wal) -> usize {
     let mut outcomes = 0;
     while let Some(command) = replica.poll_command() {
@@ -145,7 +145,7 @@ fn the_last_of_three_goes_on_with_all_it_has() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("data-3");
     write(&dir, 3, 0, 10);
-    // As a voter of three: it holds entries it does not know to be committed.
+    // As a voter of three, it holds entries it does not know to be committed.
     let (inspected, examined) = read(&dir).unwrap();
     let mut state = examined.state;
     state.found_anew(&[1, 2, 3], "old", 0);
@@ -188,7 +188,7 @@ fn the_last_of_three_goes_on_with_all_it_has() {
     assert_eq!(believed.iter().map(|member| member.node_id).collect::<Vec<_>>(), [3]);
     for node in [1, 2] {
         assert!(!replica.state().members().any(|member| member.node_id == u64::from(node)));
-        // Raft's message: type, to, from, term.
+        // Raft's message holds type, to, from, term.
         for kind in [4, 6, 9, 18] {
             let message = [0x08, kind, 0x10, 3, 0x18, node, 0x20, 100];
             let told = replica.handle_peer(NodeId(node.into()), &message);
@@ -199,7 +199,7 @@ fn the_last_of_three_goes_on_with_all_it_has() {
     assert!(said.contains("a majority needs no recovery"), "{said}");
 }
 
-/// Alone on its disk, with nodes 8 and 9 let in and 9 gone again; what did so is in the log and,
+/// Runs a node alone on its disk, with nodes 8 and 9 let in and 9 gone again; what did so is in the log and,
 /// unless it is flushed, not in the tables.
 fn with_members(dir: &Path, flushed: bool) {
     let change = |kind| {
@@ -265,7 +265,7 @@ fn nobody_is_a_member_of_what_begins_anew_but_its_voters() {
     }
 }
 
-/// A plan that goes on with this node, as if others had voted with it.
+/// Returns a plan that goes on with this node, as if others had voted with it.
 fn planned(dir: &Path, inspected: Inspected) -> Plan {
     let commit = inspected.restored.entries.last().unwrap().index;
     let hard_state = HardState { commit, ..inspected.restored.hard_state };

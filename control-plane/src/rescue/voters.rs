@@ -9,22 +9,21 @@ use control_core::state::State;
 use crate::config::Config;
 use crate::problem::Problem;
 
-/// Who is to vote in a restored cluster.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Voters<'a> {
-    /// Empty: those of the backup.
+    /// An empty list means the voters of the backup.
     pub ids: &'a [u64],
-    /// The file that the node will be started with, and what it says.
+    /// This is the file that the node will be started with, and what it says.
     pub config: Option<(&'a Path, &'a Config)>,
 }
 
 impl<'a> Voters<'a> {
-    /// These, whatever a configuration says.
+    /// Takes these voters, whatever a configuration says.
     pub const fn named(ids: &'a [u64]) -> Self {
         Self { ids, config: None }
     }
 
-    /// The voters in order; `saved` are those of the backup.
+    /// Returns the voters in order; `saved` are those of the backup.
     pub(super) fn choose(&self, saved: &[u64]) -> Result<Vec<u64>, Problem> {
         let mut voters = if self.ids.is_empty() { saved } else { self.ids }.to_vec();
         voters.sort_unstable();
@@ -57,7 +56,7 @@ fn check(voters: &[u64], config: &Config, file: &str) -> Result<(), Problem> {
     Err(Problem::new("[[members]]", what, fix))
 }
 
-/// As `--voters` takes them.
+/// Formats the ids as `--voters` takes them.
 pub fn id_list(ids: &[u64]) -> String {
     ids.iter().map(u64::to_string).collect::<Vec<_>>().join(",")
 }

@@ -21,24 +21,23 @@ use crate::peer::{Sender, channel, jittered};
 use crate::telemetry;
 use crate::wal::spool::Spool;
 
-/// Reconnect after this much, doubled up to the other, each time ± a half.
+/// The pause before a reconnect starts here and doubles up to `BACKOFF_MAX`, each time ± a half.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
-/// The longest pause between two tries.
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// A receiver that says nothing for so long is given up; the next try goes on where it is.
 const SILENCE: Duration = Duration::from_secs(10);
 
-/// Tables and what raft says with them.
+/// This holds tables and what raft says with them.
 #[derive(Debug, Clone)]
 pub struct Shipment {
     pub spool: Arc<Spool>,
     pub message: Bytes,
 }
 
-/// What is to go to a member now; another value ends what was under way.
+/// A slot holds what is to go to a member now; another value ends what was under way.
 pub type Slot = watch::Sender<Option<Shipment>>;
 
-/// Carries tables to one member.
+/// A courier carries tables to one member.
 pub struct Courier {
     pub to: NodeId,
     pub address: String,
@@ -59,7 +58,7 @@ impl Courier {
             tokio::select! {
                 changed = slot.changed() => if changed.is_err() { return },
                 () = self.deliver(&shipment) => {
-                    // It is there: until the next one.
+                    // The shipment has arrived, so the courier waits for the next one.
                     drop(shipment);
                     if slot.changed().await.is_err() {
                         return;
@@ -94,7 +93,7 @@ impl Courier {
         }
     }
 
-    /// One connection, of its own: what raft says to the member does not wait for it.
+    /// Tries once, on a connection of its own: what raft says to the member does not wait for it.
     async fn once(&self, shipment: &Shipment, moved: &mut bool) -> Result<(), Status> {
         let channel = channel(self.to, &self.address, &self.tls)
             .map_err(|problem| Status::invalid_argument(problem.to_string()))?;
@@ -128,8 +127,8 @@ impl Courier {
     }
 }
 
-/// Sends what the receiver does not have, piece by piece, until it has taken the whole file.
-/// `progress`: what it has.
+/// Sends what the receiver does not have, piece by piece, until it has taken the whole file. `progress` is
+/// told what it has.
 pub async fn transfer(
     spool: &Arc<Spool>,
     parts: &mpsc::Sender<SnapshotPart>,
@@ -158,11 +157,10 @@ pub async fn transfer(
     }
 }
 
-/// Which piece is next.
 struct Flow {
-    /// Ends of the pieces under way.
+    /// The pieces under way end at these offsets.
     under_way: VecDeque<u64>,
-    /// `None`: the receiver has not said yet.
+    /// This is `None` until the receiver has said where to go on.
     next: Option<u64>,
     /// A piece was refused, those behind it will be: then it goes on from there.
     rewinds: bool,

@@ -18,10 +18,9 @@ use super::is_sound;
 use crate::telemetry;
 use crate::wal::{Health, WalError, spool};
 
-/// Why a piece is not taken.
 #[derive(Debug, thiserror::Error)]
 pub enum Refused {
-    /// A head that makes no sense.
+    /// The head makes no sense.
     #[error("the head of the snapshot makes no sense")]
     Head,
     #[error(transparent)]
@@ -31,21 +30,19 @@ pub enum Refused {
     Superseded,
 }
 
-/// Names one sender's turn.
+/// A ticket names one sender's turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ticket(u64);
 
 #[derive(Debug)]
 pub struct Arrival {
-    /// Where its tables stand in the log.
+    /// The tables stand here in the log.
     pub at: Position,
     pub message: Bytes,
-    /// The file of its tables.
     pub file: PathBuf,
     pub state: State,
 }
 
-/// What is coming in.
 #[derive(Debug)]
 pub struct Inbox {
     dir: PathBuf,
@@ -69,7 +66,7 @@ struct Part {
 }
 
 impl Inbox {
-    /// In the data directory that `health` is of.
+    /// Opens the inbox in the data directory that `health` is of.
     pub fn new(health: Arc<Health>) -> Result<Self, WalError> {
         let dir = health.dir().join("incoming");
         let io = |source| WalError::Io { file: dir.clone(), action: "made", source };
@@ -80,7 +77,7 @@ impl Inbox {
         Ok(inbox)
     }
 
-    /// A sender begins, or goes on: how much of it is here.
+    /// A sender begins, or goes on. Returns how much of the file is here.
     pub fn begin(&self, head: &SnapshotHead) -> Result<(Ticket, SnapshotHave), Refused> {
         if head.index == 0 || head.bytes == 0 {
             return Err(Refused::Head);
@@ -98,14 +95,14 @@ impl Inbox {
         let length = file.metadata().map_err(|source| self.failed(source))?.len();
         let have = if length > head.bytes { 0 } else { length };
         file.set_len(have).map_err(|source| self.failed(source))?;
-        // All of it, or nothing is begun. What is here of it stays.
+        // All of it must fit, or nothing is begun. What is here of it stays.
         self.health.check_room(&path, head.bytes - have)?;
         now.part = Some(Part { ticket, head: head.clone(), path, file, have });
         telemetry::snapshot_incoming(have, head.bytes);
         Ok((ticket, SnapshotHave { bytes: have, ..<_>::default() }))
     }
 
-    /// A piece: how much is here now.
+    /// Takes a piece, and returns how much is here now.
     pub fn chunk(&self, ticket: Ticket, chunk: &FileChunk) -> Result<SnapshotHave, Refused> {
         let mut now = self.lock();
         let part = mine(&mut now, ticket)?;
@@ -127,7 +124,7 @@ impl Inbox {
         Ok(have(false, part.have))
     }
 
-    /// The file, when all of it is here and right; begun anew when it is not right.
+    /// Returns the file when all of it is here and right. A file that is not right is begun anew.
     pub fn finish(&self, ticket: Ticket) -> Result<Option<Arrival>, Refused> {
         let mut now = self.lock();
         let part = mine(&mut now, ticket)?;
@@ -181,7 +178,7 @@ fn mine(now: &mut Now, ticket: Ticket) -> Result<&mut Part, Refused> {
     now.part.as_mut().filter(|part| part.ticket == ticket).ok_or(Refused::Superseded)
 }
 
-/// The same for the same file.
+/// The same file always gets the same name.
 fn name(head: &SnapshotHead) -> String {
     let SnapshotHead { index, term, bytes, crc32c, .. } = head;
     format!("{index:016x}-{term:016x}-{bytes:x}-{crc32c:08x}")

@@ -19,7 +19,7 @@ use crate::wal::{Health, Tables, WalError};
 
 const AT: Position = Position { index: 90, term: 3 };
 
-/// Tables of some megabytes, as a leader has them.
+/// Returns tables of some megabytes, as a leader has them.
 fn spool(dir: &Path) -> Arc<Spool> {
     let mut state = State::bootstrap(&[1, 2, 3]);
     state.found_anew(&[1, 2, 3], "a-cluster", 7);
@@ -38,7 +38,7 @@ fn spool(dir: &Path) -> Arc<Spool> {
     Arc::new(Spool::make(&tables, &roomy(dir)).unwrap())
 }
 
-/// A disk without a mark.
+/// Returns a disk without a mark.
 fn roomy(dir: &Path) -> Arc<Health> {
     Arc::new(Health::new(dir, Some(0)))
 }
@@ -60,15 +60,15 @@ fn head(spool: &Spool) -> SnapshotHead {
     }
 }
 
-/// What happens to the n-th piece on its way.
+/// This says what happens to the n-th piece on its way.
 enum Fate {
     Arrives,
     Damaged,
-    /// With the connection.
+    /// The piece is lost with the connection.
     Lost,
 }
 
-/// One connection; the file when it is there, and the bytes that went over.
+/// Runs one connection. Returns the file when it is there, and the bytes that went over.
 async fn connect(
     spool: &Arc<Spool>,
     inbox: &Inbox,
@@ -121,7 +121,7 @@ async fn what_arrived_before_a_break_is_not_sent_again() {
     let cut = |n| if n == 3 { Fate::Lost } else { Fate::Arrives };
     let (none, first) = connect(&spool, &inbox, cut).await;
     assert!(none.is_none());
-    // Over a restart of the receiver too.
+    // This holds over a restart of the receiver too.
     drop(inbox);
     let inbox = inbox_in(&member);
     let (arrival, second) = connect(&spool, &inbox, |_| Fate::Arrives).await;
@@ -190,7 +190,7 @@ fn the_newest_sender_is_the_one() {
     assert!(matches!(inbox.begin(&nonsense), Err(Refused::Head)));
 }
 
-/// Refused for lack of space, in words that help.
+/// Returns whether it was refused for lack of space, in words that help.
 fn is_low(said: &WalError) -> bool {
     let text = said.to_string();
     matches!(said, WalError::Low { .. })

@@ -1,6 +1,6 @@
 //! Certificates: read, judged before use, turned into TLS configurations.
 //!
-//! Mutual TLS 1.3 (RFC 8446) only. A party is its certificate's SPIFFE-style URI; clients verify
+//! Only mutual TLS 1.3 (RFC 8446) is spoken. A party is its certificate's SPIFFE-style URI; clients verify
 //! the DNS name of a control node. `rotation` follows files that change.
 
 pub mod rotation;
@@ -26,7 +26,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use crate::config::{Config, TlsFiles};
 use crate::problem::Problem;
 
-/// A party's certificate, key and the authority it trusts.
+/// This holds a party's certificate, key and the authority it trusts.
 pub struct Credentials {
     files: TlsFiles,
     pem: Pem,
@@ -35,14 +35,13 @@ pub struct Credentials {
     roots: Arc<RootCertStore>,
 }
 
-/// The files as read; tonic wants them as text.
+/// The files are kept as read, because tonic wants them as text.
 struct Pem {
     ca: Vec<u8>,
     cert: Vec<u8>,
     key: Vec<u8>,
 }
 
-/// What a certificate says of its owner.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Leaf {
     identity: Identity,
@@ -50,16 +49,15 @@ struct Leaf {
     not_after: i64,
 }
 
-/// Why a certificate names nobody.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NoIdentity {
     /// The URI is not one of ours.
     #[error("has a URI name that {0}")]
     Foreign(#[from] proto::identity::IdentityError),
-    /// Not exactly one URI among the subject alternative names.
+    /// There is not exactly one URI among the subject alternative names.
     #[error("has {0} URI names where exactly one is due")]
     UriCount(usize),
-    /// No X.509 certificate at all.
+    /// It is no X.509 certificate at all.
     #[error("is no X.509 certificate")]
     Unreadable,
 }
@@ -87,8 +85,8 @@ impl Credentials {
         Ok(Self { files: files.clone(), pem, chain, key, roots: Arc::new(roots) })
     }
 
-    /// Whom the certificate names, if it may be used at `now`: readable, in its validity, signed
-    /// by the authority, with its own key.
+    /// Returns whom the certificate names, if it may be used at `now`: readable, in its validity, signed by
+    /// the authority, with its own key.
     pub fn check(&self, now: SystemTime) -> Result<Identity, Problem> {
         let leaf = self.leaf()?;
         self.check_validity(&leaf, now)?;
@@ -97,7 +95,7 @@ impl Credentials {
         Ok(leaf.identity)
     }
 
-    /// As `check`, and that the certificate is the one of this control node.
+    /// Works like `check`, and also checks that the certificate is the one of this control node.
     pub fn check_for(&self, config: &Config, now: SystemTime) -> Result<Identity, Problem> {
         let identity = self.check(now)?;
         let (id, node) = (config.node.id.to_string(), &config.node);
@@ -185,7 +183,7 @@ impl Credentials {
         })
     }
 
-    /// What the API listens with: TLS 1.3, client certificate required, HTTP/2.
+    /// Returns what the API listens with: TLS 1.3, client certificate required, HTTP/2.
     pub fn server_config(&self) -> Result<ServerConfig, rustls::Error> {
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])?
@@ -197,8 +195,8 @@ impl Credentials {
         Ok(config)
     }
 
-    /// What the join address listens with: no client certificate, and the authority's own one
-    /// beside ours, which new machines look for.
+    /// Returns what the join address listens with: no client certificate, and the authority's own one beside
+    /// ours, which new machines look for.
     pub fn join_config(
         &self,
         authority: CertificateDer<'static>,
@@ -213,7 +211,7 @@ impl Credentials {
         Ok(config)
     }
 
-    /// What to dial control nodes with.
+    /// Returns what to dial control nodes with.
     pub fn dial_config(&self) -> Result<ClientConfig, rustls::Error> {
         let mut config = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])?
@@ -224,13 +222,12 @@ impl Credentials {
         Ok(config)
     }
 
-    /// When the certificate is valid.
     pub fn validity(&self) -> Result<Validity, Problem> {
         let Leaf { not_before, not_after, .. } = self.leaf()?;
         Ok(Validity { not_before, not_after })
     }
 
-    /// The authority that issued this party's certificate.
+    /// Returns the authority that issued this party's certificate.
     pub fn issuer(&self) -> Option<CertificateDer<'static>> {
         let (leaf, intermediates) = self.chain.split_first()?;
         CertificateDer::pem_slice_iter(&self.pem.ca).flatten().find(|authority| {
@@ -241,12 +238,12 @@ impl Credentials {
         })
     }
 
-    /// All authorities this party trusts, as PEM.
+    /// Returns all authorities this party trusts, as PEM.
     pub fn ca_pem(&self) -> String {
         String::from_utf8_lossy(&self.pem.ca).into_owned()
     }
 
-    /// What to dial a control node with; `name` is the DNS name its certificate must carry.
+    /// Returns what to dial a control node with; `name` is the DNS name its certificate must carry.
     pub fn client_config(&self, name: &str) -> ClientTlsConfig {
         ClientTlsConfig::new()
             .domain_name(name)
@@ -256,7 +253,7 @@ impl Credentials {
     }
 }
 
-/// Whom a verified certificate names.
+/// Returns whom a verified certificate names.
 pub fn identity_of(der: &CertificateDer<'_>) -> Result<Identity, NoIdentity> {
     read_leaf(der).map(|leaf| leaf.identity)
 }

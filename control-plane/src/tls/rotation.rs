@@ -22,7 +22,7 @@ use crate::config::Config;
 use crate::peer::Peers;
 use crate::telemetry;
 
-/// What connections are made with now.
+/// This holds what connections are made with now.
 pub struct Rotation {
     config: Config,
     /// The join address shows this authority too.
@@ -56,12 +56,10 @@ impl Rotation {
         })
     }
 
-    /// For the API's listener.
     pub fn server(&self) -> watch::Receiver<Arc<ServerConfig>> {
         self.server.subscribe()
     }
 
-    /// For the join listener.
     pub fn join(&self) -> Option<watch::Receiver<Arc<ServerConfig>>> {
         self.join.as_ref().map(watch::Sender::subscribe)
     }

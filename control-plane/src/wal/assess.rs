@@ -18,20 +18,18 @@ use super::log::vote_path;
 use super::scan::Scanned;
 use super::slots::Found;
 
-/// The tables as they were read.
 pub(super) struct Image {
     pub(super) applied: Position,
     pub(super) rows: Vec<(Vec<u8>, Bytes)>,
 }
 
-/// All that was read.
 pub(super) struct Evidence {
     pub(super) log: Scanned,
-    /// An error: what is damaged.
+    /// An error says what is damaged.
     pub(super) tables: Result<Image, WalError>,
     pub(super) vote: Found,
     pub(super) acked: Found,
-    /// A repair that has not ended.
+    /// This repair has not ended.
     pub(super) repair: Option<Repair>,
     /// No other node could bring back what is lost.
     pub(super) alone: bool,
@@ -42,14 +40,14 @@ pub(super) struct Verdict {
     pub(super) repair: Option<Repair>,
     /// The log has to begin anew: its tail does not lead to the tables.
     pub(super) reset: Option<Position>,
-    /// Move the log aside and write what is left of it anew.
+    /// The log is to be moved aside, and what is left of it written anew.
     pub(super) rewrite_log: bool,
-    /// Move the tables aside.
+    /// The tables are to be moved aside.
     pub(super) discard_tables: bool,
     pub(super) said: Vec<String>,
 }
 
-/// Judges; see the module.
+/// Judges the evidence as the module's comment describes.
 pub(super) fn assess(dir: &Path, mut evidence: Evidence) -> Result<Verdict, WalError> {
     let hard_state = hard_state(dir, &evidence)?;
     let mut said = std::mem::take(&mut evidence.log.damage);
@@ -114,7 +112,7 @@ fn worse(known: Option<Repair>, new: Repair) -> Repair {
     Repair { index: known.index.max(new.index), term: known.term.max(new.term) }
 }
 
-/// Term and vote, from both places that keep them.
+/// Returns term and vote, from both places that keep them.
 fn hard_state(dir: &Path, evidence: &Evidence) -> Result<HardState, WalError> {
     let refuse = |what: &str| Err(damaged(&vote_path(dir), what));
     let in_log = evidence.log.hard_state;
@@ -138,7 +136,7 @@ fn hard_state(dir: &Path, evidence: &Evidence) -> Result<HardState, WalError> {
     }
 }
 
-/// What of the log goes with the tables.
+/// This holds what of the log goes with the tables.
 struct Kept {
     base: Position,
     entries: Vec<control_core::replica::LogEntry>,

@@ -43,7 +43,7 @@ pub(super) fn settle(dir: &Path) -> Result<(), WalError> {
     Ok(())
 }
 
-/// Into another file: after a failure the file system may be wrong about the blocks of this one.
+/// Writes into another file: after a failure the file system may be wrong about the blocks of this one.
 fn rewrite(path: &Path, beside: &Path) -> io::Result<()> {
     let (bytes, old) = (fs::read(path)?, path.metadata()?);
     let file = File::create(beside)?;

@@ -7,7 +7,6 @@ use control_core::replica::RestoreError;
 
 use super::owner::FORMAT_NOW;
 
-/// Why the disk cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum WalError {
     /// What must never be lost cannot be read, and no other node has it.
@@ -15,7 +14,7 @@ pub enum WalError {
         "{file}: {what} is damaged: this node must not vote again with it; move node.data_dir aside and replace the node, or restore the directory from a copy made while it was stopped"
     )]
     Damaged { file: PathBuf, what: String },
-    /// Written by another version.
+    /// The file was written by another version.
     #[error(
         "{file} has format {format}, this version reads {FORMAT_NOW}: run the version that wrote it"
     )]
@@ -25,17 +24,17 @@ pub enum WalError {
         "{file} is in use: stop the other control-plane process, or give this node its own node.data_dir"
     )]
     InUse { file: PathBuf },
-    /// Belongs to someone else.
+    /// The file belongs to someone else.
     #[error(
         "{file} belongs to {stored}, but the configuration says {configured}: correct node.data_dir, node.id or node.mesh"
     )]
     Owner { file: PathBuf, stored: String, configured: String },
-    /// Data, and nothing that says whose.
+    /// There is data, but nothing says whose it is.
     #[error(
         "{dir} holds {what}, but the file owner that says whose data this is is missing; the directory was left as it was: bring back the file from a copy of the directory, or set node.data_dir to an empty directory and replace the node"
     )]
     Unowned { dir: PathBuf, what: String },
-    /// Not for this version or this node; nothing was changed.
+    /// The data is not for this version or this node; nothing was changed.
     #[error("{dir}: {why}; the directory was left as it was")]
     Unfit { dir: PathBuf, why: RestoreError },
     /// The disk is full, the reserve file is used up.
@@ -43,7 +42,6 @@ pub enum WalError {
         "{file}: the disk is full and the reserve file is used up: free space, then start the node again"
     )]
     Full {
-        /// What could not be written.
         file: PathBuf,
     },
     /// There would be too little space left.
@@ -66,7 +64,7 @@ pub enum WalError {
     },
 }
 
-/// Adds the file and what was done to it.
+/// This adds the file and what was done to it.
 pub(crate) trait Named<T> {
     fn named(self, file: &Path, action: &'static str) -> Result<T, WalError>;
 }
@@ -82,7 +80,6 @@ impl<T> Named<T> for io::Result<T> {
     }
 }
 
-/// Damage of a record.
 pub(crate) fn damaged(file: &Path, what: impl Into<String>) -> WalError {
     WalError::Damaged { file: file.to_owned(), what: what.into() }
 }

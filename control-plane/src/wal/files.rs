@@ -24,7 +24,7 @@ pub(super) fn replace(path: &Path, bytes: &[u8]) -> Result<(), WalError> {
     write().named(path, "written")
 }
 
-/// The whole file; `None` when there is none.
+/// Returns the whole file, or `None` when there is none.
 pub(super) fn read(path: &Path) -> Result<Option<Vec<u8>>, WalError> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
@@ -47,7 +47,7 @@ pub(super) fn move_aside(path: &Path) -> Result<(), WalError> {
     Ok(())
 }
 
-/// Lines of `key = value` under a title, with a checksum at the end.
+/// Returns lines of `key = value` under a title, with a checksum at the end.
 pub(super) fn seal_lines(title: &str, lines: &[(&str, String)]) -> String {
     let mut text = format!("{title}\n");
     for (key, value) in lines {
@@ -58,11 +58,11 @@ pub(super) fn seal_lines(title: &str, lines: &[(&str, String)]) -> String {
     text
 }
 
-/// The title and the lines; `None` when the checksum does not fit.
+/// Returns the title and the lines, or `None` when the checksum does not fit.
 pub(super) fn open_lines(bytes: &[u8]) -> Option<(String, Vec<(String, String)>)> {
     let text = std::str::from_utf8(bytes).ok()?;
     let (body, crc) = text.rsplit_once("crc32c = ")?;
-    // Exactly as it is written: one form, so that every bit counts.
+    // The checksum must be exactly as it is written, so that every bit counts.
     if crc != format!("{:08x}\n", crc32c::crc32c(body.as_bytes())) {
         return None;
     }

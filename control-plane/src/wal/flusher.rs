@@ -1,8 +1,8 @@
 //! Writes table changes behind the log, on a thread of its own, and merges runs.
 //!
-//! The log holds everything until it is here: a flush that finds no space is handed back to be
-//! tried again, any other error ends the node. One flush at a time. A merge needs room for a
-//! second copy of its runs; without it they stay as they are.
+//! The log holds everything until it is here: a flush that finds no space is handed back to be tried again,
+//! any other error ends the node. One flush runs at a time. A merge needs room for a second copy of its runs;
+//! without it they stay as they are.
 
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Receiver, SyncSender, TryRecvError};
@@ -19,7 +19,7 @@ use super::health::Health;
 use super::runs::{self, Merge, Run, Writer};
 use crate::telemetry;
 
-/// The runs that make up the tables now, for whoever reads them beside the flusher.
+/// This holds the runs that make up the tables now, for whoever reads them beside the flusher.
 #[derive(Debug, Clone, Default)]
 pub struct Tables {
     runs: Arc<Mutex<Vec<Run>>>,
@@ -32,7 +32,7 @@ impl Tables {
         Self { runs: Arc::new(Mutex::new(chain)), applied: Arc::new(watch::Sender::new(applied)) }
     }
 
-    /// These rows as a file in `dir`.
+    /// Writes these rows as a file in `dir`.
     #[cfg(test)]
     pub(crate) fn of_rows(dir: &Path, applied: Position, rows: &[(Vec<u8>, bytes::Bytes)]) -> Self {
         std::fs::create_dir_all(dir).unwrap();
@@ -41,12 +41,12 @@ impl Tables {
         tables
     }
 
-    /// The index up to which the tables are on disk.
+    /// Returns the index up to which the tables are on disk.
     pub fn applied(&self) -> u64 {
         *self.applied.borrow()
     }
 
-    /// The same, to wait for.
+    /// Returns a receiver to wait for that index.
     pub fn follow(&self) -> watch::Receiver<u64> {
         self.applied.subscribe()
     }
@@ -67,16 +67,15 @@ impl Tables {
     }
 }
 
-/// Changes up to an index.
+/// This holds changes up to an index.
 pub(super) struct Job {
     pub(super) changes: Vec<TableChange>,
     pub(super) applied: Position,
 }
 
-/// `Some`: there was no space, try again later.
+/// `Some` means that there was no space, so the job is to be tried again later.
 type Ended = Result<Option<Job>, WalError>;
 
-/// What the thread is up to.
 pub(super) enum Turn {
     Busy,
     Idle,
@@ -84,7 +83,6 @@ pub(super) enum Turn {
     Full(Job),
 }
 
-/// The thread's other end.
 pub(super) struct Flusher {
     jobs: Option<SyncSender<Job>>,
     done: Receiver<Ended>,
@@ -117,7 +115,7 @@ impl Flusher {
         Ok(Self { jobs: Some(jobs), done, thread: Some(thread), tables, busy: false })
     }
 
-    /// How things stand. An error is for good.
+    /// Returns how things stand. An error is for good.
     pub(super) fn turn(&mut self) -> Result<Turn, WalError> {
         if !self.busy {
             return Ok(Turn::Idle);
@@ -215,7 +213,7 @@ impl Worker {
     }
 }
 
-/// What these changes take in a run, at most.
+/// Returns what these changes take in a run, at most.
 pub(super) fn weight(changes: &[TableChange]) -> u64 {
     changes.iter().map(|change| runs::row_bytes(&change.key, change.value.as_deref())).sum()
 }

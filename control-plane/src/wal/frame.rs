@@ -1,27 +1,26 @@
 //! One frame of the log: what one `Persist` promises, under one checksum.
 //!
-//! Layout, little endian: length of the body (u32), CRC-32C (u32) of all else, seeded by the
-//! segment's number, sequence (u64), the sequence known durable when this frame was written (u64),
-//! then the body, padded to 8 bytes: hard state, what precedes the entries (index, term), a new
-//! base of the log if there is one, the entries. Sequences without a gap and positions that follow
-//! each other chain the frames; the seed keeps out what a recycled segment held before.
+//! The layout is little endian: length of the body (u32), CRC-32C (u32) of all else, seeded by the segment's
+//! number, sequence (u64), the sequence known durable when this frame was written (u64), then the body,
+//! padded to 8 bytes: hard state, what precedes the entries (index, term), a new base of the log if there is
+//! one, the entries. Sequences without a gap and positions that follow each other chain the frames; the seed
+//! keeps out what a recycled segment held before.
 
 use bytes::Bytes;
 use control_core::replica::{HardState, LogEntry, Position};
 
-/// Length, checksum, two sequences.
+/// The head holds the length, the checksum and two sequences.
 pub(super) const HEAD_BYTES: usize = 24;
 /// No frame is longer: a body that says so is damage.
 const BODY_BYTES_MAX: usize = 1 << 30;
 
-/// What a frame says.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Frame {
     pub(super) sequence: u64,
-    /// Known durable when this was written.
+    /// This sequence was known to be durable when the frame was written.
     pub(super) durable: u64,
     pub(super) hard_state: HardState,
-    /// Precedes the first entry; without entries the end of the log.
+    /// This precedes the first entry; without entries it is the end of the log.
     pub(super) previous: Position,
     /// The log begins anew after this position.
     pub(super) reset: Option<Position>,
@@ -59,7 +58,7 @@ pub(super) fn encode(out: &mut Vec<u8>, seed: Seed, head: &Frame, entries: &[Log
     }
 }
 
-/// What the checksum of a frame begins with.
+/// The checksum of a frame begins with this.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Seed(pub(super) u32);
 
@@ -67,13 +66,12 @@ fn checksum(seed: Seed, length: u32, rest: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(seed.0, &length.to_le_bytes()), rest)
 }
 
-/// What stands at a place of a segment.
 pub(super) enum At {
-    /// A frame and its length.
+    /// A frame of this length stands here.
     Frame(Box<Frame>, usize),
     /// Nothing was ever written here.
     Nothing,
-    /// Something that is no frame of this place.
+    /// What stands here is no frame of this place.
     Unreadable,
 }
 
@@ -90,7 +88,7 @@ pub(super) fn decode(bytes: &[u8], seed: Seed) -> At {
     parse(body).map_or(At::Unreadable, |frame| At::Frame(Box::new(frame), 8 + body.len()))
 }
 
-/// Sequences and body of a frame whose checksum fits.
+/// Returns the sequences and body of a frame whose checksum fits.
 fn body(bytes: &[u8], seed: Seed) -> Option<&[u8]> {
     let length = u32::from_le_bytes(*bytes.first_chunk::<4>()?);
     let stored = u32::from_le_bytes(*bytes.get(4..)?.first_chunk::<4>()?);
@@ -99,7 +97,7 @@ fn body(bytes: &[u8], seed: Seed) -> Option<&[u8]> {
     (checksum(seed, length, rest) == stored).then_some(rest)
 }
 
-/// The sequence a place claims, before any checksum.
+/// Returns the sequence a place claims, before any checksum.
 pub(super) fn claimed_sequence(bytes: &[u8]) -> Option<u64> {
     Some(u64::from_le_bytes(*bytes.get(8..)?.first_chunk::<8>()?))
 }

@@ -22,33 +22,31 @@ const RESERVE_BYTES_MAX: u64 = 64 * MIB;
 /// A voter says twice a second that its disk is low; one that fell silent holds nobody up.
 const BELIEVED_FOR: Duration = Duration::from_secs(3);
 
-/// What is kept free, and what is given up first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Marks {
     /// Less free space than this is low.
     pub low_bytes: u64,
-    /// Size of the reserve file.
     pub reserve_bytes: u64,
 }
 
 impl Marks {
-    /// For a disk of this size: a tenth is low, at most 512 MiB, unless it is said.
+    /// A tenth of the disk is low, at most 512 MiB, unless `low_bytes` says otherwise.
     pub fn of_disk(total: u64, low_bytes: Option<u64>) -> Self {
         let low_bytes = low_bytes.unwrap_or((total / 10).min(512 * MIB));
         Self { low_bytes, reserve_bytes: (low_bytes / 8).min(RESERVE_BYTES_MAX) }
     }
 }
 
-/// Shared by all threads.
+/// All threads share this.
 #[derive(Debug)]
 pub struct Health {
     dir: PathBuf,
     marks: Marks,
     total: u64,
     free: AtomicU64,
-    /// Bytes that wait to be written to the tables.
+    /// This many bytes wait to be written to the tables.
     unwritten: AtomicU64,
-    /// Other voters whose disk is low, and when they said so.
+    /// This holds other voters whose disk is low, and when they said so.
     low_voters: Mutex<BTreeMap<NodeId, Instant>>,
     low: AtomicBool,
     has_reserve: AtomicBool,
@@ -57,7 +55,7 @@ pub struct Health {
 }
 
 impl Health {
-    /// Of the disk `dir` is on. `low_bytes`: as configured.
+    /// Watches the disk that `dir` is on. `low_bytes` is the configured mark.
     pub fn new(dir: &Path, low_bytes: Option<u64>) -> Self {
         let total = space(dir).map_or(u64::MAX, |(total, _)| total);
         Self {
@@ -78,7 +76,6 @@ impl Health {
         &self.dir
     }
 
-    /// What is kept free.
     pub fn marks(&self) -> Marks {
         self.marks
     }
@@ -88,12 +85,12 @@ impl Health {
         self.low.load(Ordering::Relaxed)
     }
 
-    /// Free bytes when last looked.
+    /// Returns the free bytes when last looked.
     pub fn free_bytes(&self) -> u64 {
         self.free.load(Ordering::Relaxed)
     }
 
-    /// What will be free when the tables have caught up with the log.
+    /// Returns what will be free when the tables have caught up with the log.
     pub fn unclaimed_bytes(&self) -> u64 {
         self.free_bytes().saturating_sub(self.unwritten.load(Ordering::Relaxed))
     }
@@ -117,13 +114,13 @@ impl Health {
         }
     }
 
-    /// Another voter that runs and whose disk is low.
+    /// Returns another voter that runs and whose disk is low.
     pub fn low_voter(&self) -> Option<NodeId> {
         let voters = self.low_voters.lock().unwrap_or_else(PoisonError::into_inner);
         voters.iter().find(|(_, said)| said.elapsed() < BELIEVED_FOR).map(|(voter, _)| *voter)
     }
 
-    /// Bytes that a merge may write: what is above the mark. Small ones go on below it, or files
+    /// Returns the bytes that a merge may write: what is above the mark. Small ones go on below it, or files
     /// would pile up for as long as the disk is low.
     pub(super) fn room_to_merge(&self) -> u64 {
         let Some((_, free)) = self.space() else { return u64::MAX };
@@ -131,7 +128,7 @@ impl Health {
         free.saturating_sub(low).max(free.saturating_sub(self.log_share()).min(low / 8))
     }
 
-    /// Whether `path` may grow by so many bytes without taking what belongs to the log alone.
+    /// Checks whether `path` may grow by so many bytes without taking what belongs to the log alone.
     pub(super) fn check_log_share(&self, path: &Path, needed: u64) -> Result<(), WalError> {
         self.check_above(self.log_share(), path, needed)
     }
@@ -140,7 +137,7 @@ impl Health {
         self.marks.low_bytes / 4
     }
 
-    /// Whether `path` may grow by so many bytes: what is written beside the log must leave it the
+    /// Checks whether `path` may grow by so many bytes: what is written beside the log must leave it the
     /// space that is kept free for it.
     pub fn check_room(&self, path: &Path, needed: u64) -> Result<(), WalError> {
         self.check_above(self.marks.low_bytes, path, needed)
@@ -163,7 +160,7 @@ impl Health {
         space(&self.dir)
     }
 
-    /// As if so much were free.
+    /// Acts as if so much were free.
     #[cfg(test)]
     pub(crate) fn pretend(&self, free: u64) {
         *self.pretended.lock().unwrap() = Some(free);
@@ -209,7 +206,7 @@ impl Health {
         self.has_reserve.store(true, Ordering::Relaxed);
     }
 
-    /// Frees the reserve; whether there was one.
+    /// Frees the reserve, and returns whether there was one.
     pub(super) fn give_up_reserve(&self) -> bool {
         self.low.store(true, Ordering::Relaxed);
         self.has_reserve.store(false, Ordering::Relaxed);
@@ -221,7 +218,7 @@ impl Health {
     }
 }
 
-/// Size and free bytes (for this user) of the file system.
+/// Returns the size and free bytes (for this user) of the file system.
 fn space(dir: &Path) -> Option<(u64, u64)> {
     let found = rustix::fs::statvfs(dir).ok()?;
     Some((

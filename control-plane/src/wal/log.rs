@@ -21,10 +21,9 @@ use super::scan::{self, SEGMENT_HEAD_BYTES, Scanned, Segment, segment_path};
 use super::slots::{self, Slots};
 use crate::telemetry;
 
-/// Files kept for the next segments.
+/// This many files are kept for the next segments.
 const SPARES_MAX: usize = 2;
 
-/// Where things are in a data directory.
 pub(super) fn log_dir(dir: &Path) -> PathBuf {
     dir.join("log")
 }
@@ -37,7 +36,6 @@ pub(super) fn vote_path(dir: &Path) -> PathBuf {
     dir.join("vote")
 }
 
-/// What one append makes durable.
 #[derive(Debug, Default, Clone, Copy)]
 pub(super) struct Append<'a> {
     pub(super) hard_state: HardState,
@@ -45,9 +43,9 @@ pub(super) struct Append<'a> {
     pub(super) entries: &'a [LogEntry],
 }
 
-/// Where a log that was read goes on.
+/// This says where a log that was read goes on.
 pub(super) struct Found<'a> {
-    /// The segments and the sequence.
+    /// This holds the segments and the sequence.
     pub(super) place: &'a Scanned,
     /// This position precedes the entries.
     pub(super) base: Position,
@@ -171,12 +169,12 @@ impl Log {
         Ok(())
     }
 
-    /// The mark of what was acknowledged, durable: when nothing else is to do, and at the end.
+    /// Makes the mark of what was acknowledged durable, when nothing else is to do and at the end.
     pub(super) fn sync_marks(&self) -> Result<(), WalError> {
         self.acked.sync()
     }
 
-    /// Where an index stands, as far as the log knows.
+    /// Returns where an index stands, as far as the log knows.
     pub(super) fn position(&self, index: u64) -> Position {
         let begun = self.terms.iter().rev().find(|begin| begin.index <= index);
         Position { index, term: begun.map_or(0, |begin| begin.term) }
@@ -222,7 +220,7 @@ impl Log {
         Ok(())
     }
 
-    /// A segment with room for a frame of `bytes`; its number.
+    /// Starts a segment with room for a frame of `bytes`, and returns its number.
     fn next_segment(&mut self, bytes: u64) -> Result<u64, WalError> {
         let number = self.next_number;
         let path = segment_path(&self.dir, number);

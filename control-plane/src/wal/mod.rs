@@ -8,7 +8,7 @@
 //! cut if it was never acknowledged; damage never is (`wal/assess.rs`). Opening changes no byte in
 //! a directory that is refused. Any error while writing ends the process.
 //!
-//! Not an embedded database: each write changes the log and two or three rows, and redb's B-trees
+//! This is not an embedded database: each write changes the log and two or three rows, and redb's B-trees
 //! cost more CPU for that than raft itself (`examples/storage.rs` compares).
 
 mod assess;
@@ -54,41 +54,39 @@ use scan::Scanned;
 
 use crate::telemetry;
 
-/// Changes of tables are written when there are so many,
+/// Changes of tables are written when there are so many.
 const FLUSH_CHANGES: usize = 50_000;
-/// or after this time: what is not written yet is applied again at the next start.
+/// They are also written after this time: what is not written yet is applied again at the next start.
 const FLUSH_AFTER: Duration = Duration::from_secs(2);
-/// How often the disk is looked at, and marks are synced when nothing else is.
+/// The disk is looked at this often, and marks are synced when nothing else is.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// It is also looked at after so many bytes: an import fills a small disk within a second.
 const LOOK_AFTER_BYTES: u64 = 64 * 1024;
 const MIB: u64 = 1024 * 1024;
-/// A segment of the log, on a disk that has room.
+/// A segment of the log has this size on a disk that has room.
 const SEGMENT_BYTES_MAX: u64 = 16 * MIB;
-/// On the smallest disk.
+/// A segment has this size on the smallest disk.
 const SEGMENT_BYTES_MIN: u64 = MIB / 4;
 
-/// How to open a directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Options {
-    /// The low-water mark of free space; `None`: by the size of the disk.
+    /// This is the low-water mark of free space. With `None` the size of the disk decides.
     pub low_bytes: Option<u64>,
     /// This node is the only voter: nobody else has what it loses.
     pub alone: bool,
-    /// Size of a segment; `None`: by the size of the disk.
+    /// With `None` the size of the disk decides.
     pub segment_bytes: Option<u64>,
 }
 
-/// Whether what was found may be started from.
+/// This says whether what was found may be started from.
 pub type Check<'a> = &'a dyn Fn(&Restored) -> Result<(), RestoreError>;
 
-/// What was found at start.
 pub struct Opened {
     pub wal: Wal,
     pub restored: Restored,
     /// Something this node promised is lost: it must not vote before that came back.
     pub repair: Option<Repair>,
-    /// Made with the data directory; a wiped one comes back with another.
+    /// This name is made with the data directory; a wiped one comes back with another.
     pub incarnation: String,
 }
 
@@ -99,12 +97,12 @@ pub struct Wal {
     tables: Tables,
     health: Arc<Health>,
     hard_state: HardState,
-    /// Goes with the next frame.
+    /// This goes with the next frame.
     reset: Option<Position>,
-    /// Not handed to the flusher yet, in order, and since when.
+    /// These changes wait, in order, to be handed to the flusher.
     pending: Vec<TableChange>,
     pending_since: Option<Instant>,
-    /// What `pending` will take on disk, and what the flush under way will.
+    /// These count what `pending` will take on disk, and what the flush under way will.
     pending_bytes: u64,
     flushing_bytes: u64,
     /// The last flush found no space: the next one waits its full time.
@@ -115,7 +113,7 @@ pub struct Wal {
     compact_to: u64,
     /// Tables are wanted up to here.
     wanted: u64,
-    /// Files of tables that came from a leader.
+    /// This holds files of tables that came from a leader.
     staged: BTreeMap<Position, PathBuf>,
     looked: Instant,
     bytes_since_look: u64,
@@ -123,12 +121,12 @@ pub struct Wal {
     _lock: File,
 }
 
-/// An accepted directory, before anything in it is changed.
+/// The directory is accepted, and nothing in it is changed yet.
 struct Place<'a> {
     dir: &'a Path,
     deed: Deed,
     options: Options,
-    /// Where the log goes on.
+    /// The log goes on here.
     place: Scanned,
     lock: File,
     peers: BTreeMap<NodeId, String>,
@@ -257,7 +255,7 @@ impl Wal {
         self.flush_if_due(false)
     }
 
-    /// To be called often: writes what has waited, looks at the disk.
+    /// Writes what has waited and looks at the disk. It must be called often.
     pub fn tick(&mut self) -> Result<(), WalError> {
         self.flush_if_due(false)?;
         if self.looked.elapsed() >= LOOK_EVERY {
@@ -278,7 +276,7 @@ impl Wal {
 
     /// Makes everything durable, at the end.
     pub fn flush(&mut self) -> Result<(), WalError> {
-        // The one under way, then the rest; without space it stays in the log.
+        // The flush under way ends first, then the rest; without space it stays in the log.
         for _ in 0..2 {
             if let Turn::Full(job) = self.flusher.wait()? {
                 self.take_back(job);
@@ -297,7 +295,7 @@ impl Wal {
         self.wanted = self.wanted.max(index);
     }
 
-    /// A whole file of tables, for the snapshot of this position.
+    /// Stages a whole file of tables, for the snapshot of this position.
     pub fn stage(&mut self, at: Position, file: PathBuf) {
         self.staged.insert(at, file);
     }
@@ -314,12 +312,11 @@ impl Wal {
         &self.dir
     }
 
-    /// How the disk is.
     pub fn health(&self) -> Arc<Health> {
         self.health.clone()
     }
 
-    /// The tables on disk, for backups.
+    /// Returns the tables on disk, for backups.
     pub fn tables(&self) -> Tables {
         self.tables.clone()
     }
@@ -375,8 +372,8 @@ impl Wal {
         Ok(())
     }
 
-    /// First the tables, durable, then the log that begins behind them: a crash in between leaves
-    /// tables beyond the log, which then begins there.
+    /// Makes the tables durable first, then the log that begins behind them: a crash in between leaves tables
+    /// beyond the log, which then begins there.
     fn install(&mut self, snapshot: &InstallSnapshot) -> Result<(), WalError> {
         self.flusher.wait()?;
         self.pending.clear();
@@ -387,7 +384,7 @@ impl Wal {
         let missing = || damaged(&self.dir, format!("the tables of the snapshot at {}", at.index));
         let file = self.staged.remove(&at).ok_or_else(missing)?;
         spool::adopt(&state_dir(&self.dir), &self.tables, at, &file)?;
-        // Those that raft did not take.
+        // Raft did not take these.
         let rest: Vec<Position> = self.staged.keys().copied().collect();
         rest.into_iter().for_each(|at| self.unstage(at));
         self.reset = Some(snapshot.position);
@@ -451,8 +448,8 @@ fn remove_leftovers(dir: &Path) -> Result<(), WalError> {
     halves.try_for_each(|half| fs::remove_file(half).named(half, "removed"))
 }
 
-/// A new directory: the places first, then the deed that makes it one. One that holds data of
-/// nobody knows whom is not new: what it promised, and to which mesh, cannot be told.
+/// Makes a new directory: the places first, then the deed that makes it one. One that holds data of nobody
+/// knows whom is not new: what it promised, and to which mesh, cannot be told.
 fn found(dir: &Path, owner: &Owner, incarnation: &str) -> Result<Deed, WalError> {
     let what = kept(dir)?;
     if !what.is_empty() {
@@ -466,7 +463,7 @@ fn found(dir: &Path, owner: &Owner, incarnation: &str) -> Result<Deed, WalError>
     Ok(deed)
 }
 
-/// What of a node's data is there. Empty places may be: a first start was interrupted.
+/// Returns what of a node's data is there. Empty places may be: a first start was interrupted.
 fn kept(dir: &Path) -> Result<Vec<String>, WalError> {
     let places = [log_dir(dir), state_dir(dir)];
     let files = [vote_path(dir), acked_path(dir), peers_path(dir), repair_path(dir)];
@@ -511,7 +508,7 @@ fn read_tables(dir: &Path) -> Result<Image, WalError> {
     Ok(Image { applied, rows: rows.collect::<Result<_, _>>()? })
 }
 
-/// Where writing goes on, without what was read.
+/// Returns where writing goes on, without what was read.
 fn place_of(log: &Scanned) -> Scanned {
     Scanned {
         sequence: log.sequence,

@@ -14,19 +14,17 @@ use super::runs::{self, Merge, Run, Writer, state_dir};
 use super::scan::Scanned;
 use super::{Tables, evidence, flusher, found};
 
-/// What a directory holds.
 #[derive(Debug)]
 pub struct Inspected {
     pub owner: Owner,
     pub incarnation: String,
-    /// As a start would see it.
+    /// A start would see this.
     pub restored: Restored,
-    /// A repair that has not ended.
+    /// This repair has not ended.
     pub repair: Option<Repair>,
-    /// Segments of the log.
     pub segments: usize,
     pub frames: u64,
-    /// A last write that never ended.
+    /// The last write never ended.
     pub torn: Option<String>,
 }
 
@@ -69,7 +67,8 @@ pub fn write_new(
     log.sync_marks()
 }
 
-/// The tables of a directory, also of a node that runs, as one file in `to`: where they stand.
+/// Copies the tables of a directory, also of a node that runs, as one file into `to`. Returns where they
+/// stand.
 pub fn copy_tables(dir: &Path, to: &Path) -> Result<Position, WalError> {
     let mut tries = 0;
     let merge = loop {
@@ -91,7 +90,7 @@ pub fn copy_tables(dir: &Path, to: &Path) -> Result<Position, WalError> {
     Ok(applied)
 }
 
-/// The rows of [`copy_tables`], every byte checked.
+/// Returns the rows of [`copy_tables`], every byte checked.
 #[expect(clippy::type_complexity, reason = "rows as the replica takes them")]
 pub fn read_copy(from: &Path) -> Result<(Position, Vec<(Vec<u8>, bytes::Bytes)>), WalError> {
     let (chain, _) = runs::list(from)?;

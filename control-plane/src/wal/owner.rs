@@ -10,24 +10,21 @@ use proto::id::NodeId;
 use super::error::{Named as _, WalError, damaged};
 use super::files;
 
-/// The layout of the directory this version reads and writes. Format 1 was one redb file.
+/// This version reads and writes this layout of the directory. Format 1 was one redb file.
 pub(super) const FORMAT_NOW: u64 = 2;
 
 const TITLE: &str = "voxmesh control data";
 
-/// Whose data it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Owner {
-    /// Name of the mesh.
     pub mesh: String,
     pub node: NodeId,
 }
 
-/// What the file says.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Deed {
     pub(super) owner: Owner,
-    /// Made with the directory; a wiped one comes back with another.
+    /// This name is made with the directory; a wiped one comes back with another.
     pub(super) incarnation: String,
 }
 
@@ -35,7 +32,7 @@ pub(super) fn path(dir: &Path) -> PathBuf {
     dir.join("owner")
 }
 
-/// What the file says; `None` for a directory without one.
+/// Returns what the file says, or `None` for a directory without one.
 pub(super) fn read(dir: &Path) -> Result<Option<Deed>, WalError> {
     let file = path(dir);
     let Some(bytes) = files::read(&file)? else {
@@ -80,7 +77,7 @@ pub(super) fn check(dir: &Path, deed: &Deed, owner: &Owner) -> Result<(), WalErr
     Err(WalError::Owner { file: path(dir), stored, configured })
 }
 
-/// Held as long as the value lives.
+/// The lock is held as long as the value lives.
 pub(super) fn lock(dir: &Path) -> Result<File, WalError> {
     let file = path(dir);
     let handle = File::open(&file).named(&file, "opened")?;

@@ -1,11 +1,10 @@
 //! The tables on disk: sorted runs of rows, each the changes between two applied indices.
 //!
-//! The oldest run holds everything (from index 0), the next what changed after it, and so on. The
-//! state in memory is the truth; runs are written behind it and merged when the newer ones have
-//! grown to half of the older one, so that every row is written a few times only. A run is
-//! complete or absent: written beside, synced, renamed. Row: lengths of key and value (u32; a
-//! deleted key has no value), CRC-32C of both and the bytes, key, value. At the end: their number
-//! and a checksum over all checksums.
+//! The oldest run holds everything (from index 0), the next what changed after it, and so on. The state in
+//! memory is the truth; runs are written behind it and merged when the newer ones have grown to half of the
+//! older one, so that every row is written a few times only. A run is complete or absent: written beside,
+//! synced, renamed. A row holds the lengths of key and value (u32; a deleted key has no value), CRC-32C of
+//! both and the bytes, key, value. The run ends with their number and a checksum over all checksums.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Write};
@@ -20,26 +19,26 @@ use super::health::Health;
 
 const MAGIC: &[u8; 8] = b"VXMRUN02";
 const HEAD_BYTES: usize = 36;
-/// Stands for the length of a value that is not there.
+/// This stands for the length of a value that is not there.
 const DELETED: u32 = u32::MAX;
-/// Stands for the length of a key after the last row.
+/// This stands for the length of a key after the last row.
 const END: u32 = u32::MAX;
 /// No key or value is longer: a length beyond is damage.
 const FIELD_BYTES_MAX: u32 = 64 * 1024 * 1024;
-/// Written to the disk in pieces, so that the log's syncs get between.
+/// A run is written to the disk in pieces, so that the log's syncs get between.
 const SYNC_EVERY: u64 = 4 * 1024 * 1024;
 /// Free space is looked at after so many bytes: the log grows while a run is written.
 const LOOK_EVERY: u64 = 256 * 1024;
-/// Two lengths and a checksum.
+/// The head holds two lengths and a checksum.
 const ROW_HEAD_BYTES: usize = 12;
 
-/// Key, and value unless deleted.
+/// A row has a key, and a value unless it is deleted.
 pub(crate) type Row = (Vec<u8>, Option<Bytes>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Run {
     pub(crate) path: PathBuf,
-    /// It holds what changed after this index; 0: everything.
+    /// It holds what changed after this index; 0 means everything.
     pub(crate) from: u64,
     pub(crate) applied: u64,
     pub(crate) bytes: u64,
@@ -49,7 +48,7 @@ pub(crate) fn state_dir(dir: &Path) -> PathBuf {
     dir.join("state")
 }
 
-/// Runs that follow each other from everything to the newest, and files nothing needs.
+/// Returns the runs that follow each other from everything to the newest, and files nothing needs.
 pub(crate) fn list(dir: &Path) -> Result<(Vec<Run>, Vec<PathBuf>), WalError> {
     let mut all = Vec::new();
     let mut rest = Vec::new();
@@ -80,12 +79,12 @@ fn parse_name(name: &str) -> Option<(u64, u64)> {
     Some((u64::from_str_radix(applied, 16).ok()?, u64::from_str_radix(from, 16).ok()?))
 }
 
-/// What a row takes in a run.
+/// Returns what a row takes in a run.
 pub(super) fn row_bytes(key: &[u8], value: Option<&[u8]>) -> u64 {
     (ROW_HEAD_BYTES + key.len() + value.map_or(0, <[u8]>::len)) as u64
 }
 
-/// Writes one run; one that is not finished leaves no file.
+/// This writes one run; one that is not finished leaves no file.
 pub(crate) struct Writer<'a> {
     health: Option<&'a Health>,
     out: BufWriter<File>,
@@ -126,7 +125,7 @@ impl<'a> Writer<'a> {
         self
     }
 
-    /// The next row in key order.
+    /// Writes the next row in key order.
     pub(crate) fn row(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), WalError> {
         let lengths = [field_length(key), value.map_or(DELETED, field_length)];
         let crc = row_crc(lengths, key, value.unwrap_or_default());
@@ -187,7 +186,7 @@ fn row_crc(lengths: [u32; 2], key: &[u8], value: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(crc32c::crc32c(&lengths), key), value)
 }
 
-/// Reads one run and checks every byte of it.
+/// This reads one run and checks every byte of it.
 pub(crate) struct Reader {
     input: BufReader<File>,
     path: PathBuf,
@@ -274,7 +273,7 @@ impl Reader {
         if length > FIELD_BYTES_MAX {
             return Err(io::ErrorKind::InvalidData.into());
         }
-        // Grows as it is read: a damaged length costs no memory.
+        // The buffer grows as it is read: a damaged length costs no memory.
         let mut bytes = Vec::with_capacity(usize::try_from(length.min(4096)).unwrap_or_default());
         let read = (&mut self.input).take(u64::from(length)).read_to_end(&mut bytes)?;
         if read as u64 == u64::from(length) {
@@ -285,16 +284,16 @@ impl Reader {
     }
 }
 
-/// The rows of several runs by key; of the same key the newest.
+/// This yields the rows of several runs by key. Of rows with the same key, the newest wins.
 pub(crate) struct Merge {
-    /// Newest first, with the row that is next.
+    /// The newest run comes first, and each has its next row with it.
     sources: Vec<(Reader, Option<Row>)>,
     failed: bool,
     keep_deleted: bool,
 }
 
 impl Merge {
-    /// Of runs, oldest first. Deletions are only of use beside older runs.
+    /// Takes the runs oldest first. Deletions are only of use beside older runs.
     pub(crate) fn of(runs: &[Run], keep_deleted: bool) -> Result<Self, WalError> {
         let mut sources = Vec::new();
         for run in runs.iter().rev() {
@@ -305,7 +304,7 @@ impl Merge {
         Ok(Self { sources, failed: false, keep_deleted })
     }
 
-    /// The position the merged tables belong to.
+    /// Returns the position the merged tables belong to.
     pub(crate) fn applied(&self) -> Position {
         self.sources.first().map(|(reader, _)| reader.applied()).unwrap_or_default()
     }
@@ -343,7 +342,7 @@ impl Iterator for Merge {
     }
 }
 
-/// Which of the newest runs to make one of, by their sizes, oldest first; `None`: leave them.
+/// Returns which of the newest runs to make one of, by their sizes, oldest first, or `None` to leave them.
 /// Together they weigh at most `room`.
 pub(crate) fn to_merge(bytes: &[u64], room: u64) -> Option<usize> {
     let mut newer = 0u64;

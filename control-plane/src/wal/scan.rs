@@ -21,32 +21,30 @@ const SEQUENCE_JUMP_MAX: u64 = 1 << 32;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Segment {
     pub(super) number: u64,
-    /// The highest index in it.
     pub(super) last_index: u64,
 }
 
-/// What a log holds.
 #[derive(Debug, Default)]
 pub(super) struct Scanned {
-    /// Precedes the first entry.
+    /// This precedes the first entry.
     pub(super) base: Position,
     pub(super) entries: VecDeque<LogEntry>,
-    /// Of the newest readable frame.
+    /// This comes from the newest readable frame.
     pub(super) hard_state: HardState,
     pub(super) sequence: u64,
     pub(super) frames: u64,
     pub(super) segments: Vec<Segment>,
-    /// Where the next frame goes, in the last segment.
+    /// The next frame goes here, in the last segment.
     pub(super) end: usize,
-    /// The highest index any readable frame ever held.
+    /// No readable frame ever held a higher index.
     pub(super) highest: u64,
-    /// What cannot be read and was promised.
+    /// This holds what cannot be read and was promised.
     pub(super) damage: Vec<String>,
-    /// Bytes of a write that never finished.
+    /// This describes the bytes of a write that never finished.
     pub(super) torn: Option<String>,
     /// What is missing was the end.
     pub(super) tail_lost: bool,
-    /// The entries up to the first damage. `base` and `entries` are those after the last.
+    /// These are the entries up to the first damage. `base` and `entries` are those after the last.
     pub(super) before_damage: Option<(Position, VecDeque<LogEntry>)>,
 }
 
@@ -63,12 +61,10 @@ pub(super) fn seed(incarnation: &str, number: u64) -> Seed {
     Seed(crc32c::crc32c_append(seed, &number.to_le_bytes()))
 }
 
-/// The file of a segment.
 pub(super) fn segment_path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:016x}.seg"))
 }
 
-/// The beginning of a segment file.
 pub(super) fn segment_head(incarnation: &str, number: u64, first_sequence: u64) -> Vec<u8> {
     let mut head = MAGIC.to_vec();
     head.extend_from_slice(&number.to_le_bytes());
@@ -78,7 +74,7 @@ pub(super) fn segment_head(incarnation: &str, number: u64, first_sequence: u64) 
     head
 }
 
-/// Segment numbers in `dir`, in order.
+/// Returns the segment numbers in `dir`, in order.
 pub(super) fn numbers(dir: &Path) -> Result<Vec<u64>, WalError> {
     let mut numbers = Vec::new();
     for entry in std::fs::read_dir(dir).named(dir, "read")? {
@@ -90,7 +86,7 @@ pub(super) fn numbers(dir: &Path) -> Result<Vec<u64>, WalError> {
     Ok(numbers)
 }
 
-/// Reads all segments. `acked`: the sequence the mark says was acknowledged.
+/// Reads all segments. `acked` is the sequence the mark says was acknowledged.
 pub(super) fn scan(dir: &Path, incarnation: &str, acked: u64) -> Result<Scanned, WalError> {
     let mut scan = Scan { out: Scanned::default(), first: true, suspect: None, acked };
     let numbers = numbers(dir)?;
@@ -111,7 +107,7 @@ struct Scan {
     out: Scanned,
     /// No frame was read yet.
     first: bool,
-    /// An unreadable place with nothing readable after it so far.
+    /// This is an unreadable place with nothing readable after it so far.
     suspect: Option<String>,
     acked: u64,
 }
@@ -122,7 +118,7 @@ impl Scan {
         let head = bytes.get(..SEGMENT_HEAD_BYTES).unwrap_or_default();
         let first = frame::claimed_sequence(head.get(8..).unwrap_or_default()).unwrap_or_default();
         if head != segment_head(incarnation, number, first) {
-            // A segment that was being made, or put to use again, when the machine stopped.
+            // The segment was being made, or put to use again, when the machine stopped.
             self.suspect(format!("the head of {name}"));
             if last && self.find(bytes, SEGMENT_HEAD_BYTES, seed(incarnation, number)).is_none() {
                 return;
@@ -169,7 +165,7 @@ impl Scan {
         }
     }
 
-    /// The next place with a readable, later frame.
+    /// Returns the next place with a readable, later frame.
     fn find(&self, bytes: &[u8], from: usize, seed: Seed) -> Option<usize> {
         let plausible = self.out.sequence + 1..self.out.sequence + SEQUENCE_JUMP_MAX;
         (from..bytes.len()).step_by(8).find(|at| {

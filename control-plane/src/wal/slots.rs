@@ -10,10 +10,9 @@ use super::error::{Named as _, WalError};
 const SLOT_BYTES: usize = 32;
 const SLOT_AT: [u64; 2] = [0, 4096];
 
-/// What a file of slots holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Found {
-    /// The newest readable values.
+    /// This holds the newest readable values.
     pub(super) values: Option<[u64; 2]>,
     generation: u64,
     /// Slots that were written and cannot be read.
@@ -38,7 +37,6 @@ pub(super) fn read(path: &Path) -> Result<Found, WalError> {
     Ok(found)
 }
 
-/// The file, open for writing.
 pub(super) struct Slots {
     file: File,
     path: PathBuf,

@@ -16,8 +16,8 @@ use super::health::Health;
 use super::runs::{Merge, Run, Writer};
 use super::{Tables, files};
 
-/// Pieces of a file on its way. Four are under way: a ping behind them must get through a slow link
-/// before it is given up (2 s).
+/// Four pieces of a file are under way: a ping behind them must get through a slow link before it is given up
+/// (2 s).
 pub const CHUNK_BYTES: usize = 256 * 1024;
 /// A merge may take runs away while they are opened.
 const TRIES: u32 = 20;
@@ -28,12 +28,12 @@ static SPOOLS: AtomicU64 = AtomicU64::new(0);
 pub struct Spool {
     dir: PathBuf,
     file: File,
-    /// Where the tables stand in the log.
+    /// The tables stand here in the log.
     pub at: Position,
-    /// What they say about themselves.
+    /// This says what they say about themselves.
     pub headline: Headline,
     pub bytes: u64,
-    /// Of the whole file.
+    /// The checksum covers the whole file.
     pub crc32c: u32,
 }
 
@@ -55,8 +55,8 @@ pub(super) fn forget(dir: &Path) -> Result<(), WalError> {
 }
 
 impl Spool {
-    /// Of the tables in the data directory that `health` is of, as they are on disk now. Takes as
-    /// long as writing them does; refused when too little space would be left.
+    /// Makes a file of the tables in the data directory that `health` is of, as they are on disk now. That
+    /// takes as long as writing them does, and is refused when too little space would be left.
     pub fn make(tables: &Tables, health: &Health) -> Result<Self, WalError> {
         let number = SPOOLS.fetch_add(1, Ordering::Relaxed);
         let dir = outgoing(health.dir()).join(number.to_string());
@@ -73,12 +73,12 @@ impl Spool {
         Ok(Self { dir, file, at, headline, bytes: run.bytes, crc32c })
     }
 
-    /// Where it is: alone, under the name that [`file_name`] gives it.
+    /// Returns where it is: alone, under the name that [`file_name`] gives it.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// The same file in another directory, durable.
+    /// Copies the file durably into another directory.
     pub fn copy_into(&self, dir: &Path) -> Result<(), WalError> {
         let to = dir.join(file_name(self.at.index));
         let from = self.dir.join(file_name(self.at.index));
@@ -90,7 +90,7 @@ impl Spool {
         copy().named(&to, "written")
     }
 
-    /// The piece that begins here; empty at the end.
+    /// Returns the piece that begins here, which is empty at the end.
     pub fn chunk(&self, offset: u64) -> Result<Bytes, WalError> {
         let left = usize::try_from(self.bytes.saturating_sub(offset)).unwrap_or(usize::MAX);
         let mut piece = vec![0; left.min(CHUNK_BYTES)];
@@ -121,12 +121,11 @@ fn write(
     Ok((writer.finish()?, at, headline))
 }
 
-/// Name of a file with all tables of this index.
+/// Returns the name of a file with all tables of this index.
 pub fn file_name(index: u64) -> String {
     format!("{index:016x}-{:016x}.run", 0)
 }
 
-/// CRC-32C of a file.
 pub fn checksum(path: &Path) -> Result<u32, WalError> {
     let mut file = File::open(path).named(path, "opened")?;
     let (mut crc, mut piece) = (0, vec![0; CHUNK_BYTES]);
@@ -139,7 +138,7 @@ pub fn checksum(path: &Path) -> Result<u32, WalError> {
     }
 }
 
-/// The state a whole file of tables makes, every byte checked; `at`: where they must stand.
+/// Returns the state a whole file of tables makes, every byte checked; `at`: where they must stand.
 pub fn load(path: &Path, at: Position) -> Result<State, WalError> {
     let bytes = path.metadata().named(path, "read")?.len();
     let run = Run { path: path.to_owned(), from: 0, applied: at.index, bytes };

@@ -3,7 +3,7 @@ use control_core::replica::LogEntry;
 
 use super::*;
 
-/// Small segments: tests cross them.
+/// Segments are small, so that tests cross them.
 const OPTIONS: Options = Options { low_bytes: Some(0), alone: false, segment_bytes: Some(4096) };
 
 const ANY: Check<'_> = &|_| Ok(());
@@ -44,7 +44,7 @@ fn put(key: &str, value: &str) -> TableChange {
     TableChange { key: key.into(), value: Some(Bytes::from(value.to_owned())) }
 }
 
-/// As a replica begins.
+/// Begins as a replica begins.
 fn begin(dir: &Path) -> Wal {
     let mut wal = open(dir).wal;
     let compact_to = Some(Position { index: 1, term: 1 });
@@ -52,7 +52,7 @@ fn begin(dir: &Path) -> Wal {
     wal
 }
 
-/// Entries 2 to `last`, each with a change, all applied but not flushed.
+/// Writes entries 2 to `last`, each with a change, all applied but not flushed.
 fn fill(wal: &mut Wal, last: u64) {
     for index in 2..=last {
         let changes = vec![put(&format!("k{:03}", index - 1), "x")];
@@ -61,7 +61,7 @@ fn fill(wal: &mut Wal, last: u64) {
     }
 }
 
-/// All files below `dir` with what they hold.
+/// Returns all files below `dir` with what they hold.
 fn files_of(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
     let mut dirs = vec![dir.to_owned()];
@@ -126,7 +126,7 @@ fn what_the_tables_lack_the_log_has() {
     let dir = tempfile::tempdir().unwrap();
     let mut wal = begin(dir.path());
     fill(&mut wal, 200);
-    // Gone as if the process was killed: nothing is flushed.
+    // It is gone as if the process was killed: nothing is flushed.
     drop(wal);
     let restored = open(dir.path()).restored;
     assert_eq!((restored.applied, restored.tables.len()), (1, 1));
@@ -238,7 +238,7 @@ fn a_directory_that_is_refused_stays_as_it_is() {
     assert!(said.contains("the configuration says node 1 of mesh \"other\""), "{said}");
     assert!(files_of(dir.path()) == before);
 
-    // Written by a later version.
+    // A later version wrote this.
     let newer = [("format", "3".to_owned()), ("mesh", "demo".into()), ("node", "1".into())];
     let text = files::seal_lines("voxmesh control data", &newer);
     fs::write(dir.path().join("owner"), text).unwrap();
@@ -247,7 +247,7 @@ fn a_directory_that_is_refused_stays_as_it_is() {
     assert!(said.contains("has format 3, this version reads 2"), "{said}");
     assert!(files_of(dir.path()) == before);
 
-    // By the first one.
+    // The first version wrote this.
     let old = tempfile::tempdir().unwrap();
     fs::write(old.path().join("control.redb"), "x").unwrap();
     let said = refusal(old.path(), &owner());
@@ -297,7 +297,7 @@ fn flip(
     assert!(!targets.is_empty());
     for (path, bytes) in targets {
         let used = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) + 1;
-        // Every byte of small files, a sample of large ones; another bit each time.
+        // This flips every byte of small files and a sample of large ones, with another bit each time.
         for at in (0..used).step_by((used / 40).max(1)) {
             let mut damaged = bytes.clone();
             damaged[at] ^= 1 << (at % 8);
@@ -476,7 +476,7 @@ fn data_of_nobody_knows_whom_is_left_as_it_is() {
     drop(wal);
     fs::remove_file(dir.join("owner")).unwrap();
     let all = files_of(&dir);
-    // The whole directory, and each part alone.
+    // The test tries the whole directory, and each part alone.
     for part in ["", "log/", "state/", "vote", "acked"] {
         let kept: BTreeMap<PathBuf, Vec<u8>> = all
             .iter()

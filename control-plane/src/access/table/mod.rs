@@ -14,19 +14,19 @@ use self::resources::{
 use super::Needs::{self, ControlNode, Fixed, Named, Nothing, Own};
 
 pub struct Row {
-    /// As gRPC's `:path` has it, without the leading "/voxmesh.".
+    /// This is gRPC's `:path` without the leading "/voxmesh.".
     pub rpc: &'static str,
     pub needs: Needs,
 }
 
-/// The resources a message of this type names.
+/// Returns the resources a message of this type names.
 macro_rules! of {
     ($message:ty, |$m:ident| $resources:expr) => {
         |message: &dyn Any| message.downcast_ref::<$message>().map(|$m| $resources)
     };
 }
 
-/// The row of a path; sorted, because each request asks.
+/// Finds the row of a path. The rows are sorted, because each request asks.
 pub fn row(path: &str) -> Option<&'static Row> {
     let rpc = path.strip_prefix("/voxmesh.")?;
     let at = TABLE.binary_search_by(|row| row.rpc.cmp(rpc)).ok()?;

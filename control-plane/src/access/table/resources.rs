@@ -28,7 +28,7 @@ pub(super) fn with_tenant(id: &str, mut resources: Vec<String>) -> Vec<String> {
     resources
 }
 
-/// Something of one tenant; without one, of all of them.
+/// Names a resource of one tenant, or of all tenants if none is given.
 pub(super) fn of_tenant(id: &str, what: &str) -> String {
     if id.is_empty() { what.into() } else { format!("tenants/{id}/{what}") }
 }
@@ -45,7 +45,6 @@ pub(super) fn record(id: &str) -> String {
     format!("compliance/records/{id}")
 }
 
-/// What a country asks for.
 pub(super) fn rules(country: &str) -> Vec<String> {
     let country = country.to_ascii_lowercase();
     vec![if country.is_empty() {
@@ -55,7 +54,7 @@ pub(super) fn rules(country: &str) -> Vec<String> {
     }]
 }
 
-/// The numbers that are named; else where they would come from.
+/// Returns the numbers that are named, or else where they would come from.
 pub(super) fn pick(pick: Option<&c::NumberPick>) -> Vec<String> {
     match pick {
         Some(pick) if !pick.e164.is_empty() => pick.e164.iter().map(|e| number(e)).collect(),
@@ -64,7 +63,7 @@ pub(super) fn pick(pick: Option<&c::NumberPick>) -> Vec<String> {
     }
 }
 
-/// The narrowest of pool and country; without either, all numbers.
+/// Returns the narrowest of pool and country, or all numbers without either.
 pub(super) fn shelf(shelf: Option<&c::Shelf>) -> String {
     match shelf {
         Some(shelf) if !shelf.pool.is_empty() => pool(&shelf.pool),
@@ -73,7 +72,7 @@ pub(super) fn shelf(shelf: Option<&c::Shelf>) -> String {
     }
 }
 
-/// Of the schema, where services of no country are "001".
+/// The country is spelled as in the schema, where services of no country are "001".
 pub(super) fn in_country(country: &str) -> String {
     match country {
         "" => "numbers".into(),
@@ -82,7 +81,7 @@ pub(super) fn in_country(country: &str) -> String {
     }
 }
 
-/// Their countries and pools.
+/// Returns their countries and pools.
 pub(super) fn blocks(blocks: &[c::Block]) -> Vec<String> {
     let mut resources = countries(blocks.iter().map(|block| &block.first));
     let shelves = blocks.iter().filter_map(|block| block.shelf.as_ref());

@@ -39,7 +39,7 @@ impl Numbers for Api {
         answer("Numbers.Import", async {
             let (caller, mut r) = authorise(request)?;
             let options = r.options.take();
-            // Up to 10,000 numbers to look up: not on a thread that serves others.
+            // Looking up as many as 10,000 numbers must not block a thread that serves others.
             let blocks = tokio::task::spawn_blocking(move || shelves::runs(r)).await;
             let blocks = blocks.map_err(|_| Failure::internal("the numbers were not read"))??;
             let kind = command::Kind::ImportBlocks(ImportBlocks { blocks });
@@ -388,7 +388,7 @@ impl Numbers for Api {
     }
 }
 
-/// Blocks that describe numbers of the inventory, checked beside the threads that serve others.
+/// Checks blocks that describe numbers of the inventory, off the threads that serve others.
 async fn checked(blocks: Vec<Block>) -> Result<Vec<Block>, Failure> {
     let check = move || {
         control_core::command::check_blocks(&blocks).map_err(Failure::invalid)?;
@@ -398,7 +398,7 @@ async fn checked(blocks: Vec<Block>) -> Result<Vec<Block>, Failure> {
     done.map_err(|_| Failure::internal("the blocks were not read"))?
 }
 
-/// The command that says least: nodes of the version before know the first one.
+/// Returns the command that says least: nodes of the version before know the first one.
 fn allocation(r: AllocateNumberRequest) -> Result<command::Kind, Failure> {
     let AllocateNumberRequest { tenant, which, candidates, tags, compliance, expect, .. } = r;
     let which = which.ok_or_else(|| {

@@ -15,13 +15,12 @@ use super::super::read::{Freshness, Reads, given, page, paged};
 use super::super::{Api, Failure, shelves};
 use crate::driver::wall_ms;
 
-/// Numbers and blocks of a page, unless asked otherwise.
+/// A page has this many numbers and blocks unless the caller asks otherwise.
 const PAGE: u32 = 1_000;
-/// Numbers and blocks of a page at most.
 const PAGE_MAX: u32 = 10_000;
-/// Free numbers of one look at most.
+/// One request lists at most this many free numbers.
 const AVAILABLE_MAX: u32 = 1_000;
-/// Countries to fall back to.
+/// A request may fall back to at most this many countries.
 const FALLBACKS_MAX: usize = 16;
 
 impl Api {

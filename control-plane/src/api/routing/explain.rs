@@ -28,7 +28,7 @@ impl Api {
     }
 }
 
-/// The POP that was named, else one that lives: if possible of the trunk, and in service.
+/// Chooses the POP that was named, else one that lives: if possible of the trunk, and in service.
 fn choose(state: &State, request: &ExplainRouteRequest) -> Result<String, Failure> {
     let ExplainRouteRequest { trunk_id, pop_id, .. } = request;
     let own = match state.trunk(trunk_id) {

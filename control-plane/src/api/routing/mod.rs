@@ -26,9 +26,8 @@ use super::read::{Freshness, Reads, page};
 use super::{Answer, Api, Failure, answer, authorise};
 use crate::access::Gate;
 
-/// Entries of a page at most.
 const PAGE_MAX: u32 = 10_000;
-/// The feature level from which trunks have profiles.
+/// Trunks have profiles from this feature level on.
 const PROFILES_LEVEL: u32 = 7;
 
 #[tonic::async_trait]
@@ -183,7 +182,7 @@ impl Routing for Api {
 }
 
 impl Api {
-    /// The command that writes a trunk, in place of `previous` if that is given.
+    /// Returns the command that writes a trunk, in place of `previous` if that is given.
     async fn trunk_command(
         &self,
         trunk: Option<Trunk>,
@@ -267,14 +266,13 @@ fn has_passwords(trunk: &Trunk) -> bool {
     trunk.outbound_auth.is_some() || trunk.inbound_auth.is_some() || secrets::has_values(trunk)
 }
 
-/// Which entries, by id.
 struct Page {
     after: String,
     limit: usize,
 }
 
 impl Page {
-    /// Without a size, all: as clients ask that know no pages.
+    /// A request without a size gets everything, because clients that know no pages ask that way.
     fn of(request: ListRequest) -> Result<Self, Failure> {
         let limit = match request.page_size {
             0 => usize::MAX,
@@ -283,7 +281,7 @@ impl Page {
         Ok(Self { after: request.page_token, limit })
     }
 
-    /// The entries of the page, and where the next one begins; empty: nowhere.
+    /// Returns the entries of the page and where the next one begins, which is empty after the last page.
     fn cut<T>(&self, all: impl Iterator<Item = T>, id: impl Fn(&T) -> &String) -> (Vec<T>, String) {
         let mut rest = all.skip_while(|entry| !self.after.is_empty() && *id(entry) <= self.after);
         let entries: Vec<T> = rest.by_ref().take(self.limit).collect();

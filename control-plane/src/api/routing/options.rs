@@ -7,7 +7,7 @@ use proto::profile::settings;
 
 use super::review::{ENTRIES_MAX, warning};
 
-/// What is doubtful about writing them.
+/// Returns what is doubtful about writing them.
 pub(super) fn review<S: Store>(trunk: &Trunk, state: &State<S>) -> Vec<Warning> {
     let is_tls = trunk.transport() == Transport::Tls;
     let mut found = Vec::new();

@@ -13,9 +13,9 @@ use proto::numbering::{EMERGENCY_CODES, countries, country};
 
 use crate::api::Failure;
 
-/// Of each list so many entries are looked at: on the thread that drives the replica.
+/// Only this many entries of each list are looked at, because it runs on the thread that drives the replica.
 pub(super) const ENTRIES_MAX: usize = 256;
-/// Country codes behind which a number may begin with 0.
+/// A number may begin with 0 after these country codes.
 const KEEP_THEIR_ZERO: [&str; 8] = ["39", "225", "229", "241", "242", "378", "800", "808"];
 
 /// Refuses a trunk that can never work as written.
@@ -73,7 +73,7 @@ pub(super) fn check_route(route: &Route) -> Result<(), Failure> {
     Err(Failure::invalid(format!("prefix {prefix} {why}: {fix}")))
 }
 
-/// A country code that the prefix begins with, or is the beginning of.
+/// Returns a country code that the prefix begins with, or is the beginning of.
 fn country_code(prefix: &str) -> Option<String> {
     let mut codes = countries().iter().map(|country| country.calling_code.to_string());
     codes.find(|code| prefix.starts_with(code) || (!prefix.is_empty() && code.starts_with(prefix)))
@@ -83,7 +83,7 @@ pub(super) fn warning(field: &str, message: impl Into<String>, fix: impl Into<St
     Warning { field: field.into(), message: message.into(), fix: fix.into() }
 }
 
-/// What is doubtful about writing this route.
+/// Returns what is doubtful about writing this route.
 pub(super) fn of_route<S: Store>(route: &Route, state: &State<S>) -> Vec<Warning> {
     let mut found = Vec::from_iter(of_prefix(&route.prefix));
     if let Some(other) = state.rival_route(route) {
@@ -113,7 +113,7 @@ pub(super) fn of_route<S: Store>(route: &Route, state: &State<S>) -> Vec<Warning
     found
 }
 
-/// What keeps a route by least cost from comparing its trunks.
+/// Returns what keeps a route by least cost from comparing its trunks.
 fn of_prices<S: Store>(route: &Route, state: &State<S>) -> Vec<Warning> {
     let (mut found, mut currencies) = (Vec::new(), BTreeSet::new());
     let Some(policy) = route.policy.as_ref().filter(|policy| policy.least_cost) else {
@@ -154,7 +154,7 @@ fn of_prefix(prefix: &str) -> Option<Warning> {
     Some(warning("prefix", message, format!("write {code}{rest}, unless a short code is meant")))
 }
 
-/// What is doubtful about writing this trunk.
+/// Returns what is doubtful about writing this trunk.
 pub(super) fn of_trunk<S: Store>(trunk: &Trunk, state: &State<S>) -> Vec<Warning> {
     let mut found = Vec::new();
     let is_unknown = |pop: &&String| *pop != "*" && state.pop(pop).is_none();

@@ -66,7 +66,7 @@ fn check(request: &TestTrunkRequest) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The POP that was named, else the first of the trunk that lives, if possible one in service.
+/// Chooses the POP that was named, else the first of the trunk that lives, if possible one in service.
 fn choose(trunk: &Trunk, pops: &[Pop], named: &str) -> Result<String, Failure> {
     let (id, all) = (&trunk.trunk_id, trunk.pop_ids.join(", "));
     if trunk.host.is_empty() {

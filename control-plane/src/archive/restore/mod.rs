@@ -9,20 +9,18 @@ use control_core::state::State;
 use super::{Contents, Entries, Segment};
 use crate::rescue::{self, Manifest, Opening};
 
-/// Tables and where they stand.
 pub struct Found {
     pub state: State,
-    /// Where they stand in the log.
     pub at: Position,
-    /// Of the backup they begin with.
+    /// This describes the backup that the tables begin with.
     pub manifest: Manifest,
 }
 
-/// The tables at `revision`, or the newest there are.
+/// Returns the tables at `revision`, or the newest there are.
 pub fn find(archive: &Path, revision: Option<u64>, opening: Option<&Opening>) -> Result<Found> {
     let dir = the_archive(archive)?;
     let contents = Contents::of(&dir)?;
-    // Newest first; one that was damaged or half removed spoils none of the others.
+    // The newest is tried first; one that was damaged or half removed spoils none of the others.
     let (mut chosen, mut damaged) = (None, String::new());
     for (_, path) in contents.tables.iter().rev() {
         match rescue::manifest(path) {
@@ -37,8 +35,8 @@ pub fn find(archive: &Path, revision: Option<u64>, opening: Option<&Opening>) ->
     let Some((path, manifest)) = chosen else {
         bail!("{} has no backup of so old a revision{damaged}", dir.display());
     };
-    // Twice the same way, for there is no way back from the first entry beyond the revision. One
-    // part of the log is in memory at a time, and nothing behind the revision is looked at.
+    // The log is walked twice, for there is no way back from the first entry beyond the revision. One part of
+    // the log is in memory at a time, and nothing behind the revision is looked at.
     let end = match revision {
         Some(wanted) => end_of(Walk::begin(path, manifest.clone(), &contents, opening)?, wanted)?,
         None => u64::MAX,
@@ -56,7 +54,7 @@ pub fn find(archive: &Path, revision: Option<u64>, opening: Option<&Opening>) ->
     Ok(walk.found)
 }
 
-/// Index of the last entry of this revision, or where the log ends.
+/// Returns the index of the last entry of this revision, or where the log ends.
 fn end_of(mut walk: Walk<'_>, revision: u64) -> Result<u64> {
     loop {
         let (end, reached) = (walk.found.at.index, walk.found.state.revision().0);
@@ -70,7 +68,7 @@ fn end_of(mut walk: Walk<'_>, revision: u64) -> Result<u64> {
     }
 }
 
-/// Tables that follow the log of an archive, entry by entry.
+/// These tables follow the log of an archive, entry by entry.
 struct Walk<'a> {
     found: Found,
     segments: std::slice::Iter<'a, Segment>,
@@ -79,7 +77,7 @@ struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    /// From the backup at `path`.
+    /// Begins from the backup at `path`.
     fn begin(
         path: &Path,
         manifest: Manifest,
@@ -91,7 +89,7 @@ impl<'a> Walk<'a> {
         Ok(Self { found, segments: contents.segments.iter(), entries: None, opening })
     }
 
-    /// Does what the next entry did; `false`: there is none.
+    /// Does what the next entry did. Returns `false` if there is none.
     fn step(&mut self) -> Result<bool> {
         let next = self.next().transpose().with_context(|| {
             let reached = self.found.state.revision().0;
@@ -126,7 +124,7 @@ impl<'a> Walk<'a> {
     }
 }
 
-/// The archive itself, or the only one below.
+/// Returns the archive itself, or the only one below.
 fn the_archive(dir: &Path) -> Result<PathBuf> {
     let mut below = vec![dir.to_owned()];
     for _ in 0..3 {

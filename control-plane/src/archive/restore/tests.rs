@@ -17,7 +17,7 @@ use crate::rescue::Sealing;
 use crate::signature::{Trust, member};
 use crate::wal::Tables;
 
-/// Trunks of the archive, and entries of a part of its log.
+/// These count the trunks of the archive, and entries of a part of its log.
 const TRUNKS: u64 = 12;
 const PART: usize = 4;
 
@@ -61,8 +61,8 @@ fn put(replica: &mut Replica, n: u64) {
     drain(replica);
 }
 
-/// Tables without a trunk, and the log of trunks 1 to 12 in three parts: each a revision. Where
-/// the tables stand, and their revision.
+/// Writes tables without a trunk, and the log of trunks 1 to 12 in three parts: each a revision. Returns
+/// where the tables stand, and their revision.
 fn archive(dir: &Path) -> (u64, u64) {
     let mut replica = leader();
     let at = replica.log_end();
@@ -108,14 +108,14 @@ fn damage_behind_a_revision_is_not_in_its_way() {
     let dir = home.path();
     let (index, first) = archive(dir);
     assert_eq!((trunks(dir, None), trunks(dir, Some(first + 7))), (12, 7));
-    // In the part that holds trunks 5 to 8.
+    // The damage is in the part that holds trunks 5 to 8.
     damage(dir, 8);
     for wanted in 1..=7 {
         let found = find(dir, Some(first + wanted), None).unwrap();
         assert_eq!((found.state.revision().0, found.at.index), (first + wanted, index + wanted));
         assert_eq!(found.state.trunks().count() as u64, wanted);
     }
-    // The next whole part.
+    // Now comes the next whole part.
     let contents = Contents::of(dir).unwrap();
     fs::write(&contents.segments[2].path, "nothing").unwrap();
     assert_eq!(trunks(dir, Some(first + 7)), 7);

@@ -18,22 +18,20 @@ use crate::driver::{Driver, Stopped};
 use crate::rescue::Sealing;
 use crate::telemetry;
 
-/// How much goes at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Limits {
-    /// Bytes of the log in one file.
+    /// One file takes this many bytes of the log.
     part_bytes: usize,
-    /// Files in one turn: after them tables may be due, or the node may be about to stop.
+    /// One turn writes at most this many files: after them tables may be due, or the node may be about to
+    /// stop.
     parts: usize,
 }
 
 const LIMITS: Limits = Limits { part_bytes: 2 * 1024 * 1024, parts: 64 };
-/// How often the lag is told.
 const LAG_EVERY: Duration = Duration::from_secs(1);
 /// An archive that is so much later than its turn is worth a warning.
 const LATE: Duration = Duration::from_secs(60);
 
-/// How far a turn came.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Shipped {
     /// All that is applied here is in the archive, up to this index.
@@ -77,11 +75,11 @@ async fn tell_lag(whole: watch::Receiver<Instant>, late: Duration) {
 struct Shipper {
     config: BackupConfig,
     driver: Driver,
-    /// When the archive last held everything.
+    /// The archive last held everything at this time.
     whole: watch::Sender<Instant>,
-    /// The index of its newest tables, and when they were made.
+    /// This holds the index of its newest tables, and when they were made.
     tables: Cell<Option<(u64, SystemTime)>>,
-    /// Where its log ends.
+    /// The archive's log ends here.
     end: Cell<u64>,
 }
 

@@ -10,7 +10,7 @@ use super::*;
 use crate::archive::{Contents, Target, restore};
 use crate::driver::alone::Alone;
 
-/// Of the parts: entries of these tests are about 100 bytes.
+/// Entries of these tests are about 100 bytes.
 const SMALL: Limits = Limits { part_bytes: 300, parts: 2 };
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -21,7 +21,7 @@ struct Node {
 }
 
 impl Node {
-    /// With a log of at most so many entries.
+    /// Starts a node with a log of at most so many entries.
     async fn start(log_entries: usize, tables_every: Duration) -> Self {
         let alone = Alone::start(log_entries).await;
         let target = Target::Directory(alone.home.path().join("archive"));
@@ -142,7 +142,7 @@ async fn an_archive_that_hangs_holds_nobody_up() {
     let node = Node::start(10_000, DAY).await;
     node.settle().await;
     node.turn(LIMITS).await;
-    // More than a pipe holds.
+    // This is more than a pipe holds.
     node.write_long(0..9, 30_000).await;
     let there = Contents::of(&node.archive()).unwrap();
     let first = there.reaches(there.tables.last().unwrap().0) + 1;

@@ -13,7 +13,7 @@ use super::regions::Regions;
 use super::zone::{Settings, Zone};
 
 const CLIENT: &str = "192.0.2.77";
-/// 2026-12-18T22:33:20Z
+/// This is 2026-12-18T22:33:20Z.
 const NOW: u64 = 1_797_633_200;
 
 fn by(way: Way) -> Arrival {
@@ -89,7 +89,6 @@ fn ask(zone: &Zone, message: &Message) -> (Outcome, Message) {
     (outcome, Message::from_vec(&reply.unwrap()).unwrap())
 }
 
-/// What was answered, as text.
 fn answers(reply: &Message) -> Vec<String> {
     let text = |data: &RData| match data {
         RData::SRV(srv) => {
@@ -124,23 +123,23 @@ fn callers_find_the_pops_of_their_region_first() {
     let naptr = texts(&zone, "sip.acme.example.", RecordType::NAPTR);
     assert!(naptr[0].contains("SIP+D2U") && naptr[0].ends_with(UDP), "{naptr:?}");
     assert!(naptr[1].contains("SIP+D2T"), "{naptr:?}");
-    // By who asks: eu. The two of another region take turns.
+    // The asker's address is in eu. The two of another region take turns.
     let srv = texts(&zone, UDP, RecordType::SRV);
     assert_eq!(srv[0], "10 100 5060 fra1.sip.acme.example.");
     assert_eq!(srv.len(), 4);
     assert!(srv[1..].iter().all(|srv| srv.starts_with("20 ")), "{srv:?}");
     assert!(srv.contains(&"20 7 5061 2.sin1.sip.acme.example.".to_owned()), "{srv:?}");
-    // By the subnet a resolver tells.
+    // The subnet that a resolver tells decides.
     let (_, reply) = ask(&zone, &located(query(UDP, RecordType::SRV), "198.51.100.0/24"));
     let near = answers(&reply).into_iter().filter(|srv| srv.starts_with("10 "));
     assert_eq!(near.count(), 2, "both addresses of sin1");
     let targets: Vec<String> =
         reply.additionals.iter().map(|record| record.name.to_string()).collect();
     assert!(targets.contains(&"2.sin1.sip.acme.example.".to_owned()), "{targets:?}");
-    // A client that is nowhere: all are alike.
+    // All are alike for a client that is nowhere.
     let (_, reply) = ask(&zone, &located(query(UDP, RecordType::SRV), "10.0.0.0/8"));
     assert!(answers(&reply).iter().all(|srv| srv.starts_with("10 ")));
-    // One who wants to know what those of a region are told.
+    // This client wants to know what those of a region are told.
     let mut curious = located(query(UDP, RecordType::SRV), "10.0.0.0/8");
     let option = EdnsOption::Unknown(REGION, b"us".to_vec());
     curious.edns.as_mut().unwrap().options_mut().insert(option);
@@ -152,7 +151,7 @@ fn callers_find_the_pops_of_their_region_first() {
     assert_eq!(texts(&zone, "sip.acme.example.", RecordType::NS).len(), 2);
     assert_eq!(texts(&zone, "ns2.sip.acme.example.", RecordType::A), ["203.0.113.53"]);
     assert!(texts(&zone, "sip.acme.example.", RecordType::SOA)[0].contains(" 77 "));
-    // Of any type: one of those there are.
+    // A query for any type gets one of those there are.
     assert_eq!(texts(&zone, "fra1.sip.acme.example.", RecordType::ANY), ["203.0.113.1"]);
 }
 
@@ -282,7 +281,7 @@ fn what_does_not_fit_is_asked_for_by_tcp() {
     let (outcome, reply) = answer(&zone, &bytes, by(Way::Tcp));
     let reply = Message::from_vec(&reply.unwrap()).unwrap();
     assert_eq!((outcome, reply.answers.len()), (Outcome::Answered, 12));
-    // With EDNS, without what was not asked for.
+    // With EDNS, the answer leaves out what was not asked for.
     let (outcome, reply) = ask(&zone, &located(small, "192.0.2.0/24"));
     assert_eq!((outcome, reply.answers.len()), (Outcome::Answered, 12));
     // All have their turn.
@@ -297,7 +296,6 @@ fn what_does_not_fit_is_asked_for_by_tcp() {
     assert_eq!(named.len(), 200);
 }
 
-/// A query, bent somewhere.
 fn bent() -> impl Strategy<Value = Vec<u8>> {
     let labels = proptest::collection::vec("[a-z_0-9]{1,12}", 0..5);
     let kinds = any::<u16>().prop_map(RecordType::from);

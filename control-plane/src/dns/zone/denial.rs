@@ -1,6 +1,6 @@
 //! Proof of what is not there (RFC 4035 §3.1.3): NSEC records between the zone's own names.
 //!
-//! Not made up for each query (RFC 4470): so a flood of names that do not exist needs no new
+//! The records are not made up for each query (RFC 4470), so a flood of names that do not exist needs no new
 //! signature. The names are no secret, for SRV tells them to everybody.
 
 use std::ops::Bound::{Excluded, Unbounded};
@@ -11,7 +11,7 @@ use hickory_proto::rr::{Name, RData, Record, RecordType};
 use super::{Transport, Zone};
 
 impl Zone {
-    /// That there is no such name in the zone, or no such type at it.
+    /// Proves that there is no such name in the zone, or no such type at it.
     pub fn deny(&self, name: &Name, kind: RecordType) -> Vec<Record> {
         let name = &name.to_lowercase();
         if self.names.contains_key(name) {
@@ -27,7 +27,8 @@ impl Zone {
         proof
     }
 
-    /// Of this name, or of the last one before it: its types, and the name that follows.
+    /// Returns the NSEC record of this name, or of the last one before it: its types, and the name that
+    /// follows.
     ///
     /// `absent` is what is denied. Addresses of the apex depend on who asks, so one client may be
     /// denied what another one gets.
@@ -40,7 +41,7 @@ impl Zone {
         self.record(owner, RData::DNSSEC(DNSSECRData::NSEC(NSEC::new(next, types))))
     }
 
-    /// All types of a name that some client gets, the best known first.
+    /// Returns all types of a name that some client gets, the best known first.
     pub(super) fn types(&self, name: &Name) -> Vec<RecordType> {
         let Some(addresses) = self.names.get(name) else { return Vec::new() };
         let is_apex = *name == self.settings.zone;

@@ -17,32 +17,32 @@ use proto::control::Pop;
 use super::regions::Regions;
 use super::signer::Signer;
 
-/// Targets of one answer: what fits into a datagram, and more than any client tries.
+/// This many targets fit into a datagram, and no client tries as many.
 const TARGETS_MAX: usize = 12;
-/// Priorities of POPs in the client's region, and elsewhere.
+/// These are the priorities of POPs in the client's region, and elsewhere.
 const NEAR: u16 = 10;
 const FAR: u16 = 20;
-/// Of a POP that has none configured.
+/// A POP has this weight if none is configured.
 const WEIGHT: u16 = 100;
-/// Times of the SOA that nobody uses: there are no zone transfers.
+/// Nobody uses these times of the SOA, because there are no zone transfers.
 const REFRESH: i32 = 3_600;
 const EXPIRE: i32 = 86_400;
-/// Seconds resolvers keep the zone's key: without it, callers wait for one more look-up.
+/// Resolvers keep the zone's key for this many seconds. Without it, callers wait for one more look-up.
 const KEY_TTL: u32 = 300;
-/// Seconds resolvers keep the name servers and their addresses. They do not change with the POPs, and
-/// a resolver that has forgotten them must ask the parent zone first (RFC 9199).
+/// Resolvers keep the name servers and their addresses for this many seconds. They do not change with the
+/// POPs, and a resolver that has forgotten them must ask the parent zone first (RFC 9199).
 const SERVER_TTL: u32 = 3_600;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
-    /// The SIP domain, and the zone.
+    /// The zone is the SIP domain.
     pub zone: Name,
-    /// Name servers, and the addresses of those within the zone. The first one is the primary.
+    /// Name servers within the zone come with their addresses. The first one is the primary.
     pub servers: Vec<(Name, Vec<IpAddr>)>,
-    /// Seconds, of all that tells of POPs; also of negative answers.
+    /// Records about POPs, and negative answers, live for this many seconds.
     pub ttl: u32,
     pub regions: Regions,
-    /// Shares of POPs among those of one priority.
+    /// Weights are the shares of POPs among those of one priority.
     pub weights: BTreeMap<String, u16>,
 }
 
@@ -53,7 +53,7 @@ enum Transport {
     Tls,
 }
 
-/// One address a POP takes calls at.
+/// A target is one address a POP takes calls at.
 #[derive(Debug, Clone)]
 struct Target {
     name: Name,
@@ -63,7 +63,6 @@ struct Target {
     weight: u16,
 }
 
-/// The zone at a revision.
 #[derive(Debug, Clone)]
 pub struct Zone {
     settings: Settings,
@@ -72,18 +71,17 @@ pub struct Zone {
     udp: Name,
     tcp: Name,
     tls: Name,
-    /// Of POPs that take calls.
+    /// Only POPs that take calls have targets.
     targets: Vec<Target>,
-    /// All names that exist, in the order of RFC 4034 §6.1, and the addresses of those of a host.
+    /// This holds all names that exist, in the order of RFC 4034 §6.1, and the addresses of those of a host.
     names: BTreeMap<Name, Vec<IpAddr>>,
 }
 
-/// What there is at a name.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Found {
-    /// Of the type that was asked for.
+    /// These records are of the type that was asked for.
     pub answers: Vec<Record>,
-    /// What the client will ask next.
+    /// The client will ask for these next.
     pub additionals: Vec<Record>,
     /// The name exists, with whatever types.
     pub exists: bool,
@@ -97,7 +95,7 @@ struct Client<'a> {
 }
 
 impl Zone {
-    /// From the state at this revision.
+    /// Builds the zone from the state at this revision.
     pub fn new(settings: Settings, revision: u64, pops: &[Pop]) -> Self {
         let zone = settings.zone.clone();
         let below = |labels: &[&str]| {
@@ -168,19 +166,19 @@ impl Zone {
         &self.settings
     }
 
-    /// Names and addresses calls are steered to, for people.
+    /// Counts the names and addresses calls are steered to, for people.
     pub fn targets(&self) -> usize {
         self.targets.len()
     }
 
-    /// What there is, for a client in this region. `turn` decides who is left out, and who comes
+    /// Returns what there is, for a client in this region. `turn` decides who is left out, and who comes
     /// first, of many.
     pub fn find(&self, name: &Name, kind: RecordType, region: Option<&str>, turn: u16) -> Found {
         let name = &name.to_lowercase();
         let mut found = Found { exists: self.names.contains_key(name), ..Found::default() };
         let is_signed = self.signer.is_some();
         let kind = match kind {
-            // RFC 8482 §4.1: one of what there is.
+            // The answer is one of the types that exist (RFC 8482 §4.1).
             RecordType::ANY => self.types(name).first().copied().unwrap_or(kind),
             RecordType::RRSIG if is_signed => self.types(name).first().copied().unwrap_or(kind),
             kind => kind,
@@ -201,7 +199,7 @@ impl Zone {
         found
     }
 
-    /// For negative answers (RFC 2308 §3).
+    /// Negative answers carry this record (RFC 2308 §3).
     pub fn soa(&self) -> Record {
         let Settings { zone, servers, ttl, .. } = &self.settings;
         let primary = servers.first().map_or_else(|| zone.clone(), |(name, _)| name.clone());
@@ -229,7 +227,7 @@ impl Zone {
                 let services = [
                     (Transport::Udp, 10, &b"SIP+D2U"[..], &self.udp),
                     (Transport::Tcp, 20, &b"SIP+D2T"[..], &self.tcp),
-                    // Last, so that a certificate for one carrier moves no other carrier to TLS.
+                    // TLS comes last, so that a certificate for one carrier moves no other carrier to TLS.
                     (Transport::Tls, 30, &b"SIPS+D2T"[..], &self.tls),
                 ];
                 for (transport, order, service, name) in services {
@@ -242,7 +240,7 @@ impl Zone {
                 }
             }
             RecordType::A | RecordType::AAAA => {
-                // Clients that know no SRV try these as they come: only the best.
+                // Clients that know no SRV try these as they come, so they get only the best.
                 let best = self.chosen(|_| true, Client { region, turn });
                 let first = best.first().map(|(priority, _)| *priority);
                 let best = best.iter().filter(|(priority, _)| Some(*priority) == first);
@@ -281,7 +279,7 @@ impl Zone {
         }
     }
 
-    /// With their priorities, the client's region first; others take turns.
+    /// Returns targets with their priorities, the client's region first; others take turns.
     fn chosen(
         &self,
         is_wanted: impl Fn(&Target) -> bool,
@@ -331,7 +329,7 @@ impl Zone {
     }
 }
 
-/// `udp:192.0.2.1:5060`; names and wildcards are nothing clients could be sent to.
+/// Parses `udp:192.0.2.1:5060`; names and wildcards are nothing clients could be sent to.
 fn reached(text: &str) -> Option<(Transport, SocketAddr)> {
     let (transport, address) = match text.split_once(':')? {
         ("udp", address) => (Transport::Udp, address),
