@@ -361,7 +361,7 @@ fn beside_silence<'a>(candidates: &'a [Candidate], primary: &Candidate) -> Optio
 pub(super) fn beside(candidates: &[Candidate], primary: &Hop) -> Option<Hop> {
     let current = candidates.iter().find(|candidate| candidate.hop == *primary)?;
     let others = || candidates.iter().filter(|c| c.hop != *primary);
-    // Returns which of them was heard last is chance as long as nothing is silent.
+    // Which of them was heard last is chance as long as nothing is silent.
     let copy = witness(others(), current).or_else(|| makeshift(others().filter(|c| c.heard)));
     copy.map(|copy| copy.hop.clone())
 }
