@@ -41,9 +41,7 @@ pub enum WalError {
     #[error(
         "{file}: the disk is full and the reserve file is used up: free space, then start the node again"
     )]
-    Full {
-        file: PathBuf,
-    },
+    Full { file: PathBuf },
     /// There would be too little space left.
     #[error(
         "{path} needs {needed} bytes, the disk has {free} bytes free and the low-water mark is {low} bytes: free space, it is tried again by itself"

@@ -50,12 +50,7 @@ pub enum ConfigError {
     },
     /// A value is impossible.
     #[error("[{table}] {key} {problem}; {fix}")]
-    Value {
-        table: &'static str,
-        key: &'static str,
-        problem: String,
-        fix: &'static str,
-    },
+    Value { table: &'static str, key: &'static str, problem: String, fix: &'static str },
     /// This holds all that was found, one sentence a line.
     #[error("{}", lines(.0))]
     All(Vec<ConfigError>),

@@ -17,7 +17,8 @@ pub(super) struct Gate(Arc<Mutex<Known>>);
 
 #[derive(Default)]
 struct Known {
-    trunks: Acl,
+    /// Nobody is a stranger until the loop has started and named the trunks.
+    trunks: Option<Acl>,
     recent: BTreeSet<IpAddr>,
     earlier: BTreeSet<IpAddr>,
 }
@@ -28,7 +29,7 @@ impl Gate {
     }
 
     pub(super) fn set_trunks(&self, trunks: Acl) {
-        self.lock().trunks = trunks;
+        self.lock().trunks = Some(trunks);
     }
 
     pub(super) fn add_peer(&self, peer: IpAddr) {
@@ -42,6 +43,6 @@ impl Gate {
         let known = self.lock();
         known.recent.contains(&source)
             || known.earlier.contains(&source)
-            || known.trunks.knows(source)
+            || known.trunks.as_ref().is_none_or(|trunks| trunks.knows(source))
     }
 }

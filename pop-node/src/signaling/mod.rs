@@ -219,6 +219,7 @@ impl Signaling {
     pub async fn run(mut self) {
         tracing::info!(pop = %self.pop.id(), "running");
         self.pop.expect_record_copies();
+        self.outputs.udp.follow_trunks(self.pop.view());
         self.follow_members(self.clock.now());
         loop {
             let due = self.wake();
@@ -368,16 +369,23 @@ impl Signaling {
                 let old = self.pop.restore_view(*view, now);
                 // A million numbers take their time to go.
                 drop(tokio::task::spawn_blocking(move || drop(old)));
+                self.outputs.udp.follow_trunks(self.pop.view());
                 self.follow_members(now);
             }
-            control::Event::View(update) => match self.pop.handle_view(update, now) {
-                Ok(revision) => {
-                    tracing::debug!(%revision, "view");
-                    self.follow_members(now);
-                }
-                // The watch has checked the same update against the same view.
-                Err(gap) => tracing::error!(%gap, "the view did not take a checked update"),
-            },
+            control::Event::View(update) => self.update_view(update, now),
+        }
+    }
+
+    fn update_view(&mut self, update: pop_core::view::ViewUpdate, now: Instant) {
+        let may_change_trunks = pop_core::pop::touches_pops(&update);
+        match self.pop.handle_view(update, now) {
+            Ok(revision) => tracing::debug!(%revision, "view"),
+            // The watch has checked the same update against the same view.
+            Err(gap) => tracing::error!(%gap, "the view did not take a checked update"),
+        }
+        self.follow_members(now);
+        if may_change_trunks {
+            self.outputs.udp.follow_trunks(self.pop.view());
         }
     }
 

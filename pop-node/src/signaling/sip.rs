@@ -13,7 +13,6 @@ impl Signaling {
         let outputs = &mut self.outputs;
         match event {
             SipEvent::Message { flow, bytes } => {
-                outputs.udp.follow_view(self.pop.view(), now);
                 if let Some(review) = outputs.tls.review(&flow, self.pop.view(), now) {
                     self.pop.handle_tls_peer(flow, review.peer);
                     if review.must_reconnect {

@@ -8,8 +8,6 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use pop_core::sip::{Flow, MAX_MESSAGE_BYTES};
 use pop_core::view::View;
-use proto::id::Revision;
-use proto::time::{Duration, Instant};
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
@@ -26,8 +24,6 @@ const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 /// While fewer messages wait, the call machine judges each source: it may know one that the gate
 /// does not know yet.
 const STRANGERS_MAX: usize = 16;
-/// A view may change thousands of times a second, and its trunks are copied no more often than this.
-const COPY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This holds all UDP sockets, by local address.
 pub struct Udp {
@@ -35,7 +31,6 @@ pub struct Udp {
     events: mpsc::Sender<SipEvent>,
     drops: Drops,
     gate: Gate,
-    copied: Option<(Revision, Instant)>,
 }
 
 impl Udp {
@@ -45,13 +40,8 @@ impl Udp {
         events: &mpsc::Sender<SipEvent>,
         drops: Drops,
     ) -> io::Result<Self> {
-        let mut udp = Self {
-            sockets: BTreeMap::new(),
-            events: events.clone(),
-            drops,
-            gate: Gate::default(),
-            copied: None,
-        };
+        let mut udp =
+            Self { sockets: BTreeMap::new(), events: events.clone(), drops, gate: Gate::default() };
         sockets.into_iter().try_for_each(|socket| udp.open(socket))?;
         Ok(udp)
     }
@@ -70,14 +60,8 @@ impl Udp {
         Ok(())
     }
 
-    pub(super) fn follow_view(&mut self, view: &View, now: Instant) {
-        let is_old = |(revision, at): (Revision, Instant)| {
-            revision != view.revision() && now - at >= COPY_INTERVAL
-        };
-        if self.copied.is_none_or(is_old) {
-            self.copied = Some((view.revision(), now));
-            self.gate.set_trunks(view.acl().clone());
-        }
+    pub(super) fn follow_trunks(&self, view: &View) {
+        self.gate.set_trunks(view.acl().clone());
     }
 
     pub(super) fn close(&mut self, local: SocketAddr) {
@@ -144,6 +128,7 @@ mod tests {
         let (local, drops) = (own.local_addr().unwrap(), Drops::default());
         let (events, mut queue) = mpsc::channel(STRANGERS_MAX + 1);
         let udp = Udp::start(vec![own], &events, drops.clone()).unwrap();
+        udp.follow_trunks(&View::default());
         udp.send(Flow::udp(local, carrier.local_addr().unwrap()), b"OPTIONS");
         for _ in 0..STRANGERS_MAX + 40 {
             stranger.send_to(b"junk", local).unwrap();

@@ -115,7 +115,6 @@ impl Path {
         another
     }
 
-
     pub(super) fn hear(&mut self, sequence: u16, sent_us: u32, probe: &Probe, now: Instant) {
         if !self.probes.receive(sequence, sent_us, now) {
             return;
@@ -191,7 +190,6 @@ impl Path {
             burst: totals.bursts as u16,
         }
     }
-
 
     /// Returns the sequence and echo of the next probe.
     pub(super) fn send(&mut self, now: Instant) -> (u16, Option<(u16, u32)>) {

@@ -474,7 +474,7 @@ impl Pop {
 }
 
 /// Returns whether POPs or trunks may be others afterwards.
-fn touches_pops(update: &ViewUpdate) -> bool {
+pub fn touches_pops(update: &ViewUpdate) -> bool {
     let is_pop = |change: &Change| {
         matches!(
             &change.kind,

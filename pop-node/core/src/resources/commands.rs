@@ -65,13 +65,23 @@ pub enum ResolveError {
 pub enum PopCommand {
     /// Send one SIP message. On `connection: 0` over TCP, reuse a connection to `remote` or open
     /// one; report failure with `handle_transport_error`.
-    SendSip { flow: Flow, bytes: Bytes },
+    SendSip {
+        flow: Flow,
+        bytes: Bytes,
+    },
     /// Open a call stream; messages for it follow at once.
-    OpenStream { stream: CallStream },
+    OpenStream {
+        stream: CallStream,
+    },
     /// Send a message on a call stream.
-    SendCall { stream: CallStream, message: CallMessage },
+    SendCall {
+        stream: CallStream,
+        message: CallMessage,
+    },
     /// Finish a call stream after what was sent; its later events are ignored.
-    CloseStream { stream: CallStream },
+    CloseStream {
+        stream: CallStream,
+    },
     Media(MediaCommand),
     /// Find the addresses of a name, best first (SRV when `port` is 0; RFC 3263).
     Resolve {
