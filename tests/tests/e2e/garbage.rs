@@ -10,7 +10,7 @@ use chaos::lab::{Node, SIP_PORT};
 use chaos::rng::Rng;
 use proto::identity::{Identity, Kind};
 use tests::peers::sipp::Sipp;
-use tests::scene::{FRA, IAD, SOON, Scene};
+use tests::scene::{FRA, IAD, SIN, SOON, Scene};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
@@ -187,7 +187,8 @@ fn noise_on_the_sip_ports() {
         let mut rng = Rng::new(SEED);
         let from = (scene.carrier("fra1")?, 6061).into();
         let socket = connected(from, sip)?;
-        let good = invite(IAD, from, "truncated");
+        // Some of the noise makes calls, which must not reach the callee of `a_call_works`.
+        let good = invite(SIN, from, "truncated");
         for length in (0..good.len()).step_by(7) {
             socket.send(&good.as_bytes()[..length])?;
         }
