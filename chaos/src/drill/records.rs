@@ -16,18 +16,6 @@ pub(super) struct Written {
     pub(super) causes: Vec<String>,
     /// The calls they are of: a caller who gave one way in up may have been answered there, too.
     calls: BTreeSet<String>,
-    /// These calls were hung up at these POPs.
-    hung_up: BTreeSet<(String, String)>,
-    /// A guardian found these calls of these lost POPs over.
-    found_over: BTreeSet<(String, String)>,
-}
-
-impl Written {
-    /// If a POP is lost before the record of a call has a copy, a guardian writes one in its place.
-    /// That one does not count, unlike that of a guardian at which the call went on.
-    fn count(&self) -> usize {
-        self.billed.len() - self.hung_up.intersection(&self.found_over).count()
-    }
 }
 
 /// By calling number: each call of a drill has its own.
@@ -60,14 +48,7 @@ fn enter(book: &mut Book, pop: &str, text: &str) -> Result<()> {
         let written = book.entry(field("from").to_owned()).or_default();
         written.billed.push(pop.to_owned());
         written.causes.push(field("cause").to_owned());
-        let call = field("call_id").to_owned();
-        written.calls.insert(call.clone());
-        let has_quality = record.get("quality_in").is_some_and(Value::is_object);
-        if has_quality && field("cause").ends_with("hung_up") {
-            written.hung_up.insert((call, pop.to_owned()));
-        } else if !has_quality || field("cause") == "link_lost" {
-            written.found_over.insert((call, field("moved_from").to_owned()));
-        }
+        written.calls.insert(field("call_id").to_owned());
     }
     Ok(())
 }
@@ -80,7 +61,7 @@ pub(super) fn complaints<'a>(
 ) -> Vec<String> {
     let complain = |(from, tries): (&str, usize)| {
         let written = book.get(from).cloned().unwrap_or_default();
-        match written.count() {
+        match written.billed.len() {
             0 => Some(format!("{from}: no record")),
             count if count == written.calls.len() && count <= tries => None,
             _ => Some(format!(
@@ -96,24 +77,6 @@ pub(super) fn complaints<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_record_in_place_of_a_copy_is_no_double_but_a_call_at_two_pops_is() {
-        let line = |moved_from: &str, quality: Option<Value>| {
-            let record = serde_json::json!({
-                "from": "+1", "role": "local", "answered": "now", "call_id": "1",
-                "cause": "caller_hung_up", "moved_from": moved_from, "quality_in": quality,
-            });
-            format!("{record}\n")
-        };
-        let heard = || Some(serde_json::json!({}));
-        for (from, quality, count) in [("fra1", None, 0), ("fra1", heard(), 1), ("iad1", None, 1)] {
-            let mut book = Book::new();
-            enter(&mut book, "fra1", &line("", heard())).unwrap();
-            enter(&mut book, "sin1", &line(from, quality)).unwrap();
-            assert_eq!(complaints(&book, [("+1", 1)].into_iter()).len(), count, "{book:?}");
-        }
-    }
 
     #[test]
     fn missing_and_doubled_records_are_found_and_halves_are_not_counted() {
