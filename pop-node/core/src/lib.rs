@@ -2,6 +2,8 @@
 //!
 //! No clock, socket, disk, RNG or environment: randomness is a seed given to `new`.
 
+#[cfg(test)]
+mod abuse_patterns;
 mod admission;
 pub mod bgp;
 pub mod call;
