@@ -9,10 +9,11 @@ use chaos::lab::bin_dir;
 
 use super::{Figure, Table, Target, percentile};
 
-const TURNS: usize = 5;
+const TURNS: usize = 6;
 const RATIO_MAX: f64 = 1.03;
 
-/// The programs take turns, so that a machine whose speed drifts treats all alike.
+/// The programs take turns, so that a machine whose speed drifts treats all alike. Each turn begins
+/// with another of them, because a place in the turn can cost more than their difference.
 pub(super) async fn compare(
     table: &mut Table,
     name: &str,
@@ -21,8 +22,10 @@ pub(super) async fn compare(
     let previous = std::env::var_os("VOXMESH_PREVIOUS");
     let dirs = std::iter::once(bin_dir()?).chain(previous.iter().flat_map(std::env::split_paths));
     let mut rivals: Vec<_> = dirs.map(|dir| (dir, Vec::new())).collect();
-    for _ in 0..TURNS {
-        for (dir, costs) in &mut rivals {
+    for turn in 0..TURNS {
+        let first = turn % rivals.len();
+        let (later, sooner) = rivals.split_at_mut(first);
+        for (dir, costs) in sooner.iter_mut().chain(later) {
             costs.push(micros(dir).await?);
             costs.sort_by(f64::total_cmp);
         }
