@@ -1,0 +1,336 @@
+//! `meshctl upgrade` restarts the nodes one by one, and stops at the first that does not come back well.
+//!
+//! The mesh has no way into its hosts, so the operator's own command does each restart. No progress is
+//! stored: a second run leaves out the nodes that have the version already.
+
+use std::io::{Write as _, stderr};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use proto::control::list_pops_response::Entry;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::connect::Mesh;
+use crate::table::Printer;
+use crate::values::duration_ms;
+use crate::{pops, status, survey};
+
+const LOOK: Duration = Duration::from_millis(500);
+
+#[derive(Args)]
+pub(crate) struct Upgrade {
+    /// Only these nodes, such as fra1 or control-2 [default: all]
+    nodes: Vec<String>,
+    /// The version that is installed on the hosts [default: that of this meshctl]
+    #[arg(long, value_name = "VERSION", default_value = env!("CARGO_PKG_VERSION"), hide_default_value = true)]
+    to: String,
+    /// The shell command that restarts a node; {host}, {name} and {units} are filled in
+    #[arg(
+        long,
+        value_name = "COMMAND",
+        default_value = "ssh root@{host} systemctl try-restart {units}"
+    )]
+    restart: String,
+    /// Leave these nodes alone, also if they are gone or drained
+    #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
+    skip: Vec<String>,
+    /// How long to wait for each drain, and for each node to come back
+    #[arg(long, value_name = "DURATION", value_parser = duration_ms, default_value = "10m")]
+    wait_at_most: u64,
+    /// Print the steps, and take none
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// Nodes are restarted in this order, so that the leader changes once.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Role {
+    Follower,
+    Leader,
+    #[default]
+    Pop,
+    App,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Node {
+    name: String,
+    role: Role,
+    host: String,
+    version: String,
+    is_up: bool,
+    is_cordoned: bool,
+    is_draining: bool,
+    lags: bool,
+    epoch: u64,
+    revision: u64,
+}
+
+#[derive(Debug, Serialize)]
+struct Step {
+    node: String,
+    from: String,
+    command: String,
+}
+
+pub(crate) async fn run(order: &Upgrade, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    // One endpoint is enough to begin with, but it is going to be restarted too.
+    let members = status::survey(mesh).await?.nodes.into_iter().map(|node| node.address);
+    let mesh = &mesh.at(&members.collect::<Vec<_>>())?;
+    let steps = order.plan(&look(mesh).await?)?;
+    let document = json!({ "to": order.to, "steps": steps, "dry_run": order.dry_run });
+    if order.dry_run {
+        let row = |step: &Step| vec![step.node.clone(), step.from.clone(), step.command.clone()];
+        let rows: Vec<_> = steps.iter().map(row).collect();
+        return printer.list(&document, &["NODE", "RUNS", "COMMAND"], &rows);
+    }
+    for (done, step) in steps.iter().enumerate() {
+        let Step { node, from, .. } = step;
+        // Nobody misses a line that could not be written.
+        let _ = writeln!(stderr(), "[{}/{}] {node}: {from} to {}", done + 1, steps.len(), order.to);
+        let stopped = || format!("the upgrade stopped at {node}, and the same command resumes it");
+        order.take(step, mesh).await.with_context(stopped)?;
+    }
+    printer.done(&document, &format!("{} nodes were upgraded to {}", steps.len(), order.to))
+}
+
+impl Upgrade {
+    fn plan(&self, all: &[Node]) -> Result<Vec<Step>> {
+        for name in self.nodes.iter().chain(&self.skip) {
+            find(all, name)?;
+        }
+        self.check_whole(all)?;
+        let mut due: Vec<&Node> = all.iter().filter(|node| node.version != self.to).collect();
+        due.retain(|node| !self.skip.contains(&node.name));
+        due.retain(|node| self.nodes.is_empty() || self.nodes.contains(&node.name));
+        due.sort_by_key(|node| node.role);
+        due.into_iter().map(|node| self.plan_step(node)).collect()
+    }
+
+    fn plan_step(&self, node: &Node) -> Result<Step> {
+        let Node { name, host, .. } = node;
+        // A node announces these itself, and must not get to run commands on the operator's computer.
+        for word in [name, host] {
+            let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || ".:-_".contains(c));
+            ensure!(
+                is_plain && !word.starts_with('-'),
+                "{name:?} announces {word:?}, which is no host name: --skip it"
+            );
+        }
+        let units = if node.role < Role::Pop { "control-signer control-plane" } else { "pop-node" };
+        let command =
+            self.restart.replace("{host}", host).replace("{name}", name).replace("{units}", units);
+        Ok(Step { node: name.clone(), from: node.version.clone(), command })
+    }
+
+    /// Refuses to take a node out while another is out already.
+    fn check_whole(&self, all: &[Node]) -> Result<()> {
+        for node in all.iter().filter(|node| !self.skip.contains(&node.name)) {
+            let name = &node.name;
+            ensure!(node.is_up, "{name} does not answer: bring it back, or add --skip {name}");
+            ensure!(
+                !node.is_draining,
+                "{name} is drained: type `meshctl pop uncordon {name}`, or add --skip {name}"
+            );
+        }
+        Ok(())
+    }
+
+    async fn take(&self, step: &Step, mesh: &Mesh) -> Result<()> {
+        let may_go_on =
+            |node: &Node| !node.lags || node.name == step.node || self.skip.contains(&node.name);
+        let all = self.wait(mesh, &|all| all.iter().all(may_go_on)).await;
+        let all =
+            all.context("a POP cannot keep up, or no control node answers: see `meshctl health`")?;
+        self.check_whole(&all)?;
+        let (name, node) = (&step.node, find(&all, &step.node)?);
+        let revision = all.iter().map(|node| node.revision).max().unwrap_or(0);
+        if node.role < Role::Pop {
+            check_majority(&all)?;
+            return self.restart(step, node, revision, mesh).await;
+        }
+        if let Err(why) = pops::empty(name, self.wait_at_most, mesh).await {
+            pops::end_drain(name, node.is_cordoned, mesh).await?;
+            return Err(why
+                .context(format!("{name} was not restarted, and its drain was ended after this")));
+        }
+        let stays = || format!("{name} stays drained until `meshctl pop uncordon {name}`");
+        self.restart(step, node, revision, mesh).await.with_context(stays)?;
+        let revision = pops::end_drain(name, node.is_cordoned, mesh).await.with_context(stays)?;
+        // The next POP moves its calls here only once it knows that it may.
+        let knows = |node: &Node| node.revision >= revision || self.skip.contains(&node.name);
+        self.wait(mesh, &|all| all.iter().all(knows))
+            .await
+            .context("not all nodes follow the mesh")
+            .map(drop)
+    }
+
+    async fn restart(&self, step: &Step, old: &Node, revision: u64, mesh: &Mesh) -> Result<()> {
+        let Step { node: name, command, .. } = step;
+        let status = Command::new("sh").args(["-c", command]).stdout(stderr()).status()?;
+        ensure!(
+            status.success(),
+            "`{command}` failed ({status}): mend that, or give another --restart"
+        );
+        let is_back = |node: &Node| {
+            node.is_up
+                && node.revision >= revision
+                && (node.role < Role::Pop || node.epoch > old.epoch)
+        };
+        let is_ready = |all: &[Node]| {
+            find(all, name).is_ok_and(is_back) && all.iter().any(|node| node.role == Role::Leader)
+        };
+        let all = self.wait(mesh, &is_ready).await;
+        let all = all
+            .with_context(|| format!("{name} did not come back: see journalctl on {}", old.host))?;
+        let (version, to) = (&find(&all, name)?.version, &self.to);
+        ensure!(
+            version == to,
+            "{name} runs {version}, not {to}: install {to} on {}, and see with `systemctl cat` that its \
+             unit starts that program",
+            old.host
+        );
+        Ok(())
+    }
+
+    async fn wait(&self, mesh: &Mesh, is_ready: &dyn Fn(&[Node]) -> bool) -> Result<Vec<Node>> {
+        let (began, patience) = (Instant::now(), Duration::from_millis(self.wait_at_most));
+        loop {
+            // A mesh of one control node cannot answer while that restarts.
+            if let Some(all) = look(mesh).await.ok().filter(|all| is_ready(all)) {
+                return Ok(all);
+            }
+            ensure!(began.elapsed() < patience, "waited for {patience:?}");
+            tokio::time::sleep(LOOK).await;
+        }
+    }
+}
+
+fn find<'a>(all: &'a [Node], name: &str) -> Result<&'a Node> {
+    all.iter().find(|node| node.name == name).with_context(|| {
+        let names: Vec<&str> = all.iter().map(|node| node.name.as_str()).collect();
+        format!("there is no node {name:?}, only {}", names.join(", "))
+    })
+}
+
+/// A mesh of fewer than three members cannot do better than to have all of them up.
+fn check_majority(all: &[Node]) -> Result<()> {
+    let members = all.iter().filter(|node| node.role < Role::Pop);
+    let (up, count) = (members.clone().filter(|node| node.is_up).count(), members.count());
+    ensure!(
+        up == count || up > count / 2 + 1,
+        "only {up} of {count} control nodes answer, so a restart would cost the majority: bring one back"
+    );
+    Ok(())
+}
+
+async fn look(mesh: &Mesh) -> Result<Vec<Node>> {
+    let mut all: Vec<Node> =
+        status::survey(mesh).await?.nodes.into_iter().map(control_node).collect();
+    let members = survey::members(mesh).await?;
+    all.extend(members.pops.into_iter().map(pop_node));
+    for app in members.app_nodes.into_iter().map(pop_node) {
+        // The child of a POP is restarted with it.
+        if !all.iter().any(|node| node.role == Role::Pop && node.host == app.host) {
+            all.push(app);
+        }
+    }
+    Ok(all)
+}
+
+fn control_node(node: status::NodeDoc) -> Node {
+    Node {
+        name: format!("control-{}", node.node_id.unwrap_or(0)),
+        role: if node.role.as_deref() == Some("leader") { Role::Leader } else { Role::Follower },
+        host: host_of(&node.address),
+        version: node.version.unwrap_or_default(),
+        is_up: node.role.is_some(),
+        revision: node.revision.unwrap_or(0),
+        ..Node::default()
+    }
+}
+
+fn pop_node(entry: Entry) -> Node {
+    let pop = entry.pop.unwrap_or_default();
+    Node {
+        lags: pop.lags(),
+        name: pop.pop_id,
+        role: if pop.runs_apps { Role::App } else { Role::Pop },
+        host: host_of(&pop.overlay_address),
+        version: pop.version,
+        is_up: entry.alive,
+        is_cordoned: pop.cordoned,
+        is_draining: pop.draining,
+        epoch: pop.epoch,
+        revision: entry.view_revision,
+    }
+}
+
+fn host_of(address: &str) -> String {
+    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::FromArgMatches as _;
+
+    use super::*;
+
+    fn mesh() -> Vec<Node> {
+        let nodes = [
+            ("fra1", Role::Pop, "[2001:db8::1]:4433", "1"),
+            ("iad1", Role::Pop, "iad.example:4433", "2"),
+            ("control-1", Role::Leader, "192.0.2.1:7000", "1"),
+            ("control-2", Role::Follower, "192.0.2.2:7000", "1"),
+            ("control-3", Role::Follower, "192.0.2.3:7000", "2"),
+        ];
+        Vec::from(nodes.map(|(name, role, address, version)| Node {
+            name: name.into(),
+            role,
+            host: host_of(address),
+            version: version.into(),
+            is_up: true,
+            ..Node::default()
+        }))
+    }
+
+    fn plan(flags: &str, all: &[Node]) -> String {
+        let line = format!("upgrade --to 2 --restart {{name}}@{{host}} {flags}");
+        let given = Upgrade::augment_args(clap::Command::new("upgrade"))
+            .get_matches_from(line.split_whitespace());
+        match Upgrade::from_arg_matches(&given).unwrap().plan(all) {
+            Ok(steps) => steps.into_iter().map(|step| step.command).collect::<Vec<_>>().join(" "),
+            Err(why) => why.to_string(),
+        }
+    }
+
+    #[test]
+    fn followers_come_first_and_what_is_done_is_left_out() {
+        assert_eq!(plan("", &mesh()), "control-2@192.0.2.2 control-1@192.0.2.1 fra1@2001:db8::1");
+        assert_eq!(plan("control-1 iad1", &mesh()), "control-1@192.0.2.1");
+        assert!(plan("fra9", &mesh()).contains("no node \"fra9\""));
+    }
+
+    #[test]
+    fn no_node_is_taken_out_beside_another() {
+        let mut all = mesh();
+        check_majority(&all).unwrap();
+        (all[1].is_draining, all[4].is_up) = (true, false);
+        assert!(plan("", &all).starts_with("iad1 is drained"));
+        assert!(plan("--skip iad1", &all).starts_with("control-3 does not answer"));
+        assert_eq!(plan("fra1 --skip iad1,control-3", &all), "fra1@2001:db8::1");
+        check_majority(&all).unwrap_err();
+    }
+
+    #[test]
+    fn what_a_node_announces_never_becomes_a_command() {
+        for host in ["a;id", "$(id)", "a b", "-v", "{name}"] {
+            let mut all = mesh();
+            all[0].host = host.into();
+            assert!(plan("", &all).contains("no host name"), "{host}");
+        }
+    }
+}
