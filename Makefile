@@ -4,6 +4,7 @@
 #   make install               builds them, then installs programs, units, user and directories
 #   make install FROM=DIR      takes the programs from DIR, and builds nothing
 #   make install DESTDIR=DIR   puts the files below DIR and makes no user: for packages
+#   make deb [FROM=DIR]        makes Debian packages in target/deb
 #
 # Installing asks sudo where it needs to. It changes no configuration and restarts nothing.
 
@@ -14,14 +15,18 @@ SUDO ?= $(if $(DESTDIR)$(filter 0,$(shell id -u)),,sudo)
 
 programs = control-plane pop-node meshctl
 units = control-plane.service control-signer.service pop-node.service pop-announce.service
-examples = control-plane.toml control-user.conf pop-node.toml app-node.toml prometheus.yml overlay-qos.nft
+examples = control-plane.toml control-user.conf pop-node.toml app-node.toml overlay-qos.nft \
+  prometheus.yml alerts.yml grafana/*.json
 from = $(or $(FROM),$(CARGO_TARGET_DIR)/dist)
 to = $(DESTDIR)$(PREFIX)
 
-.PHONY: all install
+.PHONY: all deb install
 
 all:
 	$(CARGO) build --locked --profile dist -p control-plane -p meshctl -p pop-node
+
+deb: $(if $(FROM),,all)
+	deploy/debian/build "$(from)" "$(CARGO_TARGET_DIR)/deb"
 
 install: $(if $(FROM),,all)
 	$(SUDO) install -D -m 755 -t "$(to)/bin" $(programs:%="$(from)/%")

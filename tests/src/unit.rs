@@ -19,7 +19,8 @@ pub const NOT_APPLIED: &str = "ExecReload KillMode KillSignal OOMPolicy \
     TimeoutStopSec Restart RestartSec PrivateNetwork \
     SystemCallFilter RestrictAddressFamilies RestrictNamespaces RestrictRealtime LockPersonality \
     MemoryDenyWriteExecute PrivateDevices ProtectKernelTunables ProtectKernelModules \
-    ProtectControlGroups";
+    ProtectControlGroups ProtectClock ProtectKernelLogs ProtectHostname RestrictSUIDSGID \
+    SystemCallArchitectures ProtectProc Type TimeoutStartSec WatchdogSec WatchdogSignal";
 
 /// `ProtectSystem=strict`: every mount becomes read-only, but for the kernel's and `$writable`.
 const READ_ONLY: &str = r#"

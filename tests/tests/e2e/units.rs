@@ -254,6 +254,19 @@ fn systemd_takes_the_units_and_never_gives_up_on_them() -> Result<()> {
         // A key that it does not know, or that is in the wrong section, is only a warning.
         let said = host.run(&format!("systemd-analyze verify {name}.service"))?;
         assert!(!said.contains(name), "{said}");
+        host.run(&format!(
+            "systemd-analyze security --offline=true --threshold=20 {name}.service"
+        ))?;
     }
+    Ok(())
+}
+
+#[test]
+fn the_programs_print_their_example_configurations() -> Result<()> {
+    Host::alone()?.run(
+        "for program in pop-node control-plane; do
+           /run/built/$program --example-config | cmp - deploy/$program.toml
+         done",
+    )?;
     Ok(())
 }

@@ -1,0 +1,75 @@
+//! A fresh Debian with systemd as its first process, for what [`crate::host::Host`] cannot show:
+//! packages, and units with all their filters.
+//!
+//! The test must have network and mount namespaces of its own, with a bridge named `lan`.
+
+use std::fs::File;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use anyhow::{Result, ensure};
+use tempfile::TempDir;
+
+/// Runs the container until its standard input ends. Each systemd needs control groups of its own.
+const BOOT: &str = r#"
+mkdir upper work root
+mount -t overlay -o lowerdir="$1",upperdir=upper,workdir=work root root
+groups=$(findmnt -rn -o TARGET,FSTYPE,OPTIONS | awk "/ cgroup2 |name=systemd/ { print \$1 \"/voxmesh-$$\" }")
+mkdir $groups
+(
+  for group in $groups; do echo 0 >$group/cgroup.procs; done
+  exec systemd-nspawn --quiet --boot --directory=root --machine=host$$ --bind="$2":/srv \
+    --private-network --register=no --keep-unit --link-journal=no --console=pipe
+) </dev/null &
+trap 'pkill -KILL -P $! || :; wait; umount root; find $groups -depth -type d -delete' EXIT
+until first=$(pgrep -x -P $! systemd) && [ -S /proc/$first/root/run/systemd/private ]; do kill -0 $!; sleep 0.1; done
+ip link add to$$ type veth peer name eth0 netns $first
+ip link set to$$ master lan up
+nsenter -n -t $first sh -ec "ip address add $3/24 dev eth0; ip link set eth0 up"
+echo $first >"$2/$3.new"
+mv "$2/$3.new" "$2/$3.pid"
+cat
+"#;
+
+/// This stands in for ssh; it finds the containers beside itself.
+pub const SSH: &str = r#"#!/bin/sh
+first=$(cat "$(dirname "$0")/${1#root@}.pid"); shift
+exec nsenter --all --target $first env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin sh -ec "$*"
+"#;
+
+/// One machine; it is gone when dropped.
+#[derive(Debug)]
+pub struct Container {
+    keeper: Child,
+    _dir: TempDir,
+}
+
+impl Container {
+    /// Boots a machine at `address`, on which `shared` is `/srv`.
+    pub fn boot(address: &str, shared: &Path) -> Result<Self> {
+        let debian = chaos::lab::bin_dir()?.join("../tools/debian");
+        ensure!(debian.exists(), "there is no root file system yet. Type: tests/run debian");
+        let (dir, log) = (tempfile::tempdir()?, shared.join(format!("{address}.log")));
+        let keeper = Command::new("sh")
+            .args(["-ec", BOOT, "boot"])
+            .args([&debian, shared, Path::new(address)])
+            .current_dir(dir.path())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(File::create(&log)?)
+            .spawn()?;
+        let mut container = Self { keeper, _dir: dir };
+        while !shared.join(format!("{address}.pid")).exists() {
+            ensure!(container.keeper.try_wait()?.is_none(), "{}", std::fs::read_to_string(log)?);
+            std::thread::sleep(std::time::Duration::from_millis(100));
+        }
+        Ok(container)
+    }
+}
+
+impl Drop for Container {
+    fn drop(&mut self) {
+        // Waiting closes its standard input first.
+        let _gone = self.keeper.wait();
+    }
+}
