@@ -10,6 +10,9 @@ global:
   # A call that ends badly is over in seconds: look often.
   scrape_interval: 10s
   scrape_timeout: 5s
+  evaluation_interval: 10s
+
+rule_files: [alerts.yml]
 
 scrape_configs:
   - job_name: voxmesh-pop

@@ -1,0 +1,159 @@
+# Alert rules for Prometheus; prometheus.yml loads them. `runbook` is the paragraph that says what to do,
+# and `doctor` the code by which `meshctl doctor` reports the same.
+groups:
+  - name: voxmesh
+    rules:
+      - alert: VoxmeshFewAnswers
+        expr: >-
+          sum by (trunk, direction) (rate(pop_trunk_attempts_total{outcome=~"refused|failed"}[5m]))
+          / (sum by (trunk, direction) (rate(pop_trunk_attempts_total[5m])) > 20 / 300) > 0.5
+        for: 5m
+        labels: { severity: page, doctor: few_answers }
+        annotations:
+          summary: "most calls of trunk {{ $labels.trunk }} fail"
+          runbook: docs/runbook.md#voxmeshfewanswers
+
+      - alert: VoxmeshSlowSetup
+        expr: >-
+          sum by (trunk) (rate(pop_trunk_post_dial_delay_seconds_bucket{direction="out",le="8"}[5m]))
+          / (sum by (trunk) (rate(pop_trunk_post_dial_delay_seconds_count{direction="out"}[5m])) > 20 / 300) < 0.9
+        for: 5m
+        labels: { severity: ticket, doctor: slow_setup }
+        annotations:
+          summary: "trunk {{ $labels.trunk }} is slow to ring"
+          runbook: docs/runbook.md#voxmeshslowsetup
+
+      - alert: VoxmeshTrunkDown
+        expr: max by (trunk) (pop_trunk_up) == 0 or max by (trunk) (pop_trunk_registered) == 0
+        for: 2m
+        labels: { severity: page, doctor: trunk_down }
+        annotations:
+          summary: "trunk {{ $labels.trunk }} is down or not registered"
+          runbook: docs/runbook.md#voxmeshtrunkdown
+
+      - alert: VoxmeshSilentLegs
+        expr: >-
+          (sum by (pop) (rate(pop_silent_legs_total{cause!="muted"}[5m])) > 5 / 300)
+          / sum by (pop) (rate(pop_calls_answered_total[5m])) > 0.05
+        for: 2m
+        labels: { severity: page, doctor: no_audio }
+        annotations:
+          summary: "callers at {{ $labels.pop }} hear nothing"
+          runbook: docs/runbook.md#voxmeshsilentlegs
+
+      - alert: VoxmeshPoorAudio
+        expr: >-
+          sum by (pop, of) (rate(pop_rated_intervals_total{rating!~"good|fair"}[5m]))
+          / (sum by (pop, of) (rate(pop_rated_intervals_total[5m])) > 1) > 0.2
+        for: 5m
+        labels: { severity: page, doctor: poor_audio }
+        annotations:
+          summary: "calls at {{ $labels.pop }} sound poor"
+          runbook: docs/runbook.md#voxmeshpooraudio
+
+      - alert: VoxmeshCallsUnguarded
+        expr: pop_unguarded_halves > 0.05 * pop_calls_active
+        for: 5m
+        labels: { severity: ticket, doctor: calls_unguarded }
+        annotations:
+          summary: "calls would die with {{ $labels.pop }}"
+          runbook: docs/runbook.md#voxmeshcallsunguarded
+
+      - alert: VoxmeshNearCapacity
+        expr: >-
+          max by (pop) (pop_calls_active / pop_calls_limit > 0.8 or pop_calls_cost_ratio > 0.8
+          or pop_media_ports_used / pop_media_ports_limit > 0.8 or rate(pop_media_busy_seconds_total[5m]) > 0.8)
+        for: 10m
+        labels: { severity: ticket, doctor: near_capacity }
+        annotations:
+          summary: "{{ $labels.pop }} is nearly full"
+          runbook: docs/runbook.md#voxmeshnearcapacity
+
+      - alert: VoxmeshPopSick
+        expr: max by (pop) (pop_sick{stage=~"held|leaving"} > 0 or increase(pop_media_stalls_total[5m]) > 0)
+        labels: { severity: page, doctor: pop_sick }
+        annotations:
+          summary: "the host of {{ $labels.pop }} cannot keep up"
+          runbook: docs/runbook.md#voxmeshpopsick
+
+      - alert: VoxmeshViewStale
+        expr: pop_view_live == 0
+        for: 2m
+        labels: { severity: ticket, doctor: view_stale }
+        annotations:
+          summary: "{{ $labels.pop }} routes by old data"
+          runbook: docs/runbook.md#voxmeshviewstale
+
+      - alert: VoxmeshPopFenced
+        expr: pop_fenced == 1 or increase(control_pops_found_total{finding="fenced"}[5m]) > 0
+        labels: { severity: page, doctor: pop_lost }
+        annotations:
+          summary: "a POP was given up"
+          runbook: docs/runbook.md#voxmeshpopfenced
+
+      - alert: VoxmeshNodeDown
+        expr: up{job=~"voxmesh-.*"} == 0
+        for: 2m
+        labels: { severity: page, doctor: pop_lost }
+        annotations:
+          summary: "{{ $labels.instance }} does not answer"
+          runbook: docs/runbook.md#voxmeshnodedown
+
+      - alert: VoxmeshNoQuorum
+        expr: absent(control_raft_is_leader == 1)
+        for: 1m
+        labels: { severity: page, doctor: no_quorum }
+        annotations:
+          summary: "no control node leads"
+          runbook: docs/runbook.md#voxmeshnoquorum
+
+      - alert: VoxmeshSlowDisk
+        expr: >-
+          max by (node) (histogram_quantile(0.99, rate(control_fsync_seconds_bucket[5m])) > 0.25
+          or control_disk_write_age_seconds > 1)
+        for: 3m
+        labels: { severity: ticket, doctor: control_disk_slow }
+        annotations:
+          summary: "the disk of control node {{ $labels.node }} is slow"
+          runbook: docs/runbook.md#voxmeshslowdisk
+
+      - alert: VoxmeshDiskLow
+        expr: control_disk_low == 1
+        for: 1m
+        labels: { severity: page, doctor: disk_low }
+        annotations:
+          summary: "the disk of control node {{ $labels.node }} is nearly full"
+          runbook: docs/runbook.md#voxmeshdisklow
+
+      - alert: VoxmeshCertificateEnding
+        expr: >-
+          (pop_certificate_left_seconds or pop_sip_certificate_left_seconds or control_certificate_left_seconds)
+          < 14 * 86400
+        for: 10m
+        labels: { severity: ticket, doctor: certificate_ending }
+        annotations:
+          summary: "a certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
+          runbook: docs/runbook.md#voxmeshcertificateending
+
+      - alert: VoxmeshBackupLate
+        expr: min(control_backup_lag_seconds) > 60
+        for: 10m
+        labels: { severity: ticket, doctor: backup_late }
+        annotations:
+          summary: "a restore would lose {{ $value | humanizeDuration }} of changes"
+          runbook: docs/runbook.md#voxmeshbackuplate
+
+      - alert: VoxmeshBgpFeedDown
+        expr: pop_bgp_feed_up == 0
+        for: 10m
+        labels: { severity: ticket, doctor: bgp_feed_down }
+        annotations:
+          summary: "{{ $labels.pop }} hears nothing of router {{ $labels.router }}"
+          runbook: docs/runbook.md#voxmeshbgpfeeddown
+
+      - alert: VoxmeshFraud
+        expr: sum by (kind) (increase(pop_fraud_alarms_total[5m])) > 0
+        labels: { severity: page, doctor: sudden_change }
+        annotations:
+          summary: "calls look like fraud: {{ $labels.kind }}"
+          runbook: docs/runbook.md#voxmeshfraud

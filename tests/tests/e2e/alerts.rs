@@ -1,0 +1,56 @@
+//! Each shipped alert fires when it should and only then, names real metrics, and is in the runbook.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result};
+use serde_json::json;
+
+use crate::machine::sh;
+
+fn read(file: &str) -> Result<String> {
+    Ok(std::fs::read_to_string(tests::root().join(file))?)
+}
+
+fn words_after<'a>(text: &'a str, key: &'a str) -> impl Iterator<Item = &'a str> {
+    text.split(key).skip(1).filter_map(|rest| rest.split_whitespace().next())
+}
+
+#[test]
+fn each_has_a_case_that_fires_and_one_that_does_not() -> Result<()> {
+    let cases: BTreeMap<String, Vec<[String; 3]>> = toml::from_str(&read("tests/alerts.toml")?)?;
+    let mut trials = Vec::new();
+    for alert in words_after(&read("deploy/alerts.yml")?, "- alert: ") {
+        let case = cases.get(alert).with_context(|| format!("tests/alerts.toml lacks {alert}"))?;
+        for (column, firing) in [(1, 1), (2, 0)] {
+            let series = case.iter().map(|row| json!({ "series": row[0], "values": row[column] }));
+            let question = json!({
+                "expr": format!("count(ALERTS{{alertname='{alert}',alertstate='firing'}}) or vector(0)"),
+                "eval_time": "20m", "exp_samples": [{ "labels": "{}", "value": firing }],
+            });
+            let series: Vec<_> = series.collect();
+            trials.push(
+                json!({ "interval": "1m", "input_series": series, "promql_expr_test": [question] }),
+            );
+        }
+    }
+    assert_eq!(trials.len(), 2 * cases.len());
+    let (file, rules) = (tempfile::NamedTempFile::new()?, tests::root().join("deploy/alerts.yml"));
+    std::fs::write(&file, json!({ "rule_files": [rules], "tests": trials }).to_string())?;
+    sh(&format!("promtool test rules {:?}", file.path())).map(drop)
+}
+
+#[test]
+fn each_names_real_metrics_and_paragraphs() -> Result<()> {
+    let (rules, runbook) = (read("deploy/alerts.yml")?, read("docs/runbook.md")?);
+    for heading in words_after(&rules, "- alert: ").chain(words_after(&rules, "doctor: ")) {
+        assert!(runbook.contains(&format!("### {heading}\n")), "the runbook lacks {heading}");
+    }
+    let known = read("docs/metrics.md")?.replace("_bucket`", "`");
+    let lines = rules.lines().filter(|line| !line.contains("labels:"));
+    let words = lines.flat_map(|line| line.split(|c: char| !c.is_ascii_lowercase() && c != '_'));
+    for name in words.filter(|word| word.starts_with("pop_") || word.starts_with("control_")) {
+        let family = name.trim_end_matches("_bucket").trim_end_matches("_count");
+        assert!(known.contains(&format!("| `{family}` |")), "there is no metric {name}");
+    }
+    Ok(())
+}
