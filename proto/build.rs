@@ -9,6 +9,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = [
         "schema/voxmesh/control/v1/access.proto",
         "schema/voxmesh/control/v1/apps.proto",
+        "schema/voxmesh/control/v1/caps.proto",
         "schema/voxmesh/control/v1/cluster.proto",
         "schema/voxmesh/control/v1/compliance.proto",
         "schema/voxmesh/control/v1/control.proto",
@@ -32,6 +33,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".voxmesh.call.v1.Capsule.program")
         .boxed(".voxmesh.call.v1.CallMessage.kind.program")
         .boxed(".voxmesh.call.v1.CallMessage.kind.setup")
+        .boxed(".voxmesh.call.v1.CallMessage.kind.transfer")
+        .boxed(".voxmesh.call.v1.CallMessage.kind.bulletin")
+        .boxed(".voxmesh.call.v1.TransferMessage.kind.order")
+        .boxed(".voxmesh.call.v1.TransferMessage.kind.found")
+        .boxed(".voxmesh.call.v1.TransferMessage.kind.join")
+        .boxed(".voxmesh.call.v1.TransferMessage.kind.joined")
+        .boxed(".voxmesh.call.v1.Capsule.kept_record")
         .build_client(grpc)
         .build_server(grpc)
         .compile_fds(descriptors)?;

@@ -85,24 +85,102 @@ table! {
     VIEW_LIVE = Gauge "pop_view_live" Count "1 while a control node feeds the view, else 0";
     EPOCH = Gauge "pop_epoch" Count "Epoch of the registration; 0 before the first";
     FENCED = Gauge "pop_fenced" Count "1 if a newer process registered as this POP, else 0";
+    SICK = Gauge "pop_sick" Count "1 for the stage that this POP's sickness is in, else 0 {stage}";
+    SICK_SIGN = Gauge "pop_sick_sign" Count "1 for what it complains of, or was found sick by {sign}";
+    SIGN_RATIO = Gauge "pop_sign_ratio" Count "A sign of sickness as a multiple of its limit {sign}";
     HALVES_GUARDED = Gauge "pop_guarded_halves" Count
         "Halves of calls of other POPs that this one would take over";
     CAPSULE_BYTES = Gauge "pop_guarded_bytes" Bytes "Their capsules";
     HALVES_UNGUARDED = Gauge "pop_unguarded_halves" Count
         "Answered halves here that no other POP has as they are";
     TAKEOVER_MAX = Gauge "pop_takeover_max_seconds" Seconds
-        "The longest time from taking a half over to its peer's answer";
+        "Deprecated, see pop_takeover_seconds: the longest time from taking a half over to its peer's answer";
     CALLS = Gauge "pop_calls_active" Count "Calls now";
+    CALLS_COST = Gauge "pop_calls_cost_ratio" Count
+        "The share of [limits] max_cost that the calls use now";
+    BANS = Gauge "pop_bans" Count "Bans in force, of sources and of single users at a source";
+    CALLS_LIMIT = Gauge "pop_calls_limit" Count "Calls that this POP takes at most";
+    CALLS_BEGUN = Counter "pop_calls_begun_total" Count
+        "Calls admitted (in), and attempts to leave here (out) {direction}";
+    CALLS_ANSWERED = Counter "pop_calls_answered_total" Count
+        "Calls answered, counted where they came in";
+    CALLS_REJOINED = Counter "pop_calls_rejoined_total" Count
+        "Calls whose halves lost their stream and found another";
+    CANDIDATES_FAILED = Counter "pop_candidates_failed_total" Count
+        "Candidates given up for the next one";
+    CANDIDATES_PASSED_OVER = Counter "pop_candidates_passed_over_total" Count
+        "Candidates put off because their trunk is down";
+    RECORDS = Counter "pop_call_records_total" Count
+        "Call records made, or skipped in a flood of refusals {result}";
+    CAPSULES_SENT = Counter "pop_capsules_sent_total" Count "Capsules sent to guardians";
+    HALVES_ABROAD = Counter "pop_halves_guarded_abroad_total" Count
+        "Halves whose capsules had to leave their region";
+    HALVES_TAKEN = Counter "pop_halves_taken_total" Count
+        "Halves of lost or drained POPs that this one began to take";
+    TAKEOVERS = Counter "pop_takeovers_total" Count
+        "Halves of other POPs that arrived here, or were lost {result}";
+    TAKEOVER = Buckets "pop_takeover_seconds_bucket" Seconds
+        "Time from taking a half over to its peer's answer {le}";
+    HANDOVERS = Counter "pop_handovers_total" Count
+        "Halves that moved to another POP on request, or had to be kept {result}";
+    CPU = Counter "pop_cpu_seconds_total" Count "CPU time of the process";
+    MEMORY = Gauge "pop_resident_memory_bytes" Bytes "Resident memory of the process";
+    OPEN_FDS = Gauge "pop_open_fds" Count "Open file descriptors";
+    FDS_LIMIT = Gauge "pop_fds_limit" Count "File descriptors that the process may have";
+    MEDIA_BUSY = Counter "pop_media_busy_seconds_total" Count
+        "CPU time of a media thread; its rate is the busy share {thread}";
+    PORTS_USED = Gauge "pop_media_ports_used" Count "Legs that have a pair of media ports";
+    PORTS_LIMIT = Gauge "pop_media_ports_limit" Count
+        "Pairs of media ports; absent with a shared port";
+    PORTS_TAKEN = Counter "pop_media_ports_taken_total" Count
+        "Media ports that another program had";
+    SIP_GLARE = Counter "pop_sip_glare_total" Count "Re-INVITEs refused with 491";
+    SIP_INFOS_DROPPED = Counter "pop_sip_infos_dropped_total" Count
+        "Keys in INFO that could not be passed on";
+    SIP_PROBES = Counter "pop_sip_probes_total" Count
+        "Session refreshes, and questions whether the peer of a call is there";
+    SIP_STRAY_ANSWERS = Counter "pop_sip_stray_answers_total" Count
+        "Answers to INVITEs that were cancelled or answered already";
+    PINGS = Counter "pop_pings_total" Count
+        "OPTIONS to trunks that were sent, or skipped for want of room {result}";
+    EXPORTED = Counter "pop_exported_total" Count
+        "Messages for HEP and spans for OTLP, sent or dropped {to, result}";
+    REGION_LINKS = Gauge "pop_region_links" Count
+        "POPs of a region to which the link is up, or down {peer_region, state}";
+    REGION_R = Gauge "pop_region_r_factor" Count
+        "Lowest E-model R of the paths in use to a region {peer_region}";
+    REGION_RTT = Gauge "pop_region_rtt_seconds" Seconds "Their longest round trip {peer_region}";
+    REGION_LOSS = Gauge "pop_region_loss_ratio" Count "Their highest loss {peer_region}";
+    REGION_JITTER = Gauge "pop_region_jitter_seconds" Seconds "Their highest jitter {peer_region}";
+    LINK_MISSED = Counter "pop_link_missed_datagrams_total" Count
+        "Datagrams from the peer that were lost or overtaken {peer}";
+    TRUNK_CALLS = Gauge "pop_trunk_calls" Count
+        "Calls of a trunk now; trunks beyond 100 count as `_other` {trunk, direction}";
+    TRUNK_CALLS_LIMIT = Gauge "pop_trunk_calls_limit" Count
+        "Its max_calls, for both directions together, if it has one {trunk}";
+    TRUNK_ATTEMPTS = Counter "pop_trunk_attempts_total" Count
+        "Set-ups: answered, busy, unanswered, refused by this POP, or failed {trunk, direction, outcome}";
+    TRUNK_RESPONSES = Counter "pop_trunk_responses_total" Count
+        "The same by final SIP status; silence counts as 408 {trunk, direction, status}";
+    TRUNK_DELAY = Buckets "pop_trunk_post_dial_delay_seconds_bucket" Seconds
+        "Time from the INVITE to the first 18x or 2xx {trunk, direction, le}";
+    TRUNK_ENDED = Counter "pop_trunk_ended_total" Count
+        "Legs that ended, answered or not {trunk, direction, cause}";
     TRUNK_UP = Gauge "pop_trunk_up" Count
         "0 while all addresses of a trunk are down for this POP, else 1 {trunk}";
+    TRUNK_REGISTERED = Gauge "pop_trunk_registered" Count
+        "1 while a trunk is registered at its carrier, else 0; only at the POP whose turn it is {trunk}";
     TRUNK_ADDRESSES_DOWN = Gauge "pop_trunk_addresses_down" Count
         "Addresses of a trunk that are tried last {trunk}";
     MEDIA_STALLS = Counter "pop_media_stalls_total" Count
         "How often a media thread stood still for a second; after three the process ends";
     MEDIA_LEGS = Gauge "pop_media_legs" Count "Open media legs";
-    CALL_EVENTS = Counter "pop_call_events_total" Count "What the call machine counted {event}";
+    CALL_EVENTS = Counter "pop_call_events_total" Count
+        "Deprecated, since each event has a counter of its own: what the call machine counted {event}";
     CALLS_REFUSED = Counter "pop_calls_refused_total" Count
         "Calls and messages refused or dropped before they became a call {reason}";
+    FRAUD_ALARMS = Counter "pop_fraud_alarms_total" Count
+        "Caps reached, calls to closed destinations and sudden changes; the same one once a minute {kind}";
     ANSWERS_REFUSED = Counter "pop_sdp_answers_refused_total" Count
         "Answers to our offers that were of no use {reason}";
     SIP_REQUESTS_RECEIVED = Counter "pop_sip_requests_received_total" Count
@@ -121,6 +199,10 @@ table! {
     SIP_DROPPED = Counter "pop_sip_dropped_messages_total" Count
         "Messages dropped or answered without a call {reason}";
     SIP_TCP_CONNECTIONS = Gauge "pop_sip_tcp_connections" Count "SIP over TCP connections now";
+    PHONES_REGISTERED = Gauge "pop_phones_registered" Count "Registrations of phones and PBXs that this POP holds";
+    PHONE_REGISTRATIONS = Counter "pop_phone_registrations_total" Count "REGISTERs answered with 200";
+    PHONES_ADOPTED = Counter "pop_phones_adopted_total" Count "Registrations taken over from a lost POP, or taken back";
+    PHONE_MESSAGES_LOST = Counter "pop_phone_lost_messages_total" Count "SIP to or from a phone that found no way between two POPs";
     RTP_RECEIVED = Counter "pop_rtp_received_packets_total" Count "RTP packets from legs";
     RTP_SENT = Counter "pop_rtp_sent_packets_total" Count "RTP packets to legs";
     RTCP_RECEIVED = Counter "pop_rtcp_received_packets_total" Count "RTCP packets from legs";
@@ -174,21 +256,21 @@ table! {
     LINK_RECEIVED = Counter "pop_link_received_datagrams_total" Count
         "Datagrams from the peer {peer}";
     LINK_LOST = Gauge "pop_link_lost_datagrams" Count
-        "Datagrams from the peer that did not arrive {peer}";
+        "Deprecated, see pop_link_missed_datagrams_total: datagrams from the peer that did not arrive {peer}";
     COPIES_RECEIVED = Counter "pop_overlay_received_copies_total" Count
         "Overlay datagrams whose frames another path had brought before";
     DATAGRAMS_PASSED = Counter "pop_overlay_passed_datagrams_total" Count
         "Overlay datagrams passed on from one POP to another";
-    PATH_GOOD = Gauge "pop_path_good" Count "1 if the path to the peer carries, else 0 {peer, path}";
+    PATH_GOOD = Gauge "pop_path_good" Count "1 if the path to the peer carries, else 0; deprecated, see pop_region_* {peer, path}";
     PATH_R = Gauge "pop_path_r_factor" Count
-        "E-model R (G.107) of a G.711 call by this path {peer, path}";
-    PATH_RTT = Gauge "pop_path_rtt_seconds" Seconds "Round trip by probes {peer, path}";
+        "E-model R (G.107) of a G.711 call by this path; deprecated, see pop_region_* {peer, path}";
+    PATH_RTT = Gauge "pop_path_rtt_seconds" Seconds "Round trip by probes; deprecated, see pop_region_* {peer, path}";
     PATH_LOSS = Gauge "pop_path_loss_ratio" Count
-        "Share lost towards the peer in the last seconds {peer, path}";
+        "Share lost towards the peer in the last seconds; deprecated, see pop_region_* {peer, path}";
     PATH_JITTER = Gauge "pop_path_jitter_seconds" Seconds
-        "Interarrival jitter at the peer {peer, path}";
+        "Interarrival jitter at the peer; deprecated, see pop_region_* {peer, path}";
     PATH_QUEUEING = Gauge "pop_path_queueing_seconds" Seconds
-        "One-way delay to the peer above the shortest of late {peer, path}";
+        "One-way delay to the peer above the shortest of late; deprecated, see pop_region_* {peer, path}";
     PATH_CHANGES = Counter "pop_path_changes_total" Count
         "Changes of the route to the peer {peer, reason}";
     PATH_RISK = Gauge "pop_path_bgp_risk" Count

@@ -4,6 +4,8 @@
 //! `grpc`, which only shells switch on.
 
 pub mod apps;
+pub mod caps;
+pub mod destination;
 pub mod dialling;
 pub mod e164;
 pub mod g711;
@@ -18,6 +20,8 @@ pub mod profile;
 pub mod recording;
 pub mod revoked;
 pub mod schema;
+mod sickness;
+pub mod symptom;
 pub mod time;
 
 macro_rules! generated {

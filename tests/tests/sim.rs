@@ -4,6 +4,7 @@
 
 use pop_core::media::DropReason;
 use pop_core::pop::Refusal;
+use tests::sim::caps::{self, Meter};
 use tests::sim::{Mutation, Plan, World, check};
 
 /// Seeds that run every time: each found something once, or is there to find it again.
@@ -77,6 +78,46 @@ fn a_pop_lies_and_the_calls_of_the_others_do_not_notice() {
             assert!(sin1.pop.counters().refused(reason) > 0, "SEED={seed}: no {reason:?}");
         }
         assert!(sin1.media.counters().dropped(DropReason::ForgedSender) > 0, "SEED={seed}");
+    }
+}
+
+#[test]
+fn caps_on_calls_are_never_exceeded() {
+    assert_never_exceeded(&[Meter::Calls]);
+}
+
+#[test]
+fn long_caps_on_setups_and_minutes_are_never_exceeded() {
+    assert_never_exceeded(&[Meter::Setups, Meter::Minutes]);
+}
+
+fn assert_never_exceeded(meters: &[Meter]) {
+    for seed in seeds() {
+        for &meter in meters {
+            let used = caps::measure(caps::broken(seed, meter));
+            println!("broken seed {seed}: {meter:?} {used:?}");
+            assert!(used.peak <= 1.0 && used.mean > 0.2, "SEED={seed}: {meter:?} {used:?}");
+        }
+    }
+}
+
+#[test]
+fn long_caps_can_be_used_where_the_demand_is() {
+    for meter in Meter::ALL {
+        let used = caps::measure(caps::connected(seeds()[0], meter));
+        println!("connected: {meter:?} {used:?}");
+        assert!((0.9..=1.0).contains(&used.mean) && used.peak <= 1.0, "{meter:?} {used:?}");
+    }
+}
+
+#[test]
+fn long_caps_are_exceeded_without_each_of_their_defences() {
+    for bug in [Mutation::WholeCapForEach, Mutation::ParkNothing, Mutation::BlindToCuts] {
+        let exceeds =
+            |seed: &u64| caps::measure(caps::broken(*seed, Meter::Calls).with(bug)).peak > 1.0;
+        let seed = (1..20).find(exceeds);
+        println!("{bug:?}: seen with seed {seed:?}");
+        assert!(seed.is_some(), "{bug:?} went unseen");
     }
 }
 

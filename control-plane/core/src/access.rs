@@ -67,6 +67,7 @@ const BUILT_IN: &[BuiltIn] = &[
             (&["read"], &["audit/*", "cluster/*"]),
             (&["watch"], &["changes"]),
             (&["delete", "read", "reveal", "write"], &["apps/*", "calls/*", "domains/*"]),
+            (&["delete", "read", "write"], &["caps/*"]),
         ],
     ),
     (
@@ -94,6 +95,7 @@ const BUILT_IN: &[BuiltIn] = &[
             (&["read"], INVENTORY),
             (&["read"], &["cluster/*"]),
             (&["read"], &["apps/*", "domains/*"]),
+            (&["read"], &["caps/*"]),
         ],
     ),
 ];

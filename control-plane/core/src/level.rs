@@ -12,8 +12,12 @@ use proto::raft::command::Kind;
 /// profiles and TLS, and are updated in place; POPs have addresses for TLS. At level 8 certificates are
 /// revoked, POPs are removed and replaced, operators have roles by name, and denials, renewals and erasures
 /// have audit rows. That level also adds apps, their tokens and nodes, domains of recordings, and the grants
-/// of tenants.
-pub const LEVELS: (u32, u32) = (1, 8);
+/// of tenants. Level 9 adds caps and their shares, and the destinations that are closed to a tenant.
+/// At that level POPs are also found sick, and phones register.
+pub const LEVELS: (u32, u32) = (1, 9);
+
+/// From here on there are caps and closed destinations.
+pub const CAPS: u32 = 9;
 
 /// A trunk may name only these codecs below level 7.
 const FIRST_CODECS: [&str; 4] = ["opus", "G722", "PCMU", "PCMA"];
@@ -21,16 +25,37 @@ const FIRST_CODECS: [&str; 4] = ["opus", "G722", "PCMU", "PCMA"];
 /// From here on there are programs, and tenants are given trunks.
 pub const PROGRAMS: u32 = 8;
 
+/// From here on POPs are found sick.
+pub const SICKNESS: u32 = 9;
+
+/// From here on trunks may be accounts, and POPs have addresses for phones.
+const PHONES: u32 = 9;
+
 /// From here on POPs are fenced.
 pub(crate) const FENCING: u32 = 6;
 
 /// From here on certificates are revoked.
 pub const REVOKING: u32 = 8;
 
+fn has_phone_options(trunk: &proto::control::Trunk) -> bool {
+    trunk.profile.as_ref().is_some_and(|profile| {
+        profile.phone.is_some()
+            || profile.transfer.is_some()
+            || profile.media.is_some_and(|media| media.t38)
+            || profile.sip.is_some_and(|sip| sip.messages)
+    })
+}
+
 /// Returns the level at which the log may hold it.
 pub fn level_of(kind: &Kind) -> u32 {
     let is_first_codec = |codec: &String| FIRST_CODECS.contains(&codec.as_str());
     match kind {
+        Kind::PutCap(_) | Kind::DeleteCap(_) | Kind::LeaseCaps(_) | Kind::EditDestinations(_) => CAPS,
+        Kind::RecordPops(record) if !record.diagnosed.is_empty() => SICKNESS,
+        Kind::RegisterPop(pop) if pop.sickness.is_some() => SICKNESS,
+        Kind::RegisterPop(pop) if !pop.phone_addresses.is_empty() => PHONES,
+        Kind::PutTrunk(trunk) if has_phone_options(trunk) => PHONES,
+        Kind::UpdateTrunk(update) if update.trunk.as_ref().is_some_and(has_phone_options) => PHONES,
         Kind::Revoke(_) | Kind::RemovePop(_) | Kind::NameFirstAdmin(_) => REVOKING,
         Kind::CreateToken(create) if create.token.as_ref().is_some_and(|t| t.replace) => REVOKING,
         Kind::RecordReads(all) if all.reads.iter().any(|r| r.denied || !r.action.is_empty()) => 8,

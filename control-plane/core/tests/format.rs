@@ -117,13 +117,14 @@ fn script() -> Vec<Kind> {
         Kind::PutRole(c::Role { role_id: "german".into(), ..<_>::default() }),
         read_of_secret(),
         Kind::DeleteRoute("nowhere".into()),
-        Kind::RecordPops(raft::RecordPops { found: vec![found(true)], fenced: Vec::new() }),
-        Kind::RecordPops(raft::RecordPops { found: vec![found(false)], fenced: Vec::new() }),
+        Kind::RecordPops(raft::RecordPops { found: vec![found(true)], ..<_>::default() }),
+        Kind::RecordPops(raft::RecordPops { found: vec![found(false)], ..<_>::default() }),
         Kind::ChangeMembers(raft::ChangeMembers { changes: vec![learner] }),
         Kind::PutTrunk(c::Trunk { trunk_id: "other".into(), ..<_>::default() }),
         Kind::RecordPops(raft::RecordPops {
             found: vec![found(true)],
             fenced: vec![raft::PopEpoch { pop_id: "fra1".into(), epoch: 1 }],
+            diagnosed: Vec::new(),
         }),
         Kind::SteerPop(raft::SteerPop { pop_id: "fra1".into(), cordoned: true, draining: true }),
     ]
@@ -165,7 +166,7 @@ fn identities() -> [Kind; 7] {
         Kind::CreateToken(raft::CreateToken { token, ttl_ms: 60_000 }),
         Kind::RedeemToken(raft::RedeemToken { secret_sha256: secret(), key_sha256: vec![1; 32] }),
         Kind::Revoke(c::Revocation { principal: "pop/sin1".into(), ..<_>::default() }),
-        Kind::RecordPops(raft::RecordPops { found, fenced: Vec::new() }),
+        Kind::RecordPops(raft::RecordPops { found, ..<_>::default() }),
         Kind::RemovePop(name()),
     ]
 }
@@ -301,6 +302,61 @@ fn programs() -> Vec<Kind> {
     ]
 }
 
+fn phones() -> [Kind; 2] {
+    let phone_addresses = vec!["udp:192.0.2.9:5070".into()];
+    let desk =
+        proto::profile::phone::account("desk", c::PhoneKind::Desk, "secret", vec!["lhr1".into()]);
+    [
+        Kind::RegisterPop(c::Pop { pop_id: "lhr1".into(), phone_addresses, ..<_>::default() }),
+        Kind::PutTrunk(desk),
+    ]
+}
+
+fn sickness() -> [Kind; 2] {
+    let sickness = Some(c::Sickness::new(c::Sign::Disk, c::sickness::Stage::Returning, 25));
+    let diagnosed =
+        vec![raft::record_pops::Diagnosis { pop_id: "ams1".into(), epoch: 1, sickness }];
+    [
+        Kind::RegisterPop(c::Pop { pop_id: "ams1".into(), ..<_>::default() }),
+        Kind::RecordPops(raft::RecordPops { diagnosed, ..<_>::default() }),
+    ]
+}
+
+/// A cap of which a POP leases a share, and rules with a habit and a sudden change.
+fn caps() -> [Kind; 3] {
+    let (cap_id, subject) = (|| "acme".to_owned(), || "tenant/acme".to_owned());
+    let cap =
+        c::Cap { cap_id: cap_id(), calls: Some(30), minutes_per_day: Some(600), ..<_>::default() };
+    let meters = vec![c::CapMeter { used: 1, limit: 0, wanted: 2 }; 3];
+    let destination = || "DE".to_owned();
+    let report = c::CapReport {
+        pop_id: "ams1".into(),
+        epoch: 1,
+        sequence: 1,
+        heard_ms: NOW,
+        uses: vec![c::CapUse {
+            cap_id: cap_id(),
+            revision: 0,
+            meters,
+            spent_seconds: 9,
+            moved_calls: 1,
+        }],
+        talked: vec![c::CallingHabit {
+            subject: subject(),
+            destination: destination(),
+            seconds: 9,
+            ..<_>::default()
+        }],
+        changes: vec![c::SuddenChange {
+            subject: subject(),
+            destination: destination(),
+            ..<_>::default()
+        }],
+    };
+    let edit = c::DestinationEdit { subject: subject(), open: vec!["CU".into()], ..<_>::default() };
+    [Kind::EditDestinations(edit), Kind::PutCap(cap), Kind::LeaseCaps(report)]
+}
+
 /// This version, as it writes.
 fn written() -> Golden {
     let mut shell = Shell::default();
@@ -314,7 +370,10 @@ fn written() -> Golden {
         proposals += 1;
         match kind {
             Kind::RecordPops(record) => leader.propose_pops(record),
-            kind => {
+            mut kind => {
+                if let Kind::LeaseCaps(report) = &mut kind {
+                    report.uses[0].revision = leader.state().caps().next().unwrap().revision;
+                }
                 let (request_id, principal) = (format!("r{proposals}"), "operator/anna".into());
                 let command = Command { request_id, principal, kind: Some(kind) };
                 leader.propose(proposals, command, NOW + proposals).unwrap();
@@ -328,6 +387,9 @@ fn written() -> Golden {
         .chain(profiles())
         .chain(prices())
         .chain(programs())
+        .chain(phones())
+        .chain(sickness())
+        .chain(caps())
         .chain([denial()])
         .chain(identities())
         .for_each(|kind| propose(&mut leader, &mut shell, kind));

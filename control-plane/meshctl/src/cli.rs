@@ -65,6 +65,12 @@ pub(crate) enum Command {
     Setup(crate::setup::Setup),
     /// Show how each control node stands; exits 0 if there is a leader and a majority answers
     Status,
+    /// Show members, POPs, trunks, certificates, disks and backups on one screen; exits 0 if all is well
+    Health(crate::doctor::Since),
+    /// Name what is wrong, with evidence and fix, the worst first; exits 0 if nothing is found
+    Doctor(crate::doctor::Doctor),
+    /// Watch the load of POPs and trunks
+    Top(crate::doctor::top::Top),
     /// The control nodes: members, leader, feature level, backups, recovery
     #[command(subcommand)]
     Control(crate::control::Control),
@@ -73,12 +79,19 @@ pub(crate) enum Command {
     /// POPs: list them, cordon one, drain it, let it take calls again
     #[command(subcommand)]
     Pop(crate::pops::Pop),
-    /// Calls: list them, show one, and whether it would survive the loss of its POP
+    /// Restart all nodes with the version that is installed, one by one and without losing a call
+    Upgrade(crate::upgrade::Upgrade),
+    /// Calls: list or find them, show one, its SIP messages, and whether it would survive the loss of its POP
     #[command(subcommand, alias = "calls")]
     Call(crate::calls::Call),
+    /// Follow the SIP messages of a trunk as they pass
+    Trace(crate::trace::Trace),
     /// Calls of lost POPs that are still to be called over: how many, and an end to it
     #[command(subcommand, alias = "takeovers")]
     Takeover(crate::takeovers::Takeover),
+    /// Sources that guessed passwords or searched for accounts: see them, lift a ban
+    #[command(subcommand, alias = "ban")]
+    Bans(crate::bans::Bans),
     /// What a drill would do, before it is run
     #[command(subcommand)]
     Drill(crate::calls::Drill),
@@ -88,6 +101,9 @@ pub(crate) enum Command {
     /// Carrier and PBX connections
     #[command(subcommand)]
     Trunks(Trunks),
+    /// Phones and PBXs that register here: make an account, see who is registered
+    #[command(subcommand, alias = "phone")]
+    Phones(crate::phones::Phones),
     /// Which prefix leaves through which trunk
     #[command(subcommand)]
     Routes(Routes),
@@ -112,6 +128,12 @@ pub(crate) enum Command {
     /// Who owns numbers, and how many
     #[command(subcommand)]
     Tenants(crate::tenants::Tenants),
+    /// Limits on calls, set-ups and minutes that hold for the whole mesh
+    #[command(subcommand)]
+    Caps(crate::caps::Caps),
+    /// Where tenants and trunks may call, and sudden changes in that
+    #[command(subcommand)]
+    Destinations(crate::destinations::Destinations),
     /// Numbers that come from or go to other carriers
     #[command(subcommand)]
     Porting(crate::porting::Porting),
@@ -172,6 +194,20 @@ pub(crate) enum Trunks {
     Get {
         /// Its id
         id: String,
+    },
+    /// How one does at each POP: calls, limit, answer ratio, post-dial delay, SIP statuses, OPTIONS
+    Show {
+        /// Its id
+        id: String,
+        /// Count the calls that began within this time
+        #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = crate::values::duration_ms)]
+        since: u64,
+    },
+    /// The last addresses that got no answer because no trunk has them, and the nearest trunk of each
+    Unknown {
+        /// At most so many
+        #[arg(long, value_name = "N", default_value_t = 20)]
+        limit: usize,
     },
     /// Change single settings of one, and leave the others as they are
     Set(crate::trunks::SetTrunk),

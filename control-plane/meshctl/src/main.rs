@@ -7,18 +7,23 @@
 mod apps;
 mod audit;
 mod backup;
+mod bans;
 mod calls;
+mod caps;
 mod cli;
 mod compliance;
 mod connect;
 mod control;
 mod data;
+mod destinations;
 mod dns;
 mod docs;
+mod doctor;
 mod erase;
 mod init;
 mod numbers;
 mod paths;
+mod phones;
 mod pki;
 mod pops;
 mod porting;
@@ -40,8 +45,10 @@ mod takeovers;
 mod tenants;
 mod text;
 mod tokens;
+mod trace;
 mod trunk_test;
 mod trunks;
+mod upgrade;
 mod values;
 mod voters;
 
@@ -145,10 +152,17 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
 async fn ask(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow::Result<ExitCode> {
     match command {
         Command::Control(command) => return control::run(command, mesh, printer).await,
+        Command::Doctor(wanted) => return doctor::run(wanted, mesh, printer).await,
+        Command::Health(since) => return doctor::health::run(since, mesh, printer).await,
+        Command::Top(wanted) => doctor::top::run(wanted, mesh, printer).await?,
         Command::Status => return status::run(mesh, printer).await,
+        Command::Upgrade(order) => upgrade::run(&order, mesh, printer).await?,
         Command::Pops(read) => pops::list(read, mesh, printer).await?,
         Command::Pop(command) => pops::run(command, mesh, printer).await?,
         Command::Call(command) => calls::run(command, mesh, printer).await?,
+        Command::Bans(command) => bans::run(command, mesh, printer).await?,
+        Command::Trace(wanted) => trace::run(wanted, mesh, printer).await?,
+        Command::Phones(command) => phones::run(command, mesh, printer).await?,
         Command::Takeover(command) => takeovers::run(command, mesh, printer).await?,
         Command::Drill(command) => calls::drill(command, mesh, printer).await?,
         Command::Path(command) => paths::run(command, mesh, printer).await?,
@@ -163,6 +177,8 @@ async fn ask(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow::Result
         Command::Erase(wanted) => return erase::run(wanted, mesh, printer).await,
         Command::Roles(command) => return roles::run(command, mesh, printer).await,
         Command::Numbers(command) => numbers::run(command, mesh, printer).await?,
+        Command::Caps(command) => caps::run(command, mesh, printer).await?,
+        Command::Destinations(command) => destinations::run(command, mesh, printer).await?,
         Command::Tenants(command) => tenants::run(command, mesh, printer).await?,
         Command::Porting(command) => porting::run(command, mesh, printer).await?,
         Command::Compliance(command) => compliance::run(command, mesh, printer).await?,

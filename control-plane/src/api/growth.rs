@@ -46,6 +46,11 @@ fn grows(kind: &Kind) -> bool {
             | Kind::DeleteApp(_)
             | Kind::RevokeAppToken(_)
             | Kind::DeleteDomain(_)
+            // A full disk must keep nobody from stopping a fraud.
+            | Kind::PutCap(_)
+            | Kind::DeleteCap(_)
+            | Kind::LeaseCaps(_)
+            | Kind::EditDestinations(_)
             | Kind::ReleaseNumber(_)
             | Kind::AdvanceClock(_)
             | Kind::InitCluster(_)

@@ -8,6 +8,7 @@ mod admin;
 mod apps;
 mod audit;
 mod audited;
+mod caps;
 mod cluster;
 mod compliance;
 mod confine;
@@ -15,6 +16,7 @@ mod enrollment;
 mod erase;
 mod failure;
 mod growth;
+mod history;
 mod members;
 mod numbers;
 mod peer;
@@ -183,9 +185,10 @@ async fn answer<T>(
     method: &'static str,
     work: impl Future<Output = Result<T, Failure>>,
 ) -> Answer<T> {
+    let began = std::time::Instant::now();
     let result = work.await;
     let code = result.as_ref().map_or_else(|failure| failure.code, |_| tonic::Code::Ok);
-    telemetry::api_request(method, code);
+    telemetry::api_request(method, code, began.elapsed());
     result.map(Response::new).map_err(Status::from)
 }
 

@@ -8,6 +8,7 @@ use proto::control::access_server::{AccessServer, SERVICE_NAME as ACCESS};
 use proto::control::admin_server::{AdminServer, SERVICE_NAME as ADMIN};
 use proto::control::apps_server::{AppsServer, SERVICE_NAME as APPS};
 use proto::control::audit_server::{AuditServer, SERVICE_NAME as AUDIT};
+use proto::control::caps_server::{CapsServer, SERVICE_NAME as CAPS};
 use proto::control::cluster_server::{ClusterServer, SERVICE_NAME as CLUSTER};
 use proto::control::compliance_server::{ComplianceServer, SERVICE_NAME as COMPLIANCE};
 use proto::control::enrollment_server::{EnrollmentServer, SERVICE_NAME as ENROLLMENT};
@@ -36,6 +37,7 @@ const REQUEST_BYTES_MAX: usize = 2 * 1024 * 1024;
 pub(super) struct Router {
     admin: AdminServer<Api>,
     apps: AppsServer<Api>,
+    caps: CapsServer<Api>,
     cluster: ClusterServer<Api>,
     compliance: ComplianceServer<Api>,
     numbers: NumbersServer<Api>,
@@ -59,6 +61,7 @@ impl Router {
         Self {
             admin: AdminServer::new(api.clone()).max_decoding_message_size(bytes),
             apps: AppsServer::new(api.clone()).max_decoding_message_size(bytes),
+            caps: CapsServer::new(api.clone()).max_decoding_message_size(bytes),
             cluster: ClusterServer::new(api.clone()).max_decoding_message_size(bytes),
             compliance: ComplianceServer::new(api.clone()).max_decoding_message_size(bytes),
             numbers: NumbersServer::new(api.clone()).max_decoding_message_size(bytes),
@@ -115,6 +118,7 @@ impl Service<http::Request<Body>> for Router {
         match service.unwrap_or_default() {
             ADMIN => self.admin.call(request),
             APPS => self.apps.call(request),
+            CAPS => self.caps.call(request),
             CLUSTER => self.cluster.call(request),
             COMPLIANCE => self.compliance.call(request),
             NUMBERS => self.numbers.call(request),

@@ -185,6 +185,7 @@ async fn a_pop_registers_beats_and_watches() {
 async fn heartbeats(cluster: &Cluster, node: &Node, epoch: u64) {
     let mut pops = PopsClient::new(cluster.channel(node, "fra1"));
     let beat = |pop_id: &str, epoch| HeartbeatRequest {
+        checkup: None,
         pop_id: pop_id.into(),
         epoch,
         calls: 7,

@@ -6,10 +6,16 @@
 //! deliberately has no TLS and no users. Listen on loopback or a management network.
 
 pub mod ask;
+mod bans;
 mod bgp;
+mod exposition;
+pub(crate) mod figures;
 mod health;
 mod histograms;
+mod history;
 mod paths;
+mod phones;
+mod registrations;
 mod route;
 mod takeovers;
 mod trunk_test;
@@ -130,14 +136,16 @@ async fn answer(
         "/metrics" => {
             page.count_socket_drops().await;
             page.set_metrics(&figures);
-            paths::metrics(&page.links.paths().await.unwrap_or_default());
+            let more = page.render_figures().await.unwrap_or_default();
             if let Some(handle) = &page.bgp
                 && let Some(report) = handle.report().await
             {
                 bgp::metrics(&report, handle);
             }
             let text = page.prometheus.render()
+                + &more
                 + &histograms::render(&figures.media.counters)
+                + &registrations::render(&figures.status.registrations)
                 + &health::render(&figures.status.trunks);
             respond(StatusCode::OK, "text/plain; version=0.0.4", text)
         }
@@ -181,6 +189,13 @@ impl Page {
             Some(Figures { status, media: self.media.status().await? })
         };
         tokio::time::timeout(ANSWER, asked).await.ok().flatten()
+    }
+
+    async fn render_figures(&self) -> Option<String> {
+        let snapshot =
+            ask::inspect(&self.signaling, |pop, _| figures::Snapshot::of(pop)).await.ok()?;
+        let peers = self.links.paths().await.unwrap_or_default();
+        tokio::task::spawn_blocking(move || snapshot.render(&peers)).await.ok()
     }
 
     fn standing(&self, status: &Status) -> Standing {
@@ -276,6 +291,7 @@ impl Page {
             "calls": status.calls.iter().map(call).collect::<Vec<_>>(),
             "links": self.links(figures),
             "trunks": health::page(&status.trunks),
+            "registrations": registrations::page(&status.registrations),
         })
     }
 
@@ -303,7 +319,7 @@ impl Page {
     }
 
     /// The table is long when there are many calls, so it is read beside the runtime.
-    async fn count_socket_drops(&self) {
+    pub(crate) async fn count_socket_drops(&self) {
         let (sockets, drops) = (self.socket_drops.clone(), self.drops.clone());
         let look = move || sockets.lock().map_or(Ok(()), |mut sockets| sockets.count(&drops));
         // No answer means that the runtime is ending.
@@ -327,6 +343,8 @@ impl Page {
         t::EPOCH.set(float(self.control.epoch.load(Ordering::Relaxed)));
         t::FENCED.set(f64::from(u8::from(self.control.is_fenced())));
         t::CALLS.set(float(status.active_calls as u64));
+        t::CALLS_COST.set(status.cost_ratio);
+        t::BANS.set(float(status.bans as u64));
         for reason in Reason::ALL {
             t::SHELL_DROPPED.total_of("reason", reason.name(), self.drops.get(*reason));
         }
@@ -349,6 +367,7 @@ fn call_metrics(status: &Status) {
         ("ping_sent", counters.pings_sent),
         ("ping_skipped", counters.pings_skipped),
         ("cdr", counters.cdrs),
+        ("ban", counters.bans),
         ("refusal_unrecorded", counters.refusals_unrecorded),
         ("glare", counters.glare),
         ("capsule_sent", counters.capsules_sent),
@@ -359,6 +378,11 @@ fn call_metrics(status: &Status) {
         ("half_handed_over", counters.halves_handed_over),
         ("half_kept", counters.halves_kept),
         ("rejoined", counters.calls_rejoined),
+        ("transfer_made", counters.transfers_made),
+        ("transfer_failed", counters.transfers_failed),
+        ("redirect", counters.redirects),
+        ("message_relayed", counters.messages_relayed),
+        ("message_refused", counters.messages_refused),
         ("info_dropped", counters.infos_dropped),
         ("port_taken", counters.ports_taken),
         ("probe", counters.probes),
@@ -366,6 +390,7 @@ fn call_metrics(status: &Status) {
     ] {
         t::CALL_EVENTS.total_of("event", event, total);
     }
+    figures::set_call_totals(counters);
     let guard = &status.guard;
     t::HALVES_GUARDED.set(float(guard.held as u64));
     t::CAPSULE_BYTES.set(float(guard.held_bytes as u64));
@@ -373,6 +398,9 @@ fn call_metrics(status: &Status) {
     t::TAKEOVER_MAX.set(seconds(Duration::from_millis(counters.takeover_ms_max)));
     for reason in Refusal::ALL {
         t::CALLS_REFUSED.total_of("reason", reason.name(), counters.refused(*reason));
+    }
+    for (kind, count) in pop_core::caps::AlarmKind::ALL.iter().zip(counters.fraud_alarms) {
+        t::FRAUD_ALARMS.total_of("kind", kind.name(), count);
     }
     for reason in NegotiationError::ALL {
         t::ANSWERS_REFUSED.total_of("reason", reason.name(), counters.answers_refused(reason));
@@ -389,6 +417,7 @@ fn sip_metrics(status: &Status) {
     t::SIP_TIMEOUTS.total(sip.timeouts);
     t::SIP_TRANSPORT_ERRORS.total(sip.transport_errors);
     t::SIP_ACKS_MISSING.total(sip.acks_missing);
+    phones::metrics(status);
     t::SIP_TCP_CONNECTIONS.set(float(status.tcp_connections as u64));
     for (reason, total) in sip.reasons() {
         t::SIP_DROPPED.total_of("reason", reason.as_str(), total);
@@ -440,6 +469,7 @@ fn link_metrics(figures: &Figures) {
     for (peer, stats) in &figures.media.links {
         t::LINK_RECEIVED.total_of("peer", peer.as_str(), stats.received);
         t::LINK_LOST.set_of("peer", peer.as_str(), float(stats.lost));
+        t::LINK_MISSED.total_of("peer", peer.as_str(), stats.lost + stats.reordered);
         t::LINK_JITTER.set_of("peer", peer.as_str(), seconds(stats.jitter));
         t::LINK_UP.set_of("peer", peer.as_str(), 0.0);
     }

@@ -110,6 +110,7 @@ impl Driver {
     pub(super) async fn run(mut self) -> Outputs {
         let mut timer = Box::pin(tokio::time::sleep(Duration::ZERO));
         loop {
+            enroll::notify::report_alive();
             self.finish_turn(self.clock.now());
             let due = self.clock.deadline(self.node.poll_timeout()).into();
             if timer.deadline() != due {
@@ -171,7 +172,7 @@ impl Driver {
                 }
             }
             // Owners decide by themselves which node they listen to.
-            control::Event::Lost | control::Event::Lease(_) => {}
+            control::Event::Lost | control::Event::Lease(_) | control::Event::CapGrants(_) => {}
         }
     }
 

@@ -7,6 +7,7 @@
 mod copies;
 mod failures;
 pub(crate) mod price;
+pub(crate) mod search;
 mod store;
 
 use std::fs::OpenOptions;
@@ -18,6 +19,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use pop_core::call::{Cdr, CdrRole};
+use pop_core::caps::Alarm;
 use pop_core::codec::Codec;
 use proto::call::SipSide;
 use proto::e164::E164;
@@ -28,7 +30,7 @@ pub use self::copies::Copies;
 use self::failures::Failures;
 use crate::clock::{Clock, rfc3339};
 use crate::drops::{Drops, Reason};
-use crate::outbox::{CALL_EGRESS_ENDED, CALL_ENDED, Event, Outbox};
+use crate::outbox::{CALL_EGRESS_ENDED, CALL_ENDED, Event, FRAUD_ALARM, Outbox};
 use crate::quality;
 
 /// So many records may wait for the disk: ten seconds of the busiest POP.
@@ -86,6 +88,23 @@ impl Writer {
         billed
     }
 
+    /// Hands an alarm to the outbox. It has no line among the records.
+    pub fn write_alarm(&self, alarm: &Alarm, pop: &PopId) {
+        let Some(queue) = self.queue.as_ref().filter(|_| self.outbox.wants(FRAUD_ALARM)) else {
+            return;
+        };
+        let data = json!({
+            "kind": alarm.kind.name(), "subject": alarm.subject, "about": alarm.about,
+            "stops_calls": alarm.stops_calls, "pop": pop.as_str(),
+        });
+        let now = self.clock.now();
+        let id = format!("alarm-{pop}-{}", now.as_nanos());
+        let event = Some(Event::new(FRAUD_ALARM, id, self.clock.wall(now), &data.to_string()));
+        if queue.try_send(Entry { line: String::new(), event }).is_err() {
+            self.drops.count(Reason::CdrNotWritten);
+        }
+    }
+
     /// The record to bill has the id of its call, so a second one after a takeover counts as a double.
     fn event(&self, cdr: &Cdr, json: &str) -> Option<Event> {
         let is_billed = cdr.role != CdrRole::Egress;
@@ -122,7 +141,7 @@ fn write_all(path: &Path, records: &Receiver<Entry>, drops: &Drops, outbox: &Out
     while let Ok(first) = records.recv() {
         let (mut batch, mut events) = (Vec::new(), Vec::new());
         for entry in std::iter::once(first).chain(records.try_iter().take(BATCH_MAX)) {
-            batch.push(entry.line);
+            batch.extend(Some(entry.line).filter(|line| !line.is_empty()));
             events.extend(entry.event);
         }
         // The events go first, so that a crash leaves no record in the file that the outbox has not seen.
@@ -192,6 +211,13 @@ fn to_json(cdr: &Cdr, clock: &Clock) -> Value {
     });
     // The macro would copy these, and they are most of a record.
     if let Some(fields) = record.as_object_mut() {
+        if let Some(trunk) = &cdr.details.diverted_by {
+            fields.insert("diverted_by".into(), trunk.as_str().into());
+            fields.insert(
+                "transferred_from".into(),
+                cdr.details.transferred_from.map(|id| id.to_string()).into(),
+            );
+        }
         if let Some(app) = &cdr.details.app {
             fields.insert("app".into(), app.as_str().into());
             fields.insert(

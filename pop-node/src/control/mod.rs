@@ -9,6 +9,7 @@ mod disk;
 mod heartbeat;
 mod members;
 mod roster;
+mod shares;
 mod watch;
 
 use std::collections::BTreeSet;
@@ -20,7 +21,7 @@ use std::time::Duration;
 
 use pop_core::view::{View, ViewUpdate};
 use proto::control::pops_client::PopsClient;
-use proto::control::{Pop, PopAnswer, PopQuestion, RegisterPopRequest, WriteOptions};
+use proto::control::{Checkup, Pop, PopAnswer, PopQuestion, RegisterPopRequest, WriteOptions};
 use proto::id::{Epoch, PopId};
 use proto::identity::CONTROL_DNS_NAME;
 use rustls_pki_types::ServerName;
@@ -57,6 +58,8 @@ pub enum Event {
     Snapshot(Box<View>),
     /// This is a change of the view, checked to follow the one before.
     View(ViewUpdate),
+    /// This answers a report about caps.
+    CapGrants(proto::control::CapGrants),
 }
 
 #[derive(Debug)]
@@ -66,6 +69,8 @@ pub struct Node {
     pub heard: AtomicBool,
     /// This holds when the last beat that it answered was sent.
     answered: Mutex<Option<std::time::Instant>>,
+    /// Its clock differed from ours by so much at least, in ms. A node that does not tell agrees.
+    skew_ms: AtomicU64,
     channel: Channel,
 }
 
@@ -110,6 +115,10 @@ pub struct Shared {
     pub live: AtomicBool,
     /// A path led to these POPs and none does now, so this POP bears witness against them.
     unseen: channel::Receiver<BTreeSet<PopId>>,
+    /// Heartbeats send this; a change that is announced leaves at once.
+    pub checkup: channel::Sender<Option<Checkup>>,
+    /// The signaling loop puts its latest report about caps here.
+    pub cap_report: channel::Sender<proto::control::CapReport>,
     registered: Notify,
     revocations: enroll::revocation::Revocations,
     asked: mpsc::Sender<Asked>,
@@ -129,6 +138,12 @@ impl Shared {
 
     pub fn nodes(&self) -> Vec<Arc<Node>> {
         self.nodes.borrow().all.clone()
+    }
+
+    /// Returns how far our clock is from the nearest of the nodes that answer, in ms.
+    pub fn skew_ms(&self) -> u64 {
+        let answering = self.nodes().into_iter().filter(|node| node.answers());
+        answering.map(|node| node.skew_ms.load(Ordering::Relaxed)).min().unwrap_or(0)
     }
 
     /// `[control] endpoints` was read again.
@@ -220,6 +235,8 @@ impl Client {
             epoch: AtomicU64::new(0),
             live: AtomicBool::new(false),
             unseen: settings.unseen.clone(),
+            checkup: channel::Sender::default(),
+            cap_report: channel::Sender::default(),
             registered: Notify::new(),
             revocations: credentials.revocations().clone(),
             asked,
@@ -236,6 +253,7 @@ impl Client {
             events: events.clone(),
         };
         tokio::spawn(register.run(seed()));
+        tokio::spawn(shares::run(shared.clone(), events.clone()));
         let stop = Arc::new(Notify::new());
         let copy = Copy::new(&settings.data_dir);
         let own = settings.pop.pop_id;
@@ -261,6 +279,7 @@ fn node(endpoint: &str, credentials: &Credentials) -> Result<Node, tonic::transp
         endpoint: endpoint.to_owned(),
         heard: AtomicBool::new(false),
         answered: Mutex::new(None),
+        skew_ms: AtomicU64::new(0),
         channel,
     })
 }

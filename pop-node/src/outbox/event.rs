@@ -15,8 +15,10 @@ use crate::clock::rfc3339;
 pub const CALL_ENDED: &str = "call.ended";
 /// This is the record of the POP where a call left, or tried to.
 pub const CALL_EGRESS_ENDED: &str = "call.egress_ended";
+/// A cap was reached, a closed destination was called, or calling has changed suddenly.
+pub const FRAUD_ALARM: &str = "fraud.alarm";
 /// `[[outbox]] events` may name these.
-pub const KINDS: [&str; 7] = [
+pub const KINDS: [&str; 8] = [
     CALL_ENDED,
     CALL_EGRESS_ENDED,
     PROGRAM_STARTED,
@@ -24,6 +26,7 @@ pub const KINDS: [&str; 7] = [
     PROGRAM_ENDED,
     RECORDING_STORED,
     RECORDING_FAILED,
+    FRAUD_ALARM,
 ];
 
 /// Receivers tell doubles by source and id, and two POPs may report the same event.

@@ -26,7 +26,7 @@ use tokio::sync::Notify;
 pub use self::check::{notes, problems};
 pub use self::config::Settings;
 pub(crate) use self::config::{OutboxFile, settings};
-pub use self::event::{CALL_EGRESS_ENDED, CALL_ENDED, Event, KINDS};
+pub use self::event::{CALL_EGRESS_ENDED, CALL_ENDED, Event, FRAUD_ALARM, KINDS};
 use self::spool::Spool;
 use crate::telemetry as t;
 

@@ -33,6 +33,9 @@ impl Signaling {
     }
 
     fn carry_out(&mut self, command: PopCommand) {
+        if let PopCommand::Notice(pop_core::pop::Notice::Fraud(alarm)) = &command {
+            self.outputs.cdr.write_alarm(alarm, self.pop.id());
+        }
         match command {
             PopCommand::SendSip { flow, bytes } => self.send_sip(flow, bytes),
             PopCommand::OpenStream { stream } => self.open_stream(stream),

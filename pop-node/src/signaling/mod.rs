@@ -5,9 +5,13 @@
 //! them cannot keep events from being read. What a message means is left to `pop_core::pop`, and packets to
 //! `media`.
 
+mod checkup;
 mod execute;
 mod gate;
 mod notice;
+mod overload;
+mod phones;
+mod refusals;
 mod sip;
 mod tcp;
 mod udp;
@@ -35,6 +39,7 @@ use crate::link::stream::Outbox;
 use crate::sip_tls::{Progress, SipTls};
 use crate::{cdr, control, link, log, media, resolve, telemetry};
 
+pub use phones::PhoneSockets;
 pub use tcp::Tcp;
 pub use udp::Udp;
 
@@ -77,13 +82,20 @@ pub enum SipEvent {
     },
 }
 
+/// This runs in the loop, so it must be short.
+pub type Inspection = Box<dyn FnOnce(&mut Pop, Instant) + Send>;
+
 /// This is a question of the admin page.
-#[derive(Debug)]
 pub enum StatusRequest {
     Figures(oneshot::Sender<Status>),
+    Phones(pop_core::pop::PhonesQuestion, oneshot::Sender<pop_core::pop::PhonesPage>),
+    Inspect(Inspection),
     /// This asks what the legs of a call received; the answer is `None` if it is not here, and was not
     /// lately.
     Call(CallId, oneshot::Sender<Option<CallTimeline>>),
+    Bans(oneshot::Sender<Vec<pop_core::bans::Ban>>),
+    /// This ends the bans of an address. The answer is how many there were.
+    LiftBans(std::net::IpAddr, oneshot::Sender<usize>),
     /// This asks which way a call would go.
     Route(RouteQuestion, oneshot::Sender<RouteAnswer>),
     /// This asks what is left to do of takeovers, by trunk.
@@ -111,6 +123,9 @@ pub struct Status {
     pub calls: Vec<(CallSummary, Duration)>,
     /// So many calls are not yet over.
     pub active_calls: usize,
+    /// They use this share of `[limits] max_cost`.
+    pub cost_ratio: f64,
+    pub bans: usize,
     /// The operator wants it to take no new calls; wants it empty.
     pub leaving: (bool, bool),
     pub counters: PopCounters,
@@ -121,7 +136,9 @@ pub struct Status {
     pub inherited: Vec<PopId>,
     /// These are the trunks that this POP watches.
     pub trunks: Vec<(TrunkId, pop_core::health::TrunkHealth)>,
+    pub registrations: Vec<(TrunkId, pop_core::pop::Registration)>,
     pub tcp_connections: usize,
+    pub phones: usize,
     /// These are peers with a link up, and its round trip by QUIC.
     pub links: Vec<(PopId, Duration)>,
 }
@@ -142,6 +159,7 @@ pub struct Inputs {
 pub struct Outputs {
     pub udp: Udp,
     pub tcp: Tcp,
+    pub phones: PhoneSockets,
     pub tls: SipTls,
     pub media: media::Handle,
     /// The loop needs the links to close them all.
@@ -150,6 +168,7 @@ pub struct Outputs {
     pub cdr: cdr::Writer,
     pub copies: cdr::Copies,
     pub control: Arc<control::Shared>,
+    pub gauges: Arc<crate::signs::Gauges>,
     pub drops: Drops,
 }
 
@@ -167,6 +186,8 @@ enum Event {
     Copied(Vec<CallId>),
     Status(StatusRequest),
     Sip(SipEvent),
+    Phone(SipEvent),
+    Leisure,
 }
 
 pub struct Signaling {
@@ -192,6 +213,9 @@ pub struct Signaling {
     hushed: Option<Instant>,
     media_watch: media::Watch,
     media_stalls: u64,
+    refusals: refusals::RefusalLog,
+    sheds: bool,
+    examined: checkup::Examined,
 }
 
 impl Signaling {
@@ -212,12 +236,17 @@ impl Signaling {
             hushed: None,
             media_watch: media::Watch::default(),
             media_stalls: 0,
+            refusals: refusals::RefusalLog::default(),
+            sheds: false,
+            examined: checkup::Examined::default(),
         }
     }
 
     /// Runs until told to stop and all calls have moved, ended or been left to their guardians.
     pub async fn run(mut self) {
         tracing::info!(pop = %self.pop.id(), "running");
+        // An alert sees no increase in a counter that begins at 1.
+        telemetry::MEDIA_STALLS.total(0);
         self.pop.expect_record_copies();
         self.outputs.udp.follow_trunks(self.pop.view());
         self.follow_members(self.clock.now());
@@ -251,6 +280,7 @@ impl Signaling {
     async fn next(&mut self) -> Event {
         let wake = self.wake();
         let (stopping, speaks) = (self.pop.is_stopping(), self.hushed.is_none());
+        let leisure = self.pop.poll_leisure().map(|at| self.clock.deadline(at));
         let inputs = &mut self.inputs;
         tokio::select! {
             biased;
@@ -271,6 +301,10 @@ impl Signaling {
             Some(request) = inputs.status.recv() => Event::Status(request),
             // Priority 7 is carriers, and whoever else sends to our SIP ports.
             Some(event) = inputs.sip.recv(), if speaks => Event::Sip(event),
+            // Priority 8 is phones, whose ports are open to all.
+            Some(event) = self.outputs.phones.events.recv(), if speaks => Event::Phone(event),
+            // New calls that had to wait come last.
+            () = overload::leisure(leisure), if speaks => Event::Leisure,
         }
     }
 
@@ -315,6 +349,7 @@ impl Signaling {
             Event::Resolved(answer) => {
                 self.pop.handle_resolved(answer.number, answer.result, now);
             }
+            Event::Status(StatusRequest::Inspect(inspect)) => inspect(&mut self.pop, now),
             // It is fine if nobody waits any more.
             Event::Status(StatusRequest::Figures(answer)) => drop(answer.send(self.status(now))),
             Event::Status(StatusRequest::Call(call, answer)) => {
@@ -322,6 +357,9 @@ impl Signaling {
             }
             Event::Status(StatusRequest::Route(question, answer)) => {
                 drop(answer.send(self.pop.explain_route(&question, now)));
+            }
+            Event::Status(StatusRequest::Phones(question, answer)) => {
+                drop(answer.send(self.pop.list_phones(&question, now)))
             }
             Event::Status(StatusRequest::Takeovers(answer)) => {
                 drop(answer.send(self.pop.takeovers()));
@@ -334,8 +372,16 @@ impl Signaling {
             Event::Status(StatusRequest::TestTrunk(trunk, id, order, answer)) => {
                 drop(answer.send(self.pop.test_trunk(&trunk, &id, order.map(|o| *o), now)));
             }
+            Event::Status(StatusRequest::Bans(answer)) => {
+                drop(answer.send(self.pop.bans(now).collect()))
+            }
+            Event::Status(StatusRequest::LiftBans(source, answer)) => {
+                let _ = answer.send(self.pop.lift_bans(source, now));
+            }
+            Event::Leisure => self.pop.handle_leisure(now),
             Event::Copied(calls) => self.pop.handle_records_copied(&calls, now),
             Event::Sip(event) => self.sip(event, now),
+            Event::Phone(event) => self.phone(event, now),
         }
         // Timers run also after other events: under load the timer alone could come late.
         let speaks = self.hushed.is_none();
@@ -372,6 +418,7 @@ impl Signaling {
                 self.outputs.udp.follow_trunks(self.pop.view());
                 self.follow_members(now);
             }
+            control::Event::CapGrants(grants) => self.pop.handle_cap_grants(grants),
             control::Event::View(update) => self.update_view(update, now),
         }
     }
@@ -481,9 +528,19 @@ impl Signaling {
         if now < *self.publish.get_or_insert(now + PUBLISH_DELAY) {
             return;
         }
+        self.watch_load(now);
         self.publish = Some(now + PUBLISH_DELAY);
+        enroll::notify::report_alive();
         self.watch_media(now);
+        self.close_strangers(now);
+        if let Some(report) = self.pop.poll_cap_report(now) {
+            self.outputs.control.cap_report.send_replace(report);
+        }
+        if self.refusals.look(&self.pop, now) {
+            self.pop.expire_history(now);
+        }
         let calls = u32::try_from(self.pop.active_calls()).unwrap_or(u32::MAX);
+        self.check_up(calls, now);
         self.outputs.control.calls.store(calls, Ordering::Relaxed);
         self.outputs.control.revision.store(self.pop.view().revision().0, Ordering::Relaxed);
     }
@@ -516,6 +573,8 @@ impl Signaling {
             resources: (view.trunks().count(), view.routes().count(), view.numbers()),
             calls: calls.into_iter().map(age).collect(),
             active_calls: self.pop.active_calls(),
+            cost_ratio: self.pop.cost_ratio(),
+            bans: self.pop.bans(now).count(),
             leaving: match view.pop(self.pop.id()) {
                 _ if self.pop.is_stopping() => (true, true),
                 own => own.map_or((false, false), |own| (own.cordoned, own.draining)),
@@ -525,7 +584,9 @@ impl Signaling {
             guard: self.pop.guarding(),
             inherited: self.pop.inherited(),
             trunks: self.pop.watched_trunks(self.clock.now()),
+            registrations: self.pop.registrations(self.clock.now()),
             tcp_connections: self.outputs.tcp.connections(),
+            phones: self.pop.count_phones(),
             links: self.links.iter().map(round_trip).collect(),
         }
     }

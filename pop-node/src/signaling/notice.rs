@@ -6,18 +6,29 @@ use pop_core::route::Demotion;
 
 pub(super) fn log(notice: Notice) {
     match notice {
+        Notice::Banned(ban) => {
+            let (source, offence) = (ban.source, ban.offence.name());
+            tracing::warn!(%source, offence, "logins are banned: see meshctl bans list");
+        }
         Notice::Health(Change { trunk, address, fault: Some(fault) }) => {
             tracing::warn!(%trunk, %address, "an address of a trunk is down: it {fault}");
         }
         Notice::Health(Change { trunk, address, fault: None }) => {
             tracing::info!(%trunk, %address, "an address of a trunk is up again");
         }
+        Notice::Registered { trunk, registrar } => {
+            tracing::info!(%trunk, %registrar, "registered at the carrier")
+        }
+        Notice::NotRegistered { trunk, why } => tracing::warn!(%trunk, "cannot register: {why}"),
         Notice::BelowFloor(Demotion { route, trunk, shortfall }) => {
             tracing::warn!(%route, %trunk, "a trunk's quality is too low: {shortfall}");
         }
         Notice::Draining { calls } => tracing::info!(calls, "draining: calls move to other POPs"),
         Notice::GuardedAbroad => {
             tracing::warn!("capsules leave the region: no other POP in it could save their calls")
+        }
+        Notice::Fraud(pop_core::caps::Alarm { kind, subject, about, stops_calls }) => {
+            tracing::warn!(kind = %kind.name(), %subject, %about, stops_calls, "fraud alarm");
         }
         Notice::Drained => tracing::info!("drained: no call is left"),
         Notice::DrainEnded => tracing::info!("the drain is over: calls stay here again"),

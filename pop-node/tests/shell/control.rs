@@ -94,7 +94,7 @@ impl Pops for Node {
                 let answer = if fenced {
                     Err(Status::failed_precondition("fenced"))
                 } else {
-                    Ok(wire::HeartbeatResponse { revision: 1, questions: Vec::new() })
+                    Ok(wire::HeartbeatResponse { revision: 1, ..<_>::default() })
                 };
                 if sender.send(answer).await.is_err() {
                     return;
@@ -260,7 +260,7 @@ impl Follower {
             match event.expect("an event").unwrap() {
                 Event::Registered(epoch) => epochs.push(epoch),
                 // The scripted nodes fence the first registration.
-                Event::Fenced | Event::Lost | Event::Lease(_) => {}
+                Event::Fenced | Event::Lost | Event::Lease(_) | Event::CapGrants(_) => {}
                 Event::Snapshot(view) => self.view = *view,
                 Event::View(update) => {
                     self.view.apply(update).expect("no gap reaches the calls");
@@ -393,7 +393,11 @@ async fn an_older_process_keeps_away_once_it_is_fenced() {
         match event.expect("an event").unwrap() {
             Event::Registered(epoch) => seen.push(epoch.0),
             Event::Fenced => seen.push(0),
-            Event::Snapshot(_) | Event::View(_) | Event::Lost | Event::Lease(_) => {}
+            Event::Snapshot(_)
+            | Event::View(_)
+            | Event::Lost
+            | Event::Lease(_)
+            | Event::CapGrants(_) => {}
         }
     }
     assert_eq!(seen, [41, 0]);

@@ -142,6 +142,10 @@ fn key_of(resource: &Resource) -> ResourceKey {
         Some(resource::Kind::AppToken(token)) => Some(Key::AppTokenId(token.token_id.clone())),
         Some(resource::Kind::Domain(domain)) => Some(Key::DomainId(domain.domain_id.clone())),
         Some(resource::Kind::Grants(grants)) => Some(Key::GrantsOf(grants.tenant.clone())),
+        Some(resource::Kind::Cap(cap)) => Some(Key::CapId(cap.cap_id.clone())),
+        Some(resource::Kind::Destinations(rules)) => {
+            Some(Key::DestinationsOf(rules.subject.clone()))
+        }
         Some(resource::Kind::PriceList(list)) => Some(Key::PriceList(list.key())),
         Some(resource::Kind::Number(number)) => Some(Key::E164(number.e164.clone())),
         None => None,

@@ -32,6 +32,8 @@ pub struct Carrier {
     region: usize,
     endpoint: Endpoint,
     phones: BTreeMap<PhoneKey, Phone>,
+    /// When the first phone wants to act; the world asks far more often than it changes.
+    phones_due: Option<Instant>,
     clients: BTreeMap<ClientTx, PhoneKey>,
     servers: BTreeMap<ServerTx, PhoneKey>,
     dialogs: BTreeMap<DialogId, PhoneKey>,
@@ -58,6 +60,7 @@ impl Carrier {
                 Config { secret: seed.into(), ..Config::default() },
                 Instant::ZERO,
             ),
+            phones_due: phones.values().filter_map(Phone::poll_timeout).min(),
             phones,
             clients: BTreeMap::new(),
             servers: BTreeMap::new(),
@@ -90,8 +93,7 @@ impl Carrier {
     }
 
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let phones = self.phones.values().filter_map(Phone::poll_timeout).min();
-        earlier(phones, self.endpoint.poll_timeout())
+        earlier(self.phones_due, self.endpoint.poll_timeout())
     }
 
     /// A datagram to send: from, to, bytes.
@@ -163,6 +165,7 @@ impl Carrier {
                 }
             }
         }
+        self.phones_due = self.phones.values().filter_map(Phone::poll_timeout).min();
         while let Some(transmit) = self.endpoint.poll_transmit() {
             self.out.push_back((transmit.flow.local, transmit.flow.remote, transmit.bytes));
         }

@@ -251,7 +251,7 @@ fn is_disturbed(world: &World, plan: &CallPlan, from: Instant, until: Instant) -
             let ours = [plan.from, plan.to].contains(region);
             ours && *at < until && *at + *lasts + Duration::from_secs(5) > from
         }
-        Fault::CutRaft(..) | Fault::Crash(..) | Fault::CrashAll(_) => false,
+        Fault::CutRaft(..) | Fault::Crash(..) | Fault::CrashAll(_) | Fault::CutOff(..) => false,
     })
 }
 

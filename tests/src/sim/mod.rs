@@ -9,12 +9,14 @@
 //! - [`carrier`]: the callers and callees beside a POP.
 //! - [`operator`]: provisions the mesh through raft and remembers what was acknowledged.
 //! - [`plan`]: what happens in a run, drawn from its seed.
+//! - [`caps`]: runs with more calls than a cap allows, and how much of it they got.
 //! - [`check`]: what must be true at the end.
 //!
 //! Same seed, same trace: every input of every machine goes into one hash.
 //!
 //! Deliberately not here: codecs' sound (unit tests, e2e), QUIC, TLS, gRPC and sockets (e2e).
 
+pub mod caps;
 pub mod carrier;
 pub mod check;
 pub mod control;

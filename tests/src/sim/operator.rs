@@ -68,6 +68,7 @@ impl Operator {
     pub fn new(plan: &Plan) -> Self {
         let mut queue: VecDeque<(Instant, Command)> =
             provisioning().into_iter().map(|kind| (Instant::ZERO, kind)).collect();
+        queue.extend(plan.cap.clone().map(|cap| (Instant::ZERO, operator(Kind::PutCap(cap)))));
         for (n, (_, command)) in queue.iter_mut().enumerate() {
             command.request_id = format!("provision-{n}");
         }

@@ -153,7 +153,9 @@ impl Phone {
     }
 
     pub(super) fn talk_again(&mut self, now: Instant) {
-        self.next_packet.get_or_insert(now + PACKET);
+        if !self.plan.is_silent {
+            self.next_packet.get_or_insert(now + PACKET);
+        }
     }
 
     pub(super) fn quiet(&mut self, now: Instant) {

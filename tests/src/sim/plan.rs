@@ -19,6 +19,8 @@ pub struct CallPlan {
     pub transcoded: bool,
     /// The caller puts the callee on hold for a second, this long after the answer.
     pub hold_after: Option<Duration>,
+    /// Nobody sends RTP, which makes the call cheap.
+    pub is_silent: bool,
 }
 
 /// What the callee does.
@@ -60,6 +62,18 @@ pub enum Fault {
     PausePop(usize, Duration, Duration),
     /// It is drained, and so long after takes calls again.
     Drain(usize, Duration),
+    /// It lives on with its carrier, and is cut off for so long.
+    CutOff(usize, Loss, Duration),
+}
+
+/// What a POP is cut off from. Each includes the one before.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Loss {
+    Control,
+    /// The other POPs, so it is fenced.
+    Mesh,
+    /// They do not reach its carrier either.
+    World,
 }
 
 /// A bug put in on purpose: the checkers must see it.
@@ -77,6 +91,12 @@ pub enum Mutation {
     ForgetfulDisk,
     /// The media plane is not told that legs close.
     LeakLegs,
+    /// Each POP is granted the whole of a cap, as separate boxes would have it.
+    WholeCapForEach,
+    /// The shares of lost POPs and of moved calls are given out again at once.
+    ParkNothing,
+    /// A POP is not told that it has lost sight of the others.
+    BlindToCuts,
 }
 
 /// A run.
@@ -91,6 +111,7 @@ pub struct Plan {
     pub mutation: Option<Mutation>,
     /// The POP of this region lies to the others.
     pub liar: Option<usize>,
+    pub cap: Option<proto::control::Cap>,
 }
 
 /// Provisioning is over, calls begin.
@@ -113,6 +134,7 @@ impl Plan {
             allocations: 20,
             mutation: None,
             liar: None,
+            cap: None,
         }
     }
 
@@ -263,5 +285,5 @@ fn call(number: usize, rng: &mut Rng) -> CallPlan {
     let end = if callee == Callee::Rings { End::Cancel(ms(rng, 500, 5_000)) } else { end };
     let transcoded = rng.below(4) == 0;
     let hold_after = (rng.below(5) == 0).then(|| ms(rng, 200, 1_200));
-    CallPlan { number, at, from, to, callee, end, transcoded, hold_after }
+    CallPlan { number, at, from, to, callee, end, transcoded, hold_after, is_silent: false }
 }

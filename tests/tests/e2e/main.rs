@@ -4,15 +4,20 @@
 #![allow(clippy::indexing_slicing, clippy::print_stdout, reason = "a test may panic and speak")]
 
 mod accounts;
+mod alerts;
 mod announce;
 mod app_nodes;
 mod bfd;
 mod bgp;
 mod calls;
 mod check;
+mod dashboards;
+mod doctor;
 mod drills;
 mod erase;
+mod explain;
 mod faults;
+mod fraud;
 mod garbage;
 mod inherited;
 mod install;
@@ -24,12 +29,16 @@ mod menus;
 mod monitoring;
 mod moved;
 mod network;
+mod office;
+mod overload;
+mod packages;
 mod paths;
 mod peers_alone;
 mod prices;
 mod recording;
 mod revoked;
 mod shutdown;
+mod sick;
 mod signaling;
 mod srtp;
 mod tls;

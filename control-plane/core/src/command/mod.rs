@@ -6,6 +6,7 @@
 
 mod access;
 mod apps;
+mod caps;
 mod members;
 mod menu;
 mod numbers;
@@ -69,6 +70,10 @@ fn check(command: &Command) -> Check {
         Some(Kind::RevokeAppToken(id)) => label("token_id", id),
         Some(Kind::PutDomain(domain)) => apps::check_domain(domain),
         Some(Kind::DeleteDomain(id)) => label("domain_id", id),
+        Some(Kind::PutCap(cap)) => caps::check_cap(cap),
+        Some(Kind::DeleteCap(id)) => label("cap_id", id),
+        Some(Kind::LeaseCaps(report)) => caps::check_report(report),
+        Some(Kind::EditDestinations(edit)) => caps::check_edit(edit),
         Some(Kind::PutPrices(list)) => list.check(),
         Some(Kind::DeletePrices(key)) => routing::check_trunk_id(&key.trunk_id),
         Some(Kind::PutRole(role)) => access::check_role(role),
@@ -110,7 +115,8 @@ fn check_pop(pop: &Pop, principal: &str) -> Check {
         return Err("sip_addresses must be empty with runs_apps".into());
     }
     bounded("sip_addresses", pop.sip_addresses.len())?;
-    for text in &pop.sip_addresses {
+    bounded("phone_addresses", pop.phone_addresses.len())?;
+    for text in pop.sip_addresses.iter().chain(&pop.phone_addresses) {
         let rest =
             ["udp:", "tcp:", "tls:"].iter().find_map(|transport| text.strip_prefix(transport));
         let rest = rest.ok_or_else(|| {

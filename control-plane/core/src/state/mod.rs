@@ -15,6 +15,7 @@ mod access;
 mod anew;
 mod apps;
 pub mod audit;
+mod caps;
 mod compliance;
 mod grants;
 mod group_id;
@@ -50,6 +51,7 @@ use proto::control::{
     AuditRow, Change, ClusterMember, ComplianceRecord, Event, NumberPolicy, Pop, PriceList,
     PriceListSummary, Requirement, Resource, ResourceKey, Revocation, Role, Route, Token, Trunk,
 };
+use proto::control::{CallingHabit, Cap, CapLedger, CapReport, DestinationRules};
 use proto::raft::command::Kind;
 use proto::raft::{Command, Done, Outcome, Reason, Rejected, outcome};
 
@@ -230,7 +232,7 @@ impl<S: Store> State<S> {
         let outcome = Outcome { revision: self.revision().0, kind: Some(kind) };
         let digests = self.tables.take_digests();
         expired.iter().for_each(|digests| self.audit_expiry(digests));
-        if !command.request_id.is_empty() {
+        if !command.request_id.is_empty() && !is_lease(command) {
             self.record_unless_refused(command, &outcome, &digests, now_ms);
         } else if event.is_some() && matches!(command.kind, Some(Kind::RecordPops(_))) {
             self.audit(command, &outcome, &digests);
@@ -244,6 +246,9 @@ impl<S: Store> State<S> {
     }
 
     fn once(&self, command: &Command, now_ms: u64) -> Once {
+        if is_lease(command) {
+            return Once::First;
+        }
         if command.request_id.is_empty() {
             return match &command.kind {
                 Some(
@@ -308,6 +313,10 @@ impl<S: Store> State<S> {
             Some(Kind::RevokeAppToken(token_id)) => self.revoke_app_token(token_id, step),
             Some(Kind::PutDomain(domain)) => self.put_domain(domain, step),
             Some(Kind::DeleteDomain(domain_id)) => self.delete_domain(domain_id, step),
+            Some(Kind::PutCap(cap)) => self.put_cap(cap, step),
+            Some(Kind::DeleteCap(cap_id)) => self.delete_cap(cap_id, step),
+            Some(Kind::LeaseCaps(report)) => self.lease_caps(report, now_ms, step),
+            Some(Kind::EditDestinations(edit)) => self.edit_destinations(edit, step),
             Some(Kind::PutRole(role)) => self.put_role(role, step),
             Some(Kind::DeleteRole(role_id)) => self.delete_role(role_id, step),
             Some(Kind::Bind(binding)) => self.bind(binding, step),
@@ -445,6 +454,11 @@ impl Index {
             AppToken::TABLE => drop(record::<AppToken>(name, value)?),
             Domain::TABLE => drop(record::<Domain>(name, value)?),
             TenantGrants::TABLE => drop(record::<TenantGrants>(name, value)?),
+            Cap::TABLE => drop(record::<Cap>(name, value)?),
+            CapLedger::TABLE => drop(record::<CapLedger>(name, value)?),
+            CapReport::TABLE => drop(record::<CapReport>(name, value)?),
+            DestinationRules::TABLE => drop(record::<DestinationRules>(name, value)?),
+            CallingHabit::TABLE => drop(record::<CallingHabit>(name, value)?),
             NumberPolicy::TABLE => drop(record::<NumberPolicy>(name, value)?),
             Requirement::TABLE => drop(record::<Requirement>(name, value)?),
             PortRecord::BYTE => {
@@ -488,6 +502,11 @@ impl Index {
         }
         Some(())
     }
+}
+
+/// Leases come each second and have a sequence of their own, so they are neither remembered nor audited.
+fn is_lease(command: &Command) -> bool {
+    matches!(command.kind, Some(Kind::LeaseCaps(_)))
 }
 
 fn record<R: Record>(name: &[u8], value: &[u8]) -> Option<R> {

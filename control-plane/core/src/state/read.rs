@@ -73,7 +73,7 @@ impl<S: Store> State<S> {
         let trunks = self.trunks().map(resource::Kind::Trunk);
         let routes = self.routes().map(resource::Kind::Route);
         let routes = routes.chain(self.tables.scan(None).map(resource::Kind::PriceList));
-        let routes = routes.chain(self.program_resources());
+        let routes = routes.chain(self.program_resources()).chain(self.cap_resources());
         let numbers = self.touched_in(1, HIGHEST);
         let numbers = numbers.filter(|(_, record)| takes_calls(record.state()));
         let numbers = numbers.filter_map(|(number, record)| {

@@ -132,6 +132,9 @@ impl<S: Store> State<S> {
             self.put_grants(&tenant.tenant, grants, step)?;
         }
         self.enter_tenant(&tenant.tenant, id);
+        if old.is_none_or(|old| old.etag.is_empty()) {
+            self.protect_tenant(&tenant.tenant, step);
+        }
         let record = TenantRecord {
             id,
             end_user_type: tenant.end_user_type,
@@ -169,6 +172,7 @@ impl<S: Store> State<S> {
             );
         }
         self.put_grants(name, &<_>::default(), step)?;
+        self.delete_destinations(&format!("tenant/{name}"), step);
         self.tables.put_at(name, &TenantRecord { id: record.id, ..TenantRecord::default() });
         step.unseen();
         Ok(outcome::Kind::Done(Done {}))

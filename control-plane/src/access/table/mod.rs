@@ -107,6 +107,34 @@ static TABLE: &[Row] = &[
     ),
     line("control.v1.Audit/Erase", Fixed("delete", "people/records")),
     line("control.v1.Audit/List", Fixed("read", "audit/rows")),
+    line(
+        "control.v1.Caps/Delete",
+        Named("delete", of!(c::DeleteCapRequest, |m| vec![format!("caps/{}", m.cap_id)])),
+    ),
+    line(
+        "control.v1.Caps/EditDestinations",
+        Named(
+            "write",
+            of!(c::EditDestinationsRequest, |m| {
+                vec![format!("caps/{}", m.edit.as_ref().map_or("", |edit| &edit.subject))]
+            }),
+        ),
+    ),
+    line(
+        "control.v1.Caps/Lease",
+        Named("register", of!(c::CapReport, |m| vec![format!("pops/{}", m.pop_id)])),
+    ),
+    line("control.v1.Caps/List", Fixed("read", "caps")),
+    line("control.v1.Caps/ListDestinations", Fixed("read", "caps")),
+    line(
+        "control.v1.Caps/Put",
+        Named(
+            "write",
+            of!(c::PutCapRequest, |m| {
+                vec![format!("caps/{}", m.cap.as_ref().map_or("", |cap| &cap.cap_id))]
+            }),
+        ),
+    ),
     line("control.v1.Cluster/Backup", Fixed("operate", "cluster/tables")),
     line("control.v1.Cluster/ChangeMembers", Fixed("operate", "cluster/members")),
     line("control.v1.Cluster/ListMembers", Fixed("read", "cluster/members")),
@@ -373,6 +401,10 @@ static TABLE: &[Row] = &[
         Named("operate", of!(c::SteerPopRequest, |m| { vec![format!("pops/{}", m.pop_id)] })),
     ),
     line("control.v1.Pops/Heartbeat", Own("register", "pops")),
+    line(
+        "control.v1.Pops/LiftBan",
+        Named("operate", of!(c::LiftBanRequest, |m| { vec![format!("pops/{}", m.pop_id)] })),
+    ),
     line("control.v1.Pops/List", Fixed("read", "pops")),
     line(
         "control.v1.Pops/Register",

@@ -5,8 +5,11 @@
 //! same call again.
 
 pub(crate) mod forgery;
+pub(crate) mod lobby;
 mod matching;
 mod routing;
+mod sick;
+mod symptoms;
 
 use std::collections::VecDeque;
 
@@ -17,27 +20,29 @@ use proto::id::TrunkId;
 use proto::time::Instant;
 
 use self::matching::Caller;
-use self::routing::{hindrance, why_unread};
+use self::routing::{hindrance, needs_transcoding, why_unread};
 use crate::call::{
     Begun, Call, Custody, Early, Half, Hunt, Leg, Offer, Opening, Reliable, Side, security, timer,
     too_short, trunk_codecs,
 };
 use crate::caller::{Identified, emergency, identify};
 use crate::dialplan::DialPlan;
+use crate::history::{Direction, End, LegHistory};
 use crate::media::Lane;
 use crate::resources::{
-    Called, Cdr, CdrRole, Details, EndCause, Handle, Record, Refusal, Resources,
+    Applicant, Called, Cdr, CdrRole, Demand, Details, EndCause, Handle, Record, Refusal, Resources,
 };
 use crate::route::{Candidate, Query};
 use crate::sdp::offer_answer::Policy;
 use crate::sip::answers::{busy, other_request, plain};
-use crate::sip::digest::{Algorithm, Verdict, Verifier};
+use crate::sip::digest::Algorithm;
 use crate::sip::{Dialog, Flow, HeaderName, Method, Request, Response, ServerTx};
 
 pub(crate) use forgery::speaks_for;
 pub(crate) use matching::is_behind_nat;
 pub(crate) use routing::explain_route;
 pub use routing::{Prospect, RouteAnswer, RouteQuestion};
+pub(crate) use sick::turn_ping_away;
 
 struct Arrival {
     tx: ServerTx,
@@ -58,6 +63,7 @@ struct Admitted {
     offer: Option<Offer>,
     to: E164,
     candidates: Vec<Candidate>,
+    is_transcoded: bool,
 }
 
 /// Makes an INVITE outside of a dialog a call, or answers it.
@@ -107,8 +113,30 @@ pub(crate) fn answer_outside(resources: &mut Resources, request: &Request) -> Re
     other_request(request)
 }
 
+/// Returns the trunk of a request that begins no call, or the response that asks for its password. Returns
+/// `None` if it has no trunk that `is_allowed` to send it.
+pub(crate) fn find_sender(
+    resources: &mut Resources,
+    flow: Flow,
+    request: &Request,
+    is_allowed: fn(&Trunk) -> bool,
+    now: Instant,
+) -> Option<Result<TrunkId, Response>> {
+    let id = find_trunk(resources, &flow, request).ok()?;
+    let trunk = resources.view.trunk(&id).filter(|trunk| is_allowed(trunk))?.clone();
+    Some(authenticate(resources, &trunk, &flow, request, false, now).map(|()| id).map_err(
+        |(response, refusal)| {
+            resources.counters.refuse(refusal);
+            response
+        },
+    ))
+}
+
 fn find_trunk(resources: &Resources, flow: &Flow, request: &Request) -> Result<TrunkId, Refusal> {
-    Caller { flow, tls: resources.tls.peer(flow), request }.find_trunk(&resources.view)
+    if resources.is_phone_flow(flow) {
+        return resources.account_of(flow).ok_or(Refusal::NotACaller);
+    }
+    Caller { flow, tls: resources.tls.peer(flow), request }.find_trunk(resources)
 }
 
 /// Returns whether an answer may have a session description (RFC 4475 §3.3.15). Peers that list only what
@@ -130,10 +158,17 @@ fn check(
         let why = find_trunk(resources, &arrival.flow, request).err();
         return Err((plain(request, 403), why.unwrap_or(Refusal::NotACaller)));
     };
-    if let Some(refusal) = resources.unwilling() {
+    // A carrier at which we register knows no other POP to turn to, and few phones look for one.
+    let has_choice = || {
+        proto::profile::register::Account::of(trunk).is_none()
+            && !proto::profile::phone::is_phone(trunk)
+    };
+    if let Some(refusal) = resources.closed().or(resources.unwilling().filter(|_| has_choice())) {
         return Err((busy(request), refusal));
     }
-    authenticate(resources, arrival, now)?;
+    let is_emergency =
+        matches!(&arrival.to, Called::Number(to) if emergency::is_emergency(&arrival.caller, to));
+    authenticate(resources, trunk, &arrival.flow, request, is_emergency, now)?;
     if !accepts_sdp(request) {
         return Err((plain(request, 406), Refusal::BadOffer));
     }
@@ -148,6 +183,9 @@ fn check(
     if arrival.needs_unknown_part && !emergency::is_emergency(&arrival.caller, &to) {
         return Err((plain(request, 415), Refusal::BadOffer));
     }
+    if sick::turns_call_away(resources, trunk) && !emergency::is_emergency(&arrival.caller, &to) {
+        return Err((busy(request), Refusal::Sick));
+    }
     if forgery::is_suspect(resources, &trunk_id, trunk, &arrival.flow)
         && !emergency::is_emergency(&arrival.caller, &to)
     {
@@ -156,20 +194,23 @@ fn check(
     let (random, unix_ms) = (resources.ids.random(), resources.router.unix_ms(now));
     let query = Query { to: &to, local: &resources.config.id, random, unix_ms, now };
     let plan = resources.router.plan(&resources.view, query);
-    let candidates = match hindrance(resources, Some(&trunk_id), &plan) {
+    let is_transcoded = needs_transcoding(resources, trunk, offer.as_ref(), &plan);
+    let demand =
+        Demand { is_transcoded, is_emergency: emergency::is_emergency(&arrival.caller, &to) };
+    let candidates = match hindrance(resources, Some(&trunk_id), &plan, demand) {
         None => plan.candidates,
         // With Retry-After, the carrier would avoid this POP for all numbers.
         Some(Refusal::NoAppNode) => return Err((plain(request, 503), Refusal::NoAppNode)),
         Some(Refusal::NoRoute) => return Err((plain(request, 404), Refusal::NoRoute)),
         Some(refusal) => return Err((busy(request), refusal)),
     };
-    Ok(Admitted { trunk_id, offer, to, candidates })
+    Ok(Admitted { trunk_id, offer, to, candidates, is_transcoded })
 }
 
 fn call(
     resources: &mut Resources,
     arrival: Arrival,
-    Admitted { trunk_id, offer, to, candidates }: Admitted,
+    Admitted { trunk_id, offer, to, candidates, is_transcoded }: Admitted,
     custody: &mut dyn Custody,
     now: Instant,
 ) -> Option<Call> {
@@ -200,7 +241,8 @@ fn call(
     resources.index.add(Handle::Server(tx), key);
     let call_id = resources.ids.new_call_id();
     let begun = Begun { key, call_id, side: Side::Ingress, link: None, peer_leg: None };
-    let half = Half::new(begun, leg, record, resources);
+    let mut half = Half::new(begun, leg, record, resources);
+    half.set_transcoding(is_transcoded, resources);
     let hunt = Hunt {
         tx,
         reliable: Reliable::wanted(&request, || u64::from_be_bytes(resources.ids.unguessable())),
@@ -227,6 +269,16 @@ fn refuse(
     refusal: Refusal,
     now: Instant,
 ) -> Option<Call> {
+    let mut leg = LegHistory {
+        trunk: arrival.trunk_id.clone(),
+        from: arrival.from.as_ref().map_or("", E164::as_str).into(),
+        to: arrival.to.as_str().into(),
+        ..LegHistory::new(
+            Direction::In,
+            &arrival.request.headers.call_id().unwrap_or_default(),
+            now,
+        )
+    };
     if !matches!(refusal, Refusal::AuthChallenge | Refusal::SessionInterval) {
         let cdr = Cdr {
             call_id: resources.ids.new_call_id(),
@@ -251,12 +303,15 @@ fn refuse(
             quality_out: None,
             details: details(arrival),
         };
+        symptoms::note_refusal(resources, arrival, &cdr);
+        leg.call_id = Some(cdr.call_id);
         match resources.records.add_refused(cdr, now) {
             true => resources.counters.calls_refused += 1,
             false => resources.counters.refusals_unrecorded += 1,
         }
     }
     resources.counters.refuse(refusal);
+    resources.history.refuse(leg, End { at: now, cause: refusal.name(), status: response.status });
     resources.respond(arrival.tx, response, now);
     None
 }
@@ -264,22 +319,28 @@ fn refuse(
 /// Checks the digest (RFC 3261 §22.2) of trunks that have credentials for it.
 fn authenticate(
     resources: &mut Resources,
-    arrival: &Arrival,
+    trunk: &Trunk,
+    flow: &Flow,
+    request: &Request,
+    is_emergency: bool,
     now: Instant,
 ) -> Result<(), (Response, Refusal)> {
-    let Some(auth) = &arrival.trunk.inbound_auth else { return Ok(()) };
-    let realm = if auth.realm.is_empty() { &resources.config.mesh } else { &auth.realm };
-    let algorithms = auth.algorithms.iter().filter_map(|name| Algorithm::from_name(name));
-    let mut verifier =
-        Verifier::new(realm, &mut resources.nonces).with_algorithms(algorithms.collect());
-    let password = |user: &str| (user == auth.username).then(|| auth.password.clone());
-    let request = &arrival.request;
-    match verifier.verify(request, password, now) {
-        Verdict::Valid { .. } => Ok(()),
-        Verdict::Missing => Err((verifier.challenge(request, false, now), Refusal::AuthChallenge)),
-        Verdict::Stale => Err((verifier.challenge(request, true, now), Refusal::AuthChallenge)),
-        Verdict::Wrong => Err((plain(request, 403), Refusal::AuthWrong)),
+    let Some(auth) = &trunk.inbound_auth else { return Ok(()) };
+    if resources.is_phone_flow(flow) {
+        // The registrar has asked for it at the door.
+        return Ok(());
     }
+    let applicant = Applicant {
+        flow,
+        request,
+        realm: &auth.realm,
+        algorithms: auth.algorithms.iter().filter_map(|name| Algorithm::from_name(name)).collect(),
+        scope: &trunk.trunk_id,
+        named: None,
+        is_emergency,
+    };
+    let password = |user: &str| (user == auth.username).then(|| auth.password.clone());
+    resources.log_in(&applicant, &password, now).map(drop)
 }
 
 fn details(arrival: &Arrival) -> Details {
@@ -319,6 +380,8 @@ fn setup(
     CallSetup {
         has_alternative: false,
         for_app: String::new(),
+        source_trunk: half.leg.trunk.as_str().to_owned(),
+        source_app: String::new(),
         program: None,
         call_id: half.call_id.0.to_vec(),
         epoch: resources.config.epoch.0,

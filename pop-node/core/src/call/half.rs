@@ -43,13 +43,18 @@ pub(crate) struct Half {
     /// This is what it was told of ours.
     pub(super) told: Option<Told>,
     pub(crate) record: Record,
+    /// A half that called its trunk counts against caps by this, except in an emergency.
+    pub(super) charge: Option<proto::call::CallCharge>,
     pub(super) program: Option<Box<Program>>,
+    pub(super) transfer: Option<Box<super::transfer::Transfer>>,
     /// This is the POP that last failed to take it in a drain, and the status it reported.
     pub(crate) failed_move: Option<(PopId, u32)>,
     /// It is all there is of a test call (`probe/trunk_test`): nobody guards it.
     pub(crate) is_test: bool,
     /// It has handed in its record and closed its leg.
     finished: bool,
+    /// It is counted among those that transcode.
+    transcodes: bool,
 }
 
 impl Half {
@@ -69,17 +74,35 @@ impl Half {
             told: None,
             record,
             program: None,
+            transfer: None,
+            charge: None,
             failed_move: None,
             is_test: false,
             finished: false,
+            transcodes: false,
         };
         resources.add_calls(usize::from(half.counts()));
+        half.begin_history(&mut resources.history);
         half
     }
 
     /// The egress half of a local call is not a call of its own.
     pub(crate) fn counts(&self) -> bool {
         self.side == Side::Ingress || self.peer_leg.is_none()
+    }
+
+    pub(crate) fn set_transcoding(&mut self, transcodes: bool, resources: &mut Resources) {
+        if std::mem::replace(&mut self.transcodes, transcodes) != transcodes {
+            resources.count_transcoding(transcodes);
+        }
+    }
+
+    /// Counts it at what it costs now. Until both codecs are known, what admission expected stands.
+    pub(super) fn update_cost(&mut self, resources: &mut Resources) {
+        let codecs = self.leg.media.agreed.zip(self.far);
+        let differ = codecs.map_or(self.transcodes, |(near, far)| near.codec != far.codec);
+        let decodes = differ || self.leg.media.treatment.noise_suppression;
+        self.set_transcoding(decodes && !self.finished, resources);
     }
 
     /// Returns the POP of the other half, if another.
@@ -96,6 +119,11 @@ impl Half {
     /// Returns the POP of the other half, if it has not heard where this one is.
     pub(crate) fn unjoined(&self) -> Option<&PopId> {
         self.peer().filter(|_| !self.is_joined())
+    }
+
+    /// Returns the trunk in whose name the peer acts. For a member of a ring group that is its own account.
+    pub(crate) fn peer_trunk(&self) -> &proto::id::TrunkId {
+        self.leg.sip.phone.as_ref().map_or(&self.leg.trunk, |phone| &phone.account)
     }
 
     /// Tells the other half.
@@ -148,6 +176,7 @@ impl Half {
     /// Returns why the other half ended the call.
     pub(crate) fn far_ended(&self, bye: &CallBye) -> EndCause {
         match (bye.status, self.side) {
+            (0, _) if bye.reason == EndCause::Transferred.name() => EndCause::Transferred,
             (0, Side::Egress) => EndCause::CallerHungUp,
             (0, Side::Ingress) => EndCause::CalleeHungUp,
             _ => EndCause::of_other_half(&bye.reason),
@@ -188,7 +217,7 @@ impl Half {
 
     /// Returns what the leg received over time.
     pub(crate) fn timeline(&self) -> LegTimeline {
-        let Measurements { timeline, hop, quality } = &self.leg.measured;
+        let Measurements { timeline, hop, quality, .. } = &self.leg.measured;
         LegTimeline {
             which: self.which(),
             timeline: timeline.clone(),
@@ -218,7 +247,11 @@ impl Turn<'_> {
         if std::mem::replace(&mut self.half.finished, true) {
             return;
         }
+        self.half.update_cost(self.resources);
+        self.stop_transfer();
         self.leave_program();
+        self.resources.caps.note_move(self.half.key.0, self.now);
+        self.end_history("moved", 200);
         self.drop_link();
         self.half.leg.close(self.resources, self.now);
         self.resources.remove_calls(usize::from(self.half.counts()));
@@ -274,7 +307,17 @@ impl Turn<'_> {
         if std::mem::replace(&mut self.half.finished, true) {
             return;
         }
+        self.note_last_symptoms(cause);
+        self.half.update_cost(self.resources);
         let cause = self.end_program(cause, status);
+        let deserted = self.stop_transfer();
+        if let Some(kept) = self.half.kept_leg() {
+            kept.clone().hand_in(cause, self.resources, self.now);
+        }
+        // The leg of a transferor that has hung up is not billed while the target rings.
+        let ended = deserted.filter(|_| self.half.side == Side::Ingress).unwrap_or(self.now);
+        self.end_charge(cause);
+        self.end_history(cause.name(), status);
         self.drop_link();
         // If its POP is lost it may never hear of this.
         self.custody.note_end(Name::of(self.half).other(), cause);
@@ -296,8 +339,7 @@ impl Turn<'_> {
         if let Some(leg) = self.half.peer_leg {
             missing.insert(leg, Which::Out);
         }
-        let cdr =
-            self.half.closed_record(self.resources.config.id.clone(), cause, status, self.now);
+        let cdr = self.half.closed_record(self.resources.config.id.clone(), cause, status, ended);
         if cdr.answered.is_some() && cdr.role != CdrRole::Egress {
             self.custody.await_record_copy(self.half.key, cdr.call_id, self.now);
         }

@@ -15,10 +15,10 @@
 //! handed in its record, in `Turn::finish`, once; only `Ending` lives on, for the last SIP
 //! transaction of the dialog. Transcoding, where needed, is at the ingress.
 //!
-//! REFER, following redirections and preconditions (RFC 3312) are deliberately absent. The stories are in
-//! `pop/tests`.
+//! Preconditions (RFC 3312) are deliberately absent. The stories are in `pop/tests`.
 
 pub(crate) mod cause;
+mod charge;
 mod details;
 mod early;
 mod egress;
@@ -26,7 +26,9 @@ mod ending;
 pub(crate) mod failover;
 mod far_leg;
 mod farewell;
+mod forward;
 mod half;
+mod history;
 mod info;
 mod ingress;
 mod input;
@@ -34,12 +36,15 @@ mod leg;
 mod liveness;
 mod media;
 mod moving;
+mod phone;
 mod program;
 mod reinvite;
 mod reliable;
 mod session;
+mod symptoms;
 mod table;
 pub(crate) mod timer;
+mod transfer;
 mod turn;
 
 use proto::call::call_message::Kind;
@@ -59,13 +64,14 @@ pub(crate) use farewell::{farewell, handle_farewell_response, stray_answer};
 pub(crate) use half::{Begun, Half};
 pub(crate) use ingress::{Early, Hunt, Offer};
 pub(crate) use input::{Input, LinkInput, MediaInput, SipInput, TakeoverInput};
-pub(crate) use leg::{Leg, Opening, SDP};
+pub(crate) use leg::{Leg, Opening, SDP, authorize, credentials};
 pub(crate) use media::{security, trunk_codecs};
 pub(crate) use moving::capsule::{Name, Place, RestoredHalf};
 pub(crate) use moving::rescue::LAST_CHANCE;
 pub(crate) use moving::{Arrival, Taking};
 pub(crate) use reliable::Reliable;
 pub(crate) use table::Calls;
+pub(crate) use transfer::{find_addressee, find_replaced};
 pub(crate) use turn::{Custody, Turn};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -89,6 +95,7 @@ enum State {
     Resolving(Box<egress::Resolving>),
     Inviting(Box<egress::Inviting>),
     Talking(Box<session::Session>),
+    Released(Box<transfer::Released>),
     Ending(Box<ending::Ending>),
     Over,
 }
@@ -155,6 +162,7 @@ impl Call {
             half.leg.media.note_far(far);
         }
         let turn = &mut Turn { half, resources, custody, now };
+        let input = transfer::intercept(input, &mut self.state, turn);
         let input = program::intercept(input, &mut self.state, turn);
         self.state = match std::mem::replace(&mut self.state, State::Over) {
             State::Hunting(hunt) => hunt.handle(input, turn),
@@ -162,12 +170,15 @@ impl Call {
             State::Resolving(resolving) => resolving.handle(input, turn),
             State::Inviting(inviting) => inviting.handle(input, turn),
             State::Talking(session) => session.handle(input, turn),
+            State::Released(released) => released.handle(input, turn),
             State::Ending(ending) => ending.handle(input, turn),
             State::Over => State::Over,
         };
         program::follow_orders(&mut self.state, turn);
         if let State::Talking(session) = &mut self.state {
+            turn.watch_hold();
             session.compare_codecs(half, now);
+            resources.caps.note_answer(half.key.0, now);
         }
     }
 
@@ -185,7 +196,12 @@ impl Call {
             State::Opening(opening) => Some(opening.deadline()),
             State::Resolving(resolving) => Some(resolving.deadline()),
             State::Inviting(inviting) => Some(inviting.deadline()),
-            State::Talking(session) => earlier(session.deadline(), self.half.program_deadline()),
+            State::Talking(session) => {
+                let transfer =
+                    self.half.transfer.as_ref().and_then(|transfer| transfer.deadline(session));
+                earlier(earlier(session.deadline(), transfer), self.half.program_deadline())
+            }
+            State::Released(released) => Some(released.until),
             State::Ending(_) | State::Over => None,
         }
     }
@@ -200,7 +216,7 @@ impl Call {
                 Phase::SettingUp
             }
             State::Talking(_) => Phase::Answered,
-            State::Ending(_) | State::Over => Phase::Ending,
+            State::Released(_) | State::Ending(_) | State::Over => Phase::Ending,
         }
     }
 }

@@ -15,7 +15,10 @@ impl Pop {
 
     /// Takes the epoch of a new registration.
     pub fn set_epoch(&mut self, epoch: Epoch, now: Instant) {
+        let (caps, at) = self.resources.caps_at(now);
+        caps.set_epoch(epoch, at);
         if self.takeover().set_epoch(epoch, now) {
+            self.retell_phones(now);
             self.settle(now);
         }
     }
@@ -23,6 +26,7 @@ impl Pop {
     /// No node can have found us lost before `until`: until then we may take over from others. A
     /// POP that slept, or is cut off, may be lost itself and not know it.
     pub fn handle_lease(&mut self, until: Instant, now: Instant) {
+        self.resources.caps.handle_heartbeat(until, now);
         self.takeover().handle_lease(until, now);
         self.settle(now);
     }

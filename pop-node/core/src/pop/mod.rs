@@ -4,12 +4,19 @@
 //! all randomness comes from the seed, so equal inputs give equal commands. A call's inputs are handled one
 //! at a time; mail between the halves of a local call is delivered before a `handle_*` returns.
 //!
-//! Invariants: strangers get silence (`handle_sip`); everything that belongs to a call is in one
+//! Invariants: strangers get silence at the carriers' listeners (`handle_sip`); everything that belongs to a call is in one
 //! index and goes with it; [`Pop::is_idle`] says that nothing is left.
 //!
 //! The stories are in `pop/tests`.
 
+mod caps;
+mod checkup;
+mod examination;
 mod failover;
+mod history;
+mod overload;
+mod phones;
+mod services;
 mod streams;
 mod summary;
 #[cfg(test)]
@@ -27,7 +34,7 @@ use crate::call::{
     Call, Calls, Input, LinkInput, MediaInput, SipInput, handle_farewell_response, stray_answer,
 };
 use crate::media::{MediaEvent, SilenceCause};
-use crate::probe::{Pings, Prober, Tests};
+use crate::probe::{Pings, Prober, Registrations, Tests};
 use crate::resources::{CallKey, Handle, Link, Mail, Resources};
 use crate::sip::{self, Event, Flow, Method, Request, ServerTx};
 use crate::takeover::Guard;
@@ -35,13 +42,18 @@ use crate::view::{Gap, View, ViewUpdate};
 
 pub use crate::admission::{Prospect, RouteAnswer, RouteQuestion};
 pub use crate::call::{Phase, ProgramSummary};
-pub use crate::probe::{Check, Grade, TestOrder, TestRefusal, TestReport, TestState, TestVerdict};
+pub use crate::probe::{
+    Check, Grade, Registration, RegistrationState, TestOrder, TestRefusal, TestReport, TestState,
+    TestVerdict,
+};
 pub use crate::resources::{
     Advertise, CallStream, CallTimeline, Heritage, Initiator, LegTimeline, Limits, LinkState,
     MediaAddresses, Notice, PopCommand, PopConfig, PopCounters, Refusal, ResolveError, Secret,
     StreamEvent, Timing, TlsPeer, Which,
 };
 pub use crate::takeover::{Accepted, Backlog, Guardian, Obstacle};
+pub use examination::Reflection;
+pub use phones::{PhonesPage, PhonesQuestion, RegisteredPhone};
 pub use summary::{CallGuard, CallSummary, GuardFigures};
 
 /// This is a POP: SIP, routing, calls and their records, without IO.
@@ -52,6 +64,9 @@ pub struct Pop {
     guard: Guard,
     tests: Tests,
     pings: Pings,
+    messaging: crate::messaging::Messaging,
+    lobby: admission::lobby::Lobby,
+    registrations: Registrations,
 }
 
 impl Pop {
@@ -63,13 +78,20 @@ impl Pop {
             calls: Calls::default(),
             tests: Tests::default(),
             pings: Pings::default(),
+            messaging: <_>::default(),
+            lobby: <_>::default(),
+            registrations: Registrations::default(),
         }
     }
 
     /// Handles one received SIP message. A source of no trunk and no live call is not answered at all, not
     /// even to say that its message is malformed.
     pub fn handle_sip(&mut self, flow: Flow, bytes: &[u8], now: Instant) {
-        if self.knows(flow.remote.ip(), now) {
+        if self.is_phone_flow(&flow) {
+            self.registrar(now).handle_sip(flow, bytes);
+            self.settle(now);
+            self.note_received(&flow, bytes);
+        } else if self.knows(flow.remote.ip(), now) {
             let Resources { endpoint, view, .. } = &mut self.resources;
             endpoint.receive(
                 flow,
@@ -79,8 +101,10 @@ impl Pop {
                 now,
             );
             self.settle(now);
+            self.note_received(&flow, bytes);
         } else {
             self.resources.counters.refuse(Refusal::UnknownSource);
+            self.note_unknown_source(&flow, bytes, now);
         }
     }
 
@@ -89,11 +113,14 @@ impl Pop {
         self.resources.view.acl().knows(ip)
             || self.resources.peers.knows(ip, now)
             || self.pings.awaits(ip)
+            || self.resources.registrars.trunks_at(ip).is_some()
     }
 
     /// A send on `flow`, or its connection, failed.
     pub fn handle_transport_error(&mut self, flow: Flow, now: Instant) {
         self.resources.tls.remove_peer(&flow);
+        self.registrar(now).handle_closed(&flow);
+        self.registrations.handle_transport_error(&flow, &self.resources, now);
         self.resources.endpoint.handle_transport_error(flow, now);
         self.settle(now);
     }
@@ -122,11 +149,16 @@ impl Pop {
     /// keep what they were set up with.
     pub fn handle_view(&mut self, update: ViewUpdate, now: Instant) -> Result<Revision, Gap> {
         let pops = touches_pops(&update);
+        let touches_caps = caps::touches_caps(&update);
         let revision = self.resources.view.apply(update)?;
+        if touches_caps {
+            self.follow_caps(now);
+        }
         if pops {
+            self.review_phones(now);
             self.prober().watch_trunks(now);
             self.resources.index_addresses();
-            self.guard.note_view(&self.resources.view);
+            self.guard.note_view(&self.resources.view, &self.resources.config.id);
             self.settle(now);
         }
         Ok(revision)
@@ -136,10 +168,12 @@ impl Pop {
     /// be long to drop.
     pub fn restore_view(&mut self, view: View, now: Instant) -> View {
         let old = std::mem::replace(&mut self.resources.view, view);
+        self.follow_caps(now);
         self.prober().watch_trunks(now);
         self.resources.index_addresses();
-        self.guard.note_view(&self.resources.view);
+        self.guard.note_view(&self.resources.view, &self.resources.config.id);
         self.guard.renew();
+        self.review_phones(now);
         self.settle(now);
         old
     }
@@ -148,7 +182,9 @@ impl Pop {
     pub fn handle_link(&mut self, peer: PopId, state: LinkState, now: Instant) {
         // This comes first of all, or a call that hunts would choose the lost POP again.
         self.resources.set_link(peer.clone(), state);
+        self.review_phones(now);
         if state == LinkState::Down {
+            self.resources.interrupt_phone_stream(&peer);
             self.resources.lose_taps(&peer, now);
             self.calls.lose_peer(&peer, &mut self.resources, &mut self.guard, now);
         } else {
@@ -163,6 +199,8 @@ impl Pop {
     /// Says who answers no probe on any path. Application nodes among them are replaced at once: unlike
     /// the takeover of a POP, that does no harm if they live.
     pub fn handle_unseen(&mut self, unseen: &BTreeSet<PopId>, now: Instant) {
+        let (caps, at) = self.resources.caps_at(now);
+        caps.handle_unseen(unseen, at);
         for node in self.resources.set_unseen(unseen) {
             self.calls.lose_peer(&node, &mut self.resources, &mut self.guard, now);
         }
@@ -223,6 +261,8 @@ impl Pop {
     ) {
         let handle = Handle::Query(query);
         let Some(key) = self.resources.index.find(&handle) else {
+            self.registrations.handle_resolved(query, &result, &mut self.resources, now);
+            self.messaging.handle_resolved(query, &result, &mut self.resources, now);
             self.prober().ping_resolved(query, result, now);
             return self.settle(now);
         };
@@ -256,8 +296,12 @@ impl Pop {
         self.resources.endpoint.handle_timeout(now);
         self.resources.records.handle_timeout(now);
         self.resources.retry_taps(now);
+        self.registrar(now).handle_timeout();
+        self.end_denied_calls(now);
         self.tests.handle_timeout(&mut self.resources, now);
         self.prober().ping_due(now);
+        self.messaging.handle_timeout(&self.calls, &mut self.resources, now);
+        self.registrations.handle_timeout(&mut self.resources, now);
         while let Some(key) = self.calls.poll_due(now) {
             self.deliver(key, Input::Timeout, now);
         }
@@ -276,6 +320,10 @@ impl Pop {
         let parts =
             earlier(parts, earlier(self.resources.health.next_round(), self.pings.deadline()));
         let parts = earlier(parts, self.resources.taps.poll_timeout());
+        let parts = earlier(parts, self.resources.phones.poll_timeout());
+        let parts = earlier(parts, self.resources.caps.poll_timeout());
+        let parts = earlier(parts, self.registrations.deadline());
+        let parts = earlier(parts, self.messaging.deadline());
         earlier(earlier(calls, self.guard.deadline()), parts)
     }
 
@@ -321,24 +369,31 @@ impl Pop {
 
     /// Passes events on until none is left.
     fn settle(&mut self, now: Instant) {
+        self.resources.history.set_time(now);
         self.takeover().take_over(now);
         loop {
             if let Some(event) = self.resources.endpoint.poll_event() {
                 self.event(event, now);
             } else if let Some(mail) = self.resources.poll_mail() {
                 self.mail(mail, now);
+            } else if let Some(account) = self.resources.phones.changed.pop_first() {
+                self.tell_halves_of(&account, now);
             } else if !self.takeover().handle_report(now) {
                 break;
             }
         }
-        self.prober().notice_health();
+        self.prober().notice_health(now);
         self.takeover().finish_event(now);
         self.resources.collect();
+        self.resources.flush_phone_batches(now);
     }
 
     fn event(&mut self, mut event: Event, now: Instant) {
         sip::multipart::unpack_event(&mut event);
-        if self.prober().take_ping_event(&event, now) {
+        if self.prober().take_ping_event(&event, now)
+            || self.messaging.take_event(&event, &mut self.resources, now)
+            || self.registrations.take_event(&event, &mut self.resources, now)
+        {
             return;
         }
         match event {
@@ -351,7 +406,8 @@ impl Pop {
                     now,
                 );
             }
-            Event::Ack { tx, request, .. } => {
+            Event::Ack { tx, flow, request } => {
+                self.lobby.note_answer(self.resources.view.acl().trunk(flow.remote.ip()));
                 self.deliver_to(
                     &Handle::Server(tx),
                     Input::Sip(SipInput::Ack { tx, request }),
@@ -397,10 +453,17 @@ impl Pop {
     }
 
     fn request(&mut self, tx: ServerTx, flow: Flow, request: Request, now: Instant) {
+        if request.method == Method::Register
+            && let Some(account) = self.resources.account_of(&flow)
+        {
+            let response = self.registrar(now).register(&account, flow, &request);
+            return self.resources.respond(tx, response, now);
+        }
         let tag = request.headers.to_tag();
         if tag.is_none() && request.method == Method::Invite {
-            if let Some(call) =
-                admission::admit(&mut self.resources, tx, flow, request, &mut self.guard, now)
+            if !self.serve(tx, flow, &request, now)
+                && let Some(call) =
+                    admission::admit(&mut self.resources, tx, flow, request, &mut self.guard, now)
             {
                 self.keep(Box::new(call));
             }
@@ -412,8 +475,10 @@ impl Pop {
             Some(key) => {
                 self.deliver(key, Input::Sip(SipInput::Request { tx, flow, request }), now)
             }
+            None if request.method != Method::Invite && self.serve(tx, flow, &request, now) => {}
             None => {
-                let response = admission::answer_outside(&mut self.resources, &request);
+                let response = admission::turn_ping_away(&self.resources, &flow, &request)
+                    .unwrap_or_else(|| admission::answer_outside(&mut self.resources, &request));
                 self.resources.respond(tx, response, now);
             }
         }
@@ -435,6 +500,10 @@ impl Pop {
                     ),
                     None => self.tests.mail(key, kind, &mut self.resources, now),
                 }
+            }
+            Mail::Aside { to, from, said } => {
+                let aside = LinkInput::Aside { link: Link::Local(from), said: Some(said) };
+                self.deliver(to, Input::Link(aside), now);
             }
             Mail::Pair { callee, owner, leg } => match self.calls.take(callee) {
                 Some(mut call) => {
@@ -468,8 +537,8 @@ impl Pop {
     }
 
     fn prober(&mut self) -> Prober<'_> {
-        let Self { pings, tests, calls, resources, guard } = self;
-        Prober { pings, tests, calls, resources, custody: guard }
+        let Self { pings, registrations, tests, calls, resources, guard, .. } = self;
+        Prober { pings, registrations, tests, calls, resources, custody: guard }
     }
 }
 

@@ -105,8 +105,16 @@ pub enum PopCommand {
 /// This is something that an operator looks for in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Notice {
+    /// A cap was reached, a closed destination was called, or calling has changed suddenly.
+    Fraud(crate::caps::Alarm),
+    /// A source has failed to log in too often.
+    Banned(crate::bans::Ban),
     /// An address of a trunk went down, or is back.
     Health(crate::health::Change),
+    /// A trunk is registered at its carrier: for the first time, again, or at another registrar.
+    Registered { trunk: proto::id::TrunkId, registrar: SocketAddr },
+    /// A trunk could not register, and the reason is new.
+    NotRegistered { trunk: proto::id::TrunkId, why: String },
     /// A trunk fell below a route's floor of quality.
     BelowFloor(crate::route::Demotion),
     /// A drain begins, because an operator wants it or the process stops.
@@ -162,9 +170,12 @@ const fn kind(message: &CallMessage) -> &'static str {
         Some(Kind::Loss(_)) => "loss",
         Some(Kind::Leg(_)) => "leg",
         Some(Kind::Guard(_)) => "guard",
+        Some(Kind::Phone(_)) => "phone",
         Some(Kind::Rejoin(_)) => "rejoin",
         Some(Kind::Moved(_)) => "moved",
         Some(Kind::Program(_)) => "program",
+        Some(Kind::Transfer(_)) => "transfer",
+        Some(Kind::Bulletin(_)) => "bulletin",
         None => "nothing",
     }
 }

@@ -32,8 +32,18 @@ refusals! {
     BadNumber = "bad_number",
     /// 400, 415 or 488: the body of an INVITE is of no use.
     BadOffer = "bad_offer",
+    /// 400, 403, 423, 439 or 500: a REGISTER has the right password, and something else is wrong.
+    BadRegister = "bad_register",
+    /// 403: its source has failed to log in too often.
+    Banned = "banned",
     /// 503: an operator wants this POP to take no new calls.
     Cordoned = "cordoned",
+    /// 503: this POP's share of a cap is used up.
+    CapReached = "cap_reached",
+    /// 403: the destination is closed to the tenant or trunk.
+    DestinationClosed = "destination_closed",
+    /// 403: a sudden change in the calls to this destination waits for an operator.
+    DestinationHeld = "destination_held",
     /// 503: a newer process registered as this POP.
     Fenced = "fenced",
     /// Another POP laid claim to a half that is not its own.
@@ -64,12 +74,18 @@ refusals! {
     NotACaller = "not_a_caller",
     /// 503: by this POP's view, the call of another POP or of a program may not use that trunk.
     NotAllowed = "not_allowed",
+    /// 480: no device of the account is registered.
+    NotRegistered = "not_registered",
     /// 503: we have as many calls as we take.
     Overload = "overload",
     /// 422: the session timer is shorter than we take (RFC 4028 §6).
     SessionInterval = "session_interval",
+    /// 503: calls come faster than this POP can set them up and carry them. It leaves no record.
+    Shed = "shed",
     /// 503: we are shutting down.
     ShuttingDown = "shutting_down",
+    /// 503: this POP is sick, and the trunk names one that is not.
+    Sick = "sick",
     /// A capsule is older than the one that is here: that one stays.
     StaleCapsule = "stale_capsule",
     /// A setup, capsule or rejoining call comes from a POP with an outdated epoch.
@@ -109,6 +125,14 @@ pub struct PopCounters {
     /// This counts the refreshes of session timers, and questions whether a peer is still there.
     pub probes: u64,
     pub cdrs: u64,
+    /// This counts the REGISTERs of phones that got 200.
+    pub phone_registrations: u64,
+    /// This counts the bindings that this POP took over from another, or took back.
+    pub phones_adopted: u64,
+    /// This counts the SIP messages to or from a phone that found no way between two POPs.
+    pub phone_messages_lost: u64,
+    /// This counts the bans that began.
+    pub bans: u64,
     /// This counts the re-INVITEs refused for glare (491).
     pub glare: u64,
     /// A 2xx to a cancelled or already answered INVITE is acknowledged and ended at once.
@@ -132,14 +156,25 @@ pub struct PopCounters {
     pub halves_kept: u64,
     /// This counts the calls whose halves lost the stream between them and found another.
     pub calls_rejoined: u64,
-    refused: [u64; Refusal::ALL.len()],
+    /// These count the transfers that reached their targets, and those that did not.
+    pub transfers_made: u64,
+    pub transfers_failed: u64,
+    /// This counts the 3xx responses that were followed or passed on.
+    pub redirects: u64,
+    /// This counts the MESSAGE and NOTIFY that were passed on.
+    pub messages_relayed: u64,
+    /// This counts the MESSAGE, SUBSCRIBE and NOTIFY that were refused although their trunks may send such.
+    pub messages_refused: u64,
+    /// This counts the alarms of each kind, in the order of `AlarmKind::ALL`.
+    pub fraud_alarms: [u64; crate::caps::AlarmKind::ALL.len()],
+    refused: std::collections::BTreeMap<Refusal, u64>,
     answers_refused: [u64; NegotiationError::ALL.len()],
 }
 
 impl PopCounters {
     /// Returns how many were refused for `reason`.
     pub fn refused(&self, reason: Refusal) -> u64 {
-        self.refused.get(reason as usize).copied().unwrap_or(0)
+        self.refused.get(&reason).copied().unwrap_or(0)
     }
 
     /// Returns how many answers to our offers were of no use for `reason`.
@@ -154,8 +189,6 @@ impl PopCounters {
     }
 
     pub(crate) fn refuse(&mut self, reason: Refusal) {
-        if let Some(counter) = self.refused.get_mut(reason as usize) {
-            *counter += 1;
-        }
+        *self.refused.entry(reason).or_default() += 1;
     }
 }

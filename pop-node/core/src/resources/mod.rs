@@ -11,9 +11,13 @@ mod counters;
 mod ids;
 mod index;
 mod links;
+mod login;
+mod pace;
 mod peers;
+pub(crate) mod phones;
 mod ports;
 pub(crate) mod records;
+pub(crate) mod registrars;
 mod taps;
 mod tls;
 
@@ -26,19 +30,26 @@ use proto::time::Instant;
 
 use self::ids::Ids;
 use self::index::Index;
+use self::pace::Pace;
 use self::peers::Peers;
 use self::ports::Ports;
 use self::records::Records;
 use self::taps::Taps;
 use self::tls::Handshakes;
+use crate::bans::Bans;
+use crate::caps::{Caps, Moment};
 use crate::health::Health;
+use crate::history::History;
 use crate::media::MediaCommand;
 use crate::random::splitmix;
 use crate::route::{Router, Sample};
+use crate::sickness::Judge;
 use crate::sip::digest::{Credentials, Nonces};
 use crate::sip::{self, ClientTx, Endpoint, Flow, Request, Response, ServerTx, Text, Transport};
+use crate::symptoms::Symptoms;
 use crate::view::View;
 
+pub(crate) use capacity::Demand;
 pub(crate) use commands::Resolved;
 pub use commands::{
     CallStream, Initiator, LinkState, Notice, PopCommand, ResolveError, StreamEvent,
@@ -48,6 +59,7 @@ pub use counters::{PopCounters, Refusal};
 pub(crate) use ids::CallKey;
 pub(crate) use index::Handle;
 pub(crate) use links::{Begin, Link, Mail, is_lost};
+pub(crate) use login::Applicant;
 pub use records::{CallTimeline, Called, Cdr, CdrRole, Details, EndCause, LegTimeline, Which};
 pub(crate) use records::{Record, sip_side};
 pub use tls::TlsPeer;
@@ -73,15 +85,22 @@ pub(crate) struct Resources {
     pub(crate) tls: Handshakes,
     pub(crate) ids: Ids,
     pub(crate) nonces: Nonces,
+    pub(crate) bans: Bans,
     pub(crate) ports: Ports,
     pub(crate) peers: Peers,
+    pub(crate) phones: phones::Phones,
     pub(crate) health: Health,
+    pub(crate) history: History,
+    pub(crate) judge: Judge,
+    pub(crate) registrars: registrars::Registrars,
     links: BTreeMap<PopId, LinkState>,
     /// These application nodes answer no probe on any path.
     unseen: BTreeSet<PopId>,
     pub(crate) index: Index,
     pub(crate) records: Records,
     pub(crate) taps: Taps,
+    pub(crate) caps: Caps,
+    pub(crate) symptoms: Symptoms,
 
     pub(crate) farewells: Farewells,
     pub(crate) counters: PopCounters,
@@ -90,6 +109,9 @@ pub(crate) struct Resources {
     trunk_calls: BTreeMap<TrunkId, u32>,
     /// This counts the calls that are not finished, a local one once.
     live_calls: usize,
+    /// This counts the halves that transcode, or are expected to.
+    transcoding: usize,
+    pub(crate) pace: Pace,
     closing: bool,
     /// A newer process has our name.
     fenced: bool,
@@ -111,7 +133,12 @@ impl Resources {
             secret: u128::from_be_bytes(ids.unguessable()),
             max_transactions: config.limits.max_transactions,
             user_agent: Text::from_static("Voxmesh"),
-            supported: vec![Text::from_static("timer"), Text::from_static("100rel")],
+            supported: vec![
+                Text::from_static("timer"),
+                Text::from_static("100rel"),
+                Text::from_static("replaces"),
+                Text::from_static("norefersub"),
+            ],
         };
         Self {
             endpoint: Endpoint::new(endpoint, now),
@@ -121,11 +148,18 @@ impl Resources {
             tls: Handshakes::default(),
             ports: ports(&config),
             peers: Peers::default(),
+            phones: phones::Phones::default(),
+            registrars: registrars::Registrars::default(),
+            bans: Bans::default(),
             health: Health::new(splitmix(config.seed ^ 0x4ea1)),
+            judge: Judge::default(),
             links: BTreeMap::new(),
             unseen: BTreeSet::new(),
             index: Index::default(),
+            history: History::default(),
             taps: Taps::default(),
+            caps: Caps::default(),
+            symptoms: Symptoms::default(),
             records: Records::new(config.timing.report_limit),
 
             farewells: Farewells::new(),
@@ -134,12 +168,25 @@ impl Resources {
             mail: VecDeque::new(),
             trunk_calls: BTreeMap::new(),
             live_calls: 0,
+            transcoding: 0,
+            pace: Pace::default(),
             closing: false,
             fenced: false,
             nonces: Nonces::new(ids.unguessable(), config.timing.nonce_lifetime),
             ids,
             config,
         }
+    }
+
+    /// Returns the caps with what they judge by.
+    pub(crate) fn caps_at(&mut self, now: Instant) -> (&mut Caps, Moment<'_>) {
+        (&mut self.caps, Moment { view: &self.view, now, unix_ms: self.router.unix_ms(now) })
+    }
+
+    #[cfg(test)]
+    pub(crate) fn use_media_threads(&mut self, threads: u8) {
+        self.config.media_threads = threads;
+        self.ports = ports(&self.config);
     }
 
     pub(crate) fn media(&mut self, command: MediaCommand) {
@@ -193,7 +240,16 @@ impl Resources {
     pub(crate) fn collect(&mut self) {
         while let Some(transmit) = self.endpoint.poll_transmit() {
             let (flow, bytes): (Flow, Bytes) = (transmit.flow, transmit.bytes);
-            self.commands.push_back(PopCommand::SendSip { flow, bytes });
+            match phones::is_relayed(&flow) {
+                true => self.relay_to_phone(&flow, bytes),
+                false => self.commands.push_back(PopCommand::SendSip { flow, bytes }),
+            }
+        }
+        while let Some(alarm) = self.caps.poll_alarm() {
+            if let Some(count) = self.counters.fraud_alarms.get_mut(alarm.kind as usize) {
+                *count += 1;
+            }
+            self.notice(Notice::Fraud(alarm));
         }
         for cdr in self.records.take_ready() {
             self.counters.cdrs += 1;
@@ -224,7 +280,11 @@ impl Resources {
     }
 
     pub(crate) fn poll_command(&mut self) -> Option<PopCommand> {
-        self.commands.pop_front()
+        let command = self.commands.pop_front()?;
+        if let PopCommand::SendSip { flow, bytes } = &command {
+            self.history.note(flow, bytes, true, &self.view);
+        }
+        Some(command)
     }
 
     pub(crate) fn has_commands(&self) -> bool {
@@ -236,10 +296,13 @@ impl Resources {
         self.index.is_empty()
             && self.ports.used() == 0
             && self.trunk_calls.is_empty()
+            && self.transcoding == 0
             && self.peers.is_idle()
             && self.farewells.is_empty()
             && self.records.is_empty()
+            && self.history.live().next().is_none()
             && self.taps.is_empty()
+            && self.caps.is_idle()
             && self.mail.is_empty()
             && self.commands.is_empty()
     }

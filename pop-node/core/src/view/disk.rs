@@ -92,6 +92,7 @@ impl View {
             .chain(prices)
             .chain(numbers)
             .chain(self.programs.resources())
+            .chain(self.fraud.resources())
     }
 }
 

@@ -9,6 +9,7 @@
 
 mod acl;
 mod disk;
+mod fraud;
 mod policy;
 mod prices;
 mod programs;
@@ -62,6 +63,7 @@ pub struct View {
     prices: Prices,
     numbers: BTreeMap<String, Number>,
     programs: programs::Programs,
+    fraud: fraud::Fraud,
     acl: Acl,
     revoked: Revoked,
     tags: BTreeMap<TrunkTag, TrunkId>,
@@ -141,8 +143,10 @@ impl View {
             Some(ResourceKind::Domain(domain)) => {
                 self.programs.domains.insert(domain.domain_id.clone(), domain);
             }
-            Some(ResourceKind::Grants(grants)) => {
-                self.programs.grants.insert(grants.tenant.clone(), grants);
+            Some(ResourceKind::Grants(grants)) => self.put_grants(grants),
+            Some(ResourceKind::Cap(cap)) => _ = self.fraud.caps.insert(cap.cap_id.clone(), cap),
+            Some(ResourceKind::Destinations(rules)) => {
+                self.fraud.rules.insert(rules.subject.clone(), rules);
             }
             Some(ResourceKind::Number(number)) => {
                 self.numbers.insert(number.e164.clone(), number);
@@ -157,7 +161,9 @@ impl View {
             Some(KeyKind::AppId(id)) => self.programs.apps.remove(&id).is_some(),
             Some(KeyKind::AppTokenId(id)) => self.programs.tokens.remove(&id).is_some(),
             Some(KeyKind::DomainId(id)) => self.programs.domains.remove(&id).is_some(),
-            Some(KeyKind::GrantsOf(tenant)) => self.programs.grants.remove(&tenant).is_some(),
+            Some(KeyKind::GrantsOf(tenant)) => self.delete_grants(&tenant),
+            Some(KeyKind::CapId(id)) => self.fraud.caps.remove(&id).is_some(),
+            Some(KeyKind::DestinationsOf(subject)) => self.fraud.rules.remove(&subject).is_some(),
             Some(KeyKind::TrunkId(id)) => {
                 TrunkId::new(&id).map(|id| self.delete_trunk(&id)).is_ok()
             }
@@ -222,6 +228,14 @@ impl View {
     /// An operator wants this POP to take no new calls.
     pub fn is_cordoned(&self, id: &PopId) -> bool {
         self.member(id).is_some_and(|pop| pop.cordoned || pop.draining)
+    }
+
+    /// Returns whether a new call should go elsewhere if it can. `random` gives a POP that returns from
+    /// sickness its share.
+    pub fn is_avoided(&self, id: &PopId, random: u64) -> bool {
+        let lot = crate::random::splitmix(!random) % 100;
+        self.member(id)
+            .is_some_and(|pop| pop.cordoned || pop.draining || lot >= u64::from(pop.open_percent()))
     }
 
     pub fn pops(&self) -> impl Iterator<Item = (&PopId, &Pop)> {

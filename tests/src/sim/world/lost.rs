@@ -101,7 +101,7 @@ impl World {
         let lost = PopEpoch { pop_id: pop_id(pop).as_str().to_owned(), epoch };
         for index in 0..REGIONS {
             let life = self.control.get(index).map_or(0, |node| node.life);
-            let record = RecordPops { found: Vec::new(), fenced: vec![lost.clone()] };
+            let record = RecordPops { fenced: vec![lost.clone()], ..<_>::default() };
             self.on_control(index, life, |node| {
                 if let Some(replica) = &mut node.replica {
                     replica.propose_pops(record);
@@ -133,7 +133,7 @@ impl World {
             return;
         };
         let Some(node) = self.pops.get(region).filter(|node| node.is_up) else { return };
-        if node.epoch == 0 || node.epoch != epoch {
+        if node.epoch == 0 || node.epoch != epoch || self.cut_off.contains_key(&region) {
             return;
         }
         if self.is_lost(region, epoch) {

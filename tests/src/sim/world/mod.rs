@@ -1,5 +1,6 @@
 //! The clock, the queue of what is under way, and the loop.
 
+mod caps;
 mod liar;
 mod links;
 mod lost;
@@ -21,7 +22,7 @@ use super::carrier::Carrier;
 use super::control::{ControlNode, Rows, TICK};
 use super::net::{Net, PAIRS, Pair, RECONNECT, REGIONS, pop_sip};
 use super::operator::Operator;
-use super::plan::{Fault, Mutation, Plan};
+use super::plan::{Fault, Loss, Mutation, Plan};
 use super::pop::{PopNode, Wire, pop_id};
 use super::trace::Trace;
 
@@ -105,6 +106,7 @@ enum Due {
     Beat {
         pop: usize,
     },
+    Lease(caps::Leasing),
     Fault(Fault),
     Healed(Fault),
 }
@@ -144,6 +146,10 @@ pub struct World {
     sync: Rng,
     counted: u64,
     lies: liar::Lies,
+    /// The POPs that live and are cut off: from what, and since when.
+    cut_off: BTreeMap<usize, (Loss, Instant)>,
+    /// The POP whose report a node has proposed, by node and proposal.
+    reporters: BTreeMap<(usize, u64), usize>,
     /// Steps without time passing.
     steps_now: u64,
 }
@@ -170,6 +176,8 @@ impl World {
             sync: Rng::split(plan.seed, "disks"),
             counted: 0,
             lies: liar::Lies::default(),
+            cut_off: BTreeMap::new(),
+            reporters: BTreeMap::new(),
             steps_now: 0,
             plan,
         };
@@ -181,6 +189,9 @@ impl World {
         }
         for ends in PAIRS {
             world.schedule(Instant::ZERO + RECONNECT, Due::LinkCheck { ends, change: 0 });
+        }
+        if world.plan.cap.is_some() {
+            world.schedule(Instant::ZERO + caps::POLL, Due::Lease(caps::Leasing::Poll));
         }
         for (at, fault) in world.plan.faults.clone() {
             world.schedule(at, Due::Fault(fault));
@@ -308,6 +319,7 @@ impl World {
             Due::WatchClosed { pop, connection } => self.watch_closed(pop, connection),
             Due::Verdict { pop, epoch } => self.verdict(pop, epoch),
             Due::Beat { pop } => self.beat(pop),
+            Due::Lease(leasing) => self.lease(leasing),
             Due::Fault(fault) => self.break_down(fault),
             Due::Healed(fault) => self.heal(fault),
         }

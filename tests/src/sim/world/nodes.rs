@@ -74,6 +74,9 @@ impl World {
             }
             ReplicaCommand::Outcome { proposal, outcome, .. } => {
                 self.trace.note(now, format_args!("{index}: {outcome:?}"), &[]);
+                if let Some(proto::raft::outcome::Kind::CapGrants(answer)) = &outcome.kind {
+                    self.answer_report(index, proposal, answer.clone());
+                }
                 if self.operator.waits_for(index, life, proposal) {
                     self.operator.handle_outcome(&outcome);
                     self.tell_epochs();
@@ -183,6 +186,9 @@ impl World {
     }
 
     pub(super) fn watch(&mut self, pop: usize) {
+        if self.cut_off.contains_key(&pop) {
+            return;
+        }
         let now = self.now;
         let Some(node) = self.pops.get_mut(pop).filter(|node| node.is_up) else { return };
         let index = node.next_node;

@@ -18,7 +18,7 @@ use super::{Due, World};
 impl World {
     /// Near the carrier, all UDP of a region is on one wire.
     pub(super) fn send_udp(&mut self, from: SocketAddr, to: SocketAddr, bytes: Bytes) {
-        if self.is_deaf_to(to, &bytes) {
+        if self.is_deaf_to(to, &bytes) || self.crosses_cut(from, to) {
             return;
         }
         if let Some(at) = self.net.near(self.now) {

@@ -31,6 +31,10 @@ pub(super) fn described(kind: &Kind, outcome: &Outcome) -> (&'static str, String
         Kind::RevokeAppToken(id) => ("revoke_app_token", format!("tokens/{id}")),
         Kind::PutDomain(domain) => ("put_domain", format!("domains/{}", domain.domain_id)),
         Kind::DeleteDomain(id) => ("delete_domain", format!("domains/{id}")),
+        Kind::PutCap(cap) => ("put_cap", format!("caps/{}", cap.cap_id)),
+        Kind::DeleteCap(id) => ("delete_cap", format!("caps/{id}")),
+        Kind::LeaseCaps(report) => ("lease_caps", format!("pops/{}", report.pop_id)),
+        Kind::EditDestinations(edit) => ("edit_destinations", format!("caps/{}", edit.subject)),
         Kind::PutRole(role) => ("put_role", format!("roles/{}", role.role_id)),
         Kind::DeleteRole(id) => ("delete_role", format!("roles/{id}")),
         Kind::Bind(b) => ("bind", bound(&b.principal, &b.role_id, &b.tenant)),
@@ -104,7 +108,9 @@ fn found(record: &RecordPops) -> String {
     let is_other = |id: &String| !record.fenced.iter().any(|pop| pop.pop_id == *id);
     let found = record.found.iter().filter(|pop| is_other(&pop.pop_id));
     let how = |expired| if expired { "expired" } else { "returned" };
-    let mut all = fenced.chain(found.map(|pop| (&pop.pop_id, how(pop.expired))));
+    let diagnosed =
+        record.diagnosed.iter().map(|pop| (&pop.pop_id, pop.sickness.map_or("well", |_| "sick")));
+    let mut all = fenced.chain(found.map(|pop| (&pop.pop_id, how(pop.expired)))).chain(diagnosed);
     let Some((first, how)) = all.next() else { return String::new() };
     match all.count() {
         0 => format!("pops/{first} {how}"),

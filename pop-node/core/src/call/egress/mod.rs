@@ -8,6 +8,8 @@
 
 mod forks;
 mod inviting;
+mod phones;
+mod redirect;
 mod servers;
 
 use std::collections::VecDeque;
@@ -18,6 +20,7 @@ use proto::call::{CallAnswer, CallProgress, CallReject, CallSetup, Media};
 use proto::control;
 use proto::e164::E164;
 use proto::id::{Epoch, TrunkId};
+use proto::profile::phone;
 use proto::time::Instant;
 
 use super::info::Infos;
@@ -32,7 +35,7 @@ use super::{
 };
 use crate::codec::Codec;
 use crate::resources::{
-    Begin, Details, EndCause, Handle, Link, Record, Refusal, Resources, is_lost,
+    Begin, Demand, Details, EndCause, Handle, Link, Record, Refusal, Resources, is_lost,
 };
 use crate::route::may_leave;
 use crate::sdp::offer_answer::Description;
@@ -59,6 +62,10 @@ struct Wanted {
     max_forwards: u32,
     media: Media,
     codecs: Vec<Codec>,
+    /// A 3xx has sent the call to other servers, which happens once at most.
+    redirected: Option<redirect::Servers>,
+    /// An emergency call has none.
+    charge: Option<proto::call::CallCharge>,
 }
 
 impl Wanted {
@@ -79,12 +86,14 @@ impl Wanted {
         (!codecs.is_empty()).then_some(Self {
             trunk: TrunkId::new(&setup.trunk_id).ok()?,
             port: None,
+            redirected: None,
             from,
             to: E164::parse_called(&setup.to).ok()?,
             caller,
             max_forwards: setup.max_forwards.min(255),
             media,
             codecs,
+            charge: None,
         })
     }
 }
@@ -101,7 +110,7 @@ pub(super) fn begin(
         return None;
     }
     let program = Program::of_placed_call(&setup, &back, resources, now);
-    let (wanted, trunk) = match check(&back, setup, resources) {
+    let (mut wanted, trunk) = match check(key, &back, setup, resources, now) {
         Ok(checked) => checked,
         Err((status, refusal)) => {
             resources.counters.refuse(refusal);
@@ -121,9 +130,12 @@ pub(super) fn begin(
         call_id: resources.endpoint.new_token(),
         tag: None,
         media: None,
-        peer: literal(&trunk.host).unwrap_or(nowhere.ip()),
+        peer: literal(&trunk.host)
+            .or_else(|| phones::first_host(&wanted.trunk, resources))
+            .unwrap_or(nowhere.ip()),
     };
     let Some(mut leg) = Leg::open(key, opening, resources, now) else {
+        resources.caps.release(key.0, now);
         resources.counters.refuse(Refusal::NoPort);
         resources.reject(back, 503, Refusal::NoPort.name());
         return None;
@@ -148,6 +160,7 @@ pub(super) fn begin(
     };
     let begun = Begun { key, call_id, side: Side::Egress, link: Some(back), peer_leg };
     let mut half = Half::new(begun, leg, record, resources);
+    half.charge = wanted.charge.take();
     if let Some(program) = program {
         half.own_placed_call(program, resources);
     }
@@ -159,9 +172,11 @@ pub(super) fn begin(
 
 /// What this POP cannot do now is a 503, for the other one tries its next candidate then.
 fn check(
+    key: crate::resources::CallKey,
     back: &Link,
     setup: CallSetup,
-    resources: &Resources,
+    resources: &mut Resources,
+    now: Instant,
 ) -> Result<(Wanted, control::Trunk), (u16, Refusal)> {
     if let Some(refusal) = resources.closed() {
         return Err((503, refusal));
@@ -171,17 +186,22 @@ fn check(
         if is_lost(&resources.view, &stream.peer, Epoch(setup.epoch)) {
             return Err((503, Refusal::StaleEpoch));
         }
-        if resources.is_overloaded() {
-            return Err((503, Refusal::Overload));
-        }
     }
     let is_allowed = match back {
         Link::Remote(stream) => may_leave(&resources.view, &stream.peer, &setup),
         Link::Local(_) => true,
     };
-    let wanted = Wanted::of(setup).ok_or((500, Refusal::BadPeerMessage))?;
+    let charge = super::charge::read(&setup, &resources.view);
+    let mut wanted = Wanted::of(setup).ok_or((500, Refusal::BadPeerMessage))?;
+    let is_emergency = crate::caller::emergency::is_emergency(&wanted.caller, &wanted.to);
+    if back.peer().is_some()
+        && (resources.is_overloaded(Demand { is_emergency, is_transcoded: false })
+            || !(is_emergency || resources.pace.take_in_advance(now)))
+    {
+        return Err((503, Refusal::Overload));
+    }
     let is_here = |trunk: &&control::Trunk| {
-        !trunk.host.is_empty()
+        phone::is_callable(trunk)
             && trunk.pop_ids.iter().any(|pop| pop == resources.config.id.as_str())
     };
     let trunk = resources.view.trunk(&wanted.trunk).filter(is_here);
@@ -193,8 +213,16 @@ fn check(
     if resources.is_full(&wanted.trunk) {
         return Err((503, Refusal::TrunkFull));
     }
+    if phone::is_phone(&trunk) && phones::first_host(&wanted.trunk, resources).is_none() {
+        return Err((480, Refusal::NotRegistered));
+    }
     if media::preferred(&wanted.codecs, &media::trunk_codecs(&trunk)).is_empty() {
         return Err((488, Refusal::BadOffer));
+    }
+    // This comes last, because it counts the call.
+    if !is_emergency {
+        super::charge::admit(key, &charge, &wanted.trunk, resources, now)?;
+        wanted.charge = Some(charge);
     }
     Ok((wanted, trunk))
 }
@@ -205,6 +233,9 @@ fn literal(host: &str) -> Option<IpAddr> {
 }
 
 fn call_out(mut wanted: Wanted, host: String, port: u16, turn: &mut Turn<'_>) -> State {
+    if turn.half.leg.sip.phone.is_some() {
+        return phones::ring(wanted, turn);
+    }
     wanted.port = (port != 0).then_some(port);
     if let Some(address) = literal(&host) {
         let address = SocketAddr::new(

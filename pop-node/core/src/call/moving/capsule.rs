@@ -18,9 +18,11 @@ use proto::time::{Duration, Instant};
 
 use crate::call::leg::FarMedia;
 use crate::call::liveness::{Liveness, RestoredTimer};
+use crate::call::phone::PhoneLeg;
 use crate::call::program::RestoredProgram;
 use crate::call::session::Session;
 use crate::call::timer::Terms;
+use crate::call::transfer::KeptLeg;
 use crate::call::{Half, Side, media};
 use crate::codec::Codec;
 use crate::media::{Direction, Lane};
@@ -92,7 +94,10 @@ pub(crate) struct RestoredHalf {
     pub(crate) wish: Direction,
     pub(crate) timer: RestoredTimer,
     pub(crate) record: Record,
+    pub(crate) charge: Option<proto::call::CallCharge>,
     pub(crate) program: Option<Box<RestoredProgram>>,
+    pub(crate) kept: Option<Box<KeptLeg>>,
+    pub(crate) phone: Option<Box<PhoneLeg>>,
 }
 
 /// This is where a peer finds the half, and what it said of its own media: then it need not be told that the
@@ -153,12 +158,16 @@ impl Session {
             timer: Some(self.liveness.carry()),
             record: Some(record(&half.record)),
             now_ms: 0,
+            kept_call_id: half.kept_leg().map(|kept| kept.call_id.0.to_vec()).unwrap_or_default(),
+            kept_record: half.kept_leg().map(|kept| Box::new(record(&kept.record))),
+            charge: half.charge.clone(),
             lane: u32::from(Lane::of(leg.id).0),
             local: match leg.media.theirs().is_empty() {
                 true => String::new(),
                 false => flow.local.to_string(),
             },
             theirs: leg.media.theirs().to_vec(),
+            phone: leg.sip.phone.as_ref().map(|phone| phone.carry()),
             program: half.program.as_ref().map(|program| Box::new(program.carry())),
         })
     }
@@ -207,6 +216,12 @@ pub(in crate::call) fn record(record: &Record) -> RecordState {
         side_out: record.details.side_out.clone(),
         rate: record.details.rate.clone(),
         withheld: record.details.withheld,
+        diverted_by: trunk(&record.details.diverted_by),
+        transferred_from: record
+            .details
+            .transferred_from
+            .map(|id| id.0.to_vec())
+            .unwrap_or_default(),
     }
 }
 
@@ -244,6 +259,7 @@ impl RestoredHalf {
         };
         Some(Self {
             name: Name::read(capsule.half.as_ref())?,
+            phone: capsule.phone.and_then(PhoneLeg::read),
             trunk: TrunkId::new(&capsule.trunk_id).ok()?,
             peer: match capsule.peer.as_str() {
                 "" => None,
@@ -272,6 +288,8 @@ impl RestoredHalf {
             },
             record,
             program,
+            kept: KeptLeg::read(&capsule.kept_call_id, capsule.kept_record, capsule.now_ms, at),
+            charge: capsule.charge,
         })
     }
 }
@@ -346,6 +364,8 @@ pub(in crate::call) fn read_record(
             app: None,
             parent: None,
             withheld: record.withheld,
+            diverted_by: trunk(&record.diverted_by)?,
+            transferred_from: CallId::from_slice(&record.transferred_from),
         },
     })
 }

@@ -39,6 +39,8 @@ const CSEQ_MAX: u32 = i32::MAX.unsigned_abs();
 const TRIES_MAX: u32 = 12;
 /// The peer has to be re-INVITEd within this, once it is its turn.
 const LIMIT: Duration = Duration::from_secs(60);
+/// A phone may notice the loss of its POP only when its next REGISTER times out.
+const PHONE_LIMIT: Duration = Duration::from_secs(120);
 /// We wait so long after an answer that names no time.
 const RETRY: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(15);
@@ -55,6 +57,8 @@ pub(crate) struct Move {
     /// The time limit counts from here, not from the wait before it.
     pub(in crate::call) first_try: Option<Instant>,
     tries: u32,
+    /// The port that the peer knows is closed, although the half has stayed at this POP.
+    pub(in crate::call) has_new_port: bool,
     /// It is not asked again.
     aborted: bool,
     /// The offer was refused: the next one has all we could do.
@@ -129,7 +133,7 @@ impl Call {
     ) -> Option<Self> {
         let Taking { key, leg, from, at, asked, until, far, place } = taking;
         // Its own is needed in any case, should the peer have to follow after all.
-        let home = resources.flow_to(&restored.trunk, restored.transport, restored.remote)?;
+        let home = restored.first_flow(resources)?;
         let local = place.as_ref().map_or(home.local, |place| place.sip);
         let flow = Flow { local, ..home };
         let (call_id, tag) = (restored.dialog.call_id.clone(), restored.dialog.local.tag());
@@ -140,6 +144,10 @@ impl Call {
         let trunk = restored.trunk.clone();
         let opening = Opening { id: leg, trunk, flow, call_id, tag, media, peer };
         let mut leg = Leg::open(key, opening, resources, now)?;
+        if let Some(phone) = restored.phone {
+            resources.phones.changed.insert(phone.account.clone());
+            leg.sip.follow(phone, key, resources, now);
+        }
         let rank = rank(&restored.guardians, resources);
         leg.media.note_far(&restored.far.to_proto());
         leg.media.resume(restored.carried, restored.described);
@@ -156,6 +164,8 @@ impl Call {
         record.peer = far;
         let mut half = Half::new(begun, leg, record, resources);
         half.far = Some(restored.far);
+        half.transfer = restored.kept.map(|kept| super::transfer::Transfer::restore(*kept));
+        half.adopt_charge(restored.charge, resources, now);
         half.program = restored.program.map(|program| program.resume());
         let passed_on = restored.timer.passed_on || until.is_some();
         let timer = RestoredTimer { passed_on, ..restored.timer };
@@ -167,6 +177,7 @@ impl Call {
         let moving = Move {
             from,
             opened: false,
+            has_new_port: false,
             at: Some(at),
             since: now,
             first_try: None,
@@ -264,6 +275,7 @@ impl Call {
         let turn = &mut Turn { half: &mut self.half, resources, custody, now };
         // Its POP may live: the half there is not its own any more.
         turn.part(Kind::Moved(CallMoved {}));
+        turn.outdate_order(session);
         turn.recount(|half| {
             half.link = Some(Link::Local(other));
             half.peer_leg = Some(other_leg);
@@ -341,8 +353,10 @@ impl Session {
         let first_try = *moving.first_try.get_or_insert(turn.now);
         // A POP that has the half yet does not wait for longer in all.
         let since = if moving.asked { moving.since } else { first_try };
+        let waits_for_phone = turn.half.leg.sip.phone.is_some() && !moving.asked;
+        let limit = if waits_for_phone { PHONE_LIMIT } else { LIMIT };
         let is_late =
-            moving.until.is_some_and(|until| until <= turn.now) || since + LIMIT <= turn.now;
+            moving.until.is_some_and(|until| until <= turn.now) || since + limit <= turn.now;
         if is_late || moving.tries >= TRIES_MAX {
             return self.fail_move(EndCause::NotMoved, 408, turn);
         }
@@ -362,6 +376,7 @@ impl Session {
         let mut request = self.dialog.request(Method::Invite);
         request.headers.push(HeaderName::Allow, ALLOW);
         self.liveness.put(&mut request.headers);
+        turn.offer_transfers(&mut request.headers);
         request.set_body(SDP, body);
         self.invite(Draft::of_move(request), turn);
         if matches!(self.exchange, Exchange::Idle) {
@@ -418,7 +433,15 @@ impl Session {
         reason: FailReason,
         turn: &mut Turn<'_>,
     ) -> State {
-        if reason != FailReason::Transport {
+        let sip = &mut turn.half.leg.sip;
+        if sip.phone.is_some()
+            && sip.flow.transport.is_reliable()
+            && reason == FailReason::Transport
+        {
+            // Until the phone connects again, tries would only be used up.
+            sip.flow.connection = crate::resources::phones::NO_WAY;
+        }
+        if reason != FailReason::Transport && sip.phone.is_none() {
             return self.fail_move(EndCause::PeerVanished, 408, turn);
         }
         turn.reconnect(&self.dialog);
@@ -467,7 +490,10 @@ impl Session {
         let Some(moving) = self.moving.take() else {
             return self.end(cause, status, turn);
         };
-        if moving.from == turn.resources.config.id && !matches!(status, 408 | 481) {
+        if moving.from == turn.resources.config.id
+            && !moving.has_new_port
+            && !matches!(status, 408 | 481)
+        {
             // The half was here all along, so a refusal changes nothing (RFC 3261 §14.1).
             return State::Talking(self);
         }
@@ -506,6 +532,7 @@ impl Move {
         Self {
             from,
             opened: true,
+            has_new_port: false,
             at: Some(now),
             since: now,
             first_try: None,

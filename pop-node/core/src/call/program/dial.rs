@@ -131,11 +131,23 @@ impl Program {
             max_forwards: self.kept.max_forwards,
             lane: Lane::of(turn.half.leg.id).0.into(),
             for_app: if target.trunk_id.is_empty() { String::new() } else { self.kept.app.clone() },
+            source_app: self.kept.app.clone(),
             ..CallSetup::default()
         };
         let (candidates, down) = (find_ways(&to, &target.trunk_id, turn)?, VecDeque::new());
         let failure = (EndCause::Unreachable, 503);
-        Some(Branch { index, call_id, record, setup, candidates, down, attempt: None, failure })
+        let forwards = crate::call::forward::Forwards::default();
+        Some(Branch {
+            index,
+            forwards,
+            call_id,
+            record,
+            setup,
+            candidates,
+            down,
+            attempt: None,
+            failure,
+        })
     }
 
     /// Ends an attempt that is taken back, has rung for long enough, or has no branch left.
@@ -187,6 +199,7 @@ impl Program {
                 if FarMedia::of(&media, None).is_some() =>
             {
                 let winner = branches.remove(at);
+                branches.iter_mut().for_each(|branch| branch.lose(turn.resources));
                 self.stop_ringing(EndCause::CallerCancelled, turn);
                 self.bridge(winner, turn);
                 return join_callee(media, state, turn);
@@ -226,7 +239,7 @@ fn find_ways(to: &E164, trunk: &str, turn: &mut Turn<'_>) -> Option<VecDeque<Can
     }
     let trunk = TrunkId::new(trunk).ok()?;
     let mut pops = pops_of(view, &trunk, local);
-    pops.sort_by_key(|pop| view.is_cordoned(pop));
+    pops.sort_by_key(|pop| view.is_avoided(pop, now.as_nanos()));
     Some(
         pops.into_iter()
             .map(|pop| Candidate { pop, target: Target::Trunk(trunk.clone()) })

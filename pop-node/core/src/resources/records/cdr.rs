@@ -106,6 +106,8 @@ pub enum EndCause {
     Shutdown,
     /// The POP that had the leg was lost, and an operator ended what waited to be re-INVITEd.
     TakeoverAborted,
+    /// One party went on in a new call with somebody else.
+    Transferred,
     /// The last candidate, or its POP, could not be reached or said nothing.
     Unreachable,
     /// The host name of the last candidate did not resolve.
@@ -134,6 +136,7 @@ impl EndCause {
             Self::SessionExpired => "session_expired",
             Self::Shutdown => "shutdown",
             Self::TakeoverAborted => "takeover_aborted",
+            Self::Transferred => "transferred",
             Self::Unreachable => "unreachable",
             Self::Unresolved => "unresolved",
         }
@@ -153,6 +156,9 @@ impl EndCause {
         if let Some(refusal) = Refusal::ALL.iter().find(|refusal| refusal.name() == reason) {
             return match Self::of_refusal(*refusal) {
                 Self::Overload => Self::Overload,
+                denied @ Self::Refused(
+                    Refusal::CapReached | Refusal::DestinationClosed | Refusal::DestinationHeld,
+                ) => denied,
                 _ => Self::Unreachable,
             };
         }
@@ -168,6 +174,8 @@ impl EndCause {
             Self::PeerVanished,
             Self::SessionExpired,
             Self::TakeoverAborted,
+            Self::Refused(Refusal::CapReached),
+            Self::Refused(Refusal::DestinationClosed),
         ];
         told.into_iter().find(|cause| cause.name() == name).unwrap_or(Self::PeerEnded)
     }

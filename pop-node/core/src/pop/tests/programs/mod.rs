@@ -1,5 +1,6 @@
 //! Calls with a program. The nodes only answer setups; what they order is in each story.
 
+mod caps;
 mod dialling;
 mod losses;
 mod routing;

@@ -1,0 +1,144 @@
+//! `meshctl caps`
+
+use anyhow::Result;
+use clap::{ArgGroup, Args, Subcommand};
+use proto::caps::{CALLS, SETUPS};
+use proto::control::caps_client::CapsClient;
+use proto::control::{Cap, CapLedger, CapShare, DeleteCapRequest, ListRequest, PutCapRequest};
+use serde_json::{Value, json};
+
+use crate::cli::{Read, Write};
+use crate::connect::{Mesh, options};
+use crate::destinations::destination;
+use crate::table::{Printer, or_dash};
+
+#[derive(Subcommand)]
+pub(crate) enum Caps {
+    /// Create or replace one; it counts the calls that meet all its conditions
+    Put(Put),
+    /// List, with what is used now and which POPs hold shares
+    List(Read),
+    /// Delete one
+    Delete {
+        /// Its name
+        name: String,
+        #[command(flatten)]
+        write: Write,
+    },
+}
+
+#[derive(Args)]
+#[command(group(ArgGroup::new("limit").required(true).multiple(true)))]
+#[command(after_help = "Example:
+  meshctl caps put acme --tenant acme --calls 30 --setups-per-second 5 --minutes-per-day 6000")]
+pub(crate) struct Put {
+    /// Its name
+    name: String,
+    /// Only calls that come from this trunk or leave by it
+    #[arg(long)]
+    trunk: Option<String>,
+    /// Only calls that this tenant's trunks and programs make
+    #[arg(long)]
+    tenant: Option<String>,
+    /// Only calls to a country (CU), a prefix (+4990), premium, satellite or high-cost
+    #[arg(long, value_name = "DESTINATION", value_parser = destination)]
+    to: Option<String>,
+    /// Calls at once; 0 refuses all
+    #[arg(long, value_name = "N", group = "limit")]
+    calls: Option<u32>,
+    /// New calls in any second
+    #[arg(long, value_name = "N", group = "limit")]
+    setups_per_second: Option<u32>,
+    /// Minutes of talk from 00:00 UTC on; calls end when they are spent
+    #[arg(long, value_name = "N", group = "limit")]
+    minutes_per_day: Option<u32>,
+    #[command(flatten)]
+    write: Write,
+}
+
+pub(crate) async fn run(command: Caps, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    match command {
+        Caps::Put(put) => {
+            let cap = Cap {
+                cap_id: put.name,
+                trunk_id: put.trunk.unwrap_or_default(),
+                tenant: put.tenant.unwrap_or_default(),
+                destination: put.to.unwrap_or_default(),
+                calls: put.calls,
+                setups_per_second: put.setups_per_second,
+                minutes_per_day: put.minutes_per_day,
+                ..Cap::default()
+            };
+            let request = PutCapRequest { options: options(&put.write), cap: Some(cap.clone()) };
+            let ask = async |channel, request| CapsClient::new(channel).put(request).await;
+            let revision = mesh.call(request, ask).await?.header.unwrap_or_default().revision;
+            let sentence = format!("cap {} stored at revision {revision}", cap.cap_id);
+            printer.done(&json!({ "cap": cap.cap_id, "revision": revision }), &sentence)
+        }
+        Caps::List(read) => {
+            let request = ListRequest { read: read.options(), ..<_>::default() };
+            let ask = async |channel, request| CapsClient::new(channel).list(request).await;
+            let answer = mesh.call(request, ask).await?;
+            let all = answer.caps.iter().zip(&answer.ledgers);
+            let (documents, rows): (Vec<_>, Vec<_>) =
+                all.map(|(cap, ledger)| (document(cap, ledger), row(cap, ledger))).unzip();
+            let head = ["CAP", "FOR", "CALLS", "SETUPS/S", "MINUTES TODAY", "SHARES"];
+            printer.list(&documents, &head, &rows)
+        }
+        Caps::Delete { name, write } => {
+            let request = DeleteCapRequest { options: options(&write), cap_id: name.clone() };
+            let ask = async |channel, request| CapsClient::new(channel).delete(request).await;
+            let revision = mesh.call(request, ask).await?.header.unwrap_or_default().revision;
+            let sentence = format!("cap {name} deleted at revision {revision}");
+            printer.done(&json!({ "deleted": name, "revision": revision }), &sentence)
+        }
+    }
+}
+
+fn used(ledger: &CapLedger, meter: usize) -> u64 {
+    let meters = ledger.shares.iter().filter_map(|share| share.meters.get(meter));
+    meters.map(|meter| u64::from(meter.used)).sum()
+}
+
+/// Returns the calls, set-ups and minutes that the POP says it may use, of those that the cap limits.
+fn limits(cap: &Cap, share: &CapShare) -> Vec<Option<u32>> {
+    let meters = share.meters.iter().zip(cap.limits()).zip([1, 1, 60]);
+    meters.map(|((meter, most), unit)| most.map(|_| meter.limit / unit)).collect()
+}
+
+fn row(cap: &Cap, ledger: &CapLedger) -> Vec<String> {
+    let conditions = [("trunk", &cap.trunk_id), ("tenant", &cap.tenant), ("to", &cap.destination)];
+    let conditions = conditions.iter().filter(|(_, name)| !name.is_empty());
+    let conditions: Vec<_> = conditions.map(|(word, name)| format!("{word} {name}")).collect();
+    let of =
+        |used: u64, most: Option<u32>| most.map_or("-".into(), |most| format!("{used} of {most}"));
+    let share = |share: &CapShare| {
+        let limits: Vec<_> = limits(cap, share).iter().flatten().map(u32::to_string).collect();
+        format!("{}={}", share.pop_id, limits.join("/"))
+    };
+    vec![
+        cap.cap_id.clone(),
+        if conditions.is_empty() { "all calls".into() } else { conditions.join(", ") },
+        of(used(ledger, CALLS), cap.calls),
+        of(used(ledger, SETUPS), cap.setups_per_second),
+        of(ledger.spent_seconds / 60, cap.minutes_per_day),
+        or_dash(ledger.shares.iter().map(share).collect::<Vec<_>>().join(" ")),
+    ]
+}
+
+fn document(cap: &Cap, ledger: &CapLedger) -> Value {
+    let share = |share: &CapShare| {
+        let limits = limits(cap, share);
+        json!({
+            "pop": share.pop_id, "calls": limits.first(), "setups_per_second": limits.get(1),
+            "minutes": limits.get(2),
+        })
+    };
+    json!({
+        "id": cap.cap_id, "trunk": cap.trunk_id, "tenant": cap.tenant, "to": cap.destination,
+        "calls": cap.calls, "setups_per_second": cap.setups_per_second,
+        "minutes_per_day": cap.minutes_per_day, "calls_now": used(ledger, CALLS),
+        "setups_now": used(ledger, SETUPS), "seconds_today": ledger.spent_seconds,
+        "shares": ledger.shares.iter().map(share).collect::<Vec<_>>(),
+    })
+}

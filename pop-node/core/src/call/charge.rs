@@ -1,0 +1,121 @@
+//! The one check that every call passes before a trunk is called: caps, closed destinations and holds.
+//!
+//! It is made where the call leaves, because trunks, phones, programs, transfers and redirections all ask for
+//! an egress half. The charge stays with that half wherever it moves.
+
+use proto::call::call_message::Kind;
+use proto::call::{CallCharge, CallSetup};
+use proto::id::TrunkId;
+use proto::time::Instant;
+
+use super::{Call, Custody, Half, Input, State, Turn};
+use crate::caps::{Denial, Ticket};
+use crate::resources::{CallKey, EndCause, Refusal, Resources};
+use crate::view::View;
+
+/// Returns whose call it is by our own view. A call to a number of the mesh is no tenant's expense.
+pub(super) fn read(setup: &CallSetup, view: &View) -> CallCharge {
+    let (source_trunk, app) = match &setup.program {
+        Some(placed) => (String::new(), &placed.app_id),
+        None => (setup.source_trunk.clone(), &setup.source_app),
+    };
+    if view.number(&setup.to).is_some() {
+        return CallCharge { source_trunk, ..CallCharge::default() };
+    }
+    let from = setup.caller.as_ref().map_or(&setup.from, |caller| &caller.number);
+    let tenant = match view.app(app) {
+        Some(app) => app.tenant.as_str(),
+        None => view.tenant_of_trunk(&source_trunk, from).unwrap_or_default(),
+    };
+    CallCharge { tenant: tenant.to_owned(), source_trunk, to: setup.to.clone() }
+}
+
+/// Counts the call of the half `key`, or returns the status and the reason of its refusal.
+pub(super) fn admit(
+    key: CallKey,
+    charge: &CallCharge,
+    trunk: &TrunkId,
+    resources: &mut Resources,
+    now: Instant,
+) -> Result<(), (u16, Refusal)> {
+    let (caps, at) = resources.caps_at(now);
+    caps.admit(key.0, Ticket::new(charge.clone(), trunk.clone()), at).map_err(to_refusal)
+}
+
+const fn to_refusal(denial: Denial) -> (u16, Refusal) {
+    match denial {
+        Denial::Cap => (503, Refusal::CapReached),
+        Denial::Closed => (403, Refusal::DestinationClosed),
+        Denial::Held => (403, Refusal::DestinationHeld),
+    }
+}
+
+impl Half {
+    pub(super) fn adopt_charge(
+        &mut self,
+        charge: Option<CallCharge>,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
+        if let Some(charge) = &charge {
+            let (caps, at) = resources.caps_at(now);
+            caps.adopt(self.key.0, Ticket::new(charge.clone(), self.leg.trunk.clone()), at);
+        }
+        self.charge = charge;
+    }
+}
+
+impl Turn<'_> {
+    /// Returns whether our peer may be asked to make this call by itself. It counts as a set-up; how long it
+    /// lasts, we never learn.
+    pub(super) fn may_pass_on(&mut self, setup: &CallSetup) -> bool {
+        if proto::e164::E164::parse_called(&setup.to)
+            .is_ok_and(|to| crate::caller::emergency::is_emergency(&<_>::default(), &to))
+        {
+            return true;
+        }
+        let (key, charge) = (self.resources.ids.new_key(), read(setup, &self.resources.view));
+        let verdict = admit(key, &charge, &self.half.leg.trunk, self.resources, self.now);
+        self.resources.caps.release(key.0, self.now);
+        verdict.inspect_err(|(_, refusal)| self.resources.counters.refuse(*refusal)).is_ok()
+    }
+
+    pub(super) fn end_charge(&mut self, cause: EndCause) {
+        let (caps, key) = (&mut self.resources.caps, self.half.key.0);
+        match (cause, &self.half.record.moved_from) {
+            (
+                EndCause::NotMoved | EndCause::PeerVanished | EndCause::TakeoverAborted,
+                Some(pop),
+            ) => {
+                caps.note_stranded(key, pop.clone(), self.now);
+            }
+            _ => drop(caps.release(key, self.now)),
+        }
+    }
+}
+
+impl Call {
+    /// Ends a call that may not go on.
+    pub(crate) fn deny(
+        &mut self,
+        denial: Denial,
+        resources: &mut Resources,
+        custody: &mut dyn Custody,
+        now: Instant,
+    ) {
+        let (status, refusal) = to_refusal(denial);
+        match std::mem::replace(&mut self.state, State::Over) {
+            State::Talking(session) => {
+                let turn = &mut Turn { half: &mut self.half, resources, custody, now };
+                self.state = session.end_here(EndCause::Refused(refusal), status, turn);
+            }
+            unanswered => {
+                self.state = unanswered;
+                if let Some(link) = self.half.link.take() {
+                    resources.reject(link, status, refusal.name());
+                }
+                self.handle(Input::Far(Kind::Cancel(<_>::default())), resources, custody, now);
+            }
+        }
+    }
+}

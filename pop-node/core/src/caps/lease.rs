@@ -1,0 +1,122 @@
+//! Reports to the control plane and their answers, and whether the shares are still ours.
+//!
+//! A report promises that no limit grows until it is answered, so only the answer to the latest one counts.
+
+use std::collections::BTreeSet;
+
+use proto::control::{CapGrants, CapReport};
+use proto::id::{Epoch, PopId};
+use proto::time::{Duration, Instant};
+
+use super::{Caps, Moment};
+
+/// Reports follow each other after this, for only their answers say that others need a share.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// They come sooner while calls are refused, or a share is to be given back.
+const URGENT_INTERVAL: Duration = Duration::from_millis(200);
+/// A report without an answer is followed by another after this.
+pub const REPORT_PATIENCE: Duration = Duration::from_secs(3);
+/// On long ways the lease of the heartbeats lapses for moments, which mean nothing.
+const LAPSE: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(super) struct Lease {
+    /// This is 0 until the process has registered.
+    epoch: u64,
+    sequence: u64,
+    sent: Instant,
+    awaited: Option<CapReport>,
+    pub(super) is_urgent: bool,
+    /// These are the log time and revision of the last answer.
+    answered_ms: u64,
+    answered_revision: u64,
+    heard_ms: u64,
+    /// Nobody can fence this POP until then.
+    safe_until: Instant,
+    unseen: BTreeSet<PopId>,
+    cut_off_since: Option<Instant>,
+}
+
+impl Lease {
+    /// Returns since when this POP may have been fenced without knowing: no majority of the control nodes
+    /// hears it, and a POP could bear witness against it. Only the control plane can end that doubt.
+    pub(super) fn find_cut(&mut self, at: Moment<'_>) -> Option<Instant> {
+        let is_witness = |id: &PopId| at.view.pop(id).is_some_and(|pop| !pop.fenced);
+        if self.safe_until + LAPSE <= at.now && self.unseen.iter().any(is_witness) {
+            self.cut_off_since.get_or_insert(at.now);
+        }
+        self.cut_off_since
+    }
+}
+
+impl Caps {
+    /// A registration begins without shares.
+    pub(crate) fn set_epoch(&mut self, epoch: Epoch, at: Moment<'_>) {
+        if self.lease.epoch != epoch.0 {
+            (self.lease.epoch, self.lease.awaited) = (epoch.0, None);
+            self.shares.clear();
+            self.tickets.values_mut().for_each(|ticket| ticket.shares.clear());
+            self.follow_view(at);
+        }
+    }
+
+    pub(crate) fn handle_heartbeat(&mut self, safe_until: Instant, now: Instant) {
+        if safe_until > now {
+            (self.lease.safe_until, self.lease.cut_off_since) = (safe_until, None);
+        }
+    }
+
+    pub(crate) fn handle_unseen(&mut self, unseen: &BTreeSet<PopId>, at: Moment<'_>) {
+        self.lease.find_cut(at);
+        self.lease.unseen.clone_from(unseen);
+    }
+
+    pub(crate) fn poll_report(&mut self, pop: &PopId, at: Moment<'_>) -> Option<CapReport> {
+        let lease = &mut self.lease;
+        // A POP with the heartbeats' lease takes calls over as soon as its view has the verdict.
+        if at.now < lease.safe_until && at.view.revision().0 >= lease.answered_revision {
+            lease.heard_ms = lease.answered_ms;
+        }
+        let pause = match (&lease.awaited, lease.is_urgent) {
+            (Some(_), _) => REPORT_PATIENCE,
+            (None, true) => URGENT_INTERVAL,
+            (None, false) => INTERVAL,
+        };
+        if lease.epoch == 0 || at.now < lease.sent + pause {
+            return None;
+        }
+        lease.sequence += 1;
+        let mut report = CapReport {
+            pop_id: pop.as_str().to_owned(),
+            epoch: lease.epoch,
+            sequence: lease.sequence,
+            heard_ms: lease.heard_ms,
+            uses: self.shares.values_mut().map(|share| share.report(at.now)).collect(),
+            ..CapReport::default()
+        };
+        self.habits.fill(&mut report, at);
+        let is_empty =
+            report.uses.is_empty() && report.talked.is_empty() && report.changes.is_empty();
+        (lease.sent, lease.is_urgent) = (at.now, false);
+        lease.awaited = (!is_empty).then_some(report);
+        lease.awaited.clone()
+    }
+
+    pub(crate) fn handle_grants(&mut self, answer: CapGrants) {
+        let lease = &mut self.lease;
+        let is_meant = |report: &mut CapReport| {
+            report.epoch == answer.epoch && report.sequence == answer.sequence
+        };
+        let Some(report) = lease.awaited.take_if(is_meant) else { return };
+        (lease.answered_ms, lease.answered_revision) = (answer.log_time_ms, answer.revision);
+        // No two caps were written at the same revision.
+        for grant in &answer.grants {
+            let said = report.uses.iter().find(|said| said.revision == grant.revision);
+            let share = self.shares.values_mut().find(|share| share.cap.revision == grant.revision);
+            if let (Some(said), Some(share)) = (said, share) {
+                lease.is_urgent |= share.accept(said, &grant.limits);
+            }
+        }
+        self.habits.accept(answer);
+    }
+}

@@ -1,0 +1,316 @@
+//! What bounds a bill: this POP's shares of the mesh's caps, closed destinations, and sudden changes.
+//!
+//! Each half that calls a trunk has a ticket here, whoever caused the call. Nothing waits for the control
+//! plane: a call that finds no share is refused, and counts as demand in the next report.
+//!
+//! Invariant: the calls of the mesh and the unused shares of all POPs never add up to more than a cap. A call
+//! that arrives from another POP is always taken, because its place in the cap comes with it.
+
+mod alarms;
+mod habits;
+mod lease;
+mod share;
+mod talk;
+#[cfg(test)]
+mod tests;
+
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+
+use proto::call::CallCharge;
+use proto::caps::SECONDS;
+use proto::control::{Cap, DestinationRules};
+use proto::destination::Destination;
+use proto::id::{PopId, TrunkId};
+use proto::time::{Duration, Instant};
+
+use self::alarms::Alarms;
+use self::habits::{Habits, Relation, is_closed};
+use self::lease::Lease;
+use self::share::Share;
+use crate::view::View;
+
+pub use alarms::{Alarm, AlarmKind};
+pub use lease::REPORT_PATIENCE;
+
+/// Calls in progress are looked at this often, well within the second of talk that each has in reserve.
+const REVIEW: Duration = Duration::from_millis(500);
+/// A call that was answered so shortly before its POP found itself cut off may have reached no guardian.
+const UNGUARDED: Duration = Duration::from_secs(3);
+/// A cut-off POP ends its other calls after this, and their guardians count them a little longer.
+const CUT_OFF_MAX: Duration = Duration::from_secs(30 * 60);
+const STRANDED_MAX: Duration = Duration::from_secs(31 * 60);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Denial {
+    Cap,
+    Closed,
+    Held,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Moment<'a> {
+    pub(crate) view: &'a View,
+    pub(crate) now: Instant,
+    pub(crate) unix_ms: u64,
+}
+
+pub(crate) struct Ticket {
+    charge: CallCharge,
+    trunk: TrunkId,
+    /// The numbering plans are asked only if a cap or a rule needs them.
+    destination: OnceCell<Destination>,
+    shares: Vec<u64>,
+    relations: Vec<Relation>,
+    answered: Option<Instant>,
+}
+
+impl std::fmt::Debug for Ticket {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        // The charge has a whole number.
+        f.debug_struct("Ticket").field("trunk", &self.trunk).finish_non_exhaustive()
+    }
+}
+
+impl Ticket {
+    pub(crate) fn new(charge: CallCharge, trunk: TrunkId) -> Self {
+        let (destination, shares, relations) = Default::default();
+        Self { charge, trunk, destination, shares, relations, answered: None }
+    }
+
+    fn destination(&self) -> &Destination {
+        self.destination.get_or_init(|| Destination::of(&self.charge.to))
+    }
+
+    fn is_under(&self, cap: &Cap) -> bool {
+        let CallCharge { source_trunk, tenant, to } = &self.charge;
+        ["", source_trunk.as_str(), self.trunk.as_str()].contains(&cap.trunk_id.as_str())
+            && (cap.tenant.is_empty() || cap.tenant == *tenant)
+            && (cap.destination.is_empty()
+                || !to.is_empty() && self.destination().fit(&cap.destination).is_some())
+    }
+
+    fn find_rules<'a>(&self, view: &'a View) -> Vec<&'a DestinationRules> {
+        let CallCharge { source_trunk, tenant, to } = &self.charge;
+        if to.is_empty() || !view.has_destination_rules() {
+            return Vec::new();
+        }
+        let subjects = [format!("tenant/{tenant}"), format!("trunk/{source_trunk}")];
+        subjects.iter().filter_map(|subject| view.destination_rules(subject)).collect()
+    }
+
+    fn is_watched(&self) -> bool {
+        !self.shares.is_empty() || !self.relations.is_empty()
+    }
+}
+
+/// This call could not be taken over, so it may go on at its fenced POP, if that is only cut off.
+#[derive(Debug)]
+struct Stranded {
+    key: u64,
+    pop: PopId,
+    until: Instant,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Caps {
+    /// The keys are the first revisions of the caps.
+    shares: BTreeMap<u64, Share>,
+    /// The keys are those of the halves, so newer calls come later.
+    tickets: BTreeMap<u64, Ticket>,
+    stranded: Vec<Stranded>,
+    habits: Habits,
+    lease: Lease,
+    alarms: Alarms,
+    next_review: Option<Instant>,
+    have_rules_changed: bool,
+}
+
+impl Caps {
+    /// Judges a new call, and counts it if it may be made.
+    pub(crate) fn admit(
+        &mut self,
+        key: u64,
+        mut ticket: Ticket,
+        at: Moment<'_>,
+    ) -> Result<(), Denial> {
+        for rules in ticket.find_rules(at.view) {
+            self.habits.check(rules, ticket.destination(), &mut self.alarms, at)?;
+        }
+        self.classify(&mut ticket, at.view);
+        let mut is_short = false;
+        for id in &ticket.shares {
+            let Some(share) = self.shares.get_mut(id) else { continue };
+            let shortage = share.find_shortage(at.now);
+            if shortage.is_some() || share.is_lost_with_pop() && self.lease.find_cut(at).is_some() {
+                self.alarms.raise(share.to_alarm(shortage), at.now);
+                is_short = true;
+            }
+        }
+        if is_short {
+            self.lease.is_urgent = true;
+            return Err(Denial::Cap);
+        }
+        self.change_shares(&ticket, |share| share.note_setup(at.now));
+        self.enter(key, ticket, at.now);
+        Ok(())
+    }
+
+    /// Counts an answered call that comes from another POP.
+    pub(crate) fn adopt(&mut self, key: u64, mut ticket: Ticket, at: Moment<'_>) {
+        self.classify(&mut ticket, at.view);
+        ticket.answered = Some(at.now);
+        self.lease.is_urgent = true;
+        // Its destination may have been closed while it had no POP.
+        self.have_rules_changed = true;
+        self.enter(key, ticket, at.now);
+    }
+
+    fn classify(&self, ticket: &mut Ticket, view: &View) {
+        let shares = self.shares.iter().filter(|(_, share)| ticket.is_under(&share.cap));
+        ticket.shares = shares.map(|(id, _)| *id).collect();
+        let relation = |rules: &DestinationRules| Relation {
+            subject: rules.subject.clone(),
+            destination: ticket.destination().name().to_owned(),
+        };
+        ticket.relations = ticket.find_rules(view).into_iter().map(relation).collect();
+    }
+
+    fn change_shares(&mut self, ticket: &Ticket, change: impl Fn(&mut Share)) {
+        for id in &ticket.shares {
+            self.shares.entry(*id).and_modify(&change);
+        }
+    }
+
+    fn count(&mut self, ticket: &Ticket, calls: i32, now: Instant) {
+        self.change_shares(ticket, |share| share.calls = share.calls.saturating_add_signed(calls));
+        if ticket.answered.is_some() {
+            self.change_shares(ticket, |share| share.talk.add_calls(calls, now));
+            ticket
+                .relations
+                .iter()
+                .for_each(|relation| self.habits.add_calls(relation, calls, now));
+        }
+    }
+
+    fn enter(&mut self, key: u64, ticket: Ticket, now: Instant) {
+        self.count(&ticket, 1, now);
+        if ticket.is_watched() {
+            self.next_review.get_or_insert(now + REVIEW);
+        }
+        self.tickets.insert(key, ticket);
+    }
+
+    pub(crate) fn release(&mut self, key: u64, now: Instant) -> Option<Ticket> {
+        let ticket = self.tickets.remove(&key)?;
+        self.count(&ticket, -1, now);
+        Some(ticket)
+    }
+
+    pub(crate) fn note_answer(&mut self, key: u64, now: Instant) {
+        if self.tickets.get(&key).is_some_and(|ticket| ticket.answered.is_none())
+            && let Some(ticket) = self.release(key, now)
+        {
+            self.enter(key, Ticket { answered: Some(now), ..ticket }, now);
+        }
+    }
+
+    /// The call goes on at another POP.
+    pub(crate) fn note_move(&mut self, key: u64, now: Instant) {
+        if let Some(ticket) = self.release(key, now) {
+            self.change_shares(&ticket, Share::note_move);
+        }
+    }
+
+    /// The peer did not follow from `pop`. The call keeps its place while that POP is fenced.
+    pub(crate) fn note_stranded(&mut self, key: u64, pop: PopId, now: Instant) {
+        if let Some(ticket) = self.release(key, now).filter(|ticket| !ticket.shares.is_empty()) {
+            self.enter(key, Ticket { answered: None, ..ticket }, now);
+            self.stranded.push(Stranded { key, pop, until: now + STRANDED_MAX });
+        }
+    }
+
+    /// Takes changed caps and rules, which count for calls in progress too.
+    pub(crate) fn follow_view(&mut self, at: Moment<'_>) {
+        let mut old = std::mem::take(&mut self.shares);
+        let mut is_any_new = false;
+        for cap in at.view.caps() {
+            is_any_new |= !old.contains_key(&cap.first_revision);
+            let mut share = old.remove(&cap.first_revision).unwrap_or_default();
+            share.follow(cap);
+            self.shares.insert(cap.first_revision, share);
+        }
+        if is_any_new {
+            for (key, mut ticket) in std::mem::take(&mut self.tickets) {
+                self.count(&ticket, -1, at.now);
+                self.classify(&mut ticket, at.view);
+                self.enter(key, ticket, at.now);
+            }
+        }
+        (self.lease.is_urgent, self.have_rules_changed) = (true, true);
+        if at.view.has_destination_rules() && !self.tickets.is_empty() {
+            self.next_review.get_or_insert(at.now);
+        }
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        self.next_review
+    }
+
+    /// Returns the calls that must end now, and why. Their tickets are released.
+    pub(crate) fn handle_timeout(&mut self, at: Moment<'_>) -> Vec<(u64, Denial)> {
+        if self.next_review.is_none_or(|due| at.now < due) {
+            return Vec::new();
+        }
+        self.habits.find_surges(&mut self.alarms, at);
+        for call in std::mem::take(&mut self.stranded) {
+            if at.now < call.until && at.view.pop(&call.pop).is_some_and(|pop| pop.fenced) {
+                self.stranded.push(call);
+            } else {
+                self.release(call.key, at.now);
+            }
+        }
+        let mut ended = Vec::new();
+        if self.have_rules_changed
+            || self.lease.find_cut(at).is_some()
+            || self.shares.values().any(|share| share.is_spent(at.now))
+        {
+            for key in self.tickets.keys().rev().copied().collect::<Vec<_>>() {
+                if let Some(denial) = self.review(key, at) {
+                    self.release(key, at.now);
+                    ended.push((key, denial));
+                }
+            }
+        }
+        self.have_rules_changed = false;
+        self.next_review = self.tickets.values().any(Ticket::is_watched).then(|| at.now + REVIEW);
+        ended
+    }
+
+    fn review(&mut self, key: u64, at: Moment<'_>) -> Option<Denial> {
+        let ticket = self.tickets.get(&key)?;
+        if self.have_rules_changed
+            && ticket.find_rules(at.view).iter().any(|rules| is_closed(rules, ticket.destination()))
+        {
+            return Some(Denial::Closed);
+        }
+        // If this POP was fenced, only the calls that guardians know are still counted.
+        let is_uncounted = self.lease.find_cut(at).is_some_and(|since| {
+            since + CUT_OFF_MAX <= at.now
+                || ticket.answered.is_none_or(|answered| since < answered + UNGUARDED)
+        });
+        let mut shares = ticket.shares.iter().filter_map(|id| self.shares.get(id));
+        let share = shares
+            .find(|share| share.is_spent(at.now) || is_uncounted && share.cap.calls.is_some())?;
+        self.alarms.raise(share.to_alarm(share.is_spent(at.now).then_some(SECONDS)), at.now);
+        Some(Denial::Cap)
+    }
+
+    pub(crate) fn poll_alarm(&mut self) -> Option<Alarm> {
+        self.alarms.due.pop_front()
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.tickets.is_empty()
+    }
+}

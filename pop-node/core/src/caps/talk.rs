@@ -1,0 +1,22 @@
+//! The sum of the times for which some calls have talked.
+
+use proto::time::{Duration, Instant};
+
+#[derive(Debug, Default)]
+pub(super) struct Talk {
+    pub(super) calls: u32,
+    until: Instant,
+    total: Duration,
+}
+
+impl Talk {
+    pub(super) fn total(&self, now: Instant) -> Duration {
+        self.total + now.since(self.until) * self.calls
+    }
+
+    /// So many more calls talk from now on, or fewer.
+    pub(super) fn add_calls(&mut self, calls: i32, now: Instant) {
+        (self.total, self.until) = (self.total(now), now);
+        self.calls = self.calls.saturating_add_signed(calls);
+    }
+}

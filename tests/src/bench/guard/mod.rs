@@ -1,0 +1,37 @@
+//! What a POP withstands. The peer of each row is the same POP with that defence switched off.
+
+mod caps;
+mod flood;
+mod quota;
+mod starved;
+mod talk;
+mod traffic;
+
+use anyhow::{Result, bail};
+
+use super::Table;
+
+const GROUPS: &[&str] = &["starved", "overload", "junk", "caps"];
+
+pub(super) async fn run(arguments: &[String]) -> Result<Table> {
+    let quick = arguments.iter().any(|argument| argument == "--quick");
+    let wanted: Vec<&str> =
+        arguments.iter().map(String::as_str).filter(|a| *a != "--quick").collect();
+    if let Some(unknown) = wanted.iter().find(|group| !GROUPS.contains(group)) {
+        bail!("no group '{unknown}'; there are: {}", GROUPS.join(", "));
+    }
+    let mut table = Table::new("guard");
+    for group in GROUPS.iter().filter(|group| wanted.is_empty() || wanted.contains(group)) {
+        let measured = match *group {
+            "starved" => starved::run(&mut table, quick).await,
+            "caps" => {
+                caps::run(&mut table, quick);
+                Ok(())
+            }
+            "overload" => flood::overload(&mut table, quick).await,
+            _ => flood::junk(&mut table, quick).await,
+        };
+        table.end_group(group, measured)?;
+    }
+    Ok(table)
+}
