@@ -17,6 +17,7 @@ use crate::check::{self, Problem};
 use crate::clock::Clock;
 use crate::config::{Config, Liveness};
 use crate::drops::Drops;
+use crate::facts::Gatherer;
 use crate::outbox::{self, Outbox};
 use crate::signaling::{self, Inputs, Outputs, Signaling, Tcp, Udp};
 use crate::sip_tls::{Certificates, SipTls};
@@ -32,6 +33,8 @@ const FLUSH: Duration = Duration::from_millis(2);
 /// QUIC promises 1,200 bytes a packet (RFC 9000 §14); this is what is left for a datagram, until it
 /// finds that the path takes more. The tag of a datagram that is passed on fits behind it.
 const DATAGRAM_BYTES: usize = 1_150;
+/// A media thread relays about so many calls on a core of its own.
+const COST_PER_THREAD: u32 = 1_500;
 
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
@@ -93,7 +96,7 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
     let (clock, drops) = (Clock::start(), Drops::default());
     let (credentials, bound) = prepare(&config)?;
     let (prometheus, outbox) = (telemetry::install()?, start_outbox(&config)?);
-    let tls = SipTls::new(Certificates::start(&config.sip_certificates).map_err(Problem::from)?);
+    let certificates = Certificates::start(&config.sip_certificates).map_err(Problem::from)?;
 
     // The view, as it was last seen, must be known before the first packet.
     let view = control::Copy::new(&config.data_dir).load();
@@ -112,7 +115,8 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
     let (control_events, control_in) = mpsc::channel(EVENTS_MAX);
     let settings = control_settings(&config, &links);
     let eraser = crate::erase::Eraser::new(&config.data_dir, &outbox);
-    let ask = admin::ask::start(links.clone(), status.clone(), eraser, clock);
+    let (facts, facts_in) = mpsc::channel(1);
+    let ask = admin::ask::start(links.clone(), status.clone(), eraser, facts, clock);
     let control = control::Client::start(settings, &credentials, view, control_events, ask, peers)?;
 
     tokio::spawn(rotation::run(config.clone(), credentials, links.clone(), control.shared.clone()));
@@ -122,11 +126,14 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
     let (sip_events, sip_in) = mpsc::channel(EVENTS_MAX);
     let (answers, resolved_in) = mpsc::channel(EVENTS_MAX);
     let (copies, copied) = cdr::Copies::start(&config.data_dir, config.residency, &links, &drops);
+    let socket_drops = socket_drops(&config);
     let outputs = Outputs {
+        phones: signaling::PhoneSockets::start(&config.phones, &drops)?,
+        gauges: crate::signs::Gauges::start(&config, &socket_drops, &drops)?,
         copies,
         udp: Udp::start(bound.udp, &sip_events, drops.clone())?,
         tcp: Tcp::start(bound.tcp, config.max_tcp_connections, sip_events, drops.clone())?,
-        tls,
+        tls: SipTls::new(certificates.clone()),
         media: media.clone(),
         links: links.clone(),
         resolver: resolve::Resolver::new(answers, drops.clone()),
@@ -134,6 +141,7 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
         control: control.shared.clone(),
         drops: drops.clone(),
     };
+    crate::export::start(&config, &status, clock);
     let page = admin::Page {
         pop: config.id.clone(),
         region: config.region.clone(),
@@ -146,9 +154,11 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
         links: links.clone(),
         bgp,
         drops,
-        socket_drops: socket_drops(&config),
+        socket_drops,
     };
-    serve(bound.admin, page)?;
+    tokio::spawn(
+        Gatherer::new(serve(bound.admin, page)?, config.clone(), certificates).run(facts_in),
+    );
 
     let inputs = Inputs {
         stop: stop_signal(config.drain_seconds)?,
@@ -162,7 +172,7 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
         sip: sip_in,
     };
     // Everything a call needs ends with the loop; call records are on disk when it is dropped.
-    Signaling::new(pop, clock, inputs, outputs).run().await;
+    Signaling::new(pop, clock, inputs, outputs).shedding(config.shed).run().await;
     leave_mesh(&links, control).await;
     stop_media(&media, media_threads).await;
     finish(&outbox, child).await;
@@ -187,10 +197,11 @@ pub(crate) fn start_outbox(config: &Config) -> Result<Outbox, Problem> {
     started.map_err(|source| Problem::DataDir { path: config.data_dir.clone(), source })
 }
 
-fn serve(listener: std::net::TcpListener, page: admin::Page) -> std::io::Result<()> {
+fn serve(listener: std::net::TcpListener, page: admin::Page) -> std::io::Result<Arc<admin::Page>> {
     let listener = tokio::net::TcpListener::from_std(listener)?;
-    tokio::spawn(admin::serve(listener, Arc::new(page)));
-    Ok(())
+    let page = Arc::new(page);
+    tokio::spawn(admin::serve(listener, page.clone()));
+    Ok(page)
 }
 
 fn station(
@@ -205,7 +216,10 @@ fn station(
 }
 
 fn pop(config: &Config, credentials: &Credentials, view: View, clock: Clock) -> Pop {
+    let usual_cost = config.max_calls.max(COST_PER_THREAD * u32::from(config.media_threads));
     let limits = Limits {
+        max_cost: usize::try_from(config.max_cost.unwrap_or(usual_cost)).unwrap_or(usize::MAX),
+        bans: config.bans,
         takeover_rate: config.takeover_rate,
         ..Limits::for_calls(usize::try_from(config.max_calls).unwrap_or(usize::MAX))
     };
@@ -215,6 +229,12 @@ fn pop(config: &Config, credentials: &Credentials, view: View, clock: Clock) -> 
         mesh: config.mesh.clone(),
         epoch: signaling::epoch_in(&view, &config.id),
         sip: config.sip.iter().map(|listen| (listen.transport, listen.address)).collect(),
+        phones: config
+            .phones
+            .listen
+            .iter()
+            .map(|listen| (listen.transport, listen.address))
+            .collect(),
         advertise: config.advertise.clone(),
         media_addresses: config.media_addresses,
         media_ports: config.media_ports.clone(),
@@ -231,6 +251,7 @@ fn pop(config: &Config, credentials: &Credentials, view: View, clock: Clock) -> 
     };
     announce(config, &view);
     let mut pop = Pop::new(settings, clock.now());
+    pop.set_defences(config.defences.clone());
     pop.restore_view(view, clock.now());
     pop
 }
@@ -325,6 +346,7 @@ pub(crate) fn control_settings(config: &Config, links: &link::Links) -> control:
         region: config.region.clone(),
         overlay_address: config.overlay_advertise.join(","),
         sip_addresses: config.public_sip_addresses(),
+        phone_addresses: config.public_phone_addresses(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         // The rest is for the cluster to say.
         ..<_>::default()

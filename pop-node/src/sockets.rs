@@ -108,6 +108,10 @@ pub fn sip(listen: crate::config::SipListen) -> Result<SipSocket, BindError> {
     })
 }
 
+pub fn phones(listen: crate::config::SipListen) -> Result<SipSocket, BindError> {
+    sip(listen).map_err(|error| BindError { table: "phones", ..error })
+}
+
 pub fn overlay(address: SocketAddr) -> Result<std::net::UdpSocket, BindError> {
     udp(address, OVERLAY_BUFFER_BYTES).map_err(|source| BindError {
         table: "overlay",

@@ -11,7 +11,7 @@ use proto::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{paths, route, takeovers, trunk_test};
+use super::{bans, history, paths, route, takeovers, trunk_test};
 use crate::clock::Clock;
 use crate::control::Asked;
 use crate::erase::Eraser;
@@ -20,7 +20,7 @@ use crate::quality;
 use crate::signaling::StatusRequest;
 
 /// A longer answer is refused: it has to pass as one message.
-const DOCUMENT_BYTES_MAX: usize = 1 << 20;
+pub(crate) const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 
 /// A page has at most so many calls; they fit also with the longest names.
 const PAGE_MAX: usize = 500;
@@ -32,10 +32,11 @@ pub fn start(
     links: Links,
     signaling: mpsc::Sender<StatusRequest>,
     eraser: Eraser,
+    gatherer: mpsc::Sender<crate::facts::Request>,
     clock: Clock,
 ) -> mpsc::Sender<Asked> {
     let (asked, questions) = mpsc::channel(QUESTIONS_MAX);
-    tokio::spawn(answer(questions, links, signaling, eraser, clock));
+    tokio::spawn(answer(questions, links, signaling, eraser, gatherer, clock));
     asked
 }
 
@@ -44,15 +45,26 @@ async fn answer(
     links: Links,
     signaling: mpsc::Sender<StatusRequest>,
     mut eraser: Eraser,
+    gatherer: mpsc::Sender<crate::facts::Request>,
     clock: Clock,
 ) {
     while let Some(Asked { question, answer }) = asked.recv().await {
         let said = match question.about {
             Some(About::Paths(about)) => on_paths(&about, &links, clock).await,
             Some(About::Calls(about)) => on_calls(&about, &signaling, &clock).await,
+            Some(About::Phones(about)) => super::phones::list(&about, &signaling).await,
             Some(About::Takeovers(_)) => takeovers::left(&signaling, clock.now()).await,
             Some(About::AbortTakeover(wanted)) => takeovers::abort(&wanted, &signaling).await,
-            Some(About::Erasure(wanted)) => eraser.answer(&wanted),
+            Some(About::Bans(about)) => bans::list(&about, &signaling, clock.now()).await,
+            Some(About::LiftBan(wanted)) => bans::lift(&wanted, &signaling).await,
+            Some(About::Erasure(wanted)) => history::erase(&wanted, &mut eraser, &signaling).await,
+            Some(About::Trunk(about)) => history::on_trunk(about, &signaling, clock).await,
+            Some(About::Sources(_)) => history::on_sources(&signaling, clock).await,
+            Some(About::Legs(about)) => {
+                history::on_legs(about, eraser.data_dir(), &signaling, clock).await
+            }
+            Some(About::Trace(about)) => history::on_trace(about, &signaling, clock).await,
+            Some(About::Facts(about)) => crate::facts::ask(&gatherer, about).await,
             Some(About::Route(request)) => route::explain(request, &signaling).await,
             Some(About::TestCall(wanted)) => trunk_test::run(wanted, &signaling, &clock).await,
             None => Err("this POP is of a version that does not know the question".to_owned()),
@@ -76,6 +88,17 @@ pub(super) async fn ask<T>(
     let ending = || "the process is ending".to_owned();
     signaling.send(question(answer)).await.map_err(|_| ending())?;
     said.await.map_err(|_| ending())
+}
+
+/// Runs a function in the signaling loop.
+pub(crate) async fn inspect<T: Send + 'static>(
+    signaling: &mpsc::Sender<StatusRequest>,
+    look: impl FnOnce(&mut pop_core::pop::Pop, Instant) -> T + Send + 'static,
+) -> Result<T, String> {
+    let question = |answer: oneshot::Sender<T>| {
+        StatusRequest::Inspect(Box::new(move |pop, now| drop(answer.send(look(pop, now)))))
+    };
+    ask(signaling, question).await
 }
 
 async fn on_calls(

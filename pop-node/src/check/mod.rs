@@ -12,12 +12,15 @@ use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
+use enroll::diagnosis::Finding;
+use enroll::diagnosis::facts::Counted;
 use enroll::running::Running;
 use enroll::service::without_trace;
 use pop_core::pop::Heritage;
 use pop_core::sip::Transport;
 
 use crate::config::{Config, SipListen, advertised_address};
+use crate::facts::host::{self, Ticks};
 use crate::outbox;
 use crate::sip_tls::{CertificateError, Certificates};
 use crate::sockets::{self, BindError};
@@ -74,15 +77,31 @@ pub fn check(config: &Config, wall: SystemTime) -> Findings {
     findings.notes.extend(forgeable_trunks(config));
     findings.notes.extend(control(config));
     findings.notes.extend(heir(config));
+    findings.notes.extend(machine(config));
     findings.notes.extend(outbox::notes(&config.outbox, &config.data_dir));
     findings.notes.extend(config.inherit.iter().flat_map(inherited));
     findings
+}
+
+/// Runs those rules of `meshctl doctor` that need no calls. Cores are judged since the machine started.
+fn machine(config: &Config) -> Vec<String> {
+    let host = host::look(config, &Ticks::default(), &Ticks::read());
+    let mut found = enroll::diagnosis::host::judge(&host, Counted::default());
+    let renewed = Some(config.tls.cert.as_path()).filter(|cert| *cert == config.tls.key);
+    found
+        .extend(renewed.and_then(enroll::renew::obstacle).map(enroll::diagnosis::host::unwritable));
+    let note = |one: Finding| {
+        format!("{}: {} ({}) Fix: {}", one.code, one.sentence, one.evidence.join("; "), one.fix)
+    };
+    found.into_iter().map(note).collect()
 }
 
 /// Returns addresses that could not be opened after a start or a restart.
 fn listeners(config: &Config) -> Vec<BindError> {
     let running = Running::find("pop", &config.data_dir);
     let sip = config.sip.iter().map(|l| (l.transport, l.address, sockets::sip(*l).err()));
+    let phones = config.phones.listen.iter();
+    let sip = sip.chain(phones.map(|l| (l.transport, l.address, sockets::phones(*l).err())));
     let overlay = config.overlay_listen.iter();
     let overlay = overlay.map(|at| (Transport::Udp, *at, sockets::overlay(*at).err()));
     let admin = (Transport::Tcp, config.admin, sockets::admin(config.admin).err());

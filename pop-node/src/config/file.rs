@@ -11,6 +11,7 @@ use super::apps::AppsFile;
 pub(super) struct File {
     pub(super) pop: Pop,
     pub(super) sip: Sip,
+    pub(super) phones: Option<super::phones::PhonesFile>,
     pub(super) media: Media,
     pub(super) overlay: Overlay,
     pub(super) control: Control,
@@ -21,6 +22,8 @@ pub(super) struct File {
     pub(super) inherit: Vec<Inherit>,
     #[serde(default)]
     pub(super) limits: Limits,
+    #[serde(default)]
+    pub(super) sickness: super::sickness::SicknessFile,
     #[serde(default)]
     pub(super) outbox: Vec<crate::outbox::OutboxFile>,
     pub(super) apps: Option<AppsFile>,
@@ -73,6 +76,8 @@ impl From<NodeFile> for File {
             tls,
             admin,
             bgp: None,
+            phones: None,
+            sickness: <_>::default(),
             inherit: Vec::new(),
             limits,
             outbox,
@@ -190,12 +195,17 @@ pub(super) struct Tls {
 #[serde(deny_unknown_fields)]
 pub(super) struct Admin {
     pub(super) listen: String,
+    pub(super) hep: Option<String>,
+    pub(super) otlp: Option<String>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Limits {
     pub(super) max_calls: u32,
+    pub(super) max_cost: Option<u32>,
+    pub(super) shed: Option<bool>,
+    pub(super) bans: bool,
     pub(super) takeover_rate: u32,
     pub(super) drain_seconds: u32,
     pub(super) max_tcp_connections: usize,
@@ -203,6 +213,14 @@ pub(super) struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { max_calls: 1000, takeover_rate: 200, drain_seconds: 10, max_tcp_connections: 1024 }
+        Self {
+            max_calls: 1000,
+            max_cost: None,
+            shed: None,
+            bans: true,
+            takeover_rate: 200,
+            drain_seconds: 10,
+            max_tcp_connections: 1024,
+        }
     }
 }

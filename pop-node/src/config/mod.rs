@@ -8,6 +8,8 @@ mod apps;
 mod file;
 mod media;
 mod mesh;
+mod phones;
+mod sickness;
 mod sip;
 #[cfg(test)]
 mod tests;
@@ -27,6 +29,7 @@ pub use apps::Apps;
 use file::{File, NodeFile};
 use media::{media_addresses, media_dscp, media_ports, media_threads, opus_complexity};
 use mesh::{advertise, endpoints, heir, heritage, label, pop_id, upstreams};
+pub use phones::Phones;
 use sip::{liveness, sip_listen};
 
 /// A leg has one RTP and one RTCP port.
@@ -132,6 +135,7 @@ pub struct Config {
     /// `[[inherit]]` names the POPs whose addresses we have then.
     pub inherit: Vec<Heritage>,
     pub sip: Vec<SipListen>,
+    pub phones: Phones,
     pub sip_certificates: Vec<CertificateFiles>,
     /// This holds `[sip] advertise` and `[media] advertise`.
     pub advertise: Advertise,
@@ -159,11 +163,20 @@ pub struct Config {
     pub control: Vec<String>,
     pub tls: TlsFiles,
     pub admin: SocketAddr,
+    pub export: crate::export::Settings,
     /// With `[bgp]`, routers tell of the upstreams.
     pub bgp: Option<crate::bgp::Settings>,
     /// `[[outbox]]` says where call records are delivered.
     pub outbox: Vec<crate::outbox::Settings>,
+    /// `[sickness]` says what this POP does about a sick host.
+    pub defences: pop_core::sickness::Defences,
     pub max_calls: u32,
+    /// `[limits] max_cost` bounds the cost of all calls, counted in relayed ones.
+    pub max_cost: Option<u32>,
+    /// With `[limits] shed`, new calls are refused when there is no time for them.
+    pub shed: bool,
+    /// With `[limits] bans`, sources that guess passwords are banned.
+    pub bans: bool,
     /// `[limits] takeover_rate` says how many peers of a lost POP are called over, for each trunk and second.
     pub takeover_rate: u32,
     /// `[limits] drain_seconds` says how long calls get to move after SIGTERM.
@@ -173,6 +186,11 @@ pub struct Config {
     pub is_pop: bool,
     pub apps: Option<Apps>,
 }
+/// A lab switches it off by the environment, because its POPs may be of a version that refuses the key.
+fn sheds_by_default() -> bool {
+    std::env::var_os("VOXMESH_SHED").is_none_or(|value| value != "off")
+}
+
 impl Config {
     /// Reads and checks a file.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
@@ -212,11 +230,14 @@ impl Config {
         let bgp = found.ok(bgp(&file)).flatten();
         let listen = found.ok(upstreams(&file.overlay));
         let advertised = listen.as_ref().and_then(|_| found.ok(advertise(&file.overlay)));
+        let export =
+            crate::export::Settings::read(file.admin.hep.as_deref(), file.admin.otlp.as_deref());
         let read_sip = || sip_listen("sip", "listen", &file.sip.listen);
         let mut config = Self {
             id,
             is_pop,
             apps: None,
+            phones: Phones::default(),
             residency: file.pop.residency,
             heir: found.ok(heir(&file.pop)).flatten(),
             inherit: file.inherit.iter().filter_map(|one| found.ok(heritage(one))).collect(),
@@ -244,16 +265,23 @@ impl Config {
                 .collect(),
             control: found.ok(endpoints(file.control.endpoints)).unwrap_or_default(),
             tls: TlsFiles { ca: file.tls.ca, cert: file.tls.cert, key: file.tls.key },
+            export: found.ok(export).unwrap_or_default(),
             admin: found
                 .ok(socket_address("admin", "listen", &file.admin.listen))
                 .unwrap_or(SocketAddr::new(loopback, 0)),
+            defences: found.ok(file.sickness.read()).unwrap_or_default(),
             max_calls: file.limits.max_calls,
+            max_cost: file.limits.max_cost,
+            shed: file.limits.shed.unwrap_or_else(sheds_by_default),
+            bans: file.limits.bans,
             takeover_rate: file.limits.takeover_rate,
             drain_seconds: file.limits.drain_seconds,
             max_tcp_connections: file.limits.max_tcp_connections,
         };
         config.apps = file.apps.map(|apps| apps.read(&config, &mut found));
         config.check_limits(&mut found);
+        config.phones =
+            file.phones.map(|phones| phones.read(&config, &mut found)).unwrap_or_default();
         config.check_sip_tls(&mut found);
         config.check_inherited(&mut found);
         (is_named.then_some(config), found.0)
@@ -277,6 +305,11 @@ impl Config {
             let problem = "is 0, so no call could ever be taken".into();
             let fix = "give the number of calls this machine may carry at once";
             found.add(ConfigError::Value { table: "limits", key: "max_calls", problem, fix });
+        }
+        if self.max_cost == Some(0) {
+            let problem = "is 0, so no call could ever be taken".into();
+            let fix = "give the number of relayed calls this machine can carry, or leave it out";
+            found.add(ConfigError::Value { table: "limits", key: "max_cost", problem, fix });
         }
         if self.takeover_rate == 0 {
             let problem = "is 0, so no call of a lost POP could ever be saved".into();

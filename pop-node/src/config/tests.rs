@@ -22,6 +22,21 @@ fn the_shipped_example_is_good() {
 }
 
 #[test]
+fn phones_need_ports_of_their_own() {
+    let with = |listen: &str| parse(&format!("{GOOD}\n[phones]\nlisten = [{listen:?}]\n"));
+    assert_eq!(
+        with("udp:192.0.2.1:5070").unwrap().public_phone_addresses(),
+        ["udp:192.0.2.1:5070"]
+    );
+    for (listen, why) in
+        [("udp:192.0.2.1:5060", "another listener"), ("tls:192.0.2.1:5071", "no certificate")]
+    {
+        let refusal = with(listen).unwrap_err().to_string();
+        assert!(refusal.starts_with("[phones] listen") && refusal.contains(why), "{refusal}");
+    }
+}
+
+#[test]
 fn media_may_have_an_address_of_each_family() {
     let both = "address = [\"192.0.2.1\", \"2001:db8::1\"]";
     let config = parse(&GOOD.replacen("address = \"192.0.2.1\"", both, 1)).unwrap();

@@ -19,11 +19,12 @@ impl Signaling {
                         outputs.tcp.forget(flow);
                     }
                 }
-                self.pop.handle_sip(flow, &bytes, now);
+                self.take_message(flow, &bytes, now);
             }
             // Strangers must not hold the connections carriers need, nor cost a handshake.
             SipEvent::Accepted { flow, .. } if !self.pop.knows(flow.remote.ip(), now) => {
                 outputs.drops.count(Reason::TcpUnknownSource);
+                self.pop.note_unknown_source(&flow, &[], now);
             }
             SipEvent::Accepted { flow, socket } => {
                 let is_tls = flow.transport == Transport::Tls;
@@ -61,6 +62,7 @@ impl Signaling {
     pub(super) fn send_sip(&mut self, flow: Flow, bytes: Bytes) {
         let outputs = &mut self.outputs;
         let sent = match flow.transport {
+            _ if self.pop.is_phone_flow(&flow) => outputs.phones.send(flow, bytes),
             Transport::Udp => outputs.udp.send(flow, &bytes),
             Transport::Tls if flow.connection == 0 => {
                 outputs.tcp.send(flow, bytes, outputs.tls.dial(&flow, self.pop.view()))

@@ -4,9 +4,9 @@
 //! per connection, and how long a silent or unread connection, or a handshake, lives. A TLS connection that a
 //! peer opened carries its own dialogs only: nothing proves whom it leads to.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,6 +51,8 @@ pub struct Tcp {
     connections: BTreeMap<u64, Connection>,
     /// This holds the newest connection to a peer, by its [`reuse_key`].
     by_remote: BTreeMap<Flow, u64>,
+    by_host: BTreeSet<(IpAddr, u64)>,
+    handshakes_max: usize,
     next: u64,
     max: usize,
     listeners: BTreeMap<SocketAddr, AbortHandle>,
@@ -88,12 +90,32 @@ impl Tcp {
     ) -> io::Result<Self> {
         let (connections, by_remote) = (BTreeMap::new(), BTreeMap::new());
         let waiting = BTreeMap::new();
-        let mut tcp =
-            Self { connections, by_remote, next: 1, max, listeners: waiting, events, drops };
+        let mut tcp = Self {
+            connections,
+            by_remote,
+            by_host: BTreeSet::new(),
+            handshakes_max: HANDSHAKES_MAX,
+            next: 1,
+            max,
+            listeners: waiting,
+            events,
+            drops,
+        };
         listeners
             .into_iter()
             .try_for_each(|(transport, listener)| tcp.listen(transport, listener))?;
         Ok(tcp)
+    }
+
+    /// Their connections are numbered apart from those of carriers. When a POP is lost, all phones of an
+    /// office shake hands at once, from one address.
+    pub(super) fn for_phones(self) -> Self {
+        Self { next: 1 << 40, handshakes_max: 16 * HANDSHAKES_MAX, ..self }
+    }
+
+    /// Another POP may name a connection of the process before this one, so the number alone proves nothing.
+    pub(super) fn has(&self, flow: &Flow) -> bool {
+        self.connections.get(&flow.connection).is_some_and(|held| held.flow.is_hit_by(flow))
     }
 
     /// Accepts at one more.
@@ -120,20 +142,28 @@ impl Tcp {
         self.connections.len()
     }
 
-    /// Takes a connection a peer opened, if there is room.
-    pub(super) fn accept(&mut self, flow: Flow, socket: TcpStream, handshake: Option<Handshake>) {
-        let from_there =
-            self.connections.values().filter(|held| held.flow.remote.ip() == flow.remote.ip());
-        if from_there.clone().count() >= self.max.div_ceil(SHARE_OF_ONE_SOURCE) {
-            return self.drops.count(Reason::TcpConnectionRefused);
+    /// Takes a connection a peer opened, if there is room, and returns its flow.
+    pub(super) fn accept(
+        &mut self,
+        flow: Flow,
+        socket: TcpStream,
+        handshake: Option<Handshake>,
+    ) -> Option<Flow> {
+        let numbers = self.by_host.range((flow.remote.ip(), 0)..=(flow.remote.ip(), u64::MAX));
+        let from_there = numbers.clone().filter_map(|(_, number)| self.connections.get(number));
+        if numbers.count() >= self.max.div_ceil(SHARE_OF_ONE_SOURCE) {
+            self.drops.count(Reason::TcpConnectionRefused);
+            return None;
         }
         if handshake.is_some()
-            && from_there.filter(|held| held.is_shaking_hands).count() >= HANDSHAKES_MAX
+            && from_there.filter(|held| held.is_shaking_hands).count() >= self.handshakes_max
         {
-            return self.drops.count(Reason::TlsHandshakesPending);
+            self.drops.count(Reason::TlsHandshakesPending);
+            return None;
         }
-        let Some((talk, flow)) = self.enter(flow, handshake) else { return };
+        let (talk, flow) = self.enter(flow, handshake)?;
         tokio::spawn(talk.run(flow, Some(socket)));
+        Some(flow)
     }
 
     /// The handshake of a connection is complete.
@@ -178,6 +208,7 @@ impl Tcp {
 
     pub(super) fn forget(&mut self, flow: Flow) {
         self.connections.remove(&flow.connection);
+        self.by_host.remove(&(flow.remote.ip(), flow.connection));
         let key = reuse_key(flow);
         if self.by_remote.get(&key) == Some(&flow.connection) {
             self.by_remote.remove(&key);
@@ -215,6 +246,7 @@ impl Tcp {
         let connection =
             Connection { flow, outbox, room, handshake: handshake.clone(), is_shaking_hands };
         self.connections.insert(flow.connection, connection);
+        self.by_host.insert((flow.remote.ip(), flow.connection));
         self.by_remote.insert(reuse_key(flow), flow.connection);
         Some((
             Talk { events: self.events.clone(), drops: self.drops.clone(), messages, handshake },

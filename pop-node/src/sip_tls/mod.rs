@@ -74,6 +74,11 @@ impl SipTls {
         Handshake::Server { certificates: self.certificates.clone(), asks }
     }
 
+    /// A phone shows a password, and no certificate.
+    pub(crate) fn answer_phone(&self) -> Handshake {
+        Handshake::Server { certificates: self.certificates.clone(), asks: false }
+    }
+
     /// Returns the handshake with the peer of a flow, or `None` if no trunk says who that must be.
     pub(crate) fn dial(&mut self, flow: &Flow, view: &View) -> Option<Handshake> {
         let trunk = match flow.trunk {

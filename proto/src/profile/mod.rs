@@ -12,11 +12,14 @@ pub mod matching;
 pub mod media;
 pub mod named;
 pub mod numbers;
+pub mod phone;
+pub mod register;
 pub mod settings;
 pub mod sip;
 #[cfg(test)]
 mod tests;
 pub mod tls;
+pub mod transfer;
 
 use prost::Message as _;
 
@@ -52,6 +55,8 @@ pub fn check(trunk: &Trunk) -> Result<(), Invalid> {
         return Err(Invalid::new("profile", format!("has {bytes} bytes: at most {BYTES_MAX}")));
     }
     settings::check(trunk)?;
+    phone::check(trunk)?;
+    register::check(trunk)?;
     profile
         .numbers
         .iter()
@@ -64,6 +69,7 @@ pub fn check(trunk: &Trunk) -> Result<(), Invalid> {
     profile.matching.iter().try_for_each(matching::check)?;
     profile.failover.iter().try_for_each(failover::check)?;
     profile.health.iter().try_for_each(health::check)?;
+    profile.transfer.iter().try_for_each(transfer::check)?;
     profile.media.iter().try_for_each(media::check)
 }
 
@@ -74,5 +80,6 @@ pub const ADDRESS_ALONE: &str = "known by the source address alone, which can be
 /// A trunk that is called over TCP may call over UDP all the same.
 pub fn trusts_address_alone(trunk: &Trunk) -> bool {
     let has_tls = trunk.transport() == crate::control::Transport::Tls || tls::is_mutual(trunk);
-    !trunk.sources.is_empty() && trunk.inbound_auth.is_none() && !has_tls
+    let calls = !trunk.sources.is_empty() || register::Account::of(trunk).is_some();
+    calls && trunk.inbound_auth.is_none() && !has_tls
 }

@@ -52,6 +52,7 @@ impl PopNode {
         let id = pop_id(region);
         let seed = chaos::rng::Rng::split(seed, id.as_str()).next_u64();
         let config = PopConfig {
+            phones: Vec::new(),
             id: id.clone(),
             region: format!("region-{region}"),
             mesh: "sim".into(),

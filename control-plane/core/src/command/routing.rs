@@ -34,7 +34,7 @@ pub(super) fn check_trunk(trunk: &Trunk) -> Check {
         PopId::new(id)
             .map_err(|e| format!("accepted_pop_ids: {id:?} {e}; \"*\" stands for all"))?;
     }
-    if trunk.host.is_empty() && trunk.sources.is_empty() {
+    if !proto::profile::phone::is_callable(trunk) && trunk.sources.is_empty() {
         return Err("neither host (to call out) nor sources (to be called) is set".into());
     }
     if !trunk.host.is_empty() {

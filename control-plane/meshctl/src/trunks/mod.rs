@@ -1,5 +1,6 @@
 //! `meshctl trunks`
 
+mod figures;
 mod headers;
 mod manual;
 mod profile;
@@ -27,7 +28,7 @@ use crate::{review, trunk_test};
 pub(crate) use headers::TryHeaders;
 pub(crate) use manual::{explain, profile_names};
 pub(crate) use profile::ProfileDoc;
-pub(crate) use set::SetTrunk;
+pub(crate) use set::{SetTrunk, apply, with_files};
 
 /// Entries of one page.
 const PAGE: u32 = 1_000;
@@ -37,6 +38,8 @@ pub(crate) async fn run(command: Trunks, mesh: &Mesh, printer: &Printer) -> Resu
         Trunks::List { pages, read } => list(pages, read, mesh, printer).await?,
         Trunks::Put(put) => store(&put, mesh, printer).await?,
         Trunks::Get { id } => profile::show(fetch(&id, mesh).await?, printer)?,
+        Trunks::Show { id, since } => figures::show(&id, since, mesh, printer).await?,
+        Trunks::Unknown { limit } => figures::list_unknown(limit, mesh, printer).await?,
         Trunks::Set(change) => set::run(&change, mesh, printer).await?,
         Trunks::Options { word } => explain(word.as_deref(), printer)?,
         Trunks::Headers(trial) => headers::run(&trial, mesh, printer).await?,
@@ -82,6 +85,7 @@ pub(crate) async fn fetch(id: &str, mesh: &Mesh) -> Result<Trunk> {
 
 fn row(trunk: &TrunkDoc) -> Vec<String> {
     let to = match (trunk.host.as_str(), trunk.port) {
+        ("", _) if trunk.sources.is_empty() => "(registers here)".to_owned(),
         ("", _) => "(inbound only)".to_owned(),
         (host, 0) => format!("{}:{host}", trunk.transport),
         (host, port) => format!("{}:{host}:{port}", trunk.transport),
@@ -117,7 +121,7 @@ async fn store(put: &PutTrunk, mesh: &Mesh, printer: &Printer) -> Result<()> {
         None => from_flags(put)?,
     };
     let mut trunk = Trunk::try_from(doc)?;
-    set::apply(&mut trunk, &set::with_files(&put.set)?)?;
+    apply(&mut trunk, &with_files(&put.set)?)?;
     let has_options = trunk.profile.is_some();
     // An empty profile removes the stored one.
     trunk.profile.get_or_insert_default();
@@ -133,7 +137,7 @@ async fn store(put: &PutTrunk, mesh: &Mesh, printer: &Printer) -> Result<()> {
 }
 
 /// Writes by the method that an older node refuses; by the other it would drop the profile.
-async fn update(
+pub(crate) async fn update(
     options: Option<WriteOptions>,
     trunk: Trunk,
     previous: Option<Trunk>,

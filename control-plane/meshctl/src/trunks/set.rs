@@ -94,7 +94,7 @@ async fn attempt(
 }
 
 /// Puts the text of the file in the place of each `@FILE`.
-pub(super) fn with_files(settings: &[String]) -> Result<Vec<String>> {
+pub(crate) fn with_files(settings: &[String]) -> Result<Vec<String>> {
     let read = |setting: &String| {
         let (key, value) = setting.split_once('=').unwrap_or_default();
         let Some(path) = value.strip_prefix('@') else { return Ok(setting.clone()) };
@@ -105,7 +105,7 @@ pub(super) fn with_files(settings: &[String]) -> Result<Vec<String>> {
 }
 
 /// A key that is repeated adds to its list: no word of a command undoes another unnoticed.
-pub(super) fn apply(trunk: &mut Trunk, settings: &[String]) -> Result<()> {
+pub(crate) fn apply(trunk: &mut Trunk, settings: &[String]) -> Result<()> {
     let mut seen = BTreeSet::new();
     for setting in settings {
         match setting.split_once('=') {

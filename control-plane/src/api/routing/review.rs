@@ -94,7 +94,7 @@ pub(super) fn of_route<S: Store>(route: &Route, state: &State<S>) -> Vec<Warning
     }
     let trunks = route.candidates.iter().take(ENTRIES_MAX);
     let trunks = trunks.filter_map(|candidate| state.trunk(&candidate.trunk_id));
-    for trunk in trunks.filter(|trunk| trunk.host.is_empty()) {
+    for trunk in trunks.filter(|trunk| !proto::profile::phone::is_callable(trunk)) {
         let message = format!("trunk {} has no host: no call leaves by it", trunk.trunk_id);
         found.push(warning("candidates", message, "put that trunk with --host, or name another"));
     }

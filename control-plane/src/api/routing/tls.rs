@@ -18,7 +18,24 @@ pub(super) fn check_pops<S: Store>(pops: &[String], state: &State<S>) -> Result<
     })
 }
 
+/// Names the POPs of an account at which its phones could not register.
+fn listeners_of_account<S: Store>(account: &Trunk, state: &State<S>) -> Vec<Warning> {
+    let (prefix, how) =
+        if account.transport() == Transport::Tls { ("tls:", " by TLS") } else { ("", "") };
+    let is_closed = |id: &&String| {
+        state
+            .pop(id)
+            .is_some_and(|pop| !pop.phone_addresses.iter().any(|at| at.starts_with(prefix)))
+    };
+    let closed = account.pop_ids.iter().take(ENTRIES_MAX).filter(is_closed);
+    let fix = "add the address to [phones] listen in its file, and restart it";
+    closed.map(|pop| warning("pop_ids", format!("POP {pop} takes no phones{how}"), fix)).collect()
+}
+
 pub(super) fn warnings<S: Store>(trunk: &Trunk, state: &State<S>) -> Vec<Warning> {
+    if proto::profile::phone::is_phone(trunk) {
+        return listeners_of_account(trunk, state);
+    }
     let mut found = Vec::new();
     if trunk.transport() != Transport::Tls {
         if tls::of(trunk)

@@ -168,6 +168,25 @@ fn rfc3263_callers_by_tls_find_the_pops_that_speak_it() {
 }
 
 #[test]
+fn phones_find_the_listeners_of_living_pops_under_a_name_of_their_own() {
+    let (mut pops, service) = (pops(), "_sip._udp.phones.sip.acme.example.");
+    let carriers = texts(&zone(&pops), UDP, RecordType::SRV);
+    pops[0].phone_addresses.push("udp:203.0.113.8:5070".into());
+    pops[1].phone_addresses.push("udp:203.0.113.9:5070".into());
+    assert_eq!(texts(&zone(&pops), UDP, RecordType::SRV), carriers);
+    assert_eq!(texts(&zone(&pops), service, RecordType::SRV).len(), 2);
+    pops[0].fenced = true;
+    let zone = zone(&pops);
+    assert_eq!(
+        texts(&zone, service, RecordType::ANY),
+        ["20 100 5070 iad1.phones.sip.acme.example."]
+    );
+    assert_eq!(texts(&zone, "iad1.phones.sip.acme.example.", RecordType::A), ["203.0.113.9"]);
+    assert!(texts(&zone, "phones.sip.acme.example.", RecordType::NAPTR)[0].ends_with(service));
+    assert!(texts(&zone, "phones.sip.acme.example.", RecordType::SOA).is_empty());
+}
+
+#[test]
 fn only_pops_that_take_calls_are_named() {
     let none = Pop::default();
     let states = [
@@ -340,4 +359,16 @@ proptest! {
             prop_assert_eq!(reply.metadata.message_type, MessageType::Response);
         }
     }
+}
+
+#[test]
+fn a_sick_pop_is_named_with_its_share_or_if_there_is_no_other() {
+    let weight = |percent, count: usize| {
+        let mut pops = pops();
+        pops[0].sickness = Some(proto::control::Sickness { percent, ..<_>::default() });
+        let srv = texts(&zone(&pops[..count]), UDP, RecordType::SRV);
+        srv.iter().find(|srv| srv.contains("fra1"))?.split(' ').nth(1)?.parse::<u32>().ok()
+    };
+    let full = weight(100, 2).unwrap();
+    assert_eq!([weight(0, 2), weight(50, 2), weight(0, 1)], [None, Some(full / 2), Some(full)]);
 }

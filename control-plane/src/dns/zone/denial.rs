@@ -44,6 +44,12 @@ impl Zone {
     /// Returns all types of a name that some client gets, the best known first.
     pub(super) fn types(&self, name: &Name) -> Vec<RecordType> {
         let Some(addresses) = self.names.get(name) else { return Vec::new() };
+        if let Some(phones) = self.phones_with(name) {
+            let mut types = phones.types(name);
+            types.retain(|kind| super::phones::STEERING.contains(kind));
+            types.extend(self.signer.iter().flat_map(|_| [RecordType::NSEC, RecordType::RRSIG]));
+            return types;
+        }
         let is_apex = *name == self.settings.zone;
         let targets = || self.targets.iter();
         let has = |transport| targets().any(|target| target.transport == transport);

@@ -2,8 +2,10 @@
 //!
 //! Of the POPs only those count that live: not expired, given up, cordoned or draining. When none is
 //! left those that merely expired do: better a POP that may be cut off than none.
+//! A sick POP is left out while another one takes calls, and returns with a part of its weight.
 
 mod denial;
+mod phones;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -75,6 +77,7 @@ pub struct Zone {
     targets: Vec<Target>,
     /// This holds all names that exist, in the order of RFC 4034 §6.1, and the addresses of those of a host.
     names: BTreeMap<Name, Vec<IpAddr>>,
+    phones: Option<Box<Zone>>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -111,11 +114,13 @@ impl Zone {
         let open = |pop: &&Pop| !pop.fenced && !pop.cordoned && !pop.draining;
         let lives = |pop: &&Pop| open(pop) && !pop.expired;
         let any = pops.iter().any(|pop| lives(&pop));
+        let any_well = pops.iter().any(|pop| lives(&pop) && pop.open_percent() > 0);
         let mut targets = Vec::new();
         for pop in pops {
             names.entry(below(&[&pop.pop_id])).or_default();
             let takes_calls = if any { lives(&pop) } else { open(&pop) };
-            if !takes_calls {
+            let percent = if any_well { pop.open_percent() } else { 100 };
+            if !takes_calls || percent == 0 {
                 continue;
             }
             let mut hosts: Vec<IpAddr> = Vec::new();
@@ -132,6 +137,8 @@ impl Zone {
                 };
                 names.insert(name.clone(), vec![at.ip()]);
                 let weight = settings.weights.get(&pop.pop_id).copied().unwrap_or(WEIGHT);
+                let weight =
+                    u16::try_from((u32::from(weight) * percent).div_ceil(100)).unwrap_or(weight);
                 let region = pop.region.clone();
                 targets.push(Target { name, at, transport, region, weight });
             }
@@ -150,7 +157,8 @@ impl Zone {
         }
         #[expect(clippy::cast_possible_truncation, reason = "serials wrap (RFC 1982)")]
         let serial = revision as u32;
-        Self { settings, signer: None, serial, udp, tcp, tls, targets, names }
+        Self { settings, signer: None, serial, udp, tcp, tls, targets, names, phones: None }
+            .with_phones(pops)
     }
 
     /// With a key, answers are signed for those who want that.
@@ -185,6 +193,10 @@ impl Zone {
         };
         if kind == RecordType::NSEC && is_signed && found.exists {
             found.answers.push(self.nsec(name, None));
+        } else if let Some(phones) =
+            self.phones_with(name).filter(|_| phones::STEERING.contains(&kind))
+        {
+            return phones.find(name, kind, region, turn);
         } else if *name == self.settings.zone {
             self.apex(kind, region, turn, &mut found);
         } else if *name == self.udp {

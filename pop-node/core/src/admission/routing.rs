@@ -4,10 +4,12 @@ use proto::control::{Route, Trunk};
 use proto::id::{PopId, Revision, TrunkId};
 use proto::time::Instant;
 
+use crate::call::{Offer, trunk_codecs};
+use crate::caller::emergency::is_emergency;
 use crate::dialplan::{DialPlan, Dialled};
 use crate::health::{TrunkHealth, TrunkState};
 use crate::random::splitmix;
-use crate::resources::{Called, Refusal, Resources};
+use crate::resources::{Called, Demand, Refusal, Resources};
 use crate::route::{Candidate, LeftOut, Plan, Query, Rule};
 use crate::sip::Uri;
 
@@ -63,13 +65,29 @@ pub(crate) fn why_unread(dialled: &Called, trunk: &Trunk) -> Refusal {
     if lacks_region { Refusal::NoRegion } else { Refusal::BadNumber }
 }
 
+/// Returns whether the first candidate takes none of the codecs that a caller offers and may use. Such a
+/// call counts as transcoded while it rings, or a burst would be admitted before any of it costs.
+pub(super) fn needs_transcoding(
+    resources: &Resources,
+    from: &Trunk,
+    offer: Option<&Offer>,
+    plan: &Plan,
+) -> bool {
+    let to = plan.candidates.first().and_then(|first| first.target.find_trunk(&resources.view));
+    offer.zip(to).is_some_and(|(offer, to)| {
+        let (near, far) = (trunk_codecs(from), trunk_codecs(to));
+        !offer.remote.codecs.iter().any(|it| near.contains(&it.codec) && far.contains(&it.codec))
+    })
+}
+
 /// Returns what refuses a proper call from this trunk: no room, or no way.
 pub(crate) fn hindrance(
     resources: &Resources,
     trunk: Option<&TrunkId>,
     plan: &Plan,
+    demand: Demand,
 ) -> Option<Refusal> {
-    if resources.is_overloaded() {
+    if resources.is_overloaded(demand) {
         return Some(Refusal::Overload);
     }
     if trunk.is_some_and(|trunk| resources.is_full(trunk)) {
@@ -92,7 +110,10 @@ pub(crate) fn explain_route(
     let numbers = DialPlan::of(&trunk);
     let from = numbers.read_caller(&Uri::sip_host(Some(&question.caller), "invalid", None));
     let to = numbers.resolve(&Dialled::new(&question.dialled), &resources.view, id, from.as_ref());
-    let never_calls = id.is_some() && trunk.sources.is_empty();
+    let never_calls = id.is_some()
+        && trunk.sources.is_empty()
+        && !proto::profile::phone::is_phone(&trunk)
+        && proto::profile::register::Account::of(&trunk).is_none();
     let mut answer = RouteAnswer {
         pop: resources.config.id.clone(),
         revision: resources.view.revision(),
@@ -113,7 +134,8 @@ pub(crate) fn explain_route(
     let (local, random) = (&resources.config.id, splitmix(now.as_nanos()));
     let query = Query { to, local, random, unix_ms: answer.unix_ms, now };
     answer.plan = resources.router.plan(&resources.view, query);
-    answer.refusal = answer.refusal.or(hindrance(resources, id, &answer.plan));
+    let demand = Demand { is_emergency: is_emergency(&<_>::default(), to), ..Demand::default() };
+    answer.refusal = answer.refusal.or(hindrance(resources, id, &answer.plan, demand));
     for candidate @ Candidate { pop, target } in &answer.plan.candidates {
         let here = target.trunk().filter(|_| pop == local);
         let sent =

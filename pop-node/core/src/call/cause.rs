@@ -68,6 +68,11 @@ pub(crate) fn put_refusal(refusal: &CallReject, response: &mut Response) {
     }
 }
 
+/// A phone that is cancelled with this lists no missed call (RFC 3326 §3.1).
+pub(crate) fn answered_elsewhere() -> Cause {
+    Cause { protocol: "SIP".to_owned(), number: 200, text: "Call completed elsewhere".to_owned() }
+}
+
 /// Returns the cause of the telephone network among them.
 pub(crate) fn q850(causes: &[Cause]) -> Option<u8> {
     let cause = causes.iter().find(|cause| cause.protocol.eq_ignore_ascii_case("Q.850"))?;

@@ -21,15 +21,16 @@ pub(crate) fn farewell(
     resources: &mut Resources,
     now: Instant,
 ) {
-    let (transport, remote) = (restored.transport, restored.remote);
+    let flow = restored.last_flow(resources);
     let mut dialog = restored.dialog;
     jump(&mut dialog, rank(&restored.guardians, resources));
-    if let Some(flow) = resources.flow_to(&restored.trunk, transport, remote) {
+    if let Some(flow) = flow {
         let mut bye = dialog.request(Method::Bye);
         bye.headers.push(HeaderName::Reason, super::reason(503, cause.name()));
-        let next = dialog.next_address();
-        let flow = Flow { remote: next.unwrap_or(remote), ..flow };
         say(bye, flow, &restored.trunk, resources, now);
+    }
+    if let Some(kept) = restored.kept {
+        kept.hand_in(cause, resources, now);
     }
     let RestoredHalf { name, record, far, codec, peer, program, .. } = restored;
     let is_alone = program.as_ref().is_some_and(|program| !program.is_bridged());
@@ -84,7 +85,13 @@ pub(crate) fn stray_answer(
     say(dialog.request(Method::Bye), flow, &trunk, resources, now);
 }
 
-fn say(bye: Request, flow: Flow, trunk: &TrunkId, resources: &mut Resources, now: Instant) {
+pub(super) fn say(
+    bye: Request,
+    flow: Flow,
+    trunk: &TrunkId,
+    resources: &mut Resources,
+    now: Instant,
+) {
     // Its answer may come from an address that no trunk lists.
     resources.peers.meet(flow.remote.ip());
     resources.peers.part(flow.remote.ip(), now);

@@ -41,7 +41,7 @@ pub(crate) enum LinkInput {
     Lost,
     /// A link that the half waited for is up.
     Up,
-    /// A message on one of the further links of a half with a program. `None` says that the link is lost.
+    /// A message on one of the further links of a program or a transfer. `None` says that the link is lost.
     Aside { link: Link, said: Option<Box<Kind>> },
 }
 
@@ -74,4 +74,6 @@ pub(crate) enum TakeoverInput {
     ReturnToOwnAddress(Instant),
     /// An operator gave up the halves that wait for their re-INVITE.
     Aborted,
+    /// The ways to the devices of its account may be others now.
+    PhoneMoved,
 }

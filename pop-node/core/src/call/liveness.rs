@@ -266,7 +266,8 @@ impl super::session::Session {
         if due == Due::PeerUnreachable {
             return self.end_rescue(turn);
         }
-        let is_free = self.exchange.first_unacknowledged().is_none();
+        let waits_for_phone = turn.half.leg.sip.phone.is_some() && self.moves_peer();
+        let is_free = self.exchange.first_unacknowledged().is_none() && !waits_for_phone;
         let sent = match due {
             Due::Refresh if self.liveness.refreshes_by_invite() => {
                 self.liveness.later(due, turn.now);

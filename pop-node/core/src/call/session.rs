@@ -122,6 +122,7 @@ impl Session {
             TakeoverInput::HandoverAbandoned => return self.abandon_handover(turn),
             TakeoverInput::PeerUnreachable => return self.end_rescue(turn),
             TakeoverInput::Aborted => return self.abort_move(turn),
+            TakeoverInput::PhoneMoved => self.follow_phone(turn),
             TakeoverInput::HandoverFailed => self.reinvite_back(turn),
             TakeoverInput::ReturnToOwnAddress(at) => self.leave_place(at, turn),
         }
@@ -129,8 +130,11 @@ impl Session {
     }
 
     /// Our requests go the way that this one of the peer came, where that is the better one.
-    fn follow_sender(&mut self, request: &Request, flow: Flow, turn: &mut Turn<'_>) {
-        if flow.transport != Transport::Udp
+    pub(super) fn follow_sender(&mut self, request: &Request, flow: Flow, turn: &mut Turn<'_>) {
+        // A phone may speak through another POP than before, and its router knows only that one.
+        let is_from_phone = turn.resources.is_phone_flow(&flow);
+        if (flow.transport != Transport::Udp
+            || is_from_phone && flow.transport == turn.half.leg.sip.flow.transport)
             && !turn.half.leg.sip.flow.is_weaker_than(&flow)
             && is_of(&self.dialog, request)
         {
@@ -234,7 +238,10 @@ impl Session {
             }
             Kind::Setup(_)
             | Kind::Guard(_)
+            | Kind::Phone(_)
             | Kind::Program(_)
+            | Kind::Transfer(_)
+            | Kind::Bulletin(_)
             | Kind::Progress(_)
             | Kind::Answer(_)
             | Kind::Reject(_)
@@ -250,6 +257,7 @@ impl Session {
 
     /// Ends the call on both sides for a reason of ours.
     pub(super) fn end(self: Box<Self>, cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
+        turn.note_own_end(cause);
         turn.part_with_bye(status, cause.name());
         let told = Some(reason(status, cause.name()));
         self.close(cause, told, turn)

@@ -17,6 +17,11 @@ impl Pop {
         if self.takeover().handle_stream(&stream, &event, now) {
             return self.settle(now);
         }
+        if matches!(event, StreamEvent::Closed | StreamEvent::Failed)
+            && self.resources.phones.relay.has_stream(&stream)
+        {
+            return self.lose_phone_stream(&stream.peer, now);
+        }
         if self.resources.taps.has_stream(&stream) {
             return self.resources.handle_tap_stream(&stream, event, now);
         }
@@ -49,11 +54,20 @@ impl Pop {
         let resources = &mut self.resources;
         let setup = match kind {
             Some(Kind::Setup(setup)) => *setup,
+            Some(Kind::Transfer(said)) => return self.accept_transfer_stream(stream, said, now),
+            Some(Kind::Bulletin(said)) => {
+                self.messaging.handle_bulletin(&stream.peer, *said, resources, now);
+                return resources.close_stream(stream);
+            }
             Some(Kind::Rejoin(rejoin)) => {
                 return self.takeover().handle_rejoin(stream, &rejoin, now);
             }
             Some(Kind::Guard(GuardMessage { kind: Some(Guarding::Open(open)) })) => {
                 return self.takeover().accept_feed(stream, open);
+            }
+            // Each of these stands by itself, so nothing is kept of their stream.
+            Some(Kind::Phone(said)) => {
+                return self.registrar(now).handle_message(&stream.peer, said);
             }
             // This crossed the end of a call that left here.
             Some(

@@ -70,7 +70,11 @@ impl Resources {
 
     /// Returns our Contact (RFC 3261 §8.1.1.8).
     pub(crate) fn contact(&self, flow: &Flow) -> NameAddr {
-        NameAddr::new(self.own_uri(None, flow).with_transport(flow.transport))
+        let mut uri = self.own_uri(None, flow).with_transport(flow.transport);
+        if self.is_phone_flow(flow) {
+            uri.params.set(super::phones::POP_PARAM, Some(self.config.id.as_str().into()));
+        }
+        NameAddr::new(uri)
     }
 
     /// Returns our Contact in a dialog, which is `sips:` if the dialog is, or the Request-URI that began it

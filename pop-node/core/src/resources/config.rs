@@ -21,6 +21,8 @@ pub struct PopConfig {
     pub epoch: Epoch,
     /// We listen for SIP here. No address is unspecified.
     pub sip: Vec<(Transport, SocketAddr)>,
+    /// Phones register here, from any address.
+    pub phones: Vec<(Transport, SocketAddr)>,
     /// Peers are told these in place of `sip` and `media_addresses`.
     pub advertise: Advertise,
     /// We receive media here; each peer is told the one of its family.
@@ -124,6 +126,10 @@ impl std::fmt::Debug for Secret {
 pub struct Limits {
     /// Calls above this get 503 with Retry-After. A call costs about 20 KiB.
     pub max_calls: usize,
+    /// So do calls above this cost, which is counted in relayed calls.
+    pub max_cost: usize,
+    /// Sources that guess passwords are banned.
+    pub bans: bool,
     /// A SIP transaction costs about 3 KiB.
     pub max_transactions: usize,
     /// This many peers of a lost POP's calls are re-INVITEd for each trunk and second: carriers take only so
@@ -148,7 +154,13 @@ impl Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { max_calls: 1_000, max_transactions: 50_000, takeover_rate: 200 }
+        Self {
+            max_calls: 1_000,
+            max_cost: usize::MAX,
+            bans: true,
+            max_transactions: 50_000,
+            takeover_rate: 200,
+        }
     }
 }
 

@@ -1,8 +1,8 @@
 //! Which call something belongs to.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use proto::id::{LegId, PopId};
+use proto::id::{LegId, PopId, TrunkId};
 
 use super::{CallKey, CallStream};
 use crate::sip::{ClientTx, ServerTx, Text};
@@ -18,9 +18,13 @@ pub(crate) enum Handle {
     /// A dialog is known by its Call-ID and our tag.
     Dialog(Text, Text),
     Leg(LegId),
+    /// This is a half that rings, or talks with, a device of this account.
+    Phone(TrunkId, CallKey),
     Query(u64),
     Server(ServerTx),
     Stream(CallStream),
+    /// The target of an attended transfer waits to become a half of this call.
+    Target(proto::id::CallId),
 }
 
 /// This maps handles to calls and back, so that a call that ends leaves nothing.
@@ -76,6 +80,19 @@ impl Index {
             _ => None,
         });
         waiting.collect()
+    }
+
+    pub(crate) fn with_phone(&self, account: &TrunkId) -> impl Iterator<Item = CallKey> {
+        let handle = |key| Handle::Phone(account.clone(), CallKey(key));
+        self.owners.range(handle(0)..=handle(u64::MAX)).map(|(_, key)| *key)
+    }
+
+    pub(crate) fn phone_accounts(&self) -> BTreeSet<TrunkId> {
+        let accounts = self.owners.keys().filter_map(|handle| match handle {
+            Handle::Phone(account, _) => Some(account.clone()),
+            _ => None,
+        });
+        accounts.collect()
     }
 
     pub(crate) fn is_empty(&self) -> bool {

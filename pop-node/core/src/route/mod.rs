@@ -5,7 +5,7 @@
 //! prefix. A short code (112) goes only where a route names all of it (49112): what carries a
 //! country's numbers need not reach its emergency services. Lower priority first; weights share load
 //! inside a priority as RFC 2782 does. A trunk reachable from several POPs gives one candidate for
-//! each, this POP first. POPs that are cordoned come last of all.
+//! each, this POP first. POPs that are cordoned or sick come last of all.
 //!
 //! A route's policy leaves trunks out (hours, blocked destinations), orders each priority by price,
 //! puts one first for its share of the calls, and those below a floor of quality last. It never
@@ -15,8 +15,10 @@
 
 mod apps;
 mod floor;
+mod homes;
 mod order;
 mod permission;
+mod registrant;
 mod short;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -25,12 +27,15 @@ use proto::call::CallRate;
 use proto::control::{NumberState, Route, RouteCandidate};
 use proto::e164::E164;
 use proto::id::{PopId, TrunkId};
+use proto::profile::phone;
 use proto::time::{Duration, Instant};
 
 pub use apps::Target;
 pub(crate) use apps::rank_nodes;
 pub use floor::{Demotion, Shortfall};
+pub(crate) use homes::homes_of;
 pub(crate) use permission::may_leave;
+pub(crate) use registrant::registrant;
 pub use short::short_code;
 
 use self::floor::{Figure, Gauges, Subject};
@@ -185,7 +190,7 @@ impl Router {
         };
         let quote = view.prices().quote(&way.trunk_id, query.to, query.unix_ms);
         let hours = policy.and_then(|policy| policy.hours.get(&way.trunk_id));
-        let left_out = if view.trunk(trunk).is_none_or(|trunk| trunk.host.is_empty()) {
+        let left_out = if view.trunk(trunk).is_none_or(|trunk| !phone::is_callable(trunk)) {
             Some(LeftOut::NoHost)
         } else if hours.is_some_and(|hours| !hours.contain(query.unix_ms)) {
             Some(LeftOut::OutsideHours)
@@ -262,7 +267,7 @@ fn candidates(view: &View, ways: &[Way], query: Query<'_>) -> Vec<Candidate> {
         }
     }
     // Whoever shall take no new calls gets them only where nobody else is.
-    found.sort_by_key(|candidate| view.is_cordoned(&candidate.pop));
+    found.sort_by_key(|candidate| view.is_avoided(&candidate.pop, query.random));
     found.truncate(CANDIDATES_MAX);
     found
 }
@@ -270,7 +275,14 @@ fn candidates(view: &View, ways: &[Way], query: Query<'_>) -> Vec<Candidate> {
 /// Returns the POPs that reach a trunk, `local` first.
 pub(crate) fn pops_of(view: &View, trunk: &TrunkId, local: &PopId) -> Vec<PopId> {
     let named = view.trunk(trunk).into_iter().flat_map(|trunk| &trunk.pop_ids);
-    let mut pops: Vec<PopId> = named.filter_map(|pop| PopId::new(pop).ok()).collect();
+    let mut pops: Vec<PopId> = match view.trunk(trunk).filter(|trunk| phone::is_phone(trunk)) {
+        Some(account) => homes_of(view, account),
+        None => named.filter_map(|pop| PopId::new(pop).ok()).collect(),
+    };
     pops.sort_by_key(|pop| pop != local);
+    // Many carriers take calls only from the address that has registered.
+    if let Some(first) = view.trunk(trunk).and_then(|trunk| registrant(view, trunk)) {
+        pops.sort_by_key(|pop| *pop != first);
+    }
     pops
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use proto::id::{PopId, TrunkId};
 use proto::time::Instant;
 
-use super::drain::Handing;
+use super::drain::{Handing, is_spared};
 use super::feed::trunks;
 use crate::call::{Call, Calls, Name, Phase};
 use crate::resources::Resources;
@@ -45,10 +45,12 @@ impl Accepted {
     }
 }
 
-/// Returns whether the trunk needs TLS and the POP does not speak it.
+/// Returns whether the trunk needs TLS and the POP does not speak it. A phone brings its own connection.
 pub(super) fn lacks_tls(view: &View, trunk: &TrunkId, pop: &PopId) -> bool {
-    view.trunk(trunk).is_some_and(|trunk| trunk.transport() == proto::control::Transport::Tls)
-        && view.pop(pop).is_some_and(|pop| !proto::profile::tls::is_spoken_by(pop))
+    view.trunk(trunk).is_some_and(|trunk| {
+        trunk.transport() == proto::control::Transport::Tls
+            && !proto::profile::phone::is_phone(trunk)
+    }) && view.pop(pop).is_some_and(|pop| !proto::profile::tls::is_spoken_by(pop))
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,6 +77,8 @@ pub enum Obstacle {
     Pending(PopId),
     /// This POP was asked to take it, and reported this SIP status.
     Failed(PopId, u32),
+    /// It would be no better off at this POP.
+    Spared(PopId),
     /// Other calls are under way.
     Queued,
 }
@@ -96,6 +100,9 @@ impl fmt::Display for Obstacle {
                     f,
                     "the move to {pop} failed with {status}: does the carrier accept that POP?"
                 )
+            }
+            Self::Spared(pop) => {
+                write!(f, "waiting for {pop}, which cannot keep up or is out of service")
             }
             Self::Queued => write!(f, "waiting for other calls to move first"),
         }
@@ -148,8 +155,11 @@ impl super::Guard {
             (Some(pop), ..) => Obstacle::NotAccepted(pop.clone()),
             (_, Some((pop, status)), _) => Obstacle::Failed(pop.clone(), *status),
             (.., Some(Handing::Offered(_, pop))) => Obstacle::Pending(pop.clone()),
-            _ if taker.is_none() => Obstacle::NoGuardian,
-            _ => Obstacle::Queued,
+            _ => match &taker {
+                None => Obstacle::NoGuardian,
+                Some(pop) if is_spared(resources, pop) => Obstacle::Spared(pop.clone()),
+                Some(_) => Obstacle::Queued,
+            },
         })
     }
 }

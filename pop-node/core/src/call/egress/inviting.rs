@@ -1,5 +1,7 @@
 //! The INVITE to the trunk: address by address, challenge, session interval, forks.
 
+use bytes::Bytes;
+
 use super::forks::Forks;
 use super::servers::Failure;
 use super::*;
@@ -13,17 +15,19 @@ use crate::sip::digest::RETRIES_MAX;
 
 #[derive(Debug)]
 pub(crate) struct Inviting {
-    wanted: Wanted,
+    pub(super) wanted: Wanted,
     host: String,
-    tx: ClientTx,
-    request: Request,
+    pub(super) tx: ClientTx,
+    pub(super) request: Request,
     addresses: VecDeque<SocketAddr>,
     /// This counts how many challenges of this address were answered.
     challenges: u8,
     /// We ask for this session timer.
     timer: Wish,
     forks: Forks,
-    wait: Wait,
+    pub(super) wait: Wait,
+    /// If the trunk is an account, `tx` is one of several INVITEs.
+    pub(super) phones: Option<Box<phones::Phones>>,
 }
 
 impl Inviting {
@@ -43,21 +47,29 @@ impl Inviting {
         let Some((tx, request)) = attempt(&wanted, &host, &mut addresses, turn) else {
             return reject(EndCause::Unreachable, 503, turn);
         };
+        State::Inviting(Box::new(Self { host, addresses, ..Self::new(wanted, tx, request, turn) }))
+    }
+
+    pub(super) fn new(wanted: Wanted, tx: ClientTx, request: Request, turn: &Turn<'_>) -> Self {
         let timing = turn.resources.config.timing;
-        State::Inviting(Box::new(Self {
+        Self {
             wanted,
-            host,
+            host: String::new(),
             tx,
             request,
-            addresses,
+            addresses: VecDeque::new(),
+            phones: None,
             challenges: 0,
             timer: Wish::new(&timing),
             forks: Forks::default(),
             wait: servers::wait(turn),
-        }))
+        }
     }
 
     pub(in crate::call) fn handle(mut self: Box<Self>, input: Input, turn: &mut Turn<'_>) -> State {
+        if let Some(phones) = self.phones.take() {
+            return phones.handle(self, input, turn);
+        }
         if let Some(cause) = gave_up(&input) {
             servers::cancel(self.tx, &input, turn);
             return give_up(cause, turn);
@@ -178,6 +190,7 @@ impl Inviting {
         turn.resources.endpoint.send_ack(self.tx, dialog.ack(dialog.local_cseq), flow, turn.now);
         self.forks.carry_on(&mut dialog);
         let Some(agreed) = self.forks.follow(response, turn) else {
+            turn.note_mismatch(&self.request, response);
             let reason = crate::sip::reason_phrase(488).to_owned();
             turn.part(Kind::Reject(CallReject { status: 488, reason, ..CallReject::default() }));
             turn.finish(EndCause::NoMedia, 488);
@@ -223,7 +236,20 @@ impl Inviting {
                 return State::Inviting(self);
             }
         }
-        let refusal = servers::refusal(response);
+        if matches!(response.status, 488 | 606) {
+            turn.note_mismatch(&self.request, response);
+        }
+        let mut refusal = servers::refusal(response);
+        match redirect::read(response, &self.wanted, turn) {
+            Some(redirect::Redirect::Servers(servers)) => {
+                turn.resources.counters.redirects += 1;
+                self.addresses = servers.addresses().collect();
+                self.wanted.redirected = Some(servers);
+                return self.next_address(Failure::Refused(refusal), turn);
+            }
+            Some(redirect::Redirect::Numbers(numbers)) => refusal.forward_to = numbers,
+            None => {}
+        }
         if servers::leads_to_next(&refusal, &self.wait, &self.wanted, turn.resources, turn.now) {
             return self.next_address(Failure::Refused(refusal), turn);
         }
@@ -266,7 +292,7 @@ impl Inviting {
 }
 
 /// Sends an INVITE. Its transaction remembers the trunk, for a 2xx that comes when the call is gone.
-fn send(invite: &Request, turn: &mut Turn<'_>) -> Option<ClientTx> {
+pub(super) fn send(invite: &Request, turn: &mut Turn<'_>) -> Option<ClientTx> {
     let tx = turn.request(invite.clone(), turn.half.leg.sip.flow)?;
     turn.resources.endpoint.label(tx, Text::from(turn.half.leg.trunk.as_str()));
     Some(tx)
@@ -293,27 +319,44 @@ fn attempt(
         turn.half.leg.sip.flow = flow;
         turn.half.leg.sip.meet(remote.ip(), turn.resources, turn.now);
         turn.half.leg.media.restart_security();
-        let body = turn.half.leg.media.offer(Description {
-            codecs: media::preferred(&wanted.codecs, &turn.half.leg.media.allowed),
-            telephone_event: wanted.media.telephone_event,
-            comfort_noise: wanted.media.comfort_noise,
-            direction: media::direction(&wanted.media),
-            ptime_ms: media::ptime_ms(&wanted.media),
-            opus: media::opus(&wanted.media),
-            redundant: false,
-        });
-        let mut request = invite(wanted, host, turn);
-        request.set_body(SDP, body);
-        let (number, trunk) = (wanted.from.as_ref(), turn.resources.view.trunk(&wanted.trunk)?);
-        DialPlan::of(trunk).address(&mut request, &wanted.to);
-        Introduction { caller: &wanted.caller, number, called: &wanted.to, trunk }
-            .write(&mut request);
-        turn.resources.apply_scheme(&mut request, &flow);
+        let body = offer(wanted, turn);
+        let mut request = compose(wanted, host, body, turn)?;
+        if let Some(servers) = &wanted.redirected {
+            servers.address(&mut request, addresses.len());
+        }
         let tx = send(&request, turn)?;
         turn.record_invite(&request);
         return Some((tx, request));
     }
     None
+}
+
+pub(super) fn offer(wanted: &Wanted, turn: &mut Turn<'_>) -> Bytes {
+    turn.half.leg.media.offer(Description {
+        codecs: media::preferred(&wanted.codecs, &turn.half.leg.media.allowed),
+        telephone_event: wanted.media.telephone_event,
+        comfort_noise: wanted.media.comfort_noise,
+        direction: media::direction(&wanted.media),
+        ptime_ms: media::ptime_ms(&wanted.media),
+        opus: media::opus(&wanted.media),
+        redundant: false,
+    })
+}
+
+/// Writes the INVITE for the flow of the leg; `None` if the trunk is gone.
+pub(super) fn compose(
+    wanted: &Wanted,
+    host: &str,
+    body: Bytes,
+    turn: &Turn<'_>,
+) -> Option<Request> {
+    let mut request = invite(wanted, host, turn);
+    request.set_body(SDP, body);
+    let (number, trunk) = (wanted.from.as_ref(), turn.resources.view.trunk(&wanted.trunk)?);
+    DialPlan::of(trunk).address(&mut request, &wanted.to);
+    Introduction { caller: &wanted.caller, number, called: &wanted.to, trunk }.write(&mut request);
+    turn.resources.apply_scheme(&mut request, &turn.half.leg.sip.flow);
+    Some(request)
 }
 
 fn invite(wanted: &Wanted, host: &str, turn: &Turn<'_>) -> Request {
@@ -333,5 +376,6 @@ fn invite(wanted: &Wanted, host: &str, turn: &Turn<'_>) -> Request {
     headers.push(HeaderName::Contact, &turn.resources.contact(flow));
     headers.push(HeaderName::Allow, ALLOW);
     Wish::new(&turn.resources.config.timing).put(headers);
+    turn.offer_transfers(headers);
     request
 }

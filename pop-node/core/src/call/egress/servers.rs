@@ -47,7 +47,11 @@ pub(super) fn is_passed_over(setup: &CallSetup, resources: &mut Resources, now: 
         && TrunkId::new(&setup.trunk_id)
             .is_ok_and(|trunk| resources.health.is_avoided(&trunk, now));
     resources.counters.trunks_passed_over += u64::from(is_passed);
+    let may_pass_phones = setup.has_alternative && !resources.config.phones.is_empty();
     is_passed
+        || may_pass_phones
+            && TrunkId::new(&setup.trunk_id)
+                .is_ok_and(|trunk| super::phones::are_nearer_to_other(&trunk, resources))
 }
 
 /// Picks the addresses of the host that this call tries, in turn.
@@ -55,6 +59,10 @@ pub(super) fn choose(mut addresses: Vec<SocketAddr>, turn: &mut Turn<'_>) -> Vec
     addresses.retain(|remote| {
         turn.resources.local_sip(turn.half.leg.sip.flow.transport, remote.ip()).is_some()
     });
+    // The other servers of a carrier may not know of our registration.
+    if let Some(registrar) = turn.resources.registrars.addresses(&turn.half.leg.trunk).first() {
+        addresses.sort_by_key(|address| address != registrar);
+    }
     turn.resources.health.order(&turn.half.leg.trunk, &mut addresses, turn.now);
     addresses.truncate(ADDRESSES_MAX);
     addresses.into()
@@ -87,11 +95,12 @@ pub(super) fn observe(invite: ClientTx, input: &Input, wait: &mut Wait, turn: &m
             Sign::CallFailed { fault: (*reason).into(), sent }
         }
         Input::Timeout if !wait.is_heard() && wait.deadline() <= turn.now => {
+            turn.note_unanswered(invite);
             Sign::CallFailed { fault: Fault::Silent, sent }
         }
         _ => return,
     };
-    turn.resources.health.note(trunk, turn.half.leg.sip.flow.remote, sign, turn.now);
+    turn.resources.health.note(&turn.half.leg.trunk, turn.half.leg.sip.flow.remote, sign, turn.now);
 }
 
 /// Gives the INVITE up, with the causes that the caller gave.
@@ -117,6 +126,7 @@ pub(super) fn refusal(response: &Response) -> CallReject {
         reason: reason_phrase(status).to_owned(),
         causes: cause::read(&response.headers),
         retry_after_s: response.headers.retry_after().unwrap_or(0),
+        forward_to: Vec::new(),
     }
 }
 
@@ -131,5 +141,7 @@ pub(super) fn leads_to_next(
     let is_urgent = failover::is_urgent(&wanted.caller, &wanted.to);
     let call = Circumstances { has_rung: wait.ringing.has_rung(now), is_urgent };
     let options = failover::options(resources.view.trunk(&wanted.trunk));
-    refusal.status == 503 && failover::leads_on(refusal, call, options)
+    let is_of_contact = wanted.redirected.is_some() && refusal.status < 600 && !call.has_rung;
+    is_of_contact && refusal.forward_to.is_empty()
+        || refusal.status == 503 && failover::leads_on(refusal, call, options)
 }

@@ -13,6 +13,7 @@ use proto::id::{LegId, StreamId, TrunkId};
 use proto::time::Instant;
 
 use super::media::{self, Treatment};
+use super::phone::PhoneLeg;
 use crate::codec::{Codec, EncoderConfig};
 use crate::media::{Direction, Far, Lane, MediaCommand, QualityReport, Stream, Timeline};
 use crate::resources::{CallKey, Handle, Link, Resources};
@@ -21,7 +22,8 @@ use crate::sip::{Dialog, Flow, Text, TrunkTag};
 use crate::view::Block;
 
 pub(crate) use peer::SipPeer;
-pub(super) use peer::{authorize, credentials, sip_options};
+pub(super) use peer::sip_options;
+pub(crate) use peer::{authorize, credentials};
 pub(crate) use session::MediaSession;
 
 pub(crate) const SDP: &str = "application/sdp";
@@ -65,6 +67,8 @@ pub(crate) struct Measurements {
     /// These say what it received over time, and what came for it from another POP.
     pub(crate) timeline: Timeline,
     pub(crate) hop: Timeline,
+    /// The leg has been on hold since then.
+    pub(crate) held: Option<Instant>,
 }
 
 impl Measurements {
@@ -110,11 +114,12 @@ impl Leg {
         let Opening { id, trunk, flow, call_id, tag, media, peer } = opening;
         let flow = Flow { trunk: TrunkTag::of(&trunk), ..flow };
         let config = resources.view.trunk(&trunk)?;
-        let allowed = media::trunk_codecs(config);
+        let allowed = media::leg_codecs(config);
         let treatment = Treatment::of(config);
         let policy = media::security(config);
         let credentials = credentials(config);
         let options = sip_options(config);
+        let is_phone = proto::profile::phone::is_phone(config);
         let sources = config.sources.iter().filter_map(|text| Block::parse(text)).collect();
         let port = resources.ports.take(Lane::of(id), now)?;
         let own = resources.config.media_addresses.towards(peer);
@@ -146,7 +151,10 @@ impl Leg {
             sources,
             taken: 0,
         };
-        let sip = SipPeer::new(flow, call_id, tag, options, credentials);
+        let mut sip = SipPeer::new(flow, call_id, tag, options, credentials);
+        if is_phone {
+            sip.follow(Box::new(PhoneLeg::on(&flow, &trunk, resources)), key, resources, now);
+        }
         let mut leg =
             Self { id, trunk, sip, media, measured: Measurements::default(), closed: false };
         leg.sip.meet(flow.remote.ip(), resources, now);
@@ -184,6 +192,34 @@ impl Leg {
         let local = SocketAddr::new(own, self.media.port);
         self.media.session.receive_at(resources.advertise_media(local, &self.sip.flow));
         self.media.resumed = true;
+        resources.media(MediaCommand::OpenLeg { leg: self.id, local });
+        true
+    }
+
+    /// Goes on as a leg of another lane, at a port of which the peer knows nothing yet; false if there is none.
+    pub(super) fn reopen_on(
+        &mut self,
+        lane: Lane,
+        key: CallKey,
+        resources: &mut Resources,
+        now: Instant,
+    ) -> bool {
+        let Some((carried, described)) = self.media.carry() else { return false };
+        let Some(port) = resources.ports.take(lane, now) else { return false };
+        resources.media(MediaCommand::CloseLeg { leg: self.id });
+        resources.index.remove(&Handle::Leg(self.id));
+        resources.ports.give_back(Lane::of(self.id), self.media.port, now);
+        (self.id, self.media.port, self.media.connected) =
+            (resources.ids.new_leg(lane), port, None);
+        resources.index.add(Handle::Leg(self.id), key);
+        let local = SocketAddr::new(
+            resources.config.media_addresses.towards(self.media.session.address),
+            port,
+        );
+        self.media.session.receive_at(resources.advertise_media(local, &self.sip.flow));
+        // As after a takeover, the packet index begins anew, and so must the keys.
+        self.media.restart_security();
+        self.media.resume(carried, described);
         resources.media(MediaCommand::OpenLeg { leg: self.id, local });
         true
     }

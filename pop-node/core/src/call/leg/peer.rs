@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use proto::control::{SipOptions, Trunk};
 use proto::time::Instant;
 
-use crate::resources::Resources;
+use crate::call::phone::PhoneLeg;
+use crate::resources::{CallKey, Handle, Resources};
 use crate::sip::digest::Credentials;
 use crate::sip::{
     CSeq, Dialog, Flow, HeaderName, Headers, Request, Response, Text, Transport, digest,
@@ -17,6 +18,7 @@ pub(crate) struct SipPeer {
     pub(crate) flow: Flow,
     pub(crate) call_id: Text,
     pub(crate) tag: Text,
+    pub(crate) phone: Option<Box<PhoneLeg>>,
     /// A peer that asks for none has none.
     credentials: Option<Credentials>,
     /// It may speak from these addresses.
@@ -32,7 +34,29 @@ impl SipPeer {
         options: SipOptions,
         credentials: Option<Credentials>,
     ) -> Self {
-        Self { options, flow, call_id, tag, credentials, peers: Vec::new(), closed: false }
+        Self {
+            phone: None,
+            options,
+            flow,
+            call_id,
+            tag,
+            credentials,
+            peers: Vec::new(),
+            closed: false,
+        }
+    }
+
+    /// The peer is this phone, so the half is told whenever the registrations of its account change.
+    pub(in crate::call) fn follow(
+        &mut self,
+        phone: Box<PhoneLeg>,
+        key: CallKey,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
+        resources.index.add(Handle::Phone(phone.account.clone(), key), key);
+        resources.watch_account(&phone.account, now);
+        self.phone = Some(phone);
     }
 
     pub(super) fn close(&mut self, resources: &mut Resources, now: Instant) {
@@ -80,7 +104,7 @@ impl SipPeer {
         resources: &mut Resources,
         now: Instant,
     ) -> bool {
-        if self.flow.transport == Transport::Udp {
+        if self.flow.transport == Transport::Udp || self.phone.is_some() {
             return false;
         }
         let flow = self.flow.redial(dialog.next_hop());
@@ -115,17 +139,21 @@ impl SipPeer {
 
 /// Returns how dialogs with a trunk are held.
 pub(in crate::call) fn sip_options(trunk: &Trunk) -> SipOptions {
-    trunk.profile.as_ref().and_then(|profile| profile.sip).unwrap_or_default()
+    let mut options = trunk.profile.as_ref().and_then(|profile| profile.sip).unwrap_or_default();
+    if proto::profile::phone::is_phone(trunk) {
+        options.set_nat(proto::control::Nat::Always);
+    }
+    options
 }
 
 /// Returns what a trunk wants to hear of us.
-pub(in crate::call) fn credentials(trunk: &Trunk) -> Option<Credentials> {
+pub(crate) fn credentials(trunk: &Trunk) -> Option<Credentials> {
     let auth = trunk.outbound_auth.as_ref()?;
     Some(Credentials { username: auth.username.clone(), password: auth.password.clone() })
 }
 
 /// See [`SipPeer::authorize`].
-pub(in crate::call) fn authorize(
+pub(crate) fn authorize(
     request: &Request,
     challenge: &Response,
     credentials: &Credentials,

@@ -36,6 +36,8 @@ pub(super) struct World {
     pub(super) phones: BTreeMap<String, Phone>,
     pub(super) cdrs: Vec<Cdr>,
     pub(super) nodes: Nodes,
+    /// These phones register, from behind a router.
+    pub(super) routers: BTreeMap<String, super::registrar::Router>,
     /// This says whom each open leg hears.
     pub(super) joined: BTreeMap<(PopId, proto::id::LegId), Far>,
     /// This holds the leg that was set last at each POP.
@@ -69,6 +71,7 @@ pub(super) fn config(id: &str, address: &str, seed: u64) -> PopConfig {
         mesh: "test".to_owned(),
         epoch: Epoch(1),
         sip: vec![(Transport::Udp, sip), (Transport::Tcp, sip)],
+        phones: Vec::new(),
         media_addresses: sip.ip().into(),
         media_ports: 20_000..=20_039,
         advertise: crate::pop::Advertise::default(),
@@ -109,6 +112,7 @@ impl World {
             phones: numbers::phones(),
             cdrs: Vec::new(),
             nodes: Nodes::default(),
+            routers: BTreeMap::new(),
             joined: BTreeMap::new(),
             legs: BTreeMap::new(),
             tells_log: false,
@@ -136,6 +140,9 @@ impl World {
         let phone = &self.phones[name];
         let secured = phone.heard_on.filter(|flow| flow.transport == Transport::Tls);
         let (id, flow) = (self.pop_at(phone.pop), secured.unwrap_or_else(|| phone.flow()));
+        if let Some(router) = self.routers.get_mut(name) {
+            router.open(flow, self.now);
+        }
         if self.dead.contains(&id) {
             return self.note(&format!("{name} -> {id}, dead: {}", describe(bytes)));
         }
@@ -271,6 +278,9 @@ impl World {
         let Some(name) = found.map(|(name, _)| name.clone()) else {
             return self.note(&format!("{id} -> {}: {}", flow.remote, describe(bytes)));
         };
+        if !self.passes_router(&name, flow, bytes) {
+            return;
+        }
         let on = match flow.transport {
             Transport::Tcp => format!(" on TCP {}", flow.connection),
             Transport::Tls => format!(" on TLS {}", flow.connection),
@@ -485,8 +495,11 @@ fn describe_call(kind: &Kind) -> String {
         Kind::Leg(l) => format!("leg{}", leg(l)),
         Kind::UpdateReject(u) => format!("update reject {}", u.status),
         Kind::Guard(guard) => format!("guard {:?}", guard.kind.as_ref().unwrap()),
+        Kind::Phone(_) => "phones".to_owned(),
         Kind::Rejoin(_) => "rejoin".to_owned(),
         Kind::Moved(_) => "moved".to_owned(),
+        Kind::Transfer(_) => "transfer".to_owned(),
+        Kind::Bulletin(_) => "bulletin".to_owned(),
         Kind::Program(_) => "program".to_owned(),
         Kind::Hello(_) | Kind::Ack(_) => unreachable!("the shell's own"),
     }

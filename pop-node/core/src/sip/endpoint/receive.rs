@@ -47,6 +47,30 @@ impl Endpoint {
         }
     }
 
+    /// Takes a message of a phone, which is answered at its source port whatever its Via says.
+    pub(crate) fn receive_parsed(&mut self, flow: Flow, message: Message, now: Instant) {
+        match message {
+            Message::Request(request) => self.handle_request(flow, request, &|| true, now),
+            Message::Response(response) => self.handle_response(flow, response, &|_| false, now),
+        }
+    }
+
+    /// Returns whether a request repeats, acknowledges or cancels one that has a transaction.
+    pub(crate) fn has_transaction_of(&self, request: &Request) -> bool {
+        let key = request.headers.via().map(|via| server_key(request, &via));
+        key.is_some_and(|key| self.server_keys.contains_key(&key))
+    }
+
+    /// Answers a request that the endpoint was not given, on the flow that it came by (§8.2.7).
+    pub(crate) fn respond_once(&mut self, flow: Flow, mut response: Response, now: Instant) {
+        if let Some(mut via) = response.headers.via()
+            && via.stamp(flow.remote)
+        {
+            response.headers.replace_first(HeaderName::Via, &via);
+        }
+        self.send_stateless(ReplyPath { flow, fallback: None }, response, now);
+    }
+
     fn handle_malformed(
         &mut self,
         flow: Flow,
@@ -84,7 +108,8 @@ impl Endpoint {
         if response.headers.get_all(&HeaderName::Via).count() != 1 {
             return self.out.counters.count(Reason::ViaCount);
         }
-        let branch = response.headers.via().and_then(|via| via.branch());
+        let via = response.headers.via();
+        let branch = via.as_ref().and_then(Via::branch);
         let key = branch.map(Into::into).zip(response.method());
         let Some(tx) = key.and_then(|key| self.client_keys.get(&key).copied()) else {
             return self.out.counters.count(Reason::ResponseUnmatched);
@@ -101,6 +126,9 @@ impl Endpoint {
             return self.out.counters.count(Reason::ResponseFromElsewhere);
         }
         self.large.waiting.remove(&tx);
+        if let Some(via) = &via {
+            self.echoes.note(asked, via, &self.advertised, now);
+        }
         let ctx = &mut self.out.context(now);
         let (heard, visible) = match entry {
             ClientEntry { machine: Client::Invite(invite), .. } => {
@@ -130,11 +158,7 @@ impl Endpoint {
     ) {
         // The parser saw to it that there is one.
         let Some(mut via) = request.headers.via() else { return };
-        let method = match &request.method {
-            Method::Ack | Method::Cancel => Method::Invite,
-            other => other.clone(),
-        };
-        let key = ServerKey::new(&request, &via, method);
+        let key = server_key(&request, &via);
         if via.stamp(flow.remote) {
             request.headers.replace_first(HeaderName::Via, &via);
         }
@@ -290,8 +314,20 @@ impl Endpoint {
     }
 }
 
+fn server_key(request: &Request, via: &Via) -> ServerKey {
+    let method = match &request.method {
+        Method::Ack | Method::Cancel => Method::Invite,
+        other => other.clone(),
+    };
+    ServerKey::new(request, via, method)
+}
+
 /// Returns where responses to a request from `flow` with the stamped `via` go (§18.2.2).
-fn reply_path(flow: &Flow, via: &Via, is_hidden: &dyn Fn() -> bool) -> ReplyPath {
+pub(in crate::sip) fn reply_path(
+    flow: &Flow,
+    via: &Via,
+    is_hidden: &dyn Fn() -> bool,
+) -> ReplyPath {
     match flow.transport {
         Transport::Udp => {
             let named = via.response_address(flow.remote);

@@ -1,0 +1,201 @@
+//! `meshctl phones`: accounts, and who is registered.
+
+use anyhow::{Context, Result, bail, ensure};
+use clap::Subcommand;
+use proto::control::pop_question::About;
+use proto::control::review_request::Subject;
+use proto::control::{PhoneKind, PhonesQuestion, Trunk};
+use proto::e164::E164;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::cli::Write;
+use crate::connect::{Mesh, options};
+use crate::refusal::Refusal;
+use crate::table::{Printer, note, or_dash};
+use crate::{review, survey, tokens, trunks};
+
+/// Passwords get typed into phones, so no two of these look alike. Twenty of them have 100 bits.
+const ALPHABET: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
+const PASSWORD_CHARS: usize = 20;
+
+#[derive(Subcommand)]
+pub(crate) enum Phones {
+    /// Make an account, and print what to enter in the device
+    ///
+    /// An account is a trunk: `routes put` leads calls to it, `trunks set` changes it, `trunks delete` removes it.
+    #[command(
+        after_help = "Examples:\n  meshctl phones add desk-21 --pop fra1 --pop ams1 --number +493023125021\n  \
+        meshctl phones add office --pbx --pop fra1 --pop ams1 --number +493023126000 --extension-digits 3"
+    )]
+    Add(Add),
+    /// The devices that are registered now, as their POPs tell
+    List {
+        /// Only those of this account
+        account: Option<String>,
+    },
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Add {
+    /// Its name, which is also its user: a-z, 0-9 and '-'
+    name: String,
+    /// A POP by which its calls leave; name two, so that it outlives one
+    #[arg(long, required = true, value_delimiter = ',')]
+    pop: Vec<String>,
+    /// It is a PBX: calls to it name the called number
+    #[arg(long)]
+    pbx: bool,
+    /// The number that it shows, and in whose country it dials. Without it, it may show any
+    #[arg(long)]
+    number: Option<String>,
+    /// So many last digits of the number are an extension, which can be dialled alone. A PBX may show them all
+    #[arg(long, requires = "number", value_parser = clap::value_parser!(u8).range(1..=8))]
+    extension_digits: Option<u8>,
+    /// Default: a random one
+    #[arg(long)]
+    password: Option<String>,
+    /// Any other setting; `trunks options` has the keys
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+    #[command(flatten)]
+    write: Write,
+}
+
+#[derive(Deserialize, Serialize)]
+struct Device {
+    account: String,
+    #[serde(default)]
+    pop: String,
+    transport: String,
+    address: String,
+    contact: String,
+    agent: String,
+    expires_in_seconds: u64,
+    adopted_from: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Page {
+    phones: Vec<Device>,
+    next_page_token: Option<String>,
+}
+
+pub(crate) async fn run(command: Phones, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    match command {
+        Phones::Add(wanted) => add(&wanted, mesh, printer).await,
+        Phones::List { account } => list(&account.unwrap_or_default(), mesh, printer).await,
+    }
+}
+
+impl Add {
+    fn to_account(&self) -> Result<Trunk> {
+        let letters =
+            tokens::random()?.into_iter().filter_map(|byte| ALPHABET.get(usize::from(byte % 32)));
+        let random: String =
+            letters.take(PASSWORD_CHARS).map(|letter| char::from(*letter)).collect();
+        let password = self.password.as_ref().unwrap_or(&random);
+        ensure!(!password.is_empty(), "--password is empty: leave it out for a random one");
+        let kind = if self.pbx { PhoneKind::Pbx } else { PhoneKind::Desk };
+        let mut account =
+            proto::profile::phone::account(&self.name, kind, password, self.pop.clone());
+        if let Some(text) = &self.number {
+            let number = E164::parse(text).map_err(|error| anyhow::anyhow!("--number {error}"))?;
+            let digits = self.extension_digits.unwrap_or(0);
+            let base = text.get(..text.len().saturating_sub(digits.into())).unwrap_or_default();
+            let country =
+                Some(number.country().to_uppercase()).filter(|country| country.len() == 2);
+            account.default_region = country.unwrap_or_default();
+            let profile = account.profile.get_or_insert_default();
+            let identity = profile.identity.get_or_insert_default();
+            identity.default_caller.clone_from(text);
+            identity.allowed_callers = vec![if self.pbx { base.to_owned() } else { text.clone() }];
+            if digits > 0 {
+                let numbers = profile.numbers.get_or_insert_default();
+                (numbers.extension_base, numbers.extension_digits) =
+                    (base.to_owned(), digits.into());
+            }
+        }
+        trunks::apply(&mut account, &trunks::with_files(&self.set)?)?;
+        Ok(account)
+    }
+}
+
+async fn add(wanted: &Add, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let (name, account) = (&wanted.name, wanted.to_account()?);
+    let warnings = review::ask(Subject::Trunk(account.clone()), mesh).await?;
+    match trunks::fetch(name, mesh).await {
+        Ok(_) => {
+            bail!("there is a trunk {name} already: change it with `meshctl trunks set {name}`")
+        }
+        Err(error)
+            if error.downcast_ref().is_some_and(|why: &Refusal| why.has_reason("NOT_FOUND")) => {}
+        Err(error) => return Err(error),
+    }
+    // Who may write trunks need not be allowed to list POPs.
+    let pops = survey::members(mesh)
+        .await
+        .unwrap_or_default()
+        .pops
+        .into_iter()
+        .filter_map(|entry| entry.pop);
+    let servers: Vec<String> = pops
+        .filter(|pop| wanted.pop.contains(&pop.pop_id))
+        .flat_map(|pop| pop.phone_addresses)
+        .collect();
+    let password = account.inbound_auth.clone().unwrap_or_default().password;
+    let answer = trunks::update(options(&wanted.write), account, None, mesh).await?;
+    let revision = answer.header.unwrap_or_default().revision;
+    let words = format!(
+        "account {name} stored at revision {revision}\nuser      {name}\npassword  {password}\nservers   {}",
+        or_dash(servers.join(" "))
+    );
+    let warnings = review::tell(warnings, printer);
+    let document = json!({
+        "user": name, "password": password, "servers": servers, "revision": revision, "warnings": warnings,
+    });
+    printer.done(&document, &words)
+}
+
+async fn ask(mesh: &Mesh, pop: &str, account: &str) -> Result<Vec<Device>> {
+    let (mut devices, mut next) = (Vec::new(), Some(String::new()));
+    while let Some(page_token) = next {
+        let about = About::Phones(PhonesQuestion { account: account.to_owned(), page_token });
+        let page: Page = serde_json::from_str(&survey::ask(mesh, pop, about).await?.document)
+            .context("its answer is no list of phones")?;
+        devices
+            .extend(page.phones.into_iter().map(|device| Device { pop: pop.to_owned(), ..device }));
+        next = page.next_page_token;
+    }
+    Ok(devices)
+}
+
+async fn list(account: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    if !account.is_empty() {
+        // A slip in the name must not look like a phone that is switched off.
+        trunks::fetch(account, mesh).await?;
+    }
+    let (pops, mut devices) = (survey::pops(mesh).await?, Vec::new());
+    let answers = survey::each(&pops, async |pop| ask(mesh, pop, account).await).await;
+    let has_answer = answers.iter().any(|(_, said)| said.is_ok());
+    for (pop, said) in answers {
+        match said {
+            Ok(found) => devices.extend(found),
+            Err(error) if has_answer => note(&format!("{pop} is left out: {error:#}")),
+            Err(error) => return Err(error.context(pop)),
+        }
+    }
+    devices.sort_by(|one, other| one.account.cmp(&other.account));
+    let row = |device: &Device| {
+        let adopted = device.adopted_from.as_ref().map(|lost| format!(" (for {lost})"));
+        vec![
+            device.account.clone(),
+            format!("{}{}", device.pop, adopted.unwrap_or_default()),
+            format!("{}:{}", device.transport, device.address),
+            format!("{} s", device.expires_in_seconds),
+            or_dash(device.agent.clone()),
+        ]
+    };
+    let rows: Vec<_> = devices.iter().map(row).collect();
+    printer.list(&devices, &["ACCOUNT", "POP", "FROM", "EXPIRES IN", "DEVICE"], &rows)
+}

@@ -1,0 +1,243 @@
+//! Ringing all devices of an account, and of those that ring with it, as a forking proxy does (RFC 3261 §16.7).
+//!
+//! Each device gets the same offer in an INVITE of its own, on one way at a time (RFC 5626 §7). [`Inviting`]
+//! knows one INVITE only, so it is turned to the branch that an input is about, and hears of a refusal only
+//! when no branch is left.
+
+use std::net::IpAddr;
+
+use bytes::Bytes;
+use proto::call::call_message::Kind;
+use proto::control::PhoneKind;
+use proto::id::TrunkId;
+use proto::profile::phone;
+
+use super::inviting::{compose, offer, send};
+use super::{Inviting, Wanted, reject, servers};
+use crate::call::{Input, SipInput, State, TakeoverInput, Turn, cause};
+use crate::resources::phones::Reach;
+use crate::resources::{EndCause, Handle, Resources};
+use crate::sip::{CSeq, ClientTx, HeaderName, Method, Request, Response};
+
+/// One call tries at most so many ways.
+const BRANCHES_MAX: usize = 64;
+
+#[derive(Debug)]
+struct Branch {
+    tx: ClientTx,
+    request: Request,
+    way: Reach,
+    is_heard: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Phones {
+    offer: Bytes,
+    /// An account that declines is taken out.
+    accounts: Vec<TrunkId>,
+    branches: Vec<Branch>,
+    tried: Vec<Reach>,
+    refused: Vec<Reach>,
+    /// The caller is told this if nobody answers.
+    best: Option<(Branch, Response)>,
+}
+
+/// Returns the best way to each device that a call to this trunk rings.
+fn devices(trunk: &TrunkId, resources: &Resources) -> Vec<Reach> {
+    resources.ring_group(trunk).iter().flat_map(|account| resources.devices_of(account)).collect()
+}
+
+/// Returns where the first of them is. The offer has an address of that family.
+pub(super) fn first_host(trunk: &TrunkId, resources: &Resources) -> Option<IpAddr> {
+    devices(trunk, resources).first().map(|way| way.flow.remote.ip())
+}
+
+/// Returns whether another home has a flow to the phones and we have none: it is nearer to them.
+pub(super) fn are_nearer_to_other(trunk: &TrunkId, resources: &Resources) -> bool {
+    let devices = devices(trunk, resources);
+    let mut holders = devices.iter().filter_map(|way| way.holder.as_ref());
+    devices.iter().all(|way| way.holder.is_some())
+        && holders
+            .any(|pop| !resources.view.is_avoided(pop, 0) && resources.homes(trunk).contains(pop))
+}
+
+pub(super) fn ring(wanted: Wanted, turn: &mut Turn<'_>) -> State {
+    let accounts = turn.resources.ring_group(&wanted.trunk);
+    for account in &accounts {
+        turn.resources.index.add(Handle::Phone(account.clone(), turn.half.key), turn.half.key);
+    }
+    let mut phones =
+        Box::new(Phones { offer: offer(&wanted, turn), accounts, ..Phones::default() });
+    phones.ring_more(&wanted, turn);
+    let Some(last) = phones.branches.last() else {
+        return reject(EndCause::Unreachable, 480, turn);
+    };
+    turn.record_invite(&last.request);
+    let mut inviting = Inviting::new(wanted, last.tx, last.request.clone(), turn);
+    inviting.phones = Some(phones);
+    State::Inviting(Box::new(inviting))
+}
+
+impl Branch {
+    fn focus(&self, inviting: &mut Inviting, turn: &mut Turn<'_>) {
+        (inviting.tx, inviting.request) = (self.tx, self.request.clone());
+        turn.take_way(&self.way);
+    }
+}
+
+impl Phones {
+    /// Invites each device that neither rings nor has refused, on its best way that was not tried.
+    fn ring_more(&mut self, wanted: &Wanted, turn: &mut Turn<'_>) {
+        let ways: Vec<Reach> =
+            self.accounts.iter().flat_map(|name| turn.resources.ways_to(name)).collect();
+        for way in ways {
+            let mut settled = self.branches.iter().map(|branch| &branch.way).chain(&self.refused);
+            let is_tried = self.tried.iter().any(|tried| tried.token == way.token);
+            if is_tried
+                || settled.any(|other| other.device == way.device)
+                || self.tried.len() >= BRANCHES_MAX
+            {
+                continue;
+            }
+            self.tried.push(way.clone());
+            turn.take_way(&way);
+            let host = way.flow.remote.ip().to_string();
+            let Some(mut request) = compose(wanted, &host, self.offer.clone(), turn) else {
+                continue;
+            };
+            let options = turn.resources.account(&way.account).and_then(phone::of);
+            way.address(
+                &mut request,
+                options.is_some_and(|options| options.kind() == PhoneKind::Pbx),
+            );
+            // With the CSeq of its first INVITE, the device would take a second one for a loop.
+            let number = self.tried.iter().map(|tried| u32::from(tried.device == way.device)).sum();
+            request.headers.set(HeaderName::CSeq, &CSeq { number, method: Method::Invite });
+            if let Some(tx) = send(&request, turn) {
+                self.branches.push(Branch { tx, request, way, is_heard: false });
+            }
+        }
+    }
+
+    pub(super) fn handle(
+        mut self: Box<Self>,
+        mut inviting: Box<Inviting>,
+        input: Input,
+        turn: &mut Turn<'_>,
+    ) -> State {
+        let ringing = self.branches.len();
+        match &input {
+            Input::Sip(SipInput::Response { tx, response }) if response.status < 300 => {
+                if let Some(branch) = self.branches.iter_mut().find(|branch| branch.tx == *tx) {
+                    branch.is_heard = true;
+                    branch.focus(&mut inviting, turn);
+                }
+                return self.pass(inviting, input, turn);
+            }
+            Input::Sip(SipInput::Response { tx, response }) => {
+                self.note_refusal(*tx, response, turn)
+            }
+            Input::Sip(SipInput::Failed { tx, .. }) => {
+                self.branches.retain(|branch| branch.tx != *tx)
+            }
+            Input::Timeout if !inviting.wait.is_heard() && inviting.deadline() <= turn.now => {
+                self.cancel(&|_, _| true, None, turn);
+            }
+            Input::Takeover(TakeoverInput::PhoneMoved) => {
+                let is_gone = |way: &Reach, resources: &Resources| {
+                    resources.ways_to(&way.account).iter().all(|left| left.flow != way.flow)
+                };
+                self.cancel(&is_gone, None, turn);
+            }
+            _ => return self.pass(inviting, input, turn),
+        }
+        let has_lost = self.branches.len() < ringing;
+        self.ring_more(&inviting.wanted, turn);
+        let Some(branch) = self.branches.last() else { return self.give_verdict(inviting, turn) };
+        branch.focus(&mut inviting, turn);
+        if has_lost && self.branches.iter().all(|branch| !branch.is_heard) {
+            inviting.wait = servers::wait(turn);
+        }
+        inviting.phones = Some(self);
+        State::Inviting(inviting)
+    }
+
+    fn note_refusal(&mut self, tx: ClientTx, response: &Response, turn: &mut Turn<'_>) {
+        let Some(at) = self.branches.iter().position(|branch| branch.tx == tx) else { return };
+        let branch = self.branches.remove(at);
+        turn.resources.index.remove(&Handle::Client(tx));
+        // With these a proxy says that this way to the device has failed (RFC 5626 §7).
+        if response.status == 430 || response.status == 408 && !branch.way.path.is_empty() {
+            return;
+        }
+        self.refused.push(branch.way.clone());
+        if response.status >= 600 {
+            let reason = crate::call::reason(response.status, "Declined elsewhere");
+            self.accounts.retain(|account| *account != branch.way.account);
+            self.cancel(&|way, _| way.account == branch.way.account, Some(reason), turn);
+        }
+        let rank = |status: u16| (status < 600, status / 100, status != 486);
+        if self.best.as_ref().is_none_or(|(_, best)| rank(response.status) < rank(best.status)) {
+            self.best = Some((branch, response.clone()));
+        }
+    }
+
+    fn give_verdict(
+        mut self: Box<Self>,
+        mut inviting: Box<Inviting>,
+        turn: &mut Turn<'_>,
+    ) -> State {
+        let Some((branch, response)) = self.best.take() else {
+            return reject(EndCause::Unreachable, 480, turn);
+        };
+        branch.focus(&mut inviting, turn);
+        let input = Input::Sip(SipInput::Response { tx: branch.tx, response });
+        self.branches.push(branch);
+        self.pass(inviting, input, turn)
+    }
+
+    /// Lets the branch in focus handle an input. If that ends the ringing, the others are told why.
+    fn pass(
+        mut self: Box<Self>,
+        inviting: Box<Inviting>,
+        input: Input,
+        turn: &mut Turn<'_>,
+    ) -> State {
+        let mut reason = match &input {
+            Input::Far(Kind::Cancel(cancel)) => cause::write(&cancel.causes),
+            _ => None,
+        };
+        let focused = inviting.tx;
+        let mut state = inviting.handle(input, turn);
+        if let State::Inviting(inviting) = &mut state {
+            // It may have been sent again, as after 422.
+            if let Some(branch) = self.branches.iter_mut().find(|branch| branch.tx == focused) {
+                (branch.tx, branch.request) = (inviting.tx, inviting.request.clone());
+            }
+            inviting.phones = Some(self);
+            return state;
+        }
+        if matches!(state, State::Talking(_)) {
+            reason = cause::write(&[cause::answered_elsewhere()]);
+        }
+        self.branches.retain(|branch| branch.tx != focused);
+        self.cancel(&|_, _| true, reason, turn);
+        state
+    }
+
+    fn cancel(
+        &mut self,
+        is_meant: &dyn Fn(&Reach, &Resources) -> bool,
+        reason: Option<String>,
+        turn: &mut Turn<'_>,
+    ) {
+        let meant: Vec<Branch> =
+            self.branches.extract_if(.., |branch| is_meant(&branch.way, turn.resources)).collect();
+        for Branch { tx, .. } in meant {
+            if let Some(reason) = &reason {
+                turn.resources.endpoint.set_cancel_reason(tx, reason.clone());
+            }
+            turn.abandon(tx);
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! A half whose peer is a phone follows the registrations of that device.
+//!
+//! Nobody can dial a phone behind a router. So when its flow ends, with its POP or by itself, the half waits
+//! until some POP has a new one, and re-INVITEs the phone there. The half itself stays where it is.
+
+use proto::call::PhoneDevice;
+use proto::id::TrunkId;
+
+use super::reinvite::Exchange;
+use super::session::Session;
+use super::{RestoredHalf, Turn};
+use crate::resources::Resources;
+use crate::resources::phones::{NO_WAY, Reach};
+use crate::sip::{Flow, Transport, TrunkTag};
+
+#[derive(Debug, Clone)]
+pub(crate) struct PhoneLeg {
+    /// In a ring group this is the member that answered, and not the trunk of the leg.
+    pub(crate) account: TrunkId,
+    /// 0 stands for one that called without being registered.
+    device: u64,
+    /// The leg uses the flow of this binding.
+    token: Option<u64>,
+}
+
+impl PhoneLeg {
+    /// Finds the device that speaks on a flow. It may call from another port than it registered from.
+    pub(super) fn on(flow: &Flow, account: &TrunkId, resources: &Resources) -> Self {
+        let ways = resources.ways_to(account);
+        let device = ways.iter().find(|way| way.flow.remote == flow.remote).map(|way| way.device);
+        let token = ways.iter().find(|way| way.flow == *flow).map(|way| way.token);
+        let device = device.or_else(|| only_device_at(flow, &ways)).unwrap_or(0);
+        Self { account: account.clone(), device, token }
+    }
+
+    pub(super) fn carry(&self) -> PhoneDevice {
+        PhoneDevice { account: self.account.to_string(), device: self.device }
+    }
+
+    pub(super) fn read(carried: PhoneDevice) -> Option<Box<Self>> {
+        let account = TrunkId::new(&carried.account).ok()?;
+        Some(Box::new(Self { account, device: carried.device, token: None }))
+    }
+
+    /// Returns the ways to this device that are as safe as the flow so far.
+    fn ways(&self, flow: &Flow, resources: &Resources) -> Vec<Reach> {
+        let mut ways = resources.ways_to(&self.account);
+        let device = if self.device == 0 { only_device_at(flow, &ways) } else { Some(self.device) };
+        ways.retain(|way| Some(way.device) == device && !way.flow.is_weaker_than(flow));
+        ways
+    }
+}
+
+fn only_device_at(flow: &Flow, ways: &[Reach]) -> Option<u64> {
+    let mut there = ways.iter().filter(|way| way.flow.remote.ip() == flow.remote.ip());
+    let device = there.next()?.device;
+    there.all(|way| way.device == device).then_some(device)
+}
+
+impl RestoredHalf {
+    /// Returns the flow with which the half begins at this POP.
+    pub(super) fn first_flow(&self, resources: &Resources) -> Option<Flow> {
+        let Some(phone) = &self.phone else {
+            return resources.flow_to(&self.trunk, self.transport, self.remote);
+        };
+        // A home is about to name a better way, and a phone that got the re-INVITE on both would refuse one.
+        let has_home = phone.device != 0 && !resources.homes(&phone.account).is_empty();
+        Some(self.direct_flow(resources).filter(|_| !has_home).unwrap_or(self.no_way()))
+    }
+
+    /// Returns the flow for the BYE of a half that does not go on.
+    pub(super) fn last_flow(&self, resources: &Resources) -> Option<Flow> {
+        let Some(phone) = &self.phone else {
+            let flow = resources.flow_to(&self.trunk, self.transport, self.remote)?;
+            return Some(Flow {
+                remote: self.dialog.next_address().unwrap_or(self.remote),
+                ..flow
+            });
+        };
+        let way = phone.ways(&self.no_way(), resources).first().map(|way| way.flow);
+        way.or_else(|| self.direct_flow(resources))
+    }
+
+    fn direct_flow(&self, resources: &Resources) -> Option<Flow> {
+        let flow = resources.direct_phone_flow(self.dialog.mapped.unwrap_or(self.remote));
+        flow.filter(|_| self.transport == Transport::Udp)
+    }
+
+    fn no_way(&self) -> Flow {
+        Flow { connection: NO_WAY, ..Flow::new(self.transport, self.remote, self.remote) }
+    }
+}
+
+impl Turn<'_> {
+    pub(super) fn take_way(&mut self, way: &Reach) {
+        let leg = &mut self.half.leg;
+        let phone =
+            PhoneLeg { account: way.account.clone(), device: way.device, token: Some(way.token) };
+        leg.sip.phone = Some(Box::new(phone));
+        leg.sip.flow = Flow { trunk: TrunkTag::of(&leg.trunk), ..way.flow };
+        leg.sip.meet(way.flow.remote.ip(), self.resources, self.now);
+    }
+}
+
+impl Session {
+    /// Takes a new way to the phone, if the one so far is gone.
+    pub(super) fn follow_phone(&mut self, turn: &mut Turn<'_>) {
+        let Some(phone) = &turn.half.leg.sip.phone else { return };
+        let old = turn.half.leg.sip.flow;
+        let ways = phone.ways(&old, turn.resources);
+        let has_way = match phone.token {
+            Some(token) => ways.iter().any(|way| way.token == token),
+            None => !self.moves_peer(),
+        };
+        let Some(way) = ways.first().filter(|_| !has_way) else { return };
+        turn.take_way(way);
+        let new = turn.half.leg.sip.flow;
+        let contact = turn.resources.contact_in(&self.dialog, None, &new);
+        // Media is taken only from the host that the last offer and answer went to.
+        let is_news = contact != self.dialog.contact || new.remote.ip() != old.remote.ip();
+        (self.dialog.contact, self.dialog.mapped) = (contact, Some(new.remote));
+        if !way.path.is_empty() {
+            self.dialog.route_set.clone_from(&way.path);
+        }
+        let is_under_way = self.moving.as_ref().is_some_and(|moving| moving.at.is_none());
+        if self.moving.is_none() && is_news {
+            self.reinvite_back(turn);
+        } else if self.moves_peer()
+            && is_under_way
+            && matches!(self.exchange, Exchange::Inviting { .. })
+        {
+            self.exchange.refuse_pending(turn.resources, turn.now);
+        } else {
+            return;
+        }
+        let at =
+            turn.custody.pace(turn.half.leg.trunk.clone(), &turn.resources.config.limits, turn.now);
+        self.reinvite_here_later(if turn.half.record.to.short_code().is_some() {
+            turn.now
+        } else {
+            at
+        });
+    }
+}

@@ -1,0 +1,125 @@
+//! Events on their way to the registrar, and what operators are shown of it.
+
+use std::net::{IpAddr, SocketAddr};
+use std::ops::Bound::{Excluded, Included, Unbounded};
+
+use proto::id::{Epoch, PopId, TrunkId};
+use proto::time::{Duration, Instant};
+
+use super::Pop;
+use crate::call::{Input, TakeoverInput};
+use crate::registrar::Registrar;
+use crate::sip::{Flow, Transport};
+
+/// Changes of trunks come in bursts, and one look at all accounts serves a whole burst. It waits so long for
+/// each thousand accounts.
+const REVIEW_DELAY: Duration = Duration::from_millis(100);
+/// A stream that failed is not opened again before.
+const RETRY: Duration = Duration::from_secs(1);
+/// A page ends with the account that fills it.
+const PAGE_DEVICES: usize = 400;
+
+#[derive(Debug, Default)]
+pub struct PhonesQuestion {
+    pub only: Option<TrunkId>,
+    pub after: Option<TrunkId>,
+}
+
+#[derive(Debug, Default)]
+pub struct PhonesPage {
+    pub phones: Vec<RegisteredPhone>,
+    pub has_more: bool,
+}
+
+/// This is a registration that this POP holds.
+#[derive(Debug)]
+pub struct RegisteredPhone {
+    pub account: TrunkId,
+    pub transport: Transport,
+    pub address: SocketAddr,
+    pub contact: String,
+    pub agent: String,
+    pub expires_in: Duration,
+    /// It was made at this POP, which is lost.
+    pub adopted_from: Option<PopId>,
+}
+
+impl Pop {
+    /// Returns whether a flow ends at a listener for phones.
+    pub fn is_phone_flow(&self, flow: &Flow) -> bool {
+        self.resources.is_phone_flow(flow)
+    }
+
+    /// Returns whether a device of this host is registered here, or in a call.
+    pub fn knows_phone(&self, host: IpAddr, now: Instant) -> bool {
+        self.resources.phones.table.knows(host) || self.resources.peers.knows(host, now)
+    }
+
+    pub fn count_phones(&self) -> usize {
+        self.resources.phones.table.count_held()
+    }
+
+    /// Lists one page of registrations by account.
+    pub fn list_phones(&self, question: &PhonesQuestion, now: Instant) -> PhonesPage {
+        let PhonesQuestion { only, after } = question;
+        let first =
+            after.as_ref().map(Excluded).or(only.as_ref().map(Included)).unwrap_or(Unbounded);
+        let mut page = PhonesPage::default();
+        for (name, account) in
+            self.resources.phones.table.accounts().range::<TrunkId, _>((first, Unbounded))
+        {
+            page.has_more = page.phones.len() >= PAGE_DEVICES;
+            if page.has_more || only.as_ref().is_some_and(|only| only != name) {
+                break;
+            }
+            page.phones.extend(account.held().map(|binding| RegisteredPhone {
+                account: name.clone(),
+                transport: binding.flow.transport,
+                address: binding.flow.remote,
+                contact: binding.contact.uri.to_string(),
+                agent: binding.agent.clone(),
+                expires_in: binding.expires.since(now),
+                adopted_from: binding.origin.as_ref().map(|origin| origin.pop.clone()),
+            }));
+        }
+        page
+    }
+
+    pub(super) fn registrar(&mut self, now: Instant) -> Registrar<'_> {
+        Registrar { resources: &mut self.resources, now }
+    }
+
+    pub(super) fn review_phones(&mut self, now: Instant) {
+        let resources = &mut self.resources;
+        let accounts = u32::try_from(resources.phones.table.accounts().len()).unwrap_or(u32::MAX);
+        if resources.config.phones.is_empty() && accounts == 0 {
+            return;
+        }
+        let in_reach = resources.view.pops().filter(|(id, _)| !resources.is_out_of_reach(id));
+        let in_reach: Vec<_> = in_reach.map(|(id, pop)| (id.clone(), Epoch(pop.epoch))).collect();
+        if in_reach == resources.phones.in_reach {
+            return resources.phones.review_by(now + REVIEW_DELAY * (1 + accounts / 1_000));
+        }
+        // The calls that rang at a lost POP are about to look for its phones here.
+        resources.phones.in_reach = in_reach;
+        self.registrar(now).review();
+    }
+
+    pub(super) fn lose_phone_stream(&mut self, peer: &PopId, now: Instant) {
+        self.resources.interrupt_phone_stream(peer);
+        self.resources.phones.review_by(now + RETRY);
+    }
+
+    /// What others were told under our last epoch counts no more.
+    pub(super) fn retell_phones(&mut self, now: Instant) {
+        let pops = self.resources.view.pops().map(|(id, _)| id.clone());
+        self.resources.phones.relay.interrupted.extend(pops);
+        self.review_phones(now);
+    }
+
+    pub(super) fn tell_halves_of(&mut self, account: &TrunkId, now: Instant) {
+        for key in self.resources.index.with_phone(account).collect::<Vec<_>>() {
+            self.deliver(key, Input::Takeover(TakeoverInput::PhoneMoved), now);
+        }
+    }
+}

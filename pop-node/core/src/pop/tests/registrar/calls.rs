@@ -1,0 +1,119 @@
+//! Calls from, to and between phones.
+
+use super::*;
+
+fn reason(cancel: &Request) -> &str {
+    cancel.headers.get_str(&HeaderName::Reason).unwrap_or_default()
+}
+
+#[test]
+fn a_call_finds_the_phone_at_any_pop_and_its_router_still_open() {
+    for pop in ["sin1", "iad1", "fra1"] {
+        let mut office = Office::new();
+        office.set_up("desk", "desk", pop);
+        office.play("wait 100s; alice calls +4930555021 pcmu");
+        let uri = office.got("desk", &Method::Invite).uri;
+        assert_eq!((uri.user(), uri.host.as_str()), (Some("desk"), "192.168.1.2"));
+        let media = office.phone("desk").told.unwrap().ip();
+        assert_eq!(
+            media == listener(pop).ip(),
+            pop != "fra1",
+            "a home with the flow has the media"
+        );
+        office.play("desk rings; desk answers pcmu; alice acks");
+        office.got("desk", &Method::Ack);
+        office.finish("desk", "alice");
+    }
+}
+
+#[test]
+fn a_phone_dials_an_extension_of_a_pbx_on_its_connection_to_another_pop() {
+    let mut office = Office::new();
+    let own = ["identity.allowed_callers=+4930555021", "identity.default_caller=+4930555021"];
+    let plan =
+        ["default_region=DE", "numbers.extension_base=+4930555", "numbers.extension_digits=3"];
+    office.account("desk", &[own.as_slice(), plan.as_slice()].concat());
+    office.account("pbx", &["phone.kind=pbx"]);
+    office.route("49305557", &["pbx"]);
+    office.set_up("desk", "desk", "sin1");
+    office.plug_in("pbx", "pbx", "iad1");
+    office.connect("pbx", "iad1");
+    office.register("pbx");
+    office.play("desk calls 742 pcmu; desk authenticates secret");
+    let invite = office.got("pbx", &Method::Invite);
+    assert_eq!(invite.uri.user(), Some("+4930555742"));
+    assert_eq!(invite.headers.from().unwrap().uri.user(), Some("+4930555021"));
+    office.play("pbx answers pcmu; desk acks");
+    office.finish("pbx", "desk");
+}
+
+#[test]
+fn without_a_device_the_call_takes_the_next_way_or_gets_480() {
+    let mut office = Office::new();
+    office.plug_in("desk", "desk", "sin1");
+    office.connect("desk", "sin1");
+    office.register("desk");
+    office.play("fail desk; wait 100ms; alice calls +4930555021 pcmu");
+    office.assert_status("alice", 480);
+    office.route("4930555021", &["desk", "bob"]);
+    office.play("alice calls +4930555021 pcmu; bob answers pcmu; alice acks");
+    office.finish("alice", "bob");
+}
+
+/// Two devices of `desk` and a colleague ring, each at another POP. The colleague's home is none of theirs.
+fn three_ring() -> Office {
+    let mut office = Office::new();
+    office.account("desk", &["phone.also_ring=colleague"]);
+    office.account("colleague", &["pops=fra1"]);
+    office.set_up("desk", "desk", "sin1");
+    office.set_up("mobile", "desk", "iad1");
+    office.set_up("colleague", "colleague", "fra1");
+    office.play("alice calls +4930555021 pcmu; desk rings; mobile rings; colleague rings");
+    office.assert_status("alice", 180);
+    office
+}
+
+#[test]
+fn the_first_answer_wins_and_the_others_hear_answered_elsewhere() {
+    for [winner, late, other] in [["desk", "mobile", "colleague"], ["colleague", "desk", "mobile"]]
+    {
+        let mut office = three_ring();
+        office.play(&format!("{winner} answers pcmu; alice acks"));
+        for loser in [late, other] {
+            let cancel = office.got(loser, &Method::Cancel);
+            assert_eq!(reason(&cancel), "SIP;cause=200;text=\"Call completed elsewhere\"");
+        }
+        office.play(&format!("{other} rejects 487; {late} answers pcmu"));
+        office.got(late, &Method::Bye);
+        office.finish("alice", winner);
+    }
+}
+
+#[test]
+fn a_caller_who_gives_up_leaves_a_missed_call_at_all() {
+    let mut office = three_ring();
+    office.play("alice cancels");
+    for name in ["desk", "mobile", "colleague"] {
+        assert_eq!(reason(&office.got(name, &Method::Cancel)), "");
+    }
+}
+
+#[test]
+fn the_caller_hears_the_best_refusal_when_the_last_phone_has_refused() {
+    let mut office = three_ring();
+    office.play("desk rejects 486; mobile rejects 500");
+    office.assert_status("alice", 180);
+    office.play("colleague rejects 480");
+    office.assert_status("alice", 486);
+}
+
+#[test]
+fn declining_stops_one_account_and_a_phone_that_registers_meanwhile_rings() {
+    let mut office = three_ring();
+    office.play("desk rejects 603");
+    office.got("mobile", &Method::Cancel);
+    office.set_up("laptop", "colleague", "fra1");
+    office.play("laptop answers pcmu; alice acks");
+    office.got("colleague", &Method::Cancel);
+    office.finish("laptop", "alice");
+}

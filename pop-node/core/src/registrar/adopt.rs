@@ -1,0 +1,76 @@
+//! A binding on UDP outlives its holder: the first other home goes on with it, and asks nothing of the phone.
+//!
+//! No verdict is needed, since adopting too early does no harm. A POP that comes back takes its bindings
+//! again, because the phones' routers are still open for its address.
+
+use proto::id::{PopId, TrunkId};
+use proto::profile::phone::DEVICES_MAX;
+use proto::time::Duration;
+
+use super::Registrar;
+use crate::resources::phones::{Account, Binding, Origin};
+use crate::sip::{Flow, Transport, TrunkTag};
+
+/// An adopted binding lasts at least so long: the phone's next REGISTER goes to the lost POP first.
+const GRACE: Duration = Duration::from_secs(120);
+
+impl Registrar<'_> {
+    /// Returns the home that would adopt the bindings of `holder`.
+    pub(super) fn standby<'a>(&self, homes: &'a [PopId], holder: &PopId) -> Option<&'a PopId> {
+        homes.iter().find(|home| *home != holder && !self.resources.is_out_of_reach(home))
+    }
+
+    pub(super) fn adopt(&mut self, name: &TrunkId, account: &mut Account, homes: &[PopId]) {
+        let is_genuine = |one: &&Binding| one.origin.is_none() && self.resources.is_usable(one);
+        let genuine: Vec<u64> =
+            account.bindings.iter().filter(is_genuine).map(|one| one.device).collect();
+        account.remove(|one| {
+            one.is_held_here() && one.origin.is_some() && genuine.contains(&one.device)
+        });
+        // Each round uses up a copy.
+        while let Some(mut ours) = (account.bindings.iter())
+            .filter(|copy| copy.flow.transport == Transport::Udp && !genuine.contains(&copy.device))
+            .find_map(|copy| {
+                self.take_back(copy, account).or_else(|| self.inherit(copy, account, homes))
+            })
+        {
+            account.remove(|copy| copy.token == ours.token);
+            (ours.token, ours.flow.trunk) = (self.new_token(), TrunkTag::of(name));
+            if ours.keep_alive_at <= self.now {
+                ours.keep_alive_at = self.now + self.spread(self.keep_alive_interval(name));
+            }
+            self.resources.counters.phones_adopted += 1;
+            account.hold(ours, DEVICES_MAX);
+        }
+    }
+
+    fn take_back(&self, copy: &Binding, account: &Account) -> Option<Binding> {
+        let origin =
+            copy.origin.as_ref().filter(|origin| origin.pop == self.resources.config.id)?;
+        let flow = self.resources.direct_phone_flow(origin.remote)?;
+        account.held().all(|one| one.device != copy.device).then(|| held_on(flow, copy))
+    }
+
+    fn inherit(&self, copy: &Binding, account: &Account, homes: &[PopId]) -> Option<Binding> {
+        let holder = &copy.holder.as_ref()?.pop;
+        let leads_there =
+            |one: &Binding| one.device == copy.device && self.resources.is_usable(one);
+        if account.bindings.iter().any(leads_there)
+            || *self.standby(homes, holder)? != self.resources.config.id
+        {
+            return None;
+        }
+        let flow = copy.standby.or_else(|| self.resources.direct_phone_flow(copy.flow.remote))?;
+        let origin =
+            copy.origin.clone().unwrap_or(Origin { pop: holder.clone(), remote: copy.flow.remote });
+        Some(Binding {
+            origin: Some(origin),
+            expires: copy.expires.max(self.now + GRACE),
+            ..held_on(flow, copy)
+        })
+    }
+}
+
+fn held_on(flow: Flow, copy: &Binding) -> Binding {
+    Binding { holder: None, flow, origin: None, standby: None, ..copy.clone() }
+}

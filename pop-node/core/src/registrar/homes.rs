@@ -1,0 +1,160 @@
+//! What holders tell homes and watchers, and what those make of it.
+
+use bytes::Bytes;
+use prost::Message as _;
+use proto::call::{PhoneAccount, PhoneBinding, PhoneMessage};
+use proto::id::{Epoch, PopId, TrunkId};
+use proto::profile::phone::{DEVICES_MAX, EXPIRES_MAX};
+use proto::time::{Duration, Instant};
+
+use super::register::CONTACT_BYTES_MAX;
+use super::{Registrar, is_served_by};
+use crate::resources::phones::{Account, Binding, Holder, Origin};
+use crate::resources::{PopCommand, Refusal};
+use crate::sip::{Flow, NameAddr, TrunkTag};
+
+/// News waits so long for company.
+const BATCHING: Duration = Duration::from_millis(20);
+const WATCH: Duration = Duration::from_secs(60);
+/// A holder's view may be ahead of ours, so accounts that we do not know are kept, too, up to this many in all.
+const ACCOUNTS_MAX: usize = 100_000;
+
+impl Registrar<'_> {
+    pub(super) fn tell(&mut self, name: &TrunkId, account: &mut Account, homes: Vec<PopId>) {
+        let has_news = std::mem::take(&mut account.has_news);
+        let concerns_homes = has_news || account.held().next().is_some();
+        let mut audience = if concerns_homes { homes } else { Vec::new() };
+        audience.extend(account.watchers.keys().cloned());
+        audience
+            .retain(|pop| *pop != self.resources.config.id && !self.resources.is_out_of_reach(pop));
+        for pop in audience.iter().filter(|pop| has_news || !account.told.contains(pop)) {
+            let bindings = account.held().map(|binding| self.write(binding)).collect();
+            let said = PhoneAccount { name: name.to_string(), bindings };
+            self.resources
+                .phone_batch(pop, said.encoded_len(), self.now + BATCHING)
+                .accounts
+                .push(said);
+        }
+        account.told = audience;
+    }
+
+    fn write(&self, binding: &Binding) -> PhoneBinding {
+        let origin = binding.origin.as_ref();
+        PhoneBinding {
+            token: binding.token,
+            device: binding.device,
+            reg_id: binding.reg_id,
+            series: binding.series,
+            cseq: binding.cseq,
+            contact: binding.contact.to_bytes().to_vec(),
+            path: binding.path.iter().map(|hop| hop.to_bytes().to_vec()).collect(),
+            agent: binding.agent.clone(),
+            flow: Some(self.resources.write_phone_flow(&binding.flow)),
+            age_ms: self.now.as_millis().saturating_sub(binding.renewed.as_millis()),
+            left_ms: binding.expires.as_millis().saturating_sub(self.now.as_millis()),
+            origin: origin.map(|origin| origin.pop.to_string()).unwrap_or_default(),
+            origin_remote: origin.map(|origin| origin.remote.to_string()).unwrap_or_default(),
+        }
+    }
+
+    pub(crate) fn handle_message(&mut self, sender: &PopId, message: PhoneMessage) {
+        // Application nodes have nothing to do with phones.
+        if self.resources.view.pop(sender).is_none() {
+            return self.resources.counters.refuse(Refusal::BadPeerMessage);
+        }
+        let holder = Holder { pop: sender.clone(), epoch: Epoch(message.epoch) };
+        for said in message.accounts {
+            self.hear(&holder, said);
+        }
+        for name in &message.watched {
+            let Some(name) = self.entrusted(name, sender) else { continue };
+            let mut account = self.take(&name);
+            account.watchers.insert(sender.clone(), self.now + WATCH);
+            self.keep(&name, account);
+        }
+        for end in &message.ended {
+            let Some(name) = self.entrusted(&end.account, sender) else { continue };
+            let mut account = self.take(&name);
+            account.remove(|binding| binding.token == end.token);
+            self.keep(&name, account);
+        }
+        for sip in message.outgoing {
+            match sip.flow.and_then(|flow| self.resources.read_own_phone_flow(&flow)) {
+                Some(flow) => {
+                    self.resources.command(PopCommand::SendSip { flow, bytes: sip.message.into() })
+                }
+                None => self.resources.counters.phone_messages_lost += 1,
+            }
+        }
+        for sip in message.incoming {
+            match sip.flow.and_then(|flow| self.resources.phones.relay.read_flow(sender, &flow)) {
+                Some(flow) => {
+                    self.resources.history.set_time(self.now);
+                    self.resources.history.note(&flow, &sip.message, false, &self.resources.view);
+                    self.handle_sip(flow, &sip.message);
+                }
+                None => self.resources.counters.refuse(Refusal::BadPeerMessage),
+            }
+        }
+    }
+
+    /// Returns the account of this name if `pop` may speak of it.
+    fn entrusted(&mut self, name: &str, pop: &PopId) -> Option<TrunkId> {
+        let name = TrunkId::new(name).ok().filter(|name| match self.resources.view.trunk(name) {
+            Some(account) => is_served_by(account, pop),
+            None => self.resources.phones.table.accounts().len() < ACCOUNTS_MAX,
+        });
+        if name.is_none() {
+            self.resources.counters.refuse(Refusal::BadPeerMessage);
+        }
+        name
+    }
+
+    fn hear(&mut self, holder: &Holder, said: PhoneAccount) {
+        let Some(name) = self.entrusted(&said.name, &holder.pop) else { return };
+        let mut account = self.take(&name);
+        let before: Vec<Binding> =
+            account.bindings.extract_if(.., |copy| copy.is_held_by(&holder.pop)).collect();
+        for binding in said.bindings.into_iter().take(DEVICES_MAX as usize) {
+            let Some(mut copy) = self.read(&name, holder, binding) else {
+                self.resources.counters.refuse(Refusal::BadPeerMessage);
+                continue;
+            };
+            if let Some(known) = before.iter().find(|known| known.token == copy.token) {
+                (copy.standby, copy.keep_alive_at) = (known.standby, known.keep_alive_at);
+            }
+            account.bindings.reserve_exact(1);
+            account.bindings.push(copy);
+        }
+        self.keep(&name, account);
+    }
+
+    fn read(&mut self, name: &TrunkId, holder: &Holder, said: PhoneBinding) -> Option<Binding> {
+        if said.encoded_len() > 2 * CONTACT_BYTES_MAX {
+            return None;
+        }
+        let address = |bytes: Vec<u8>| NameAddr::parse(&Bytes::from(bytes)).ok();
+        let span = |ms: u64| Duration::from_millis(ms.min(u64::from(EXPIRES_MAX) * 1_000));
+        let flow = self.resources.phones.relay.read_flow(&holder.pop, said.flow.as_ref()?)?;
+        let origin = PopId::new(&said.origin).ok().zip(said.origin_remote.parse().ok());
+        Some(Binding {
+            holder: Some(holder.clone()),
+            token: said.token,
+            device: said.device,
+            reg_id: said.reg_id,
+            series: said.series,
+            cseq: said.cseq,
+            contact: address(said.contact)?,
+            path: said.path.into_iter().map(address).collect::<Option<_>>()?,
+            agent: said.agent,
+            flow: Flow { trunk: TrunkTag::of(name), ..flow },
+            renewed: self.now.before(span(said.age_ms)),
+            expires: self.now + span(said.left_ms),
+            origin: origin.map(|(pop, remote)| Origin { pop, remote }),
+            standby: None,
+            keep_alive_at: Instant::ZERO,
+            terms: None,
+            is_closed: false,
+        })
+    }
+}

@@ -1,0 +1,115 @@
+//! Keeping the routers of phones on UDP open, for this POP and for the one that would adopt them.
+//!
+//! A router lets in only those to whom the phone has sent. So beside the usual OPTIONS goes a second one
+//! whose Via has the standby's address as `maddr`, and the phone answers there (RFC 3261 §18.2.2). That opens
+//! the router for the standby, and shows it the port. Neither has a transaction: the next round repeats them.
+
+use std::net::{IpAddr, SocketAddr};
+
+use bytes::{BufMut, Bytes};
+use proto::id::TrunkId;
+use proto::profile::phone;
+use proto::time::Duration;
+
+use super::Registrar;
+use crate::resources::PopCommand;
+use crate::resources::phones::{Account, Binding};
+use crate::sip::{Flow, Response, Transport, Uri};
+
+/// The Call-ID of the second OPTIONS is this, the account, the binding's token and a random number.
+const FOR_STANDBY: &str = "standby.";
+const FOR_HOLDER: &str = "alive.";
+const STUN_COOKIE: [u8; 4] = [0x21, 0x12, 0xa4, 0x42];
+
+impl Registrar<'_> {
+    pub(super) fn keep_alive_interval(&self, name: &TrunkId) -> Duration {
+        let options = self.resources.account(name).and_then(phone::of);
+        Duration::from_secs(options.map_or(phone::EXPIRES_MAX, phone::keep_alive_seconds).into())
+    }
+
+    /// Returns a random part of `range`.
+    pub(super) fn spread(&mut self, range: Duration) -> Duration {
+        range / 1_000 * u32::try_from(self.resources.ids.random() % 1_000).unwrap_or(0)
+    }
+
+    pub(super) fn send_keep_alives(&mut self, name: &TrunkId, account: &mut Account) {
+        let (interval, now) = (self.keep_alive_interval(name), self.now);
+        for binding in &mut account.bindings {
+            if !binding.needs_keep_alive() || binding.keep_alive_at > now {
+                continue;
+            }
+            // Phones that came at once drift apart.
+            binding.keep_alive_at = now + (interval - self.spread(interval / 8));
+            let own = self.resources.own_uri(None, &binding.flow);
+            let via = format!("{}:{};rport", own.host, binding.flow.local.port());
+            self.send_options(binding, &via, FOR_HOLDER);
+            if let Some(standby) = self.standby_address(name, binding.flow.remote) {
+                let via = format!("{standby};maddr={}", Uri::sip(None, standby).host);
+                self.send_options(
+                    binding,
+                    &via,
+                    &format!("{FOR_STANDBY}{name}.{:x}.", binding.token),
+                );
+            }
+        }
+    }
+
+    fn standby_address(&self, name: &TrunkId, phone: SocketAddr) -> Option<SocketAddr> {
+        let homes = self.resources.homes(name);
+        let standby = self.resources.view.pop(self.standby(&homes, &self.resources.config.id)?)?;
+        let read = |text: &String| text.strip_prefix("udp:")?.parse::<SocketAddr>().ok();
+        standby.phone_addresses.iter().filter_map(read).find(|at| at.is_ipv4() == phone.is_ipv4())
+    }
+
+    fn send_options(&mut self, binding: &Binding, via: &str, call_id: &str) {
+        let (flow, unique) = (binding.flow, self.resources.endpoint.new_token());
+        let to = Uri { headers: None, ..binding.contact.uri.clone() };
+        let from = self.resources.own_uri(Some("keep-alive"), &flow);
+        let options = format!(
+            "OPTIONS {to} SIP/2.0\r\nVia: SIP/2.0/UDP {via};branch=z9hG4bK{unique}\r\n\
+             Max-Forwards: 70\r\nFrom: <{from}>;tag={unique}\r\nTo: <{to}>\r\n\
+             Call-ID: {call_id}{unique}\r\nCSeq: 1 OPTIONS\r\nContent-Length: 0\r\n\r\n"
+        );
+        self.resources.command(PopCommand::SendSip { flow, bytes: options.into() });
+    }
+
+    /// Returns whether a response is to a keep-alive. Its status does not matter.
+    pub(super) fn take_keep_alive_response(&mut self, flow: Flow, response: &Response) -> bool {
+        let call_id = response.headers.call_id().unwrap_or_default();
+        let Some(rest) = call_id.strip_prefix(FOR_STANDBY) else {
+            return call_id.starts_with(FOR_HOLDER);
+        };
+        let mut parts = rest.split('.');
+        let Some(Ok(name)) = parts.next().map(TrunkId::new) else { return true };
+        let token = parts.next().and_then(|token| u64::from_str_radix(token, 16).ok());
+        let mut account = self.resources.phones.table.take(&name);
+        let copy = account.bindings.iter_mut().find(|copy| {
+            copy.holder.is_some()
+                && Some(copy.token) == token
+                && copy.flow.remote.ip() == flow.remote.ip()
+        });
+        if let Some(copy) = copy.filter(|_| flow.transport == Transport::Udp) {
+            (copy.standby, copy.keep_alive_at) =
+                (Some(flow), self.now + self.keep_alive_interval(&name));
+        }
+        self.resources.phones.table.keep(&name, account);
+        true
+    }
+}
+
+/// Returns the response to a STUN Binding request, by which a phone checks its flow (RFC 5626 §8).
+pub(super) fn answer_stun(request: &[u8], source: SocketAddr) -> Option<Bytes> {
+    let is_binding = request.starts_with(&[0, 1]);
+    // The cookie and the transaction's id are also what the address is masked with (RFC 5389 §15.2).
+    let mask = request.get(4..20).filter(|mask| is_binding && mask.starts_with(&STUN_COOKIE))?;
+    let (family, length, address) = match source.ip() {
+        IpAddr::V4(ip) => (1, 8, ip.octets().to_vec()),
+        IpAddr::V6(ip) => (2, 20, ip.octets().to_vec()),
+    };
+    let mut response: Vec<u8> = vec![1, 1, 0, length + 4];
+    response.put_slice(mask);
+    response.put_slice(&[0, 0x20, 0, length, 0, family]);
+    response.put_u16(source.port() ^ 0x2112);
+    response.extend(address.iter().zip(mask).map(|(byte, mask)| byte ^ mask));
+    Some(response.into())
+}

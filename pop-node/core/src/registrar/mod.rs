@@ -1,0 +1,126 @@
+//! Phones and PBXs that register here (RFC 3261 §10, RFC 3327, RFC 5626).
+//!
+//! ```text
+//!   phone ─ screen.rs ─ register.rs ─▶ holder ─ homes.rs ─▶ homes ─ the holder is lost ─▶ adopt.rs
+//!     ▲                                  │                    ▲
+//!     ╰────────── keep_alive.rs ─────────╯     the answer to one keep-alive in two
+//! ```
+//!
+//! Nothing is replicated. The POP that has the flow of a binding holds the truth and tells the homes of the
+//! account, and every change passes [`Registrar::keep`]. Two POPs that both believe to hold a device do no
+//! harm, because a call takes one way to each device at a time.
+
+mod adopt;
+mod homes;
+mod keep_alive;
+mod register;
+mod screen;
+
+use proto::control::Trunk;
+use proto::id::{PopId, TrunkId};
+use proto::profile::phone;
+use proto::time::Instant;
+
+use crate::random::splitmix;
+use crate::resources::Resources;
+use crate::resources::phones::Account;
+use crate::sip::{Flow, Transport};
+
+/// So many accounts are served in one turn, so that keep-alives hold up no call.
+const DUE_MAX: usize = 128;
+
+/// This is the registrar with all that it acts on, for one event.
+pub(crate) struct Registrar<'a> {
+    pub(crate) resources: &'a mut Resources,
+    pub(crate) now: Instant,
+}
+
+/// All POPs must come to the same value, whatever their release.
+fn hash(seed: u64, text: &str) -> u64 {
+    text.bytes().fold(seed, |hash, byte| splitmix(hash ^ u64::from(byte)))
+}
+
+/// Returns whether a POP is given the password of an account.
+fn is_served_by(account: &Trunk, pop: &PopId) -> bool {
+    let mut named = account.pop_ids.iter().chain(&account.accepted_pop_ids);
+    account.accepted_pop_ids.is_empty() || named.any(|id| id == pop.as_str() || id == "*")
+}
+
+/// A binding ends when the password changes, or TLS becomes a must.
+fn terms_of(account: &Trunk) -> u64 {
+    let password = account.inbound_auth.as_ref().map_or("", |auth| &auth.password);
+    hash(u64::from(Transport::of(account) == Transport::Tls), password)
+}
+
+impl Registrar<'_> {
+    pub(crate) fn handle_timeout(&mut self) {
+        if self.resources.phones.review_at.take_if(|at| *at <= self.now).is_some() {
+            self.review();
+        }
+        for _ in 0..DUE_MAX {
+            let Some(name) = self.resources.phones.table.next_due(self.now) else { break };
+            let mut account = self.take(&name);
+            self.send_keep_alives(&name, &mut account);
+            self.keep(&name, account);
+        }
+    }
+
+    /// The bindings on a connection end with it (RFC 5626 §7).
+    pub(crate) fn handle_closed(&mut self, flow: &Flow) {
+        let names = self.resources.phones.table.registered_from(flow.remote).cloned();
+        for name in names.into_iter().flatten().filter(|_| flow.connection != 0) {
+            let mut account = self.take(&name);
+            for binding in account.bindings.iter_mut().filter(|one| one.flow.is_hit_by(flow)) {
+                (binding.is_closed, account.has_news) = (true, true);
+            }
+            self.keep(&name, account);
+        }
+    }
+
+    /// Looks at all accounts: what has ended, what is to be adopted, who has to be told, and which to watch.
+    pub(crate) fn review(&mut self) {
+        let interrupted = std::mem::take(&mut self.resources.phones.relay.interrupted);
+        let names: Vec<TrunkId> = self.resources.phones.table.accounts().keys().cloned().collect();
+        for name in names {
+            let mut account = self.take(&name);
+            account.told.retain(|pop| !interrupted.contains(pop));
+            self.keep(&name, account);
+        }
+        let resources = &*self.resources;
+        let mut wanted = resources.index.phone_accounts();
+        for (name, trunk) in resources.view.trunks() {
+            if phone::of(trunk).is_some_and(|options| !options.also_ring.is_empty())
+                && resources.homes(name).contains(&resources.config.id)
+            {
+                wanted.extend(resources.ring_group(name));
+            }
+        }
+        wanted.iter().for_each(|name| self.resources.watch_account(name, self.now));
+    }
+
+    /// Takes an account out of the table, without what has ended.
+    fn take(&mut self, name: &TrunkId) -> Account {
+        let mut account = self.resources.phones.table.take(name);
+        let terms = self.resources.account(name).map(terms_of);
+        account.remove(|one| one.expires <= self.now || one.terms.is_some() && one.terms != terms);
+        account.watchers.retain(|_, until| *until > self.now);
+        account
+    }
+
+    /// Puts an account back, and tells those whom its changes concern.
+    fn keep(&mut self, name: &TrunkId, mut account: Account) {
+        let (homes, terms) =
+            (self.resources.homes(name), self.resources.account(name).map(terms_of));
+        self.adopt(name, &mut account, &homes);
+        account.bindings.iter_mut().for_each(|binding| binding.terms = terms);
+        self.tell(name, &mut account, homes);
+        self.resources.phones.table.keep(name, account);
+        if self.resources.index.with_phone(name).next().is_some() {
+            self.resources.phones.changed.insert(name.clone());
+        }
+    }
+
+    fn new_token(&mut self) -> u64 {
+        u64::from_be_bytes(self.resources.ids.unguessable())
+    }
+}

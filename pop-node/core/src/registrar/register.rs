@@ -1,0 +1,278 @@
+//! A REGISTER that has shown its password (RFC 3261 §10.3, RFC 3327 §5.3, RFC 5626 §6).
+//!
+//! Requests for a device always go back the way that its REGISTER came. Contact and Path only stand in them,
+//! so an account cannot aim our traffic at anybody else.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use proto::call::PhoneEnd;
+use proto::control::PhoneOptions;
+use proto::id::TrunkId;
+use proto::profile::phone;
+use proto::time::Duration;
+
+use super::{Registrar, hash};
+use crate::resources::Refusal;
+use crate::resources::phones::{Account, Binding, is_relayed};
+use crate::sip::answers::{busy, plain};
+use crate::sip::{Flow, HeaderName, NameAddr, Request, Response, Scheme, Text};
+
+/// This limits a Contact with its Path.
+pub(super) const CONTACT_BYTES_MAX: usize = 1_536;
+const AGENT_CHARS_MAX: usize = 64;
+/// The first keep-alive follows after one to two of these, when the standby has its copy.
+const FIRST_KEEP_ALIVE: Duration = Duration::from_secs(1);
+
+struct Wish {
+    contact: NameAddr,
+    reg_id: u32,
+    /// 0 removes the binding.
+    seconds: u32,
+}
+
+/// This is a REGISTER whose form is checked.
+struct Registration {
+    flow: Flow,
+    series: u64,
+    cseq: u32,
+    path: Vec<NameAddr>,
+    agent: String,
+    wishes: Vec<Wish>,
+    removes_all: bool,
+}
+
+impl Registration {
+    fn read(request: &Request, flow: Flow, options: &PhoneOptions) -> Result<Self, Response> {
+        let headers = &request.headers;
+        let path: Vec<NameAddr> =
+            headers.get_all(&HeaderName::new("Path")).flat_map(NameAddr::parse_list).collect();
+        let longest = phone::expires_seconds(options);
+        let has_outbound = headers.has_token(&HeaderName::Supported, "outbound");
+        let wish = |mut contact: NameAddr| {
+            let number = |name| contact.params.get(name)?.parse::<u32>().ok();
+            let seconds = number("expires").or(headers.expires()).unwrap_or(longest).min(longest);
+            let reg_id =
+                number("reg-id").filter(|_| has_outbound && contact.params.has("+sip.instance"));
+            contact.params.remove("expires");
+            Wish { contact, reg_id: reg_id.unwrap_or(0), seconds }
+        };
+        let wishes: Vec<Wish> = headers.contacts().into_iter().map(wish).collect();
+        let lines = headers.get_all(&HeaderName::Contact).count();
+        let removes_all =
+            headers.get_str(&HeaderName::Contact) == Some("*") && headers.expires() == Some(0);
+        let path_bytes: usize = path.iter().map(|hop| hop.to_bytes().len()).sum();
+        let is_sound = |wish: &Wish| {
+            matches!(wish.contact.uri.scheme, Scheme::Sip | Scheme::Sips)
+                && wish.contact.to_bytes().len() + path_bytes <= CONTACT_BYTES_MAX
+        };
+        let added = || wishes.iter().filter(|wish| wish.seconds > 0);
+        let is_outbound = added().any(|wish| wish.reg_id != 0);
+        let most = if is_outbound { 1 } else { phone::max_devices(options) as usize };
+        let expected_lines = if removes_all { 1 } else { wishes.len() };
+        if lines != expected_lines || added().count() > most || !wishes.iter().all(is_sound) {
+            return Err(plain(request, 400).with_reason("Bad Contact"));
+        }
+        if added().any(|wish| wish.seconds < phone::EXPIRES_MIN) {
+            let least = phone::EXPIRES_MIN.to_string();
+            return Err(plain(request, 423).with_header(HeaderName::new("Min-Expires"), &least));
+        }
+        let is_first_hop = headers.get_all(&HeaderName::Via).count() == 1;
+        if is_outbound && !is_first_hop && !path.first().is_some_and(|hop| hop.uri.params.has("ob"))
+        {
+            return Err(plain(request, 439).with_reason("First Hop Lacks Outbound Support"));
+        }
+        let agent = headers.get_str(&HeaderName::UserAgent).unwrap_or_default().chars();
+        Ok(Self {
+            flow,
+            series: hash(0, &headers.call_id().unwrap_or_default()),
+            cseq: headers.cseq().map_or(0, |cseq| cseq.number),
+            path,
+            agent: agent.filter(|c| !c.is_control()).take(AGENT_CHARS_MAX).collect(),
+            wishes,
+            removes_all,
+        })
+    }
+
+    /// Phones behind two routers may have the same private address, so the Contact alone does not tell.
+    fn names(&self, wish: &Wish, known: &Binding) -> bool {
+        known.contact.uri == wish.contact.uri
+            && (known.series == self.series || known.flow.remote.ip() == self.flow.remote.ip())
+    }
+
+    /// A device is known by its instance, else by its Contact, else by its Call-ID: the Contact often changes
+    /// with each connection.
+    fn device(&self, wish: &Wish, account: &Account) -> u64 {
+        if let Some(instance) = wish.contact.params.get("+sip.instance") {
+            return hash(0, &instance.to_ascii_lowercase());
+        }
+        let uri = &wish.contact.uri;
+        if let Some(known) = account.bindings.iter().find(|known| self.names(wish, known)) {
+            return known.device;
+        }
+        if self.wishes.iter().filter(|wish| wish.seconds > 0).count() > 1 {
+            return hash(self.series, &uri.to_string());
+        }
+        let mut known = account.bindings.iter();
+        let known =
+            known.find(|known| known.series == self.series && known.contact.uri.user == uri.user);
+        known
+            .map_or_else(|| hash(self.series, uri.user().unwrap_or_default()), |known| known.device)
+    }
+
+    fn removes(&self, known: &Binding, account: &Account) -> bool {
+        let is_meant = |wish: &Wish| match wish.reg_id {
+            0 => self.names(wish, known),
+            reg_id => known.reg_id == reg_id && known.device == self.device(wish, account),
+        };
+        self.removes_all || self.wishes.iter().filter(|wish| wish.seconds == 0).any(is_meant)
+    }
+}
+
+impl Registrar<'_> {
+    pub(crate) fn register(&mut self, name: &TrunkId, flow: Flow, request: &Request) -> Response {
+        let to = request.headers.to().and_then(|to| TrunkId::new(&to.uri.user_unescaped()?).ok());
+        // A PBX may write its number there, but nobody the name of another account.
+        let is_for_other =
+            to.is_some_and(|to| to != *name && self.resources.account(&to).is_some());
+        let options = self.resources.account(name).and_then(phone::of).cloned();
+        let Some(options) = options.filter(|_| !is_for_other && !is_relayed(&flow)) else {
+            return self.refuse(plain(request, 403));
+        };
+        let asked = match Registration::read(request, flow, &options) {
+            Ok(asked) => asked,
+            Err(response) => return self.refuse(response),
+        };
+        if asked.wishes.iter().any(|wish| wish.seconds > 0)
+            && let Some(refusal) = self.why_elsewhere(name)
+        {
+            self.resources.counters.refuse(refusal);
+            return busy(request);
+        }
+        // A phone that gets no answer sends the same CSeq to the next POP, so copies do not count.
+        let is_newer = |known: &Binding| {
+            known.is_held_here()
+                && known.origin.is_none()
+                && known.series == asked.series
+                && known.cseq >= asked.cseq
+        };
+        if self.resources.phones.table.bindings(name).iter().any(is_newer) {
+            return self.refuse(plain(request, 500).with_reason("CSeq Out Of Order"));
+        }
+        let mut account = self.take(name);
+        self.unbind(name, &asked, &mut account);
+        for wish in asked.wishes.iter().filter(|wish| wish.seconds > 0) {
+            let binding = self.bind(&asked, wish, &mut account);
+            account.hold(binding, phone::max_devices(&options));
+        }
+        self.keep(name, account);
+        self.resources.counters.phone_registrations += 1;
+        self.confirm(name, &asked, request)
+    }
+
+    fn refuse(&mut self, response: Response) -> Response {
+        self.resources.counters.refuse(Refusal::BadRegister);
+        response
+    }
+
+    /// A POP that is about to go sends phones to the next one, if there is one.
+    fn why_elsewhere(&self, name: &TrunkId) -> Option<Refusal> {
+        let resources = &*self.resources;
+        let is_drained = resources.view.pop(&resources.config.id).is_some_and(|pop| pop.draining);
+        let refusal = resources.closed().or(is_drained.then_some(Refusal::Cordoned))?;
+        let mut homes = resources.homes(name);
+        homes.retain(|home| !resources.view.is_cordoned(home));
+        self.standby(&homes, &resources.config.id).map(|_| refusal)
+    }
+
+    fn unbind(&mut self, name: &TrunkId, asked: &Registration, account: &mut Account) {
+        let mut ended = Vec::new();
+        for binding in account.bindings.iter().filter(|known| asked.removes(known, account)) {
+            ended.push(binding.token);
+            if let Some(holder) =
+                binding.holder.as_ref().filter(|_| self.resources.is_usable(binding))
+            {
+                let end = PhoneEnd { account: name.to_string(), token: binding.token };
+                self.resources.phone_batch(&holder.pop, 0, self.now).ended.push(end);
+            }
+        }
+        account.remove(|binding| ended.contains(&binding.token));
+    }
+
+    /// Returns a binding, and takes out the one that it renews or replaces.
+    fn bind(&mut self, asked: &Registration, wish: &Wish, account: &mut Account) -> Binding {
+        let device = asked.device(wish, account);
+        let is_same = |known: &Binding| {
+            known.holder.is_none() && known.device == device && known.reg_id == wish.reg_id
+        };
+        let renewed = account
+            .held()
+            .find(|known| is_same(known) && known.flow == asked.flow && known.origin.is_none());
+        let mut lifetime = Duration::from_secs(wish.seconds.into());
+        let (token, keep_alive_at) = match renewed {
+            Some(known) => (known.token, known.keep_alive_at),
+            None => (self.new_token(), self.now + FIRST_KEEP_ALIVE + self.spread(FIRST_KEEP_ALIVE)),
+        };
+        if account
+            .bindings
+            .iter()
+            .any(|known| known.device == device && !self.resources.is_usable(known))
+        {
+            // The phones of a lost POP come all at once. They should not come back all at once, too.
+            lifetime -= Duration::from_secs(self.spread(lifetime / 3).as_secs());
+        }
+        account.remove(|known| {
+            is_same(known) || known.device == device && !self.resources.is_usable(known)
+        });
+        // A slice of the request would keep all of it in memory.
+        let detach = |address: &NameAddr| {
+            NameAddr::parse(&address.to_bytes()).unwrap_or_else(|_| address.clone())
+        };
+        Binding {
+            holder: None,
+            token,
+            device,
+            reg_id: wish.reg_id,
+            series: asked.series,
+            cseq: asked.cseq,
+            contact: detach(&wish.contact),
+            path: asked.path.iter().map(detach).collect(),
+            agent: asked.agent.clone(),
+            flow: asked.flow,
+            renewed: self.now,
+            expires: self.now + lifetime,
+            origin: None,
+            standby: None,
+            keep_alive_at,
+            terms: None,
+            is_closed: false,
+        }
+    }
+
+    /// Lists all bindings. The sender's come first, because some devices read no further.
+    fn confirm(&self, name: &TrunkId, asked: &Registration, request: &Request) -> Response {
+        let known = self.resources.phones.table.bindings(name).iter();
+        let mut bindings: Vec<&Binding> =
+            known.filter(|one| self.resources.is_usable(one)).collect();
+        bindings.sort_by_key(|one| (one.flow != asked.flow, Reverse(one.renewed)));
+        let (mut response, mut seen) = (plain(request, 200), BTreeSet::new());
+        let headers = &mut response.headers;
+        for binding in bindings.into_iter().filter(|one| seen.insert((one.device, one.reg_id))) {
+            let seconds = binding.expires.since(self.now).as_secs().max(1);
+            let mut contact = binding.contact.clone();
+            contact.params.set("expires", Some(Text::from(seconds.to_string())));
+            headers.push(HeaderName::Contact, &contact);
+        }
+        if request.headers.has_token(&HeaderName::Supported, "path") {
+            asked.path.iter().for_each(|hop| headers.push(HeaderName::new("Path"), hop));
+        }
+        if asked.wishes.iter().any(|wish| wish.reg_id != 0) {
+            headers.push(HeaderName::Require, "outbound");
+            headers.push(
+                HeaderName::new("Flow-Timer"),
+                self.keep_alive_interval(name).as_secs().to_string(),
+            );
+        }
+        response
+    }
+}

@@ -1,0 +1,174 @@
+//! The door of the listeners for phones, which anybody may knock at.
+//!
+//! A request gets a transaction only if it shows a password, or the unguessable tag of one of our calls. Any
+//! other gets one response, which is never repeated and leaves nothing behind.
+
+use bytes::Bytes;
+use proto::id::{PopId, TrunkId};
+use proto::numbering::EMERGENCY_CODES;
+
+use super::keep_alive::answer_stun;
+use super::{Registrar, is_served_by};
+use crate::resources::phones::{POP_PARAM, is_relayed};
+use crate::resources::{Applicant, Handle, PopCommand, Refusal};
+use crate::sip::answers::{busy, other_request, plain};
+use crate::sip::digest::{self, Algorithm};
+use crate::sip::{
+    Flow, HeaderName, Message, Method, Params, Request, Response, Transport, TrunkTag, parse,
+};
+
+impl Registrar<'_> {
+    pub(crate) fn handle_sip(&mut self, flow: Flow, bytes: &[u8]) {
+        let flow = Flow { trunk: TrunkTag::NONE, ..flow };
+        match parse(&Bytes::copy_from_slice(bytes), flow.transport) {
+            Ok(Message::Request(request)) => self.screen(flow, request, bytes),
+            Ok(Message::Response(response)) => {
+                if !is_relayed(&flow) && self.take_keep_alive_response(flow, &response) {
+                    return;
+                }
+                match response.headers.via().and_then(|via| self.other_pop(&via.params, &flow)) {
+                    Some(pop) => self.resources.relay_from_phone(&pop, &flow, bytes),
+                    None => self.resources.endpoint.receive_parsed(
+                        flow,
+                        Message::Response(response),
+                        self.now,
+                    ),
+                }
+            }
+            // A phone whose STUN gets no answer registers anew, as it should if we do not know it.
+            Err(_) if !self.is_registered(&flow) => {
+                self.resources.counters.refuse(Refusal::UnknownSource)
+            }
+            Err(_) => match answer_stun(bytes, flow.remote) {
+                Some(bytes) => self.resources.command(PopCommand::SendSip { flow, bytes }),
+                None => {
+                    self.resources.endpoint.receive(flow, bytes, &|| true, &|_| false, self.now)
+                }
+            },
+        }
+    }
+
+    fn is_registered(&self, flow: &Flow) -> bool {
+        !is_relayed(flow) && self.resources.phones.table.registered_from(flow.remote).is_some()
+    }
+
+    fn may_answer(&mut self, flow: &Flow) -> bool {
+        let (phones, host) = (&mut self.resources.phones, flow.remote.ip());
+        flow.transport.is_reliable()
+            || phones.table.knows(host)
+            || phones.strangers.may_answer(host, self.now)
+    }
+
+    /// Returns the POP that a message is meant for, if another. Nothing is relayed twice.
+    fn other_pop(&self, params: &Params, flow: &Flow) -> Option<PopId> {
+        let named = PopId::new(params.get(POP_PARAM)?).ok()?;
+        (named != self.resources.config.id && !is_relayed(flow)).then_some(named)
+    }
+
+    fn screen(&mut self, flow: Flow, mut request: Request, bytes: &[u8]) {
+        let call_id = request.headers.call_id().unwrap_or_default();
+        let dialog = request.headers.to_tag().map(|tag| Handle::Dialog(call_id, tag));
+        let is_of_call =
+            dialog.as_ref().is_some_and(|dialog| self.resources.index.find(dialog).is_some());
+        if is_of_call || self.resources.endpoint.has_transaction_of(&request) {
+            return self.resources.endpoint.receive_parsed(
+                flow,
+                Message::Request(request),
+                self.now,
+            );
+        }
+        if let Some(pop) = self.other_pop(&request.uri.params, &flow).filter(|_| dialog.is_some()) {
+            return self.resources.relay_from_phone(&pop, &flow, bytes);
+        }
+        // These can have a To tag without being of a call.
+        let stands_alone = matches!(
+            request.method,
+            Method::Register | Method::Subscribe | Method::Notify | Method::Message
+        );
+        let verdict = match request.method {
+            // It acknowledges a challenge, of which nothing was kept.
+            Method::Ack => return,
+            Method::Cancel => Err((plain(&request, 481), Refusal::NoDialog)),
+            _ if dialog.is_some() && !stands_alone => {
+                Err((plain(&request, 481), Refusal::NoDialog))
+            }
+            Method::Options if self.is_registered(&flow) => {
+                let is_willing = self.resources.unwilling().is_none();
+                let response = if is_willing { other_request(&request) } else { busy(&request) };
+                return self.resources.endpoint.respond_once(flow, response, self.now);
+            }
+            _ => self.authenticate(&flow, &request),
+        };
+        match verdict {
+            Ok(account) => {
+                accept_extensions(&mut request);
+                let flow = Flow { trunk: TrunkTag::of(&account), ..flow };
+                self.resources.endpoint.receive_parsed(flow, Message::Request(request), self.now);
+            }
+            Err(_) if !self.may_answer(&flow) => {
+                self.resources.counters.refuse(Refusal::UnknownSource)
+            }
+            Err((response, refusal)) => {
+                self.resources.counters.refuse(refusal);
+                self.resources.endpoint.respond_once(flow, response, self.now);
+            }
+        }
+    }
+
+    /// An account that does not exist is challenged and refused like one that does.
+    fn authenticate(
+        &mut self,
+        flow: &Flow,
+        request: &Request,
+    ) -> Result<TrunkId, (Response, Refusal)> {
+        let from = request.headers.from().and_then(|from| from.uri.user_unescaped());
+        let users = digest::claimed_users(request).into_iter().chain(from.clone());
+        let mut names = users.filter_map(|user| TrunkId::new(&user).ok());
+        // A PBX has the caller's number in From, so its address has to say which hashes it is offered.
+        let registered = self.resources.phones.table.registered_from(flow.remote);
+        let account = names.find_map(|name| self.resources.account(&name));
+        let account = account.or_else(|| self.resources.account(registered?.first()?));
+        if account.is_some_and(|account| !is_served_by(account, &self.resources.config.id)) {
+            return Err((plain(request, 503), Refusal::NotAllowed));
+        }
+        let needs_tls = account.is_some_and(|account| Transport::of(account) == Transport::Tls);
+        let auth = account.and_then(|account| account.inbound_auth.clone()).unwrap_or_default();
+        let mut algorithms: Vec<_> =
+            auth.algorithms.iter().filter_map(|name| Algorithm::from_name(name)).collect();
+        if algorithms.is_empty() {
+            // Many phones give up at the first hash that they do not know.
+            algorithms.push(Algorithm::Md5);
+        }
+        let dialled = request.uri.user().unwrap_or_default();
+        let is_for_help = request.uri.is_sos() || EMERGENCY_CODES.contains(&dialled);
+        let applicant = Applicant {
+            flow,
+            request,
+            realm: "",
+            algorithms,
+            scope: "phones",
+            named: from.as_deref().filter(|_| request.method == Method::Register),
+            is_emergency: is_for_help && request.method == Method::Invite,
+        };
+        let password = |user: &str| {
+            (user == auth.username && !auth.password.is_empty()).then(|| auth.password.clone())
+        };
+        let user = self.resources.log_in(&applicant, &password, self.now)?;
+        if needs_tls && flow.transport != Transport::Tls {
+            return Err((plain(request, 403).with_reason("TLS Required"), Refusal::Insecure));
+        }
+        TrunkId::new(&user).map_err(|_| (plain(request, 403), Refusal::AuthWrong))
+    }
+}
+
+/// Takes the extensions of the registrar out of Require, since the endpoint knows only those of calls.
+fn accept_extensions(request: &mut Request) {
+    let required = request.headers.tokens(&HeaderName::Require);
+    request.headers.remove(&HeaderName::Require);
+    for tag in required {
+        let is_ours = tag.eq_ignore_ascii_case("path") || tag.eq_ignore_ascii_case("outbound");
+        request
+            .headers
+            .push(if is_ours { HeaderName::Supported } else { HeaderName::Require }, tag);
+    }
+}

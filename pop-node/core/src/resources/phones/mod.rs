@@ -1,0 +1,142 @@
+//! How a request reaches the devices of an account. The room `registrar` keeps this up to date.
+
+mod relay;
+mod strangers;
+mod table;
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use proto::control::{MediaEncryption, Trunk};
+use proto::id::{Epoch, PopId, TrunkId};
+use proto::profile::phone;
+use proto::time::{Instant, earlier};
+
+use super::{Resources, is_lost};
+use crate::route::homes_of;
+use crate::sip::{Flow, HeaderName, NameAddr, Request, Transport, Uri};
+
+pub(crate) use relay::{NO_WAY, POP_PARAM, is_relayed};
+pub(crate) use table::{Account, Binding, Holder, Origin};
+
+#[derive(Debug, Default)]
+pub(crate) struct Phones {
+    pub(crate) table: table::Table,
+    pub(crate) relay: relay::Relay,
+    pub(crate) strangers: strangers::Strangers,
+    /// The halves of these accounts are to look at their ways again.
+    pub(crate) changed: BTreeSet<TrunkId>,
+    /// All accounts are looked at then, because POPs, links or trunks have changed.
+    pub(crate) review_at: Option<Instant>,
+    /// A change of these POPs is reviewed at once.
+    pub(crate) in_reach: Vec<(PopId, Epoch)>,
+}
+
+impl Phones {
+    pub(crate) fn review_by(&mut self, at: Instant) {
+        self.review_at = earlier(self.review_at, Some(at));
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        earlier(earlier(self.review_at, self.relay.flush_at), self.table.deadline())
+    }
+}
+
+/// This is one way to a device.
+#[derive(Debug, Clone)]
+pub(crate) struct Reach {
+    pub(crate) account: TrunkId,
+    pub(crate) device: u64,
+    pub(crate) token: u64,
+    /// This other POP relays what is sent on the flow.
+    pub(crate) holder: Option<PopId>,
+    pub(crate) flow: Flow,
+    pub(crate) target: Uri,
+    pub(crate) path: Vec<NameAddr>,
+}
+
+impl Reach {
+    /// Sets Request-URI and Route (RFC 3327 §5.4). With `keeps_user` the user of the Request-URI stays.
+    pub(crate) fn address(&self, request: &mut Request, keeps_user: bool) {
+        let user = if keeps_user { request.uri.user.take() } else { self.target.user.clone() };
+        request.uri = Uri { user, headers: None, ..self.target.clone() };
+        for hop in &self.path {
+            request.headers.push(HeaderName::Route, hop);
+        }
+    }
+}
+
+impl Resources {
+    /// Returns whether a flow ends at a listener for phones, ours or another POP's.
+    pub(crate) fn is_phone_flow(&self, flow: &Flow) -> bool {
+        is_relayed(flow) || self.config.phones.contains(&(flow.transport, flow.local))
+    }
+
+    /// Returns the account whose password the request that came on this flow has shown.
+    pub(crate) fn account_of(&self, flow: &Flow) -> Option<TrunkId> {
+        let trunk = self.is_phone_flow(flow).then(|| self.view.tagged(flow.trunk))??;
+        TrunkId::new(&trunk.trunk_id).ok()
+    }
+
+    pub(crate) fn account(&self, name: &TrunkId) -> Option<&Trunk> {
+        self.view.trunk(name).filter(|trunk| phone::is_phone(trunk))
+    }
+
+    pub(crate) fn homes(&self, name: &TrunkId) -> Vec<PopId> {
+        self.account(name).map(|account| homes_of(&self.view, account)).unwrap_or_default()
+    }
+
+    pub(crate) fn is_usable(&self, binding: &Binding) -> bool {
+        match &binding.holder {
+            Some(Holder { pop, epoch }) => {
+                !self.is_out_of_reach(pop) && !is_lost(&self.view, pop, *epoch)
+            }
+            None => !binding.is_closed,
+        }
+    }
+
+    /// Returns all ways to the devices of an account: the newest first, and adopted ones last.
+    pub(crate) fn ways_to(&self, name: &TrunkId) -> Vec<Reach> {
+        let known = self.phones.table.bindings(name).iter();
+        let mut usable: Vec<&Binding> = known.filter(|binding| self.is_usable(binding)).collect();
+        usable.sort_by_key(|binding| (binding.origin.is_some(), Reverse(binding.renewed)));
+        let reach = |binding: &Binding| Reach {
+            account: name.clone(),
+            device: binding.device,
+            token: binding.token,
+            holder: binding.holder.as_ref().map(|holder| holder.pop.clone()),
+            flow: binding.flow,
+            target: binding.contact.uri.clone(),
+            path: binding.path.clone(),
+        };
+        usable.into_iter().map(reach).collect()
+    }
+
+    /// Returns the best way to each device of an account.
+    pub(crate) fn devices_of(&self, name: &TrunkId) -> Vec<Reach> {
+        let (mut ways, mut seen) = (self.ways_to(name), BTreeSet::new());
+        ways.retain(|way| seen.insert(way.device));
+        ways
+    }
+
+    /// Returns an account and those that ring with it. All get one offer, which must be safe enough for each.
+    pub(crate) fn ring_group(&self, name: &TrunkId) -> Vec<TrunkId> {
+        let Some(account) = self.account(name) else { return Vec::new() };
+        let needs_srtp = |trunk: &Trunk| trunk.media_encryption() == MediaEncryption::Required;
+        let fits = |other: &TrunkId| {
+            self.account(other).is_some_and(|other| needs_srtp(account) || !needs_srtp(other))
+        };
+        let others = phone::of(account).into_iter().flat_map(|options| &options.also_ring);
+        let others = others.filter_map(|other| TrunkId::new(other).ok()).filter(fits);
+        std::iter::once(name.clone()).chain(others).collect()
+    }
+
+    /// Returns the flow by UDP from a listener of ours, which a router may not let through.
+    pub(crate) fn direct_phone_flow(&self, remote: SocketAddr) -> Option<Flow> {
+        let mut listeners = self.config.phones.iter();
+        let (_, local) =
+            listeners.find(|(by, at)| *by == Transport::Udp && at.is_ipv4() == remote.is_ipv4())?;
+        Some(Flow::udp(*local, remote))
+    }
+}

@@ -1,0 +1,25 @@
+//! The homes of an account: the POPs that know all its devices, and by which its calls leave.
+
+use std::cmp::Reverse;
+
+use proto::control::{Pop, Trunk};
+use proto::id::PopId;
+
+use crate::random::splitmix;
+use crate::view::View;
+
+/// With three, an account outlives a region that has two of them.
+const HOMES_MAX: usize = 3;
+
+/// Ranks the account's POPs by rendezvous hash, so that a POP that comes or goes moves only its own share.
+pub(crate) fn homes_of(view: &View, account: &Trunk) -> Vec<PopId> {
+    let takes_phones = |pop: &Pop| !pop.fenced && !pop.phone_addresses.is_empty();
+    let named = account.pop_ids.iter().filter_map(|pop| PopId::new(pop).ok());
+    let mut homes: Vec<PopId> = named.filter(|id| view.pop(id).is_some_and(takes_phones)).collect();
+    homes.sort_by_cached_key(|pop| {
+        let bytes = account.trunk_id.bytes().chain(pop.as_str().bytes());
+        Reverse(bytes.fold(0, |hash, byte| splitmix(hash ^ u64::from(byte))))
+    });
+    homes.truncate(HOMES_MAX);
+    homes
+}
