@@ -81,7 +81,8 @@ impl Page {
     fn metrics(&self) -> String {
         telemetry::pops_alive(self.liveness.alive(Instant::now()));
         telemetry::log_lost();
-        self.prometheus.render()
+        let cpu = telemetry::usage();
+        self.prometheus.render() + &cpu
     }
 
     fn health(&self) -> (StatusCode, String) {

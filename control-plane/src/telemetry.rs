@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
-use metrics_exporter_prometheus::{BuildError, PrometheusBuilder, PrometheusHandle};
+use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use proto::control::NumberState;
 use tracing_appender::non_blocking::{ErrorCounter, NonBlockingBuilder, WorkerGuard};
 
@@ -29,6 +29,7 @@ macro_rules! table {
 
 table! {
     API_REQUESTS = "control_api_requests_total", Counter, "API requests by method and gRPC code";
+    API_SECONDS = "control_api_request_seconds", Histogram, "Time to answer an API request, by method";
     APPLY_SECONDS = "control_apply_seconds", Histogram,
         "Time of applying the committed entries of one step";
     AUDIT_EXPORTED = "control_audit_exported_row", Gauge,
@@ -55,6 +56,10 @@ table! {
     CONNECTIONS = "control_connections", Gauge, "Open TLS connections of clients and peers";
     CONNECTIONS_REFUSED = "control_connections_refused_total", Counter,
         "Connections refused, by reason";
+    CPU = "control_cpu_seconds_total", Counter, "CPU time of the process";
+    MEMORY = "control_resident_memory_bytes", Gauge, "Resident memory of the process";
+    OPEN_FDS = "control_open_fds", Gauge, "Open file descriptors";
+    FDS_LIMIT = "control_fds_limit", Gauge, "File descriptors that the process may have";
     DNS_QUERIES = "control_dns_queries_total", Counter,
         "DNS queries of clients and resolvers, by what became of them";
     DNS_TARGETS = "control_dns_targets", Gauge,
@@ -88,7 +93,19 @@ table! {
     RAFT_COMMIT = "control_raft_commit_index", Gauge, "Last log index known committed";
     RAFT_ELECTED = "control_raft_elections_won_total", Counter,
         "Times this node became leader";
-    RAFT_EVENTS = "control_raft_events_total", Counter, "What the replica did, by event";
+    RAFT_EVENTS = "control_raft_events_total", Counter,
+        "Deprecated, since each event has a counter of its own: what the replica did, by event";
+    RAFT_ENTRIES = "control_raft_applied_entries_total", Counter, "Log entries applied";
+    RAFT_HAS_LEADER = "control_raft_has_leader", Gauge, "1 while this node knows a leader, else 0";
+    RAFT_MESSAGES = "control_raft_messages_total", Counter,
+        "Messages of other members by result: taken, dropped or refused";
+    RAFT_PREFERRED = "control_raft_preferred_moves_total", Counter,
+        "Times leadership was passed to a member of higher priority";
+    RAFT_LOST = "control_raft_lost_proposals_total", Counter, "Proposals whose outcome never came";
+    RAFT_REPEATED = "control_raft_repeated_requests_total", Counter,
+        "Writes that came again with a known request id";
+    RAFT_SNAPSHOTS = "control_raft_snapshots_total", Counter,
+        "Snapshots installed (in) and sent (out), by direction";
     RAFT_FOLLOWER_LAG = "control_raft_follower_lag_entries", Gauge,
         "Entries a member is behind this leader, by peer; 0 where this node does not lead";
     RAFT_ELECTIONS = "control_raft_leader_changes_total", Counter, "Changes of the known leader";
@@ -187,7 +204,24 @@ async fn keep_up(handle: PrometheusHandle) {
 /// Installs the recorder, describes the table, and starts the upkeep on the current runtime.
 pub fn install() -> Result<PrometheusHandle, BuildError> {
     let buckets = [0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.5, 2.5];
-    let handle = PrometheusBuilder::new().set_buckets(&buckets)?.install_recorder()?;
+    let mut builder = PrometheusBuilder::new().set_buckets(&buckets)?;
+    // Bounds are only added, because queries name those that were released.
+    let disk: &[f64] = &[0.25, 1.0, 5.0, 10.0];
+    let wan: &[f64] = &[0.075, 0.15, 0.2, 0.25, 0.35, 1.0, 5.0, 10.0];
+    let merge: &[f64] = &[1.0, 5.0, 15.0, 60.0, 300.0];
+    for (name, more) in [
+        (FSYNC_SECONDS, disk),
+        (PERSIST_SECONDS, disk),
+        (API_SECONDS, disk),
+        (COMMIT_SECONDS, wan),
+        (READ_SECONDS, wan),
+        (TABLES_MERGE_SECONDS, merge),
+    ] {
+        let mut bounds = [buckets.as_slice(), more].concat();
+        bounds.sort_by(f64::total_cmp);
+        builder = builder.set_buckets_for_metric(Matcher::Full(name.into()), &bounds)?;
+    }
+    let handle = builder.install_recorder()?;
     for (name, kind, help) in TABLE {
         match kind {
             Kind::Counter => describe_counter!(*name, *help),
@@ -196,8 +230,21 @@ pub fn install() -> Result<PrometheusHandle, BuildError> {
         }
     }
     gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
+    // An alert sees no increase in a counter that begins at 1.
+    pops_found(&proto::raft::RecordPops::default());
     tokio::spawn(keep_up(handle.clone()));
     Ok(handle)
+}
+
+/// Records what the process takes of its host. Its CPU time is returned as text, because the recorder's
+/// counters have no fractions.
+pub fn usage() -> String {
+    let Some(usage) = enroll::usage::Usage::read() else { return String::new() };
+    gauge!(MEMORY).set(usage.resident_bytes as f64);
+    gauge!(OPEN_FDS).set(usage.open_fds as f64);
+    gauge!(FDS_LIMIT).set(usage.fds_limit as f64);
+    let seconds = usage.cpu.as_secs_f64();
+    format!("# HELP {CPU} CPU time of the process\n# TYPE {CPU} counter\n{CPU} {seconds}\n")
 }
 
 /// The receiver of tables has so much of them.
@@ -249,7 +296,8 @@ pub fn shipping_failed() {
 }
 
 /// An API request was answered.
-pub fn api_request(method: &'static str, code: tonic::Code) {
+pub fn api_request(method: &'static str, code: tonic::Code, took: Duration) {
+    histogram!(API_SECONDS, "method" => method).record(took);
     counter!(API_REQUESTS, "method" => method, "code" => code_name(code)).increment(1);
 }
 
@@ -418,6 +466,16 @@ pub fn audit_export_failed() {
 fn raft(replica: &control_core::replica::Replica, status: &control_core::replica::Status) {
     let counters = replica.counters();
     counter!(RAFT_ELECTED).absolute(counters.elected);
+    counter!(RAFT_ENTRIES).absolute(counters.applied);
+    counter!(RAFT_PREFERRED).absolute(counters.preferred);
+    counter!(RAFT_LOST).absolute(counters.proposals_lost);
+    counter!(RAFT_REPEATED).absolute(counters.repeated);
+    counter!(RAFT_MESSAGES, "result" => "taken").absolute(counters.peer_messages);
+    counter!(RAFT_MESSAGES, "result" => "dropped").absolute(counters.peer_dropped);
+    counter!(RAFT_MESSAGES, "result" => "refused").absolute(counters.peer_refused);
+    counter!(RAFT_SNAPSHOTS, "direction" => "in").absolute(counters.snapshots_installed);
+    counter!(RAFT_SNAPSHOTS, "direction" => "out").absolute(counters.snapshots_sent);
+    gauge!(RAFT_HAS_LEADER).set(f64::from(u8::from(status.leader.is_some())));
     for (event, count) in [
         ("applied", counters.applied),
         ("message_dropped", counters.peer_dropped),

@@ -45,6 +45,29 @@ impl Clock {
     pub fn wall(&self, at: Instant) -> SystemTime {
         SystemTime::now().checked_sub(self.now().since(at)).unwrap_or(UNIX_EPOCH)
     }
+
+    pub fn read_wall(&self) -> Wall {
+        Wall(self.wall(Instant::ZERO).duration_since(UNIX_EPOCH).unwrap_or_default())
+    }
+}
+
+/// This is one reading of the wall clock. Moments that it converts keep their order and distance.
+#[derive(Debug, Clone, Copy)]
+pub struct Wall(Duration);
+
+impl Wall {
+    pub fn to_unix_ns(self, at: Instant) -> u64 {
+        u64::try_from((self.0 + at.since(Instant::ZERO)).as_nanos()).unwrap_or(u64::MAX)
+    }
+
+    pub fn to_text(self, at: Instant) -> String {
+        rfc3339(UNIX_EPOCH + self.0 + at.since(Instant::ZERO))
+    }
+
+    pub fn to_instant(self, unix_ms: u64) -> Instant {
+        let since = Duration::from_millis(unix_ms).saturating_sub(self.0);
+        Instant::from_nanos(u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
+    }
 }
 
 /// Returns the wall clock, in ms since the Unix epoch.

@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use proto::control::pop_question::About;
 use proto::control::pops_client::PopsClient;
 use proto::control::{AskPopRequest, ListPopsRequest, ListPopsResponse, PopAnswer, PopQuestion};
+use serde::de::DeserializeOwned;
 
 use crate::connect::{LIST_BYTES_MAX, Mesh, Unreached};
 
@@ -41,6 +42,44 @@ pub(crate) async fn ask(mesh: &Mesh, pop: &str, about: About) -> Result<PopAnswe
     let request = AskPopRequest { pop_id: pop.to_owned(), question };
     let ask = async |channel, request| PopsClient::new(channel).ask(request).await;
     mesh.call(request, ask).await?.answer.context("the answer is empty")
+}
+
+/// The document of one POP's answer.
+pub(crate) async fn read<T: DeserializeOwned>(mesh: &Mesh, pop: &str, about: About) -> Result<T> {
+    // An older node drops a question that it does not know, and then misses it.
+    let plain = |error: anyhow::Error| match error.to_string().contains("question is missing") {
+        true => anyhow!("the control node is too old for this question: upgrade it"),
+        false => error,
+    };
+    let answer = ask(mesh, pop, about).await.map_err(plain)?;
+    serde_json::from_str(&answer.document)
+        .with_context(|| format!("the answer of {pop} cannot be read"))
+}
+
+/// The documents of the POPs that answered, and why the others did not.
+pub(crate) struct Answers<T> {
+    pub(crate) said: Vec<(String, T)>,
+    pub(crate) missing: Vec<serde_json::Value>,
+}
+
+/// Puts one question to all living POPs. It fails only if none answers.
+pub(crate) async fn gather<T: DeserializeOwned>(mesh: &Mesh, about: &About) -> Result<Answers<T>> {
+    let all = each(&pops(mesh).await?, async |pop| read::<T>(mesh, pop, about.clone()).await).await;
+    let is_answered = all.iter().any(|(_, said)| said.is_ok());
+    let mut answers = Answers { said: Vec::new(), missing: Vec::new() };
+    for (pop, said) in all {
+        match said {
+            Ok(said) => answers.said.push((pop, said)),
+            Err(error) if is_answered => {
+                crate::table::note(&format!("{pop} is missing: {error:#}"));
+                answers
+                    .missing
+                    .push(serde_json::json!({ "pop": pop, "error": format!("{error:#}") }));
+            }
+            Err(error) => return Err(error.context(pop)),
+        }
+    }
+    Ok(answers)
 }
 
 /// What each of these POPs says, in their order. Many silent ones take no longer than one.

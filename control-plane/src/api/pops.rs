@@ -1,15 +1,16 @@
 //! `Pops`: registration, heartbeats, list.
 
 use std::pin::Pin;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use proto::control::list_pops_response::Entry;
 use proto::control::pop_question::About;
 use proto::control::pops_server::Pops;
 use proto::control::{
     AbortTakeover, AbortTakeoverRequest, AbortTakeoverResponse, AskPopRequest, AskPopResponse,
-    HeartbeatRequest, HeartbeatResponse, ListPopsRequest, ListPopsResponse, Pop, PopAnswer,
-    PopQuestion, RegisterPopRequest, RegisterPopResponse, SteerPopRequest, SteerPopResponse,
+    HeartbeatRequest, HeartbeatResponse, LiftBan, LiftBanRequest, LiftBanResponse, ListPopsRequest,
+    ListPopsResponse, Pop, PopAnswer, PopQuestion, RegisterPopRequest, RegisterPopResponse,
+    SteerPopRequest, SteerPopResponse,
 };
 use proto::id::TrunkId;
 use proto::identity::{Kind, certified_name};
@@ -111,7 +112,7 @@ impl Pops for Api {
 
     async fn ask(&self, request: Request<AskPopRequest>) -> Answer<AskPopResponse> {
         answer("Pops.Ask", async {
-            let (_, AskPopRequest { pop_id, question }) = authorise(request)?;
+            let (caller, AskPopRequest { pop_id, question }) = authorise(request)?;
             let about = question.and_then(|question| question.about);
             let about = about
                 .ok_or_else(|| Failure::invalid("question is missing: say what is asked about"))?;
@@ -120,6 +121,9 @@ impl Pops for Api {
                 return Err(Failure::invalid(
                     "question.abort_takeover ends calls, so it is no question: call Pops.AbortTakeover",
                 ));
+            }
+            if matches!(about, About::LiftBan(_)) {
+                return Err(Failure::invalid("question.lift_ban ends a ban: call Pops.LiftBan"));
             }
             if matches!(about, About::Erasure(_)) {
                 return Err(Failure::invalid("question.erasure changes records: call Audit.Erase"));
@@ -134,7 +138,21 @@ impl Pops for Api {
                     "question.test_call places a call, so it is no question: call Routing.TestTrunk",
                 ));
             }
+            self.admit_history(&caller, &about)?;
             Ok(AskPopResponse { answer: Some(self.asked(pop_id, about).await?) })
+        })
+        .await
+    }
+
+    async fn lift_ban(&self, request: Request<LiftBanRequest>) -> Answer<LiftBanResponse> {
+        answer("Pops.LiftBan", async {
+            let (caller, LiftBanRequest { pop_id, address }) = authorise(request)?;
+            if address.parse::<std::net::IpAddr>().is_err() {
+                let problem = format!("address {address:?} is none: write one like 192.0.2.7");
+                return Err(Failure::invalid(problem));
+            }
+            let lift = LiftBan { address, principal: caller.principal() };
+            Ok(LiftBanResponse { answer: Some(self.asked(pop_id, About::LiftBan(lift)).await?) })
         })
         .await
     }
@@ -216,6 +234,7 @@ impl Api {
                 false => beat.as_ref().is_some_and(|beat| beat.silent(now) <= HEARD),
             },
             silent_ms: silent.map(|ms| u64::try_from(ms).unwrap_or(u64::MAX)),
+            signs: beat.as_ref().and_then(|beat| beat.signs),
             calls: beat.as_ref().map_or(0, |beat| beat.calls),
             view_revision: beat.map_or(0, |beat| beat.view_revision),
             pop: Some(pop),
@@ -279,7 +298,8 @@ impl HeartStream {
             let beat = match turn {
                 Ok(beat) => beat,
                 Err(question) => {
-                    let asked = HeartbeatResponse { revision, questions: vec![question] };
+                    let asked =
+                        HeartbeatResponse { revision, questions: vec![question], unix_ms: 0 };
                     if self.answers.send(Ok(asked)).await.is_err() {
                         return StreamEnd::Broke;
                     }
@@ -348,9 +368,17 @@ impl HeartStream {
                 .with("epoch", epoch)
                 .with("verdict", "superseded"));
         }
+        if !self.api.0.liveness.examine(beat, Instant::now()) {
+            let message = format!(
+                "POP \"{}\" stutters and does not hand its calls over: it is to be fenced",
+                self.pop_id
+            );
+            return Err(Failure::unavailable("POP_SILENT", message));
+        }
+        let unix_ms = UNIX_EPOCH.elapsed().map_or(0, |time| time.as_millis() as u64);
         telemetry::heartbeat();
         self.api.0.liveness.heard(beat, named.as_ref(), Instant::now());
-        Ok(HeartbeatResponse { revision: revision.0, questions: Vec::new() })
+        Ok(HeartbeatResponse { revision: revision.0, unix_ms, questions: Vec::new() })
     }
 
     /// Neither a majority of the control nodes nor the other POPs saw it for a while.

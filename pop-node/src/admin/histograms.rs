@@ -5,10 +5,11 @@
 
 use pop_core::media::{Counters, Measured, Rated};
 
+use super::exposition::Exposition;
 use crate::telemetry as t;
 
 pub(super) fn render(counters: &Counters) -> String {
-    let mut lines = Vec::new();
+    let mut out = Exposition::default();
     for what in Measured::ALL {
         let metric = match what {
             Measured::Jitter => t::JITTER,
@@ -17,19 +18,15 @@ pub(super) fn render(counters: &Counters) -> String {
             Measured::BurstRatio => t::BURST_RATIO,
             Measured::Concealed => t::CONCEALED_RATIO,
         };
-        let name = metric.name.trim_end_matches("_bucket");
-        lines.push(format!("# HELP {name} {}", metric.help));
-        lines.push(format!("# TYPE {name} histogram"));
+        out.begin(metric);
         for rated in [Rated::Leg, Rated::Stream] {
-            let (of, mut total) = (format!("of=\"{}\"", rated.name()), 0);
-            for (bound, count) in counters.spread(rated, what) {
-                let bound = if bound.is_finite() { bound.to_string() } else { "+Inf".to_owned() };
-                lines.push(format!("{name}_bucket{{{of},le=\"{bound}\"}} {count}"));
-                total = count;
-            }
-            lines.push(format!("{name}_sum{{{of}}} {}", counters.spread_sum(rated, what)));
-            lines.push(format!("{name}_count{{{of}}} {total}"));
+            let buckets = Vec::from_iter(counters.spread(rated, what));
+            out.histogram(
+                &format!("of=\"{}\"", rated.name()),
+                &buckets,
+                counters.spread_sum(rated, what),
+            );
         }
     }
-    lines.join("\n") + "\n"
+    out.text
 }

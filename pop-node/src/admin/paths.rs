@@ -5,6 +5,7 @@ use pop_core::overlay::{Change, Hop, Moment, PathReport, PeerReport, Route, Seen
 use proto::time::Instant;
 use serde_json::{Value, json};
 
+use super::exposition::Exposition;
 use super::{millis, seconds};
 use crate::telemetry as t;
 
@@ -156,26 +157,35 @@ fn change(change: &Change, now: Instant) -> Value {
     })
 }
 
-pub(super) fn metrics(reports: &[PeerReport]) {
-    for report in reports {
-        let peer = report.peer.as_str();
-        for path in &report.paths {
-            let name = path.sending.hop.to_string();
-            let labels = [("peer", peer), ("path", name.as_str())];
-            let good = path.sending.health == pop_core::overlay::Health::Good;
-            t::PATH_GOOD.set_with(&labels, f64::from(u8::from(good)));
-            t::PATH_R.set_with(&labels, path.sending.r_factor());
-            t::PATH_RISK.set_with(&labels, path.sending.risk);
-            t::PATH_DRAINED.set_with(&labels, f64::from(u8::from(path.sending.drain > Drain::No)));
-            t::PATH_LOSS.set_with(&labels, path.sending.loss);
-            if let Some(rtt) = path.sending.rtt {
-                t::PATH_RTT.set_with(&labels, seconds(rtt));
-            }
-            t::PATH_JITTER.set_with(&labels, seconds(path.sending.jitter));
-            t::PATH_QUEUEING.set_with(&labels, seconds(path.sending.queueing));
+pub(super) type PathFigure = fn(&PathReport) -> Option<f64>;
+
+pub(super) fn render(reports: &[PeerReport], out: &mut Exposition) {
+    let mut paths = Vec::new();
+    out.begin(t::PATH_CHANGES);
+    for PeerReport { peer, totals, paths: of_peer, .. } in reports {
+        for (why, count) in totals {
+            out.sample(format_args!("peer=\"{peer}\",reason=\"{}\"", why.name()), count);
         }
-        for (why, count) in &report.totals {
-            t::PATH_CHANGES.total_with(&[("peer", peer), ("reason", why.name())], *count);
+        for path in of_peer {
+            paths.push((format!("peer=\"{peer}\",path=\"{}\"", path.sending.hop), path));
         }
     }
+    let mut each = |metric: t::Metric, figure: PathFigure| {
+        out.begin(metric);
+        for (labels, path) in &paths {
+            if let Some(value) = figure(path) {
+                out.sample(format_args!("{labels}"), &value);
+            }
+        }
+    };
+    each(t::PATH_GOOD, |path| {
+        Some((path.sending.health == pop_core::overlay::Health::Good).into())
+    });
+    each(t::PATH_R, |path| Some(path.sending.r_factor()));
+    each(t::PATH_RISK, |path| Some(path.sending.risk));
+    each(t::PATH_DRAINED, |path| Some((path.sending.drain > Drain::No).into()));
+    each(t::PATH_LOSS, |path| Some(path.sending.loss));
+    each(t::PATH_RTT, |path| path.sending.rtt.map(seconds));
+    each(t::PATH_JITTER, |path| Some(seconds(path.sending.jitter)));
+    each(t::PATH_QUEUEING, |path| Some(seconds(path.sending.queueing)));
 }

@@ -72,7 +72,11 @@ impl Page {
         match path {
             "/metrics" => {
                 self.set_metrics(status);
-                http::respond(200, "text/plain; version=0.0.4", self.prometheus.render())
+                http::respond(
+                    200,
+                    "text/plain; version=0.0.4",
+                    self.prometheus.render() + &crate::admin::figures::render_usage(),
+                )
             }
             "/status" => http::respond(200, "application/json", self.describe(status).to_string()),
             "/healthz" if self.control.is_fenced() => {

@@ -43,6 +43,10 @@ impl Eraser {
         Self { data_dir: data_dir.to_owned(), outbox: outbox.clone(), jobs: VecDeque::new() }
     }
 
+    pub(crate) fn data_dir(&self) -> PathBuf {
+        self.data_dir.clone()
+    }
+
     /// The document of the answer is empty until the erasure is done.
     pub(crate) fn answer(&mut self, wanted: &Erasure) -> Result<PopAnswer, String> {
         let hasher = BuildHasherDefault::<DefaultHasher>::new();

@@ -25,7 +25,7 @@ use super::load::Load;
 use super::poll::{Events, Poll};
 use super::shared::{self, Batch, Shared};
 use super::sockets::{PACKET_BYTES_MAX, Port, Sockets, leg_of};
-use super::watch::PULSE;
+use super::watch::{PULSE, PULSE_BUSY};
 use super::{Order, Status, ThreadFigures, Wake};
 use crate::clock::Clock;
 use crate::drops::{Drops, Reason};
@@ -122,9 +122,10 @@ impl Thread {
         let mut events = Events::new();
         while !self.stopped {
             let sleep = self.sleep();
+            self.inputs.wake.lateness.note_turn(self.now, sleep);
             match self.poll.wait(Some(sleep), &mut events, &mut self.ready) {
                 Ok(()) => {}
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => self.ready.clear(),
                 Err(error) => {
                     // Without epoll there is no media; the supervisor starts a new process.
                     crate::log::abort(&format!("epoll failed, no media without it: {error}"));
@@ -165,7 +166,8 @@ impl Thread {
         }
         let timer = self.media.poll_timeout().map(|at| at.since(self.now));
         let retry = self.event.as_ref().map(|_| EVENTS_RETRY);
-        timer.into_iter().chain(retry).fold(PULSE, Duration::min)
+        let pulse = if self.media.legs() > 0 { PULSE_BUSY } else { PULSE };
+        timer.into_iter().chain(retry).fold(pulse, Duration::min)
     }
 
     // Part 1 carries out orders.
@@ -216,7 +218,14 @@ impl Thread {
         }
         let threads = vec![ThreadFigures { legs, rtp_received: counters.rtp_received }];
         let opus_complexity = Some(self.media.opus_complexity());
-        Status { counters, legs, opus_complexity, threads, ..status }
+        Status {
+            counters,
+            legs,
+            opus_complexity,
+            threads,
+            busy_percent: self.load.percent,
+            ..status
+        }
     }
 
     fn command(&mut self, command: &MediaCommand, now: Instant) {
@@ -225,7 +234,11 @@ impl Thread {
             && let Err(error) = self.sockets.open(*leg, *local, self.dscp, &self.poll)
         {
             self.output.drops.count(Reason::MediaBindFailed);
-            tracing::warn!(%error, %local, "cannot open media ports: the call takes others");
+            // Without descriptors, every call would have several lines.
+            let count = self.output.drops.get(Reason::MediaBindFailed);
+            if count.is_power_of_two() {
+                tracing::warn!(%error, %local, count, "cannot open media ports: the call takes others");
+            }
             self.taken.push_back(MediaEvent::PortTaken { leg: *leg });
             return;
         }

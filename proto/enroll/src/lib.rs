@@ -11,10 +11,13 @@
 //! both reach servers outside the mesh. `seal` closes backups and recordings with a public key, and
 //! `recordings` finds and opens the latter.
 //!
+//! `diagnosis` has the facts that nodes tell `meshctl doctor`, and the rules that `pop-node check` shares with it.
+//!
 //! Deliberately not here: issuing (the control plane's), and what a configuration means.
 
 pub mod bucket;
 pub mod cut;
+pub mod diagnosis;
 pub mod dial;
 pub mod durable;
 pub mod files;
@@ -23,6 +26,7 @@ pub mod http;
 pub mod join;
 pub mod log;
 pub mod mistakes;
+pub mod notify;
 pub mod panics;
 pub mod place;
 pub mod recordings;
@@ -32,3 +36,4 @@ pub mod running;
 pub mod seal;
 pub mod service;
 pub mod token;
+pub mod usage;

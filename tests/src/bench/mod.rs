@@ -4,13 +4,16 @@ mod control;
 mod earlier;
 mod edge;
 mod feed;
+mod guard;
 mod guarding;
 mod latency;
 mod load;
 mod media;
 mod memory;
 mod micro;
+mod operate;
 mod paths;
+mod phones;
 mod poor;
 mod programs;
 mod row;
@@ -26,7 +29,7 @@ use anyhow::Result;
 pub use table::{Figure, Table, Target};
 
 /// Name, and what it measures.
-pub const BENCHES: [(&str, &str); 9] = [
+pub const BENCHES: [(&str, &str); 12] = [
     (
         "control",
         "the control plane beside etcd (about 11 min, as root; [--quick] writes allocate reads watchers size leader region)",
@@ -34,6 +37,10 @@ pub const BENCHES: [(&str, &str); 9] = [
     (
         "edge",
         "set-ups of one POP on one core beside Asterisk and Kamailio, memory over 100,000 calls, OPTIONS to 1,000 trunks (under 5 min; [--quick] [cost earlier load options])",
+    ),
+    (
+        "guard",
+        "ten times the calls that a POP can carry, junk beside calls, a starved POP, caps in a partition; each also without its defence (as root; [--quick] [overload junk starved caps])",
     ),
     (
         "media",
@@ -45,8 +52,16 @@ pub const BENCHES: [(&str, &str); 9] = [
         "single steps of the media plane, CPU of one thread: relay, SRTP, codecs, noise suppression (about 20 s); beside each median the least",
     ),
     (
+        "operate",
+        "CPU of history, traces and scrapes at 1,000 calls, and a scrape of 50,000 series (about 1 min; [--quick] has a tenth)",
+    ),
+    (
         "paths",
         "what calls hear when an upstream falls silent, is withdrawn in BGP, loses or flaps, how they sound, and what a full BGP table and a mesh of 200 POPs cost (about 13 min; [--quick] [silent withdrawn loss sound clean overhead flap feed row poor])",
+    ),
+    (
+        "phones",
+        "10,000 registered phones on one core, who rings 10 s after their POP is killed, and what their calls hear (about 5 min; [--quick] has 1,000, under 2 min; [calls crowd])",
     ),
     (
         "programs",
@@ -67,8 +82,11 @@ pub async fn run(name: &str, arguments: &[String]) -> Option<Result<Table>> {
     match name {
         "control" => Some(control::control(arguments).await),
         "edge" => Some(edge::run(arguments).await),
+        "guard" => Some(guard::run(arguments).await),
         "mesh" => Some(mesh().await),
+        "operate" => Some(operate::run(arguments).await),
         "paths" => Some(paths::run(arguments).await),
+        "phones" => Some(phones::run(arguments).await),
         "programs" => Some(programs::run(arguments).await),
         "micro" => Some(micro::run()),
         "survive" => Some(survive::run(arguments).await),

@@ -1,5 +1,7 @@
 //! `meshctl call`, `meshctl drill preview`: calls as their POPs know them, and what would become of them.
 
+mod find;
+mod ladder;
 mod programs;
 mod sound;
 
@@ -19,6 +21,8 @@ use crate::survey::{self, pops};
 use crate::table::{Printer, or_dash};
 use crate::voters::{too_few_without, voters};
 
+pub(crate) use ladder::Step;
+
 /// Calls that a POP is asked for at once.
 const PAGE: u32 = 500;
 
@@ -28,6 +32,13 @@ pub(crate) enum Call {
     List {
         /// Only of this POP
         pop: Option<String>,
+    },
+    /// Find calls, live or ended, by number, SIP Call-ID or time
+    Find(find::Find),
+    /// The SIP messages of one call, both sides and their sound on one time axis
+    Ladder {
+        /// Its id, or the SIP Call-ID of either side; a number stands for its newest call
+        call: String,
     },
     /// One call: where its halves are, whether it would survive the loss of each POP and region, and how it
     /// sounds; also one that ended lately
@@ -181,6 +192,8 @@ fn only_if(pops: &BTreeSet<String>) -> String {
 pub(crate) async fn run(command: Call, mesh: &Mesh, printer: &Printer) -> Result<()> {
     match command {
         Call::List { pop } => list(pop, mesh, printer).await,
+        Call::Find(wanted) => find::run(wanted, mesh, printer).await,
+        Call::Ladder { call } => ladder::run(&call, mesh, printer).await,
         // Programs know a call by its CallSid.
         Call::Show { call } => show(call.strip_prefix("CA").unwrap_or(&call), mesh, printer).await,
     }

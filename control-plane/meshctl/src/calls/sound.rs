@@ -23,7 +23,24 @@ struct Leg {
     timeline: Vec<Value>,
 }
 
+/// A ladder shows the sound again when its MOS has changed by so much.
+const AUDIBLE: f64 = 0.3;
+
 impl Sound {
+    /// When the voice from one side changed, in ns since the Unix epoch, and to what.
+    pub(super) fn changes(&self, direction: &str) -> Vec<(u64, String)> {
+        let legs = self.legs.iter().filter(|leg| leg.leg == direction);
+        let mut shown = f64::INFINITY;
+        let changes = legs.flat_map(|leg| &leg.timeline).filter_map(|point| {
+            let end: jiff::Timestamp = point.get("end")?.as_str()?.parse().ok()?;
+            let mos = point.get("mos").and_then(Value::as_f64);
+            shown = Some(mos.unwrap_or(0.0)).filter(|mos| (mos - shown).abs() >= AUDIBLE)?;
+            let words = mos.map_or("(no voice)".into(), |mos| format!("(voice: MOS {mos:.1})"));
+            Some((u64::try_from(end.as_nanosecond()).ok()?, words))
+        });
+        changes.collect()
+    }
+
     /// A line for its end, and one for each leg that was measured.
     pub(super) fn words(&self) -> Vec<String> {
         let cause = self.cause.as_deref().unwrap_or("unknown").replace('_', " ");

@@ -18,6 +18,15 @@ impl Printer {
         Self(output)
     }
 
+    /// One of many screens, or `document` as one line of JSON. Tells whether somebody still reads.
+    pub(crate) fn screen(&self, document: &impl Serialize, text: &str) -> Result<bool> {
+        let clear = if io::IsTerminal::is_terminal(&io::stdout()) { "\x1b[H\x1b[J" } else { "" };
+        match self.0 {
+            Output::Json => is_read(format!("{}\n", serde_json::to_string(document)?).as_bytes()),
+            Output::Table => is_read(format!("{clear}{text}\n").as_bytes()),
+        }
+    }
+
     /// Rows under a head, or `document` as JSON.
     pub(crate) fn list(
         &self,
@@ -37,6 +46,15 @@ impl Printer {
             Output::Json => self.json(document),
             Output::Table => self.raw(format!("{sentence}\n").as_bytes()),
         }
+    }
+
+    /// One of many: its words, or a line of JSON. Tells whether somebody still reads.
+    pub(crate) fn stream(&self, document: &impl Serialize, words: &str) -> Result<bool> {
+        let line = match self.0 {
+            Output::Json => serde_json::to_string(document)?,
+            Output::Table => words.to_owned(),
+        };
+        is_read((line + "\n").as_bytes())
     }
 
     /// A remark for people, on standard error; programs get none.
@@ -60,7 +78,7 @@ impl Printer {
 }
 
 /// Prints, and tells whether somebody still reads.
-fn is_read(bytes: &[u8]) -> Result<bool> {
+pub(crate) fn is_read(bytes: &[u8]) -> Result<bool> {
     let mut out = io::stdout().lock();
     match out.write_all(bytes).and_then(|()| out.flush()) {
         Ok(()) => Ok(true),
@@ -75,7 +93,7 @@ pub(crate) fn note(sentence: &str) {
     let _ = writeln!(io::stderr(), "meshctl: {sentence}");
 }
 
-fn table(head: &[&str], rows: &[Vec<String>]) -> String {
+pub(crate) fn table(head: &[&str], rows: &[Vec<String>]) -> String {
     aligned(Some(head), rows, &mut vec![0; head.len()])
 }
 

@@ -322,6 +322,7 @@ impl Takeover<'_> {
                 let took = u64::try_from(arrived.took.as_millis()).unwrap_or(u64::MAX);
                 counters.halves_arrived += 1;
                 counters.takeover_ms_max = counters.takeover_ms_max.max(took);
+                self.resources.history.takeovers.add(arrived.took);
             } else {
                 counters.halves_lost += u64::from(!asked);
             }

@@ -26,6 +26,7 @@ fn rename(name: Name, turn: &mut Turn<'_>) {
     turn.custody.forget_name(Name::of(turn.half));
     (turn.half.call_id, turn.half.side) = (name.call_id, name.side);
     turn.half.far_leg = None;
+    turn.resources.history.join(turn.half.key.0, name.call_id);
 }
 
 impl Program {
@@ -119,6 +120,7 @@ impl Program {
     pub(super) fn unbridge(&mut self, cause: EndCause, status: u16, turn: &mut Turn<'_>) {
         let Some(Parent { name, record }) = self.kept.parent.take() else { return };
         let (ended, cause) = self.parted.take().unwrap_or((turn.now, cause));
+        let ended = turn.stop_transfer().unwrap_or(ended);
         turn.drop_link();
         turn.custody.note_end(Name::of(turn.half).other(), cause);
         let (half, resources) = (&mut *turn.half, &mut *turn.resources);

@@ -1,0 +1,224 @@
+//! `meshctl call find`: calls by number, SIP Call-ID or time, from the legs that each POP remembers.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, bail};
+use clap::Args;
+use jiff::civil::{DateTime, Time};
+use jiff::tz::TimeZone;
+use jiff::{SignedDuration, Timestamp};
+use proto::control::LegsQuestion;
+use proto::control::pop_question::About;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::ladder::Step;
+use crate::connect::Mesh;
+use crate::survey::{self, Answers};
+use crate::table::{Printer, note, or_dash};
+use crate::values::duration_ms;
+
+/// Whoever reports a time is off by about so much.
+const AROUND_MS: u64 = 60_000;
+
+#[derive(Args)]
+#[command(
+    after_help = "Examples:\n  meshctl call find +4930123456\n  meshctl call find 14:05 --trunk telco-de\n  \
+                        meshctl call find --failed --since 10m"
+)]
+pub(crate) struct Find {
+    /// A number or its last five digits at least, a SIP Call-ID, a call's id, or a time such as 14:05 (UTC)
+    /// or 2027-01-31T14:05+01:00 [default: any call]
+    #[arg(value_name = "NUMBER|SIP-CALL-ID|TIME")]
+    what: Option<String>,
+    /// Only calls that came from this trunk, or tried it
+    #[arg(long, value_name = "ID")]
+    trunk: Option<String>,
+    /// Only calls with a leg that was refused, failed or broke off
+    #[arg(long)]
+    failed: bool,
+    /// Only calls of this last while, such as 10m
+    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
+    since: Option<u64>,
+    /// The newest so many
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=100))]
+    limit: u32,
+}
+
+/// One side of a call at one POP.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Leg {
+    pub(super) pop: String,
+    pub(super) call_id: Option<String>,
+    pub(super) joined: Vec<String>,
+    pub(super) sip_call_id: String,
+    pub(super) direction: String,
+    pub(super) trunk: Option<String>,
+    pub(super) from: Option<String>,
+    pub(super) to: String,
+    pub(super) moved_from: Option<String>,
+    pub(super) started: String,
+    answered: Option<String>,
+    ended: Option<String>,
+    cause: Option<String>,
+    status: Option<u16>,
+    pub(super) steps: Vec<Step>,
+    pub(super) omitted: u32,
+}
+
+impl Leg {
+    /// An INVITE that was only challenged has no id but SIP's.
+    pub(super) fn call(&self) -> &str {
+        self.call_id.as_deref().unwrap_or(&self.sip_call_id)
+    }
+
+    pub(super) fn place(&self) -> String {
+        format!("{}@{}", self.trunk.as_deref().unwrap_or("(no trunk)"), self.pop)
+    }
+
+    pub(super) fn state(&self) -> String {
+        let millis = |time: &Option<String>| {
+            Some(time.as_ref()?.parse::<Timestamp>().ok()?.as_millisecond())
+        };
+        match (&self.cause, millis(&self.answered)) {
+            (None, None) => "setting up".into(),
+            (None, Some(_)) => "talking".into(),
+            (Some(cause), None) => format!("{} {cause}", self.status.unwrap_or(0)),
+            (Some(cause), Some(at)) => {
+                format!("{cause} after {} s", (millis(&self.ended).unwrap_or(at) - at) / 1_000)
+            }
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct Said {
+    legs: Vec<Leg>,
+    recorded: Vec<Leg>,
+    unread_before: Option<String>,
+}
+
+/// What all POPs found.
+pub(super) struct Found {
+    /// The legs of each call, the caller's first; the newest call is the last.
+    pub(super) calls: Vec<Vec<Leg>>,
+    pub(super) missing: Vec<serde_json::Value>,
+    unread_before: Option<String>,
+}
+
+pub(super) async fn search(mesh: &Mesh, about: LegsQuestion) -> Result<Found> {
+    let Answers::<Said> { said, missing } = survey::gather(mesh, &About::Legs(about)).await?;
+    let (mut calls, mut recorded, mut unread_before) =
+        (BTreeMap::<_, Vec<Leg>>::new(), Vec::new(), None);
+    for (_, said) in said {
+        said.legs
+            .into_iter()
+            .for_each(|leg| calls.entry(leg.call().to_owned()).or_default().push(leg));
+        recorded.extend(said.recorded);
+        unread_before = unread_before.max(said.unread_before);
+    }
+    for leg in recorded {
+        let known = calls.entry(leg.call().to_owned()).or_default();
+        if !known
+            .iter()
+            .any(|other| other.direction == leg.direction && other.place() == leg.place())
+        {
+            known.push(leg);
+        }
+    }
+    let mut calls: Vec<_> = calls.into_values().collect();
+    for legs in &mut calls {
+        legs.sort_by_key(|leg| (leg.direction.clone(), leg.ended.is_none(), leg.ended.clone()));
+    }
+    calls.sort_by_key(|legs| legs.first().map(|leg| leg.started.clone()));
+    Ok(Found { calls, missing, unread_before })
+}
+
+/// Reads a time; without a zone it is UTC, and without a day the last such time.
+fn parse_time(text: &str, now: Timestamp) -> Option<Timestamp> {
+    // Digits alone can be a date or a time in ISO 8601, too.
+    let hours = text.find(':')?;
+    let text = &format!("{}{text}", if hours == 1 { "0" } else { "" });
+    if hours > 2 {
+        let in_utc = || TimeZone::UTC.to_timestamp(text.parse::<DateTime>().ok()?).ok();
+        return text.parse().ok().or_else(in_utc);
+    }
+    let today = TimeZone::UTC.to_datetime(now).date();
+    let in_utc = || TimeZone::UTC.to_timestamp(today.to_datetime(text.parse::<Time>().ok()?)).ok();
+    let at = format!("{today}T{text}").parse().ok().or_else(in_utc)?;
+    at.checked_sub(SignedDuration::from_hours(if at > now { 24 } else { 0 })).ok()
+}
+
+pub(super) async fn run(find: Find, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let (now, unix_ms) =
+        (Timestamp::now(), |at: Timestamp| at.as_millisecond().max(0).unsigned_abs());
+    let mut about = LegsQuestion {
+        text: find.what.unwrap_or_default().trim().to_owned(),
+        trunk_id: find.trunk.unwrap_or_default(),
+        from_ms: find.since.map_or(0, |since| unix_ms(now).saturating_sub(since)),
+        only_failed: find.failed,
+        limit: find.limit,
+        ..LegsQuestion::default()
+    };
+    if let Some(at) = parse_time(&about.text, now).map(unix_ms) {
+        about.text.clear();
+        about.from_ms = about.from_ms.max(at.saturating_sub(AROUND_MS));
+        about.until_ms = at + AROUND_MS;
+    }
+    let Found { mut calls, missing, unread_before } = search(mesh, about).await?;
+    if let Some(time) = &unread_before {
+        note(&format!("call records from before {time} were not searched"));
+    }
+    if calls.is_empty() {
+        bail!("no such call is known; if it got no answer at all, see `meshctl trunks unknown`");
+    }
+    if let Some(more) = calls.len().checked_sub(find.limit as usize) {
+        calls.drain(..more);
+        printer.aside("there may be older ones: narrow the search, or raise --limit");
+    }
+    let rows: Vec<_> = calls.iter().filter_map(|legs| to_row(legs)).collect();
+    let calls: Vec<_> = calls
+        .iter()
+        .map(|legs| json!({ "call_id": legs.first().map(Leg::call), "legs": legs }))
+        .collect();
+    let document = json!({ "calls": calls, "missing": missing, "unread_before": unread_before });
+    printer.list(&document, &["STARTED", "CALL", "FROM", "TO", "IN", "OUT", "STATE"], &rows)
+}
+
+fn to_row(legs: &[Leg]) -> Option<Vec<String>> {
+    let places = |direction: &str| {
+        let legs = legs.iter().filter(|leg| leg.direction == direction);
+        or_dash(legs.map(Leg::place).collect::<Vec<_>>().join(","))
+    };
+    let caller = legs.iter().rfind(|leg| leg.direction == "in").or(legs.last())?;
+    Some(vec![
+        caller.started.clone(),
+        caller.call().escape_debug().to_string(),
+        or_dash(caller.from.clone().unwrap_or_default()),
+        caller.to.clone(),
+        places("in"),
+        places("out"),
+        caller.state(),
+    ])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_told_from_numbers_and_call_ids() {
+        let read =
+            |text| parse_time(text, "2027-01-31T12:00Z".parse().unwrap()).map(|at| at.to_string());
+        for text in
+            ["9:05", "09:05:00", "10:05+01:00", "2027-01-31 09:05", "2027-01-31T10:05+01:00"]
+        {
+            assert_eq!(read(text).as_deref(), Some("2027-01-31T09:05:00Z"), "{text}");
+        }
+        assert_eq!(read("23:50").as_deref(), Some("2027-01-30T23:50:00Z"));
+        for text in ["20270131", "120000", "12:34@pbx", "a1@10.0.0.1:5060", ""] {
+            assert_eq!(read(text), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! `meshctl call ladder`: the SIP messages of all legs of one call, and its sound, on one time axis.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result};
+use proto::control::LegsQuestion;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::find::{Found, Leg, search};
+use super::sound::Sound;
+use crate::connect::Mesh;
+use crate::survey;
+use crate::table::Printer;
+
+const ARROW_WIDTH: usize = 26;
+
+/// One SIP message.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Step {
+    pub(crate) unix_ns: u64,
+    pub(crate) sent: bool,
+    method: String,
+    status: Option<u16>,
+    sequence: u16,
+    sdp: bool,
+    pub(crate) peer: Option<String>,
+}
+
+impl Step {
+    pub(crate) fn words(&self) -> String {
+        let status = self.status.map_or(String::new(), |status| format!("{status} "));
+        format!("{status}{}{}", self.method, if self.sdp { " SDP" } else { "" })
+    }
+}
+
+struct Rung {
+    unix_ns: u64,
+    /// The cells from the caller to the callee.
+    cells: [String; 5],
+}
+
+impl Rung {
+    fn new(unix_ns: u64, leg: &Leg, peer: String, what: String) -> Self {
+        let mut cells = [peer, what, leg.pop.clone(), String::new(), String::new()];
+        if leg.direction == "out" {
+            cells.reverse();
+        }
+        Self { unix_ns, cells }
+    }
+}
+
+async fn ask(mesh: &Mesh, text: &str) -> Result<Found> {
+    search(mesh, LegsQuestion { text: text.into(), limit: 2, with_steps: true, ..<_>::default() })
+        .await
+}
+
+pub(super) async fn run(wanted: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let mut found = ask(mesh, wanted).await?;
+    let newest = found.calls.last().and_then(|legs| legs.first());
+    let id = newest.context("no such call is known: see `meshctl call find`")?.call().to_owned();
+    // Only one POP knows a SIP Call-ID.
+    if id != wanted {
+        found = ask(mesh, &id).await?;
+    }
+    let mut legs: Vec<Leg> = found.calls.into_iter().flatten().collect();
+    let joined: BTreeSet<String> = legs.iter().flat_map(|leg| leg.joined.clone()).collect();
+    for call in joined.iter().filter(|call| **call != id) {
+        let more = ask(mesh, call).await?.calls.into_iter().flatten();
+        legs.extend(more.filter(|leg| leg.call() == call && !leg.steps.is_empty()));
+    }
+    let mut pops = survey::pops(mesh).await?;
+    pops.retain(|(pop, _)| legs.iter().any(|leg| leg.pop == *pop && !leg.steps.is_empty()));
+    let sounds = super::all(mesh, &pops, &id).await.sounds;
+    let mut text = format!("call {}", id.escape_debug());
+    if let Some(Leg { from, to, started, .. }) = legs.first() {
+        text += &format!(" from {} to {to}, {started}\n", from.as_deref().unwrap_or("anonymous"));
+    }
+    text.extend(legs.iter().map(describe));
+    text += "\n";
+    text += &crate::table::table(
+        &["SECONDS", "CALLER", "", "POP", "", "CALLEE"],
+        &to_rows(&legs, &sounds),
+    );
+    let document =
+        json!({ "call_id": id, "legs": legs, "sound": sounds, "missing": found.missing });
+    printer.done(&document, text.trim_end())
+}
+
+fn describe(leg: &Leg) -> String {
+    let mut parts = vec![leg.state(), format!("Call-ID {}", leg.sip_call_id.escape_debug())];
+    parts.extend(leg.moved_from.iter().map(|pop| format!("moved here from {pop}")));
+    if leg.omitted > 0 {
+        parts.push(format!("{} messages in the middle are left out", leg.omitted));
+    }
+    if leg.steps.is_empty() {
+        parts.push("no message of it is known".into());
+    }
+    format!("{:3} {}: {}\n", leg.direction, leg.place(), parts.join("; "))
+}
+
+fn to_rows(legs: &[Leg], sounds: &[Sound]) -> Vec<Vec<String>> {
+    let mut rungs = Vec::new();
+    for leg in legs {
+        let mut seen = BTreeSet::new();
+        for step in &leg.steps {
+            let is_new = seen.insert((step.words(), step.sent, step.sequence, &step.peer));
+            let words = format!(" {}{} ", step.words(), if is_new { "" } else { " again" });
+            let arrow = match step.sent == (leg.direction == "out") {
+                true => format!("{words:-^ARROW_WIDTH$}>"),
+                false => format!("<{words:-^ARROW_WIDTH$}"),
+            };
+            rungs.push(Rung::new(step.unix_ns, leg, step.peer.clone().unwrap_or_default(), arrow));
+        }
+    }
+    for sound in sounds {
+        for direction in ["in", "out"] {
+            let leg = legs.iter().find(|leg| leg.pop == sound.pop && leg.direction == direction);
+            let Some(leg) = leg else { continue };
+            for (unix_ns, words) in sound.changes(direction) {
+                rungs.push(Rung::new(
+                    unix_ns,
+                    leg,
+                    String::new(),
+                    format!("{words:^ARROW_WIDTH$}"),
+                ));
+            }
+        }
+    }
+    rungs.sort_by_key(|rung| rung.unix_ns);
+    let first = rungs.first().map_or(0, |rung| rung.unix_ns);
+    let to_row = |rung: Rung| {
+        let seconds = format!("{:7.3}", (rung.unix_ns - first) as f64 / 1e9);
+        [seconds].into_iter().chain(rung.cells).collect()
+    };
+    rungs.into_iter().map(to_row).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_sides_repeats_and_changes_of_sound_share_one_axis() {
+        let invite = |ms: u64, sent| json!({ "unix_ns": ms * 1_000_000, "sent": sent, "method": "INVITE", "sequence": 1, "sdp": false });
+        let legs = json!([
+            { "pop": "a", "direction": "out", "steps": [invite(10, true), invite(510, true)] },
+            { "pop": "b", "direction": "in", "steps": [invite(0, false)] },
+        ]);
+        let point =
+            |second: u8, mos| json!({ "end": format!("1970-01-01T00:00:{second}Z"), "mos": mos });
+        let timeline = [point(10, 4.4), point(15, 4.3), point(20, 2.1)];
+        let sound =
+            json!({ "pop": "b", "legs": [{ "leg": "in", "quality": null, "timeline": timeline }] });
+        let legs: Vec<Leg> = serde_json::from_value(legs).unwrap();
+        let rows = to_rows(&legs, &[serde_json::from_value(sound).unwrap()]);
+        let rows: Vec<_> = rows.iter().map(|row| row.join("|").replace(['-', ' '], "")).collect();
+        let wanted = "0.000||INVITE>|b|| 0.010|||a|INVITE>| 0.510|||a|INVITEagain>| \
+                      10.000||(voice:MOS4.4)|b|| 20.000||(voice:MOS2.1)|b||";
+        assert_eq!(rows.join(" "), wanted);
+    }
+}

@@ -1,0 +1,155 @@
+//! `meshctl trace`: the SIP messages of a trunk as they pass, at all POPs.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use clap::Args;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use proto::control::TraceQuestion;
+use proto::control::pop_question::About;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::calls::Step;
+use crate::connect::{Mesh, new_request_id};
+use crate::survey;
+use crate::table::{Printer, note};
+use crate::values::duration_ms;
+
+const INTERVAL: Duration = Duration::from_millis(250);
+const RETRY: Duration = Duration::from_secs(2);
+
+#[derive(Args)]
+pub(crate) struct Trace {
+    /// Which trunk
+    #[arg(long, value_name = "ID")]
+    trunk: String,
+    /// Only at this POP
+    #[arg(long, value_name = "ID")]
+    pop: Option<String>,
+    /// Whole messages, with passwords and keys masked; needs the right reveal on calls/*
+    #[arg(long)]
+    whole: bool,
+    /// End after so many messages
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    count: Option<u64>,
+    /// End after this time
+    #[arg(long = "for", value_name = "DURATION", default_value = "1h", value_parser = duration_ms)]
+    time: u64,
+}
+
+#[derive(Deserialize)]
+struct Page {
+    messages: Vec<Message>,
+    cursor: u64,
+    dropped: u64,
+    new: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Message {
+    #[serde(default)]
+    pop: String,
+    step: Step,
+    transport: String,
+    call_id: Option<String>,
+    sip_call_id: String,
+    bytes: u64,
+    text: Option<String>,
+}
+
+impl Message {
+    fn words(&self) -> String {
+        let Self { pop, step, transport, bytes, .. } = self;
+        let time = jiff::Timestamp::from_nanosecond(step.unix_ns.into()).unwrap_or_default();
+        let (way, peer) =
+            (if step.sent { "->" } else { "<-" }, step.peer.as_deref().unwrap_or("?"));
+        let call = self.call_id.as_ref().unwrap_or(&self.sip_call_id);
+        let text =
+            self.text.as_ref().map_or(String::new(), |text| format!("\n{}\n", text.trim_end()));
+        let what = step.words();
+        format!(
+            "{time:.3} {pop} {way} {transport}:{peer}  {what:16} {bytes:5} B  {call}{}",
+            text.replace('\r', "")
+        )
+    }
+}
+
+/// Each POP is read at its own pace, so that a silent one holds up no other.
+struct Reader {
+    pop: String,
+    about: TraceQuestion,
+    /// `None` until the POP has answered.
+    dropped: Option<u64>,
+}
+
+impl Reader {
+    async fn read(self, mesh: &Mesh, pause: Duration) -> (Self, Result<Page>) {
+        sleep(pause).await;
+        let page = survey::read(mesh, &self.pop, About::Trace(self.about.clone())).await;
+        (self, page)
+    }
+
+    fn turn(&mut self, page: &Page) {
+        let pop = &self.pop;
+        match self.dropped.replace(page.dropped) {
+            None => note(&format!("tracing {} at {pop}", self.about.trunk_id)),
+            Some(_) if page.new => note(&format!("the trace at {pop} had a gap")),
+            Some(before) if page.dropped > before => {
+                note(&format!("{} messages at {pop} came too fast", page.dropped - before));
+            }
+            Some(_) => {}
+        }
+        self.about.cursor = page.cursor;
+    }
+}
+
+pub(crate) async fn run(trace: Trace, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    crate::trunks::fetch(&trace.trunk, mesh).await?;
+    let mut pops = survey::pops(mesh).await?;
+    pops.retain(|(pop, _)| trace.pop.as_ref().is_none_or(|wanted| wanted == pop));
+    ensure!(!pops.is_empty(), "there is no such live POP: see `meshctl pop list`");
+    let about = TraceQuestion {
+        trace_id: new_request_id(),
+        trunk_id: trace.trunk,
+        whole: trace.whole,
+        cursor: 0,
+    };
+    let mut readers = FuturesUnordered::new();
+    for (pop, _) in &pops {
+        readers.push(
+            Reader { pop: pop.clone(), about: about.clone(), dropped: None }
+                .read(mesh, Duration::ZERO),
+        );
+    }
+    let end = Instant::now() + Duration::from_millis(trace.time);
+    let (mut shown, mut failing) = (0, BTreeSet::new());
+    while let Ok(Some((mut reader, page))) = timeout_at(end, readers.next()).await {
+        let page = match page {
+            Ok(page) => page,
+            Err(error) => {
+                let is_news = failing.insert(reader.pop.clone());
+                if failing.len() == pops.len() {
+                    return Err(error);
+                } else if is_news {
+                    note(&format!("{} is missing: {error:#}", reader.pop));
+                }
+                readers.push(reader.read(mesh, RETRY));
+                continue;
+            }
+        };
+        failing.remove(&reader.pop);
+        reader.turn(&page);
+        for mut message in page.messages {
+            message.pop.clone_from(&reader.pop);
+            shown += 1;
+            if !printer.stream(&message, &message.words())? || Some(shown) == trace.count {
+                return Ok(());
+            }
+        }
+        readers.push(reader.read(mesh, INTERVAL));
+    }
+    Ok(())
+}

@@ -1,0 +1,151 @@
+//! `meshctl trunks show` and `trunks unknown`: how a trunk does at each POP, and who knocks without one.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use proto::control::pop_question::About;
+use proto::control::{SourcesQuestion, TrunkQuestion};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::connect::Mesh;
+use crate::survey::{Answers, gather};
+use crate::table::{Printer, or_dash, table};
+
+type Counts = BTreeMap<String, u64>;
+
+#[derive(Serialize, Deserialize)]
+struct Figures {
+    pop: String,
+    /// The figures reach so far back.
+    seconds: u32,
+    health: Standing,
+    registration: Option<Standing>,
+    directions: Vec<Way>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Standing {
+    state: String,
+    finding: String,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Way {
+    direction: String,
+    calls: u64,
+    outcomes: Counts,
+    statuses: Counts,
+    causes: Counts,
+    post_dial_delay_p50_seconds: Option<f64>,
+    post_dial_delay_p95_seconds: Option<f64>,
+}
+
+impl Way {
+    fn to_row(&self, pop: &str) -> Vec<String> {
+        let attempts: u64 = self.outcomes.values().sum();
+        let ratio = (100 * self.outcomes.get("answered").unwrap_or(&0)).checked_div(attempts);
+        let delay =
+            |seconds: Option<f64>| seconds.map_or("-".into(), |seconds| format!("{seconds:.2} s"));
+        vec![
+            pop.to_owned(),
+            self.direction.clone(),
+            self.calls.to_string(),
+            attempts.to_string(),
+            ratio.map_or("-".into(), |percent| format!("{percent} %")),
+            delay(self.post_dial_delay_p50_seconds),
+            delay(self.post_dial_delay_p95_seconds),
+            commonest(&self.statuses),
+            commonest(&self.causes),
+        ]
+    }
+}
+
+fn commonest(counts: &Counts) -> String {
+    let mut counts: Vec<_> = counts.iter().collect();
+    counts.sort_by_key(|(_, count)| Reverse(**count));
+    let words = counts.iter().take(5).map(|(what, count)| format!("{what}:{count}"));
+    or_dash(words.collect::<Vec<_>>().join(" "))
+}
+
+pub(super) async fn show(id: &str, since_ms: u64, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let trunk = super::fetch(id, mesh).await?;
+    let seconds = u32::try_from(since_ms / 1_000).unwrap_or(u32::MAX);
+    let about = About::Trunk(TrunkQuestion { trunk_id: id.to_owned(), seconds });
+    let Answers::<Figures> { said, missing } = gather(mesh, &about).await?;
+    let is_used = |way: &Way| way.calls > 0 || !way.causes.is_empty();
+    let mut pops: Vec<_> = said.into_iter().map(|(_, figures)| figures).collect();
+    pops.retain(|at| {
+        trunk.pop_ids.contains(&at.pop)
+            || at.registration.is_some()
+            || at.directions.iter().any(is_used)
+    });
+    let limit = Some(trunk.max_calls).filter(|limit| *limit > 0);
+    let (mut text, mut rows) = (String::new(), Vec::new());
+    for Figures { pop, seconds, health, registration, directions } in &pops {
+        let calls: u64 = directions.iter().map(|way| way.calls).sum();
+        let limit = limit.map_or("no limit".into(), |limit| format!("limit {limit}"));
+        let finding = &health.finding;
+        text += &format!(
+            "{id} at {pop}: calls {calls}, {limit}; OPTIONS: {finding}; figures of the last {seconds} s\n"
+        );
+        text.extend(
+            registration.iter().map(|it| format!("  registration: {}: {}\n", it.state, it.finding)),
+        );
+        rows.extend(directions.iter().map(|way| way.to_row(pop)));
+    }
+    let head = [
+        "POP",
+        "WAY",
+        "CALLS",
+        "ATTEMPTS",
+        "ANSWERED",
+        "PDD P50",
+        "PDD P95",
+        "SIP STATUS",
+        "ENDED BY",
+    ];
+    let document = json!({ "trunk": id, "max_calls": limit, "pops": pops, "missing": missing });
+    printer.done(&document, format!("{text}\n{}", table(&head, &rows)).trim())
+}
+
+#[derive(Serialize, Deserialize)]
+struct Source {
+    #[serde(default)]
+    pop: String,
+    address: String,
+    transport: String,
+    count: u64,
+    invites: u64,
+    last: String,
+    nearest_trunk: Option<String>,
+    nearest_source: Option<String>,
+}
+
+pub(super) async fn list_unknown(limit: usize, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let Answers::<Vec<Source>> { said, missing } =
+        gather(mesh, &About::Sources(SourcesQuestion {})).await?;
+    let mut sources = Vec::new();
+    for (pop, heard) in said {
+        sources.extend(heard.into_iter().map(|source| Source { pop: pop.clone(), ..source }));
+    }
+    // Scanners must not hide a carrier's new address.
+    sources.sort_by_key(|source| Reverse((source.nearest_trunk.is_some(), source.last.clone())));
+    sources.truncate(limit);
+    let to_row = |source: &Source| {
+        let nearest = source.nearest_trunk.as_ref().zip(source.nearest_source.as_ref());
+        vec![
+            source.address.clone(),
+            source.pop.clone(),
+            source.transport.clone(),
+            source.count.to_string(),
+            source.invites.to_string(),
+            source.last.clone(),
+            nearest.map_or("-".into(), |(trunk, listed)| format!("{trunk} (has {listed})")),
+        ]
+    };
+    let head = ["ADDRESS", "POP", "BY", "COUNT", "INVITES", "LAST", "NEAREST TRUNK"];
+    let rows: Vec<_> = sources.iter().map(to_row).collect();
+    printer.list(&json!({ "sources": sources, "missing": missing }), &head, &rows)
+}

@@ -1,0 +1,161 @@
+//! Counts by trunk. Each POP counts its own legs, so a sum over POPs has each attempt once.
+
+use std::collections::BTreeMap;
+
+use proto::id::TrunkId;
+use proto::time::Duration;
+
+use super::leg::{Direction, End, LegHistory};
+use crate::view::View;
+
+/// So many trunks have totals of their own: the first that have a call.
+const TRUNKS_MAX: usize = 100;
+/// Peers choose statuses. Beyond so many kinds, they are counted by their class.
+const STATUSES_MAX: usize = 24;
+
+/// This says what came of an attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Outcome {
+    Answered,
+    /// The callee is busy or declines.
+    Busy,
+    /// The caller gave up, or it rang for too long.
+    Unanswered,
+    /// This POP did not admit it.
+    Refused,
+    Failed,
+}
+
+impl Outcome {
+    pub const ALL: [Self; 5] =
+        [Self::Answered, Self::Busy, Self::Unanswered, Self::Refused, Self::Failed];
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Answered => "answered",
+            Self::Busy => "busy",
+            Self::Unanswered => "unanswered",
+            Self::Refused => "refused",
+            Self::Failed => "failed",
+        }
+    }
+
+    pub(super) const fn of(end: End) -> Self {
+        match end.status {
+            200 => Self::Answered,
+            486 | 600 | 603 => Self::Busy,
+            480 | 487 => Self::Unanswered,
+            _ => Self::Failed,
+        }
+    }
+}
+
+const BOUNDS: [f64; 10] = [0.1, 0.25, 0.5, 1.0, 2.0, 3.0, 5.0, 8.0, 15.0, f64::INFINITY];
+
+/// This counts times that a person on the telephone waits.
+#[derive(Debug, Clone, Default)]
+pub struct Histogram {
+    counts: [u64; BOUNDS.len()],
+    pub sum: Duration,
+}
+
+impl Histogram {
+    pub fn add(&mut self, time: Duration) {
+        self.sum = self.sum.saturating_add(time);
+        for (count, bound) in self.counts.iter_mut().zip(BOUNDS) {
+            *count += u64::from(time.as_secs_f64() <= bound);
+        }
+    }
+
+    /// Returns bounds in seconds, and how many times were no longer.
+    pub fn buckets(&self) -> Vec<(f64, u64)> {
+        BOUNDS.into_iter().zip(self.counts).collect()
+    }
+}
+
+/// These are the figures of one direction of a trunk.
+#[derive(Debug, Clone, Default)]
+pub struct Tally {
+    /// This counts the calls now.
+    pub calls: u64,
+    pub outcomes: BTreeMap<Outcome, u64>,
+    /// This counts attempts by their final status.
+    pub statuses: BTreeMap<u16, u64>,
+    pub causes: BTreeMap<&'static str, u64>,
+    pub post_dial_delay: Histogram,
+}
+
+impl Tally {
+    pub fn add_attempt(&mut self, leg: &LegHistory) {
+        let Some(outcome) = leg.outcome else { return };
+        *self.outcomes.entry(outcome).or_default() += 1;
+        let mut status = leg.end.filter(|_| leg.answered.is_none()).map_or(200, |end| end.status);
+        if self.statuses.len() >= STATUSES_MAX && !self.statuses.contains_key(&status) {
+            status -= status % 100;
+        }
+        *self.statuses.entry(status).or_default() += 1;
+    }
+
+    pub fn add_end(&mut self, leg: &LegHistory) {
+        if let Some(end) = leg.end {
+            *self.causes.entry(end.cause).or_default() += 1;
+        }
+    }
+
+    pub(super) fn add_delay(&mut self, leg: &LegHistory) {
+        if let Some(delay) = leg.post_dial_delay {
+            self.post_dial_delay.add(delay);
+        }
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct TrunkTally {
+    /// This is the trunk's `max_calls`; 0 means no limit.
+    pub limit: u32,
+    pub inbound: Tally,
+    pub outbound: Tally,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Tallies(BTreeMap<Option<TrunkId>, TrunkTally>);
+
+impl Tallies {
+    fn place(&mut self, trunk: &TrunkId) -> &mut TrunkTally {
+        let own = Some(trunk.clone());
+        let has_place = self.0.contains_key(&own)
+            || self.0.len() < TRUNKS_MAX + usize::from(self.0.contains_key(&None));
+        self.0.entry(own.filter(|_| has_place)).or_default()
+    }
+
+    pub(super) fn count(&mut self, leg: &LegHistory, add: fn(&mut Tally, &LegHistory)) {
+        let Some(trunk) = leg.trunk.as_ref().map(|trunk| self.place(trunk)) else { return };
+        match leg.direction {
+            Direction::In => add(&mut trunk.inbound, leg),
+            Direction::Out => add(&mut trunk.outbound, leg),
+        }
+    }
+
+    pub(super) fn expire(&mut self, view: &View) {
+        self.0.retain(|trunk, _| trunk.as_ref().is_none_or(|id| view.trunk(id).is_some()));
+    }
+
+    pub(super) fn report<'a>(
+        &self,
+        live: impl Iterator<Item = &'a LegHistory>,
+        view: &View,
+        pop: &str,
+    ) -> BTreeMap<Option<TrunkId>, TrunkTally> {
+        let mut report = self.clone();
+        live.for_each(|leg| report.count(leg, |tally, _| tally.calls += 1));
+        // A rate misses the first call of a trunk whose counters did not begin at 0.
+        let own = view.trunks().filter(|(_, trunk)| trunk.pop_ids.iter().any(|id| id == pop));
+        for (id, _) in own.take(TRUNKS_MAX) {
+            report.place(id);
+        }
+        for (id, tally) in &mut report.0 {
+            tally.limit = id.as_ref().and_then(|id| view.trunk(id)).map_or(0, |it| it.max_calls);
+        }
+        report.0
+    }
+}

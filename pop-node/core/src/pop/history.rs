@@ -1,0 +1,57 @@
+//! What operators may ask about the past of this POP.
+
+use proto::e164::E164;
+use proto::time::Instant;
+
+use super::Pop;
+use crate::history::{History, TraceOrder, TracePage, UnknownSource};
+use crate::sip::Flow;
+
+impl Pop {
+    pub fn history(&self) -> &History {
+        &self.resources.history
+    }
+
+    /// Forgets what is too old. Nothing waits for it, so it has no deadline: the shell calls it now and then.
+    pub fn expire_history(&mut self, now: Instant) {
+        self.resources.history.expire(&self.resources.view, now);
+    }
+
+    pub fn erase_from_history(&mut self, number: &E164) {
+        self.resources.history.erase(number);
+    }
+
+    pub(super) fn note_received(&mut self, flow: &Flow, bytes: &[u8]) {
+        self.resources.history.note(flow, bytes, false, &self.resources.view);
+    }
+
+    /// Notes a message, or without bytes a connection, that was dropped for its source address.
+    pub fn note_unknown_source(&mut self, flow: &Flow, bytes: &[u8], now: Instant) {
+        self.resources.history.sources.note(flow, bytes, now);
+    }
+
+    /// Returns the addresses that were heard since a moment and are still of no trunk, the latest first.
+    pub fn unknown_sources(&self, since: Instant) -> Vec<UnknownSource> {
+        self.resources.history.sources.report(&self.resources.view, since)
+    }
+
+    /// See [`History::read_trace`].
+    pub fn read_trace(
+        &mut self,
+        order: &TraceOrder,
+        cursor: u64,
+        now: Instant,
+    ) -> Option<TracePage> {
+        self.resources.history.read_trace(order, cursor, now)
+    }
+
+    pub fn calls_limit(&self) -> usize {
+        self.resources.config.limits.max_calls
+    }
+
+    /// Returns how many legs can have a media port at once, or `None` if they share one.
+    pub fn ports_limit(&self) -> Option<usize> {
+        let config = &self.resources.config;
+        (!config.media_shared).then(|| config.media_ports.len() / 2)
+    }
+}

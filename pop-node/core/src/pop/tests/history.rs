@@ -1,0 +1,115 @@
+//! What operators are told of calls afterwards.
+
+use proto::e164::E164;
+use proto::id::{PopId, TrunkId};
+use proto::time::Instant;
+
+use super::failover::{FAR, Story};
+use crate::history::{LegHistory, Outcome, Search, TraceOrder};
+use crate::pop::Pop;
+
+fn pop<'a>(story: &'a mut Story, id: &str) -> &'a mut Pop {
+    story.0.pop(&PopId::new(id).unwrap())
+}
+
+fn ladders(story: &mut Story, id: &str, text: &str) -> Vec<String> {
+    let ladder = |leg: &LegHistory| {
+        let steps = leg.steps.iter().map(|step| {
+            let what =
+                if step.status == 0 { step.method().into() } else { step.status.to_string() };
+            format!(
+                " {}{what}{}",
+                if step.is_sent { ">" } else { "<" },
+                "*".repeat(step.has_sdp.into())
+            )
+        });
+        let cause = leg.end.map_or("live", |end| end.cause);
+        format!("{} {cause}{}", leg.trunk.as_ref().unwrap(), steps.collect::<String>())
+    };
+    pop(story, id).history().find(&Search::of(text), 9).into_iter().map(ladder).collect()
+}
+
+#[test]
+fn each_attempt_has_its_ladder_and_counts_for_its_own_trunk() {
+    let mut story = Story::new("", "");
+    story.play(FAR).play("wait 500ms | carol rejects 503 | wait 2s | bob rings | bob answers pcmu");
+    story.play("alice acks | wait 1s");
+    assert_eq!(
+        ladders(&mut story, "sin1", "+6561234567"),
+        ["carol rejected >INVITE* >INVITE* <503 >ACK"]
+    );
+    assert_eq!(
+        ladders(&mut story, "fra1", "6123 4567")[0],
+        "alice live <INVITE* >100 >180 >200* <ACK"
+    );
+    assert!(ladders(&mut story, "fra1", "4567").is_empty());
+    let mut totals = |id: &str, trunk: &str| {
+        let pop = pop(&mut story, id);
+        pop.history().totals(pop.view(), id).remove(&TrunkId::new(trunk).ok()).unwrap()
+    };
+    let (carol, bob) = (totals("sin1", "carol").outbound, totals("fra1", "bob").outbound);
+    assert_eq!(
+        (carol.calls, carol.outcomes, carol.statuses),
+        (0, [(Outcome::Failed, 1)].into(), [(503, 1)].into())
+    );
+    assert_eq!((bob.calls, bob.outcomes), (1, [(Outcome::Answered, 1)].into()));
+    let waited = [bob.post_dial_delay, totals("fra1", "alice").inbound.post_dial_delay];
+    assert_eq!(waited.map(|delay| delay.sum.as_millis()), [1_990, 2_550]);
+}
+
+#[test]
+fn a_challenge_is_a_part_of_the_call_that_follows_it() {
+    let mut story = Story::new("", "");
+    story.play("erin calls +4930901820 pcmu");
+    assert_eq!(ladders(&mut story, "fra1", ""), ["erin auth_challenge <INVITE* >100 >401 <ACK"]);
+    story.play("erin authenticates wrong");
+    let both = "erin auth_wrong <INVITE* >100 >401 <ACK <INVITE* >100 >403 <ACK";
+    assert_eq!(ladders(&mut story, "fra1", "030 901820"), [both]);
+    pop(&mut story, "fra1").erase_from_history(&E164::parse("+4930901820").unwrap());
+    assert!(ladders(&mut story, "fra1", "030 901820").is_empty());
+}
+
+#[test]
+fn a_call_that_was_taken_over_is_found_and_is_no_new_attempt() {
+    let mut story = Story::new("", "");
+    story.play(FAR).play("carol answers pcmu | wait 50ms | alice acks | wait 1s");
+    story.play("dies fra1 | lost fra1 | wait 50ms | alice answers pcmu | wait 1s");
+    assert_eq!(ladders(&mut story, "sin1", "+6561234567")[1], "alice live >INVITE* <200* >ACK");
+    let pop = pop(&mut story, "sin1");
+    let alice = &pop.history().totals(pop.view(), "sin1")[&TrunkId::new("alice").ok()].inbound;
+    assert_eq!((alice.calls, alice.outcomes.len()), (1, 0));
+    assert_eq!(pop.history().takeovers.buckets().last().unwrap().1, 1);
+}
+
+#[test]
+fn a_trace_has_one_trunk_no_secret_and_ends_when_nobody_reads() {
+    let mut story = Story::new("", "");
+    let read = |story: &mut Story, is_whole, cursor| {
+        let order = TraceOrder { id: "a".into(), trunk: TrunkId::new("erin").ok(), is_whole };
+        let now = story.0.now;
+        pop(story, "fra1").read_trace(&order, cursor, now).unwrap()
+    };
+    assert!(read(&mut story, true, 0).is_new && read(&mut story, false, 0).is_new);
+    story
+        .play("erin calls +4930901820 pcmu,srtp1 | erin authenticates erin-secret")
+        .sees("bob: INVITE");
+    assert!(read(&mut story, false, 0).messages.iter().all(|message| message.text.is_empty()));
+    let page = read(&mut story, true, 0);
+    let invite = &page.messages[4].text;
+    assert!(invite.contains("response=xxxx") && invite.contains("inline:xxxx"), "{invite}");
+    assert_eq!(
+        [0, page.cursor].map(|cursor| read(&mut story, true, cursor).messages.len()),
+        [6, 0]
+    );
+    story.play(&"erin calls +4930901820 pcmu |".repeat(200));
+    assert!(read(&mut story, true, page.cursor).dropped > 0);
+    assert!(read(story.play("wait 11s"), true, page.cursor).is_new);
+}
+
+#[test]
+fn a_stranger_is_remembered_with_the_nearest_trunk() {
+    let mut story = Story::new("bob", "sources=10.0.0.64/31");
+    story.play("mallory calls +4930901820 pcmu | mallory calls +4930901820 pcmu");
+    let source = pop(&mut story, "fra1").unknown_sources(Instant::ZERO).remove(0);
+    assert_eq!((source.invites, source.nearest.unwrap().trunk.as_str()), (2, "bob"));
+}

@@ -1,0 +1,174 @@
+//! Finds calls in the newest call records, also in the copies of other POPs' ones. That is how a call is
+//! found after its POP has restarted or was lost.
+
+use std::cmp::Reverse;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use pop_core::history::Search;
+use proto::control::LegsQuestion;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::clock::rfc3339;
+
+/// The question has to be answered soon, and calls need the CPU more.
+const BUDGET: Duration = Duration::from_millis(700);
+const BLOCK_BYTES: u64 = 256 << 10;
+
+pub(crate) struct Found {
+    pub(crate) legs: Vec<Value>,
+    /// The time ran out, and calls that ended before this may be missing.
+    pub(crate) unread_before: Option<String>,
+}
+
+/// Times are compared as the texts that they are.
+#[derive(Deserialize)]
+struct Record {
+    call_id: String,
+    pop: String,
+    role: String,
+    peer: Option<String>,
+    from: Option<String>,
+    to: String,
+    trunk_in: Option<String>,
+    trunk_out: Option<String>,
+    sip_in: Option<Side>,
+    sip_out: Option<Side>,
+    started: String,
+    answered: Option<String>,
+    ended: String,
+    cause: String,
+    status: u16,
+}
+
+#[derive(Deserialize)]
+struct Side {
+    call_id: String,
+}
+
+impl Record {
+    fn is_wanted(&self, about: &LegsQuestion, search: &Search) -> bool {
+        let sides = self.sip_in.iter().chain(&self.sip_out);
+        let mut trunks = self.trunk_in.iter().chain(&self.trunk_out);
+        (about.trunk_id.is_empty() || trunks.any(|trunk| *trunk == about.trunk_id))
+            && self.ended >= to_text(about.from_ms)
+            && (about.until_ms == 0 || self.started <= to_text(about.until_ms))
+            && (!about.only_failed || Search::is_failure(&self.cause, self.status))
+            && (sides.map(|side| &side.call_id).chain([&self.call_id]).any(|id| search.is_id(id))
+                || self.from.iter().chain([&self.to]).any(|party| search.is_party(party)))
+    }
+
+    fn to_legs(&self) -> Vec<Value> {
+        let leg = |direction: &str, pop: &String, trunk: &Option<String>, side: &Option<Side>| {
+            (trunk.is_some() || side.is_some()).then(|| {
+                json!({
+                    "pop": pop, "call_id": self.call_id, "direction": direction, "trunk": trunk,
+                    "sip_call_id": side.as_ref().map_or("", |side| &side.call_id),
+                    "from": self.from, "to": self.to, "started": self.started,
+                    "answered": self.answered, "ended": self.ended,
+                    "cause": self.cause, "status": self.status,
+                })
+            })
+        };
+        let far = self.peer.as_ref().filter(|_| self.role == "ingress").unwrap_or(&self.pop);
+        let inbound = leg("in", &self.pop, &self.trunk_in, &self.sip_in);
+        inbound.into_iter().chain(leg("out", far, &self.trunk_out, &self.sip_out)).collect()
+    }
+}
+
+fn to_text(unix_ms: u64) -> String {
+    rfc3339(UNIX_EPOCH + Duration::from_millis(unix_ms))
+}
+
+/// This is the beginning of a file, which is yet to be read.
+struct Unread {
+    path: PathBuf,
+    bytes: u64,
+    /// No call in it ended later.
+    newest: String,
+}
+
+impl Unread {
+    /// Takes the last block of whole lines.
+    fn read_back(&mut self) -> Option<String> {
+        let end = std::mem::take(&mut self.bytes);
+        let start = end.saturating_sub(BLOCK_BYTES);
+        let mut block = vec![0; usize::try_from(end - start).ok()?];
+        File::open(&self.path).ok()?.read_exact_at(&mut block, start).ok()?;
+        let torn = block.iter().position(|byte| *byte == b'\n').filter(|_| start > 0).unwrap_or(0);
+        self.bytes = start + torn as u64;
+        let text = String::from_utf8(block.split_off(torn))
+            .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
+        // A file without records, such as a compressed one, is given up.
+        match text.lines().find_map(|line| serde_json::from_str::<Record>(line).ok()) {
+            Some(oldest) => self.newest = oldest.ended,
+            None => self.bytes = 0,
+        }
+        Some(text)
+    }
+}
+
+fn list_files(data_dir: &Path) -> Vec<Unread> {
+    let list = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten();
+    let own =
+        list(data_dir.into()).filter(|file| file.file_name().to_string_lossy().starts_with("cdr"));
+    let files = own.chain(list(data_dir.join("copies")).flat_map(|pop| list(pop.path())));
+    let unread = files.filter_map(|file| {
+        let about = fs::metadata(file.path()).ok().filter(fs::Metadata::is_file)?;
+        Some(Unread {
+            path: file.path(),
+            bytes: about.len(),
+            newest: rfc3339(about.modified().ok()?),
+        })
+    });
+    unread.collect()
+}
+
+/// Reads all files backwards, side by side in time, until nothing newer can come.
+pub(crate) fn find(data_dir: &Path, about: &LegsQuestion) -> Found {
+    let (began, search, limit) = (Instant::now(), Search::of(&about.text), about.limit as usize);
+    let (clues, mut files) = (search.clues(), list_files(data_dir));
+    let (mut records, mut floor) = (Vec::<Record>::new(), to_text(about.from_ms));
+    let unread_before = loop {
+        files.retain(|file| file.bytes > 0 && file.newest >= floor);
+        let Some(file) = files.iter_mut().max_by(|a, b| a.newest.cmp(&b.newest)) else {
+            break None;
+        };
+        if began.elapsed() > BUDGET {
+            break Some(file.newest.clone());
+        }
+        let text = file.read_back().unwrap_or_default();
+        let lines = text.lines().filter(|line| clues.iter().any(|clue| line.contains(clue)));
+        let read = lines.filter_map(|line| serde_json::from_str::<Record>(line).ok());
+        records.extend(read.filter(|record| record.is_wanted(about, &search)));
+        records.sort_by_cached_key(|record| Reverse(record.ended.clone()));
+        records.truncate(limit);
+        if let Some(last) = records.last().filter(|_| records.len() == limit) {
+            floor.clone_from(&last.ended);
+        }
+    };
+    Found { legs: records.iter().flat_map(Record::to_legs).collect(), unread_before }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_line_is_lost_between_blocks() {
+        let record = crate::cdr::to_json(&crate::cdr::tests::cdr(), &crate::clock::Clock::start());
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("cdr.jsonl.1"), format!("{record}\n").repeat(2_000) + "{\"torn")
+            .unwrap();
+        let (mut file, mut lines, record) =
+            (list_files(dir.path()).remove(0), 0, record.to_string());
+        assert!(file.bytes > 2 * BLOCK_BYTES);
+        while file.bytes > 0 {
+            lines += file.read_back().unwrap().lines().filter(|line| *line == record).count();
+        }
+        assert_eq!(lines, 2_000);
+    }
+}

@@ -1,0 +1,71 @@
+//! What is refused without a call record, in the log: a line a minute for each reason.
+//! `cdr/failures.rs` does the same for calls that have one.
+
+use std::collections::BTreeMap;
+
+use pop_core::pop::{Pop, Refusal};
+use proto::time::{Duration, Instant};
+
+const LOOK: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(60);
+
+/// Challenges, and requests that cross the end of their call, are left out: they are normal.
+const UNRECORDED: [Refusal; 7] = [
+    Refusal::BadCapsule,
+    Refusal::BadPeerMessage,
+    Refusal::CapsuleTooLong,
+    Refusal::FalseClaim,
+    Refusal::MethodNotAllowed,
+    Refusal::NotAllowed,
+    Refusal::StaleEpoch,
+];
+
+#[derive(Default)]
+pub(super) struct RefusalLog {
+    looked: Instant,
+    /// This holds when each reason had its last line, and its total then.
+    lines: BTreeMap<Refusal, (Instant, u64)>,
+    sources_told: Instant,
+}
+
+impl RefusalLog {
+    /// Returns false if it is too early to look again.
+    pub(super) fn look(&mut self, pop: &Pop, now: Instant) -> bool {
+        if now.since(self.looked) < LOOK {
+            return false;
+        }
+        self.looked = now;
+        for reason in UNRECORDED {
+            let total = pop.counters().refused(reason);
+            let (at, told) = self.lines.entry(reason).or_default();
+            if total > *told && now.since(*at) >= INTERVAL {
+                tracing::info!(
+                    reason = reason.name(),
+                    count = total - *told,
+                    "messages were refused"
+                );
+                (*at, *told) = (now, total);
+            }
+        }
+        if now.since(self.sources_told) >= INTERVAL {
+            self.tell_sources(pop, now);
+        }
+        true
+    }
+
+    /// Scanners knock all day, so only a neighbour of a trunk is worth a warning.
+    fn tell_sources(&mut self, pop: &Pop, now: Instant) {
+        let sources = pop.unknown_sources(self.sources_told);
+        let chosen = sources.iter().max_by_key(|source| (source.nearest.is_some(), source.invites));
+        let Some(source) = chosen else { return };
+        self.sources_told = now;
+        let (address, others) = (source.address, sources.len() - 1);
+        let what = "an address of no trunk gets no answer: see `meshctl trunks unknown`";
+        match &source.nearest {
+            Some(nearest) => {
+                tracing::warn!(%address, nearest_trunk = %nearest.trunk, others, "{what}")
+            }
+            None => tracing::info!(%address, others, "{what}"),
+        }
+    }
+}
