@@ -22,6 +22,8 @@ pub enum FrameKind {
     ComfortNoise,
     /// DTMF and other events (RFC 4733).
     TelephoneEvent,
+    /// A whole UDPTL packet (ITU-T T.38). Only a POP that has agreed on fax gets one.
+    Fax,
 }
 
 impl FrameKind {
@@ -30,6 +32,7 @@ impl FrameKind {
             Self::Audio => 0,
             Self::TelephoneEvent => 1,
             Self::ComfortNoise => 2,
+            Self::Fax => 3,
         }
     }
 
@@ -38,6 +41,7 @@ impl FrameKind {
             0 => Some(Self::Audio),
             1 => Some(Self::TelephoneEvent),
             2 => Some(Self::ComfortNoise),
+            3 => Some(Self::Fax),
             _ => None,
         }
     }

@@ -144,6 +144,7 @@ pub(crate) struct Ways {
     pub(crate) attempt: Option<Attempt>,
     /// These were put off because their trunks are down; they are tried when no other is left.
     pub(crate) down: VecDeque<Candidate>,
+    pub(crate) forwards: super::forward::Forwards,
     /// The way that failed last was refused like this.
     pub(crate) refusal: Option<CallReject>,
 }

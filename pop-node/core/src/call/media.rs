@@ -32,6 +32,14 @@ pub(crate) fn trunk_codecs(trunk: &Trunk) -> Vec<Codec> {
     codecs
 }
 
+/// Returns the codecs of a trunk and, if it takes that, fax. A call may change to fax but not begin with it.
+pub(crate) fn leg_codecs(trunk: &Trunk) -> Vec<Codec> {
+    let options = trunk.profile.as_ref().and_then(|profile| profile.media).unwrap_or_default();
+    let mut codecs = trunk_codecs(trunk);
+    codecs.extend(options.t38.then_some(Codec::T38));
+    codecs
+}
+
 /// Returns whether media of a trunk is to be encrypted. A wish of a version after ours is taken for the
 /// strictest.
 pub(crate) fn security(trunk: &Trunk) -> Policy {
@@ -87,7 +95,7 @@ impl Treatment {
     /// Returns what a peer that made no offer is taken to speak.
     pub(crate) fn presume(self, allowed: &[Codec]) -> Vec<Codec> {
         let likely = allowed.iter().filter(|codec| self.names_codecs || !codec.is_relayed());
-        self.order(likely.copied().collect())
+        self.order(likely.copied().filter(|codec| *codec != Codec::T38).collect())
     }
 
     /// Returns the codec to send of those in an answer: one that the other party speaks, too, if there is
@@ -162,7 +170,7 @@ impl Treatment {
 /// Returns `first`, then the rest of `allowed` that can be transcoded from one of them, and nothing else.
 pub(crate) fn preferred(first: &[Codec], allowed: &[Codec]) -> Vec<Codec> {
     if first.is_empty() && allowed.iter().all(|codec| codec.is_relayed()) {
-        return allowed.to_vec();
+        return allowed.iter().copied().filter(|codec| *codec != Codec::T38).collect();
     }
     let mut codecs: Vec<Codec> = first.iter().filter(|c| allowed.contains(c)).copied().collect();
     if first.is_empty() || first.iter().any(|codec| !codec.is_relayed()) {

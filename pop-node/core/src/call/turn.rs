@@ -12,6 +12,8 @@ use crate::sip::{ClientTx, Dialog, Flow, Request, Response, ServerTx};
 pub(crate) trait Custody {
     /// Returns whether this POP has a capsule of that half.
     fn holds(&self, name: Name) -> bool;
+    /// Returns whether this POP has or guards a half of that call.
+    fn knows_call(&self, call: CallId) -> bool;
     /// Returns whether another POP was asked to take this half, and has not said how it went.
     fn is_offered(&self, name: Name) -> bool;
     /// Reserves a time for a re-INVITE: carriers take only so many a second.

@@ -45,6 +45,7 @@ pub enum Codec {
 impl Codec {
     /// These are decoded and encoded here.
     pub const ALL: [Self; 4] = [Self::Pcmu, Self::Pcma, Self::G722, Self::Opus];
+    pub const T38: Self = Self::Relayed(Relayed::T38);
 
     /// Returns [`Self::ALL`], and then the ones that are only relayed.
     pub fn carried() -> impl Iterator<Item = Self> {
@@ -171,6 +172,7 @@ impl TryFrom<proto::call::Codec> for Codec {
 
     fn try_from(codec: proto::call::Codec) -> Result<Self, CodecUnspecified> {
         Self::carried()
+            .chain([Self::T38])
             .find(|known| proto::call::Codec::from(*known) == codec)
             .ok_or(CodecUnspecified)
     }

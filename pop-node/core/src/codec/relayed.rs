@@ -23,9 +23,12 @@ pub enum Relayed {
     AmrWbAligned,
     /// 3GPP TS 26.445 defines the payload.
     Evs,
+    /// Fax by ITU-T T.38 is negotiated like the others, but has an `m=image` section and no RTP.
+    T38,
 }
 
 impl Relayed {
+    /// These are the formats of audio.
     pub const ALL: [Self; 7] = [
         Self::G729,
         Self::Ilbc,
@@ -59,7 +62,7 @@ impl Relayed {
     pub const fn default_fmtp(self) -> Option<&'static str> {
         match self {
             Self::AmrAligned | Self::AmrWbAligned => Some("octet-align=1"),
-            Self::G729 | Self::Ilbc | Self::Amr | Self::AmrWb | Self::Evs => None,
+            Self::G729 | Self::Ilbc | Self::Amr | Self::AmrWb | Self::Evs | Self::T38 => None,
         }
     }
 
@@ -75,6 +78,7 @@ impl Relayed {
             Self::Amr | Self::AmrAligned => "AMR",
             Self::AmrWb | Self::AmrWbAligned => "AMR-WB",
             Self::Evs => "EVS",
+            Self::T38 => "T38",
         }
     }
 
@@ -87,6 +91,7 @@ impl Relayed {
             Self::AmrWb => call::Codec::AmrWb,
             Self::AmrWbAligned => call::Codec::AmrWbAligned,
             Self::Evs => call::Codec::Evs,
+            Self::T38 => call::Codec::T38,
         }
     }
 }

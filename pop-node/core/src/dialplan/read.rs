@@ -31,7 +31,7 @@ impl Dialled {
         Self { text: text.to_owned(), context: None }
     }
 
-    fn of(uri: &Uri) -> Self {
+    pub fn of(uri: &Uri) -> Self {
         if matches!(uri.scheme, Scheme::Other(_)) {
             return Self::default();
         }

@@ -283,6 +283,11 @@ impl Demux {
         self.streams.get(&(source, ssrc)).copied()
     }
 
+    /// Returns the one leg whose peer is at this address.
+    pub(super) fn leg_at(&self, source: SocketAddr) -> Option<LegId> {
+        self.at.only(&source).ok()?.or_else(|| self.claims.only(&source).ok()?)
+    }
+
     /// Returns the leg a new stream can only belong to. `trusts` says whether the leg's peer may be at that
     /// host.
     pub(super) fn new_stream(

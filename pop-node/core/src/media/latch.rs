@@ -52,6 +52,10 @@ impl Latch {
         self.current
     }
 
+    pub(super) const fn is_locked(&self) -> bool {
+        self.locked
+    }
+
     pub(super) fn is_as_signaled(&self) -> bool {
         self.current == self.signaled
     }

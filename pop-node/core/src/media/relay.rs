@@ -106,6 +106,9 @@ impl Media {
         if received.length > PACKET_BYTES_MAX {
             return Err(DropReason::TooLarge);
         }
+        if leg.is_fax() {
+            return self.receive_fax(id, source, received.packet(), now);
+        }
         if leg.secure.is_on() {
             received.length = leg.open(source, received.packet_mut(), now)?;
             self.counters.srtp_opened += 1;
@@ -288,10 +291,7 @@ impl Media {
         }
         let codec = end.stream.codec;
         end.heard = now;
-        end.reception.packet(0, frame.sequence);
-        if frame.kind != FrameKind::TelephoneEvent {
-            end.reception.arrival(frame.timestamp, codec.clock_rate(), now);
-        }
+
         let arrival = Arrival {
             feed: Feed::Overlay(leg.connection),
             kind: match frame.kind {
@@ -302,6 +302,7 @@ impl Media {
                     Kind::Event(event, codec.clock_rate())
                 }
                 FrameKind::ComfortNoise => Kind::Noise,
+                FrameKind::Fax => return self.send_fax(id, frame.payload),
             },
             sequence: frame.sequence,
             timestamp: frame.timestamp,
@@ -311,6 +312,10 @@ impl Media {
             is_copy: false,
             is_noisy: false,
         };
+        end.reception.packet(0, frame.sequence);
+        if frame.kind != FrameKind::TelephoneEvent {
+            end.reception.arrival(frame.timestamp, codec.clock_rate(), now);
+        }
         if let Some(event) = arrival.event() {
             if self.divert_event(id, event, now)? {
                 return Ok(());

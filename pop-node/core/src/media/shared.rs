@@ -24,14 +24,21 @@ impl Media {
         now: Instant,
     ) -> Verdict {
         let packet = packet.into();
-        if is_rtcp(packet.packet()) {
+        let (is_report, ssrc) = (is_rtcp(packet.packet()), ssrc(packet.packet(), 8));
+        let known = ssrc.filter(|_| !is_report).and_then(|ssrc| self.demux.known(source, ssrc));
+        if known.is_none()
+            && let Some(leg) = self.find_fax(source)
+        {
+            return self.handle_rtp(leg, source, packet, now);
+        }
+        if is_report {
             self.handle_shared_rtcp(source, packet.packet(), now);
             return Verdict::Consumed;
         }
-        let Some(ssrc) = ssrc(packet.packet(), 8) else {
+        let Some(ssrc) = ssrc else {
             return self.refuse(DropReason::MalformedRtp);
         };
-        if let Some(Owner { leg, heard }) = self.demux.known(source, ssrc) {
+        if let Some(Owner { leg, heard }) = known {
             let verdict = self.handle_rtp(leg, source, packet, now);
             if !heard {
                 self.hear(leg, source, ssrc);

@@ -44,6 +44,12 @@ pub(crate) struct Begin {
 pub(crate) enum Mail {
     Begin(Box<Begin>),
     Message(CallKey, Kind),
+    /// This comes from a half of another call.
+    Aside {
+        to: CallKey,
+        from: CallKey,
+        said: Box<Kind>,
+    },
     /// The callee that answered first is joined with the half that rang it, and with that one's leg.
     Pair {
         callee: CallKey,
@@ -76,6 +82,16 @@ impl Resources {
                 let (stream, message) = (stream.clone(), CallMessage { kind: Some(kind) });
                 self.commands.push_back(PopCommand::SendCall { stream, message });
             }
+        }
+    }
+
+    /// Sends a message to a half for which the sender is not its other half.
+    pub(crate) fn send_aside(&mut self, link: &Link, from: CallKey, kind: Kind) {
+        match link {
+            Link::Local(to) => {
+                self.mail.push_back(Mail::Aside { to: *to, from, said: Box::new(kind) })
+            }
+            Link::Remote(_) => self.send(link, kind),
         }
     }
 

@@ -357,6 +357,11 @@ impl Headers {
         self.seconds(&HeaderName::Expires)
     }
 
+    /// Returns the package that Event names, in lower case (RFC 6665 §8.2.1).
+    pub fn event(&self) -> Option<String> {
+        Some(self.get_str(&HeaderName::Event)?.split(';').next()?.trim().to_ascii_lowercase())
+    }
+
     /// Returns Retry-After in seconds, ignoring comment and parameters.
     pub fn retry_after(&self) -> Option<u32> {
         self.seconds(&HeaderName::RetryAfter)

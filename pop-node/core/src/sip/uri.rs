@@ -88,6 +88,13 @@ impl Uri {
         in_user.map(|(_, value)| value).or(self.params.get("phone-context")).map(unescape)
     }
 
+    /// Returns the value of a header after the `?`, without escapes (RFC 3261 §19.1.1).
+    pub fn header(&self, name: &str) -> Option<String> {
+        let mut headers =
+            self.headers.as_deref()?.split('&').filter_map(|header| header.split_once('='));
+        headers.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| unescape(value))
+    }
+
     /// Returns true for urn:service:sos and its sub-services, such as sos.fire (RFC 5031).
     pub fn is_sos(&self) -> bool {
         const SERVICE_BYTES_MAX: usize = 128;

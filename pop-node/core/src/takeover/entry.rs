@@ -157,6 +157,11 @@ impl Custody for Guard {
         self.held.contains_key(&name)
     }
 
+    fn knows_call(&self, call_id: CallId) -> bool {
+        let name = Name { call_id, side: crate::call::Side::Ingress };
+        [name, name.other()].iter().any(|name| self.halves.contains_key(name) || self.holds(*name))
+    }
+
     fn touch(&mut self, name: Name, key: CallKey, answered: bool) {
         self.dirty.insert(key);
         if answered {

@@ -2,6 +2,7 @@
 //! under test at iad1, and calls are forwarded to Carl at fra1.
 
 mod asterisk;
+mod fax;
 mod kamailio;
 mod nat;
 mod phones;

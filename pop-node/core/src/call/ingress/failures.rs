@@ -70,6 +70,9 @@ impl Hunt {
     ) -> State {
         turn.drop_link();
         let is_urgent = self.is_urgent(turn.half);
+        if self.ways.forwards.note(&reject, &turn.half.record, &self.setup, &turn.resources.view) {
+            return self.forward(turn);
+        }
         let Some(attempt) = &mut self.ways.attempt else { return State::Hunting(self) };
         if reject.reason == TRUNK_DOWN && self.setup.has_alternative {
             self.ways.down.push_back(attempt.candidate.clone());

@@ -5,6 +5,7 @@
 //! come, once. A trunk that is known to be down is tried after all others.
 
 mod failures;
+mod forwarding;
 mod ringing;
 
 use std::collections::VecDeque;
@@ -349,6 +350,7 @@ impl Hunt {
         let mut response = self.dialog.respond(&self.request, 200);
         response.headers.push(HeaderName::Allow, ALLOW);
         timer::put_answer(agreed, &mut response.headers);
+        turn.offer_transfers(&mut response.headers);
         if let Some(body) = body {
             response.set_body(SDP, body);
         }
@@ -381,8 +383,12 @@ impl Hunt {
         self.next(turn)
     }
 
-    /// Sends the caller's final answer; the endpoint sees it acknowledged.
-    fn refuse(self: Box<Self>, cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
+    /// Sends the caller's final answer; the endpoint sees it acknowledged. A forwarded call tries its other numbers
+    /// first.
+    fn refuse(mut self: Box<Self>, cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
+        if self.turn_to_next_number(cause, status, turn) {
+            return self.next(turn);
+        }
         let mut response: Response = self.dialog.respond(&self.request, status);
         if let Some(refusal) = self.ways.refusal.as_ref().filter(|_| self.failure.0 == cause) {
             turn.half.record.details.q850 = cause::q850(&refusal.causes);

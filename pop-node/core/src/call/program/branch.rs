@@ -1,4 +1,4 @@
-//! One target of a Dial: a call with an id and a record of its own, which hunts through its trunks.
+//! One target of a Dial or a transfer: a call with an id and a record of its own, which hunts through its trunks.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,56 +10,58 @@ use proto::time::{Instant, earlier};
 
 use crate::call::details::note_target;
 use crate::call::failover::{self, TRUNK_DOWN};
+use crate::call::forward::{Forwards, find_ways};
 use crate::call::{Turn, cause, status};
 use crate::media::Lane;
 use crate::resources::{Begin, CallKey, EndCause, Handle, Link, Record, Refusal, Resources};
 use crate::route::Candidate;
 
 #[derive(Debug)]
-pub(super) struct Branch {
+pub(in crate::call) struct Branch {
     /// This says which of the targets it is.
-    pub(super) index: u32,
-    pub(super) call_id: CallId,
-    pub(super) record: Record,
-    pub(super) setup: CallSetup,
-    pub(super) candidates: VecDeque<Candidate>,
+    pub(in crate::call) index: u32,
+    pub(in crate::call) call_id: CallId,
+    pub(in crate::call) record: Record,
+    pub(in crate::call) setup: CallSetup,
+    pub(in crate::call) candidates: VecDeque<Candidate>,
     /// These are tried last, because their trunks are down.
-    pub(super) down: VecDeque<Candidate>,
+    pub(in crate::call) down: VecDeque<Candidate>,
+    pub(in crate::call) forwards: Forwards,
     /// Without one, the branch has failed.
-    pub(super) attempt: Option<Attempt>,
-    pub(super) failure: (EndCause, u16),
+    pub(in crate::call) attempt: Option<Attempt>,
+    pub(in crate::call) failure: (EndCause, u16),
 }
 
 #[derive(Debug)]
-pub(super) struct Attempt {
+pub(in crate::call) struct Attempt {
     candidate: Candidate,
-    pub(super) link: Link,
-    pub(super) receive: StreamId,
+    pub(in crate::call) link: Link,
+    pub(in crate::call) receive: StreamId,
     /// For a callee at this POP, this holds the address to which it sends its mail, and its leg.
-    pub(super) local: Option<(CallKey, LegId)>,
+    pub(in crate::call) local: Option<(CallKey, LegId)>,
     silence_limit: Option<Instant>,
     progress_limit: Option<Instant>,
     has_rung: bool,
 }
 
 impl Branch {
-    pub(super) fn speaks_on(&self, link: &Link) -> bool {
+    pub(in crate::call) fn speaks_on(&self, link: &Link) -> bool {
         self.attempt.as_ref().is_some_and(|attempt| match attempt.local {
             Some((address, _)) => *link == Link::Local(address),
             None => *link == attempt.link,
         })
     }
 
-    pub(super) fn deadline(&self) -> Option<Instant> {
+    pub(in crate::call) fn deadline(&self) -> Option<Instant> {
         let attempt = self.attempt.as_ref()?;
         earlier(attempt.silence_limit, attempt.progress_limit)
     }
 
-    pub(super) fn try_next(&mut self, turn: &mut Turn<'_>) {
+    pub(in crate::call) fn try_next(&mut self, turn: &mut Turn<'_>) {
         let resources = &mut *turn.resources;
         self.candidates.retain(|way| !resources.is_out_of_reach(&way.pop));
         let Some(candidate) = self.candidates.pop_front().or_else(|| self.down.pop_front()) else {
-            return;
+            return self.try_next_number(turn);
         };
         self.record.attempts += 1;
         note_target(&mut self.record, &candidate.target, resources);
@@ -101,7 +103,18 @@ impl Branch {
         });
     }
 
-    pub(super) fn note_progress(&mut self, progress: CallProgress, now: Instant) {
+    /// Goes on with the next number that the call was forwarded to, if there is one.
+    fn try_next_number(&mut self, turn: &mut Turn<'_>) {
+        if self.failure.1 < 600 && self.forwards.advance(&mut self.record, &mut self.setup) {
+            (self.candidates, self.failure) =
+                (find_ways(&self.record.to, turn), (EndCause::NoRoute, 404));
+            self.candidates.retain(|way| way.target.trunk().is_some());
+            self.down.clear();
+            self.try_next(turn);
+        }
+    }
+
+    pub(in crate::call) fn note_progress(&mut self, progress: CallProgress, now: Instant) {
         let Some(attempt) = &mut self.attempt else { return };
         attempt.silence_limit = None;
         attempt.has_rung |= matches!(progress.status, 180..=182);
@@ -114,12 +127,16 @@ impl Branch {
         }
     }
 
-    pub(super) fn handle_reject(&mut self, reject: &CallReject, turn: &mut Turn<'_>) {
+    pub(in crate::call) fn handle_reject(&mut self, reject: &CallReject, turn: &mut Turn<'_>) {
         let Some(attempt) = self.take_attempt(turn.resources) else { return };
         turn.resources.close_link(attempt.link);
         if reject.reason == TRUNK_DOWN && self.setup.has_alternative {
             self.down.push_back(attempt.candidate);
             return self.try_next(turn);
+        }
+        if self.forwards.note(reject, &self.record, &self.setup, &turn.resources.view) {
+            turn.resources.counters.redirects += 1;
+            return self.try_next_number(turn);
         }
         let cause = EndCause::of_reject(&reject.reason);
         self.failure = (cause, status(reject.status, 500));
@@ -131,22 +148,28 @@ impl Branch {
             return self.try_next(turn);
         }
         self.record.details.q850 = cause::q850(&reject.causes);
+        self.try_next_number(turn);
     }
 
     /// Gives up a candidate that is lost or says nothing of use, and tries the next.
-    pub(super) fn fail_attempt(&mut self, turn: &mut Turn<'_>) {
-        self.cancel(turn.resources);
+    pub(in crate::call) fn fail_attempt(&mut self, turn: &mut Turn<'_>) {
+        self.cancel(Vec::new(), turn.resources);
         turn.resources.counters.candidates_failed += 1;
         self.failure = (EndCause::Unreachable, 503);
         self.try_next(turn);
     }
 
-    pub(super) fn refuse(&mut self, refusal: Refusal, status: u16, resources: &mut Resources) {
+    pub(in crate::call) fn refuse(
+        &mut self,
+        refusal: Refusal,
+        status: u16,
+        resources: &mut Resources,
+    ) {
         resources.counters.refuse(refusal);
         self.failure = (EndCause::of_refusal(refusal), status);
     }
 
-    pub(super) fn take_attempt(&mut self, resources: &mut Resources) -> Option<Attempt> {
+    pub(in crate::call) fn take_attempt(&mut self, resources: &mut Resources) -> Option<Attempt> {
         let attempt = self.attempt.take()?;
         if let Some((address, _)) = attempt.local {
             resources.index.remove(&Handle::Branch(address));
@@ -154,17 +177,25 @@ impl Branch {
         Some(attempt)
     }
 
-    fn cancel(&mut self, resources: &mut Resources) {
+    fn cancel(&mut self, causes: Vec<proto::call::Cause>, resources: &mut Resources) {
         if let Some(Attempt { link, .. }) = self.take_attempt(resources) {
-            resources.send(&link, Kind::Cancel(CallCancel::default()));
+            resources.send(&link, Kind::Cancel(CallCancel { causes }));
             resources.close_link(link);
         }
     }
 
+    /// Tells a callee that still rings that another one has answered, so that it lists no missed call.
+    pub(in crate::call) fn lose(&mut self, resources: &mut Resources) {
+        if self.attempt.is_some() {
+            self.failure = (EndCause::CallerCancelled, 487);
+            self.cancel(vec![cause::answered_elsewhere()], resources);
+        }
+    }
+
     /// Hands in the record of a branch that did not win. If it still rings, it ends for `cause`.
-    pub(super) fn finish(mut self, cause: EndCause, turn: &mut Turn<'_>) {
+    pub(in crate::call) fn finish(mut self, cause: EndCause, turn: &mut Turn<'_>) {
         let (cause, status) = if self.attempt.is_some() { (cause, 487) } else { self.failure };
-        self.cancel(turn.resources);
+        self.cancel(Vec::new(), turn.resources);
         let pop = turn.resources.config.id.clone();
         let cdr = self.record.close(pop, self.call_id, cause, status, turn.now);
         turn.resources.records.add(cdr, BTreeMap::new(), turn.now);

@@ -31,7 +31,9 @@ use super::{Half, Input, LinkInput, Name, Side, State, Turn};
 use crate::resources::{EndCause, Link, Refusal, Resources};
 use crate::route::Target;
 
+pub(super) use branch::Branch;
 pub(crate) use capsule::RestoredProgram;
+pub(super) use node::offer;
 
 /// The state, eight taps and ten targets fit into this.
 const ORDERS_BYTES_MAX: usize = 50 << 10;
@@ -246,7 +248,7 @@ impl Program {
         if turn.custody.is_offered(Name::of(turn.half)) {
             return self.wake_at(Some(turn.now + RETRY));
         }
-        let Some(offer) = node::offer(turn.half) else { return };
+        let Some(offer) = offer(turn.half) else { return };
         // A half keeps its name while it moves, because other POPs wait to hear of it by that name.
         if session.moving.is_none() {
             self.watch_bridge(session, turn);
@@ -275,9 +277,10 @@ impl Half {
         self.program.as_ref().is_some_and(|program| !program.is_bridged())
     }
 
-    /// Returns whether callees ring for it. They would not follow it to another POP.
+    /// Returns whether callees ring for it, or a transfer is under way. They would not follow it to another POP.
     pub(crate) fn is_dialling(&self) -> bool {
-        self.program.as_ref().is_some_and(|program| program.ringing.is_some())
+        self.is_transferring()
+            || self.program.as_ref().is_some_and(|program| program.ringing.is_some())
     }
 
     /// A bridged half belongs to two calls.

@@ -48,7 +48,7 @@ impl Node {
 
 /// Returns what an answered half offers to nodes and callees, or `None` until its peer has agreed on media. A
 /// hold is left out, because they would not hear of its end before they are joined.
-pub(super) fn offer(half: &Half) -> Option<Media> {
+pub(in crate::call) fn offer(half: &Half) -> Option<Media> {
     let agreed = half.leg.media.agreed?;
     let codec = if agreed.codec.is_relayed() { Codec::Pcmu } else { agreed.codec };
     Some(Media { direction: Direction::Sendrecv.into(), ..half.media(agreed, codec) })

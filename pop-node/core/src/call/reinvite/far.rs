@@ -15,15 +15,20 @@ impl Session {
             return reject_update(491, turn);
         }
         let codecs = media::preferred(&codecs, &turn.half.leg.media.allowed);
-        if codecs.is_empty() {
+        let is_fax = codecs.contains(&crate::codec::Codec::T38);
+        // A peer that has agreed on encryption is never asked to give it up.
+        if codecs.is_empty() || is_fax && turn.half.leg.media.is_encrypted() {
             return reject_update(488, turn);
         }
+        // Should the peer refuse fax, later offers repeat this description with the codec in use.
+        let keeps_keys =
+            is_fax && turn.half.leg.media.agreed.is_some_and(|agreed| agreed.telephone_event);
         self.wish = media::direction(&media);
         let body = turn.half.leg.media.propose(
             &media,
             Description {
                 codecs,
-                telephone_event: media.telephone_event,
+                telephone_event: media.telephone_event || keeps_keys,
                 comfort_noise: media.comfort_noise,
                 direction: self.wish,
                 ptime_ms: media::ptime_ms(&media),

@@ -137,6 +137,14 @@ impl Exchange {
         }
     }
 
+    /// The other half is one of another call from now on, so what our peer answers is not for it.
+    pub(super) fn disown(&mut self, resources: &mut Resources, now: Instant) {
+        self.forget_far(resources, now);
+        if let Self::Inviting { invite, .. } = self {
+            invite.draft.media = None;
+        }
+    }
+
     /// A dialog that ends answers what is pending in it (RFC 3261 §15.1.2), and takes back what
     /// it asked.
     pub(super) fn refuse_pending(&mut self, resources: &mut Resources, now: Instant) {

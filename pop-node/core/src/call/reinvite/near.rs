@@ -122,6 +122,7 @@ impl Session {
         let mut response = self.dialog.respond(request, 200);
         response.headers.push(HeaderName::Allow, ALLOW);
         timer::put_answer(answer, &mut response.headers);
+        turn.offer_transfers(&mut response.headers);
         self.liveness.agree(answer.map(Terms::as_server), turn);
         response
     }

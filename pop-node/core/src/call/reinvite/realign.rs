@@ -54,7 +54,7 @@ impl Session {
         }
     }
 
-    fn offer_unasked(&mut self, what: Description, turn: &mut Turn<'_>) {
+    pub(in crate::call) fn offer_unasked(&mut self, what: Description, turn: &mut Turn<'_>) {
         let mut request = self.dialog.request(Method::Invite);
         self.liveness.put(&mut request.headers);
         request.set_body(SDP, turn.half.leg.media.offer(what));

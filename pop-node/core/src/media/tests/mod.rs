@@ -2,6 +2,7 @@
 //! measured and told (`report`), and anything at any time (`random`).
 
 mod codecs;
+mod fax;
 mod hostile;
 mod keys;
 mod loss;

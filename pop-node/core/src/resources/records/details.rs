@@ -37,6 +37,10 @@ pub struct Details {
     pub app: Option<String>,
     /// This is the call whose program dialled this one.
     pub parent: Option<CallId>,
+    /// This trunk transferred or forwarded the call to its callee.
+    pub diverted_by: Option<proto::id::TrunkId>,
+    /// This is the call that ended by the transfer which began this one.
+    pub transferred_from: Option<CallId>,
 }
 
 impl fmt::Debug for Details {
@@ -91,6 +95,7 @@ impl Cdr {
 const fn q850_of(cause: EndCause, status: u16) -> u8 {
     match (cause, status) {
         (EndCause::CalleeHungUp | EndCause::CallerHungUp | EndCause::CallerCancelled, _) => 16,
+        (EndCause::Transferred, _) => 16,
         (EndCause::RingTimeout, _) => 19,
         (EndCause::NoRoute, _) => 3,
         (EndCause::Overload, _) => 34,

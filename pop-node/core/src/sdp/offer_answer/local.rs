@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
 
+use super::fax;
 use super::{NegotiationError, RemoteMedia, Security, attribute};
 use crate::codec::{COMFORT_NOISE, Codec, EncoderConfig, Relayed};
 use crate::media::{Direction, TelephoneEvent};
@@ -119,7 +120,9 @@ impl LocalSession {
     /// Puts the `a=fmtp` that hold into our last description, which may be an offer that was refused.
     fn restore_fmtp(&self, sent: &mut SessionDescription) {
         let Ok(own) = RemoteMedia::from_answer(sent, self.section) else { return };
-        let Some(media) = sent.media.get_mut(self.section) else { return };
+        let Some(media) = sent.media.get_mut(self.section).filter(|m| !fax::is_fax(m)) else {
+            return;
+        };
         for said in &own.codecs {
             let Codec::Relayed(format) = said.codec else { continue };
             let holds = self.fmtp.get(&format).map(String::as_str).or(format.default_fmtp());
@@ -179,7 +182,14 @@ impl LocalSession {
     pub fn offer(&mut self, what: &Description) -> Bytes {
         let first = self.security.protocol();
         let mut sections = self.sent().map_or(Vec::new(), |sent| sent.media);
-        let protocol = sections.get(self.section).map_or(first, |m| &m.protocol);
+        if what.codecs == [Codec::T38]
+            && let Some(section) = sections.get_mut(self.section)
+        {
+            *section = fax::write(self.port, self.fmtp.get(&Relayed::T38));
+            return self.send(sections);
+        }
+        let protocol =
+            sections.get(self.section).filter(|m| !fax::is_fax(m)).map_or(first, |m| &m.protocol);
         let mut protocol = protocol.to_owned();
         let lines = self.security.offer(&mut protocol);
         let clocks = what.codecs.iter().map(|codec| codec.clock_rate()).collect();
@@ -246,6 +256,11 @@ impl LocalSession {
         };
         let mut sections: Vec<_> = offer.media.iter().map(refused).collect();
         if let Some(section) = sections.get_mut(remote.section) {
+            if fax::is_fax(section) {
+                *section = fax::write(self.port, self.fmtp.get(&Relayed::T38));
+                self.security.answer(remote);
+                return self.send(sections);
+            }
             // Only a telephone-event format of the offer may be answered (RFC 3264 §6.1).
             let event = what.codecs.first().and_then(|codec| remote.telephone_event(*codec));
             let clocks = event.map(|event| event.clock_rate).into_iter().collect();

@@ -1,10 +1,11 @@
-//! Offer and answer (RFC 3264) for one audio stream over RTP or SRTP.
+//! Offer and answer (RFC 3264) for one audio stream over RTP or SRTP, or fax in its place.
 //!
 //! [`RemoteMedia`] is what the peer's description says, [`LocalSession`] writes ours. Invariants:
 //! an answer has a section for each section of the offer, refused ones with port 0 (§6); a later
 //! offer has at least the sections of the earlier (§8); a payload type keeps its meaning for the
 //! whole session (§8.3.2); the version in `o=` grows exactly when the description changes (§8).
 
+mod fax;
 mod local;
 mod remote;
 mod security;

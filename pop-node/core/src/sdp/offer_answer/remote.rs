@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use super::fax;
 use super::{direction, from_attribute};
 use crate::codec::{COMFORT_NOISE, Codec, Relayed};
 use crate::media::{Direction, TelephoneEvent};
@@ -135,7 +136,12 @@ impl RemoteMedia {
                 Err(why) => error = why,
             }
         }
-        Err(error)
+        // Fax is never encrypted.
+        let mut sections = offer.media.iter().enumerate();
+        match sections.find(|(_, media)| !encrypted && media.port != 0 && fax::is_fax(media)) {
+            Some((section, media)) => Self::from_section(offer, section, media),
+            None => Err(error),
+        }
     }
 
     /// Returns the section of an answer that answers ours.
@@ -144,7 +150,7 @@ impl RemoteMedia {
         section: usize,
     ) -> Result<Self, NegotiationError> {
         match answer.media.get(section) {
-            Some(media) if media.media == "audio" && media.port != 0 => {
+            Some(media) if (media.media == "audio" || fax::is_fax(media)) && media.port != 0 => {
                 let remote = Self::from_section(answer, section, media)?;
                 // In an offer a line not understood is passed over; here it answers one of ours.
                 let understood = !remote.crypto.is_empty() || !media.has("crypto");
@@ -163,9 +169,10 @@ impl RemoteMedia {
             "RTP/AVP" | "RTP/AVPF" => false,
             "RTP/SAVP" | "RTP/SAVPF" => true,
             protocol if protocol.contains("SAVP") => return Err(NegotiationError::Encrypted),
+            _ if fax::is_fax(media) => false,
             _ => return Err(NegotiationError::NoAudio),
         };
-        let lines = media.attributes.iter().filter(|a| a.name == "crypto");
+        let lines = media.attributes.iter().filter(|a| a.name == "crypto" && !fax::is_fax(media));
         let crypto: Vec<_> = lines.filter_map(|a| Crypto::parse(a.value.as_deref()?)).collect();
         if secure && crypto.is_empty() {
             return Err(NegotiationError::Encrypted);
@@ -312,6 +319,10 @@ struct Formats {
 impl Formats {
     fn of(media: &MediaDescription) -> Self {
         let mut formats = Self::default();
+        if fax::is_fax(media) {
+            formats.codecs.push(fax::read(media));
+            return formats;
+        }
         let types = media.formats.iter().filter_map(|f| f.parse::<u8>().ok()).filter(|t| *t < 128);
         for payload_type in types {
             formats.payload_types.push(payload_type);

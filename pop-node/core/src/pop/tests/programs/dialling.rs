@@ -123,3 +123,45 @@ fn a_callee_that_hangs_up_leaves_nobody_on_hold() {
         story.hang_up();
     }
 }
+
+impl Story {
+    fn let_bob_transfer(&mut self, to: &str) {
+        let mut bob = self
+            .world
+            .pop(&id("fra1"))
+            .view()
+            .trunk(&proto::id::TrunkId::new("bob").unwrap())
+            .unwrap()
+            .clone();
+        proto::profile::set(&mut bob, "transfer.refer=allow").unwrap();
+        self.world.publish(resource::Kind::Trunk(bob));
+        let refer =
+            self.world.phones.get_mut("bob").unwrap().says(Method::Refer, "none", "").unwrap();
+        let refer = String::from_utf8_lossy(&refer)
+            .replace("CSeq:", &format!("Refer-To: <tel:{to}>\r\nCSeq:"));
+        self.world.phone_sends("bob", &refer.into());
+        self.play("wait 100ms; bob hangs up; wait 100ms");
+    }
+}
+
+#[test]
+fn a_dialled_callee_transfers_the_caller_and_the_program_goes_on_afterwards() {
+    let mut story = Story::in_menu();
+    story.talk_with("bob", 1);
+    story.let_bob_transfer(CAROL);
+    story.play("carol answers pcmu; wait 100ms");
+    assert_eq!((&*story.heard(), &*story.outcome()), ("carol", "1 Answered 0"));
+    story.play("carol hangs up; wait 100ms");
+    assert_eq!(story.heard(), "near");
+    assert_eq!(story.hang_up().len(), 3);
+}
+
+#[test]
+fn a_caller_is_transferred_to_a_program() {
+    let mut story = Story::new();
+    story.play(&format!("alice calls {BOB} pcmu; bob answers pcmu; alice acks"));
+    story.let_bob_transfer(CALL.split(' ').nth(2).unwrap());
+    assert_eq!(story.heard(), "near");
+    story.play("alice hangs up; wait 100ms");
+    assert!(story.world.nodes.has_ended);
+}

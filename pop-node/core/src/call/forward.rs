@@ -1,0 +1,93 @@
+//! Calls that a callee forwards to other numbers by a 3xx (RFC 3261 §8.1.3.4).
+//!
+//! Each number gets a set-up of its own in the name of the trunk that forwarded, so its routes, prices and
+//! that trunk's caps hold.
+
+use std::collections::VecDeque;
+
+use proto::call::{CallReject, CallSetup, Forwarding};
+use proto::e164::E164;
+use proto::id::TrunkId;
+use proto::profile::transfer::may_forward;
+
+use super::{Side, Turn};
+use crate::dialplan::{DialPlan, Dialled};
+use crate::resources::Record;
+use crate::route::{Candidate, Query};
+use crate::sip::Uri;
+use crate::view::View;
+
+/// One call is forwarded to so many numbers in all.
+pub(super) const FORWARDS_MAX: usize = 8;
+
+#[derive(Debug, Default)]
+pub(crate) struct Forwards {
+    waiting: VecDeque<Forward>,
+    /// No number is called twice, which ends loops.
+    seen: Vec<E164>,
+}
+
+#[derive(Debug)]
+struct Forward {
+    to: E164,
+    by: TrunkId,
+    history: Vec<Forwarding>,
+}
+
+impl Forwards {
+    /// Takes the numbers in the refusal of the trunk that was tried last. Returns whether any is new.
+    pub(super) fn note(
+        &mut self,
+        reject: &CallReject,
+        record: &Record,
+        setup: &CallSetup,
+        view: &View,
+    ) -> bool {
+        let is_allowed = |id: &&TrunkId| {
+            !reject.forward_to.is_empty() && view.trunk(id).is_some_and(may_forward)
+        };
+        let Some(by) = record.trunk_out.as_ref().filter(is_allowed) else { return false };
+        if self.seen.is_empty() {
+            self.seen.push(record.to.clone());
+        }
+        let mut history =
+            setup.caller.as_ref().map(|caller| caller.forwardings.clone()).unwrap_or_default();
+        let (number, reason) = (record.to.as_str().to_owned(), "deflection".to_owned());
+        history.push(Forwarding { number, reason, withheld: false, counter: 1 });
+        let mut added = 0;
+        for to in reject.forward_to.iter().filter_map(|to| E164::parse(to).ok()) {
+            if self.seen.len() <= FORWARDS_MAX && !self.seen.contains(&to) {
+                self.seen.push(to.clone());
+                self.waiting
+                    .insert(added, Forward { to, by: by.clone(), history: history.clone() });
+                added += 1;
+            }
+        }
+        added > 0
+    }
+
+    /// Turns a call to the next number; false if none is left.
+    pub(super) fn advance(&mut self, record: &mut Record, setup: &mut CallSetup) -> bool {
+        let Some(Forward { to, by, history }) = self.waiting.pop_front() else { return false };
+        (setup.to, setup.source_trunk) = (to.as_str().to_owned(), by.to_string());
+        (setup.for_app, setup.source_app) = Default::default();
+        setup.caller.get_or_insert_default().forwardings = history;
+        (record.to, record.trunk_out, record.details.diverted_by) = (to, None, Some(by));
+        (record.details.side_out, record.details.rate, record.details.q850) = (None, None, None);
+        true
+    }
+}
+
+pub(super) fn find_ways(to: &E164, turn: &mut Turn<'_>) -> VecDeque<Candidate> {
+    let (random, now) = (turn.resources.ids.random(), turn.now);
+    let (router, local) = (&turn.resources.router, &turn.resources.config.id);
+    let query = Query { to, local, random, unix_ms: router.unix_ms(now), now };
+    router.plan(&turn.resources.view, query).candidates.into()
+}
+
+/// Reads a URI as if the peer had dialled it. Its host counts for nothing: only routes say where calls go.
+pub(super) fn read_number(uri: &Uri, turn: &Turn<'_>) -> Option<E164> {
+    let (view, trunk, record) = (&turn.resources.view, turn.half.peer_trunk(), &turn.half.record);
+    let own = if turn.half.side == Side::Ingress { record.from.as_ref() } else { Some(&record.to) };
+    DialPlan::of(view.trunk(trunk)?).resolve(&Dialled::of(uri), view, Some(trunk), own)
+}

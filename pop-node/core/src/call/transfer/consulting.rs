@@ -1,0 +1,176 @@
+//! The two halves of the call in which the transferor has consulted the target.
+
+use proto::call::call_message::Kind;
+use proto::call::transfer_message::Kind as Word;
+use proto::call::{CallBye, Consultation, TransferJoin, TransferSearch};
+use proto::id::{CallId, LegId};
+
+use super::records::{self, Party};
+use super::switch::Successor;
+use super::{REPLY_TIME, Role, Transfer, is_moving, wrap};
+use crate::call::leg::FarMedia;
+use crate::call::moving::capsule::record;
+use crate::call::session::Session;
+use crate::call::{Input, LinkInput, Name, Side, SipInput, State, Turn, cause, program};
+use crate::media::Lane;
+use crate::resources::{EndCause, Handle, Link, Refusal};
+use crate::sip::Dialog;
+
+fn reply(asker: Link, found: Consultation, turn: &mut Turn<'_>) {
+    turn.resources.send_aside(&asker, turn.half.key, wrap(Word::Found(Box::new(found))));
+    turn.resources.close_link(asker);
+}
+
+pub(super) fn refuse(asker: Link, status: u32, turn: &mut Turn<'_>) {
+    reply(asker, Consultation { status, ..Consultation::default() }, turn);
+}
+
+/// A trunk may name only its own dialogs, and only its own POPs speak for it: guardians know the tags, too.
+fn is_meant(search: &TransferSearch, asker: &Link, dialog: &Dialog, turn: &Turn<'_>) -> bool {
+    let trunk = turn.resources.view.trunk(turn.half.peer_trunk());
+    let is_of_trunk =
+        |pop: &str| trunk.is_some_and(|trunk| trunk.pop_ids.iter().any(|id| id == pop));
+    turn.may_refer()
+        && turn.half.peer_trunk().as_str() == search.trunk_id
+        && dialog.remote.tag().unwrap_or_default().as_str() == search.from_tag
+        && asker.peer().is_none_or(|pop| is_of_trunk(pop.as_str()))
+}
+
+/// Handles an input of a half that is not talking. A target that still rings is cancelled, to be called anew
+/// by the transferee (RFC 5589 §7.6).
+pub(super) fn handle_unanswered(input: Input, state: &State, turn: &mut Turn<'_>) -> Input {
+    let Input::Link(LinkInput::Aside { link, said }) = &input else { return input };
+    let Some(Kind::Transfer(message)) = said.as_deref() else { return input };
+    match (&message.kind, state) {
+        (Some(Word::Search(search)), State::Hunting(hunt))
+            if is_meant(search, link, &hunt.dialog, turn) && !turn.half.is_emergency() =>
+        {
+            let to = turn.half.record.to.as_str().to_owned();
+            reply(link.clone(), Consultation { status: 180, to, ..Consultation::default() }, turn);
+            return Input::Sip(SipInput::Cancelled {
+                tx: hunt.tx,
+                causes: vec![cause::answered_elsewhere()],
+            });
+        }
+        (Some(Word::Search(_) | Word::Join(_)), _) => refuse(link.clone(), 481, turn),
+        _ => {}
+    }
+    Input::Timeout
+}
+
+impl Transfer {
+    pub(super) fn begin_consulting(
+        &mut self,
+        asker: Link,
+        search: &TransferSearch,
+        session: &Session,
+        turn: &mut Turn<'_>,
+    ) {
+        if !is_meant(search, &asker, &session.dialog, turn) {
+            return refuse(asker, 481, turn);
+        }
+        if turn.half.program.is_some() {
+            return refuse(asker, 403, turn);
+        }
+        if !self.is_free(session, turn) {
+            return refuse(asker, 491, turn);
+        }
+        let (half, call_id) = (&*turn.half, turn.resources.ids.new_call_id().0.to_vec());
+        let target = Party::far(half);
+        let found = Box::new(Consultation {
+            status: 0,
+            to: target.number.as_ref().unwrap_or(&half.record.to).as_str().to_owned(),
+            withheld: target.withheld,
+            call_id: call_id.clone(),
+            pop_id: half.peer().unwrap_or(&turn.resources.config.id).to_string(),
+            billed: records::billed(half),
+        });
+        turn.tell(wrap(Word::Expect(call_id)));
+        self.assume(Role::Consulting { asker, found }, turn.now + REPLY_TIME);
+    }
+
+    pub(super) fn finish_consulting(&mut self, status: u32, turn: &mut Turn<'_>) {
+        if let Some(Role::Consulting { asker, found }) =
+            self.role.take_if(|role| matches!(role, Role::Consulting { .. }))
+        {
+            reply(asker, Consultation { status, ..*found }, turn);
+        }
+    }
+
+    pub(super) fn expect_transferee(
+        &mut self,
+        call_id: &[u8],
+        session: &Session,
+        turn: &mut Turn<'_>,
+    ) {
+        if matches!(self.role, Some(Role::Target(_))) {
+            self.drop_role(EndCause::Unreachable, turn);
+        }
+        // The owner of a program cannot become an egress half.
+        let is_able = self.is_free(session, turn) && turn.half.program.is_none();
+        let call_id =
+            CallId::from_slice(call_id).filter(|id| is_able && !turn.custody.knows_call(*id));
+        turn.tell(wrap(Word::Ready(call_id.is_some())));
+        if let Some(call_id) = call_id {
+            turn.resources.index.add(Handle::Target(call_id), turn.half.key);
+            self.planned = None;
+            self.assume(Role::Target(call_id), turn.now + REPLY_TIME);
+        }
+    }
+
+    /// Makes the half of the target the egress half of the new call.
+    pub(super) fn accept_transferee(
+        &mut self,
+        link: Link,
+        join: TransferJoin,
+        session: &mut Session,
+        turn: &mut Turn<'_>,
+    ) {
+        let call_id = match self.role {
+            Some(Role::Target(id)) if id.0[..] == join.call_id[..] => id,
+            _ => return refuse(link, 481, turn),
+        };
+        self.drop_role(EndCause::Transferred, turn);
+        let told = join.record.and_then(|told| records::of_target(told, turn.half, turn.now));
+        let (Some(new), Some(offer), Some(agreed), Some(mut media), false) = (
+            told,
+            join.media,
+            turn.half.leg.media.agreed,
+            program::offer(turn.half),
+            is_moving(session, turn),
+        ) else {
+            return refuse(link, 491, turn);
+        };
+        if !session.change_lane(Lane::of(LegId(join.leg)), turn) {
+            turn.resources.counters.refuse(Refusal::NoPort);
+            return refuse(link, 503, turn);
+        }
+        let receive = turn.resources.ids.new_stream_id();
+        media.stream = receive.0;
+        let far = FarMedia::with(
+            &offer,
+            FarMedia::of(&media, None).map_or(agreed.codec, |own| own.codec),
+        );
+        let joined = TransferJoin {
+            call_id: join.call_id,
+            media: Some(media),
+            leg: turn.half.leg.id.0,
+            record: Some(record(&new)),
+        };
+        turn.resources.send_aside(&link, turn.half.key, wrap(Word::Joined(Box::new(joined))));
+        let (reason, leg) =
+            (EndCause::Transferred.name().to_owned(), turn.half.latest_report(turn.now));
+        turn.part(Kind::Bye(CallBye { reason, leg, ..CallBye::default() }));
+        let (name, peer_leg) = (
+            Name { call_id, side: Side::Egress },
+            link.peer().is_none().then_some(LegId(join.leg)),
+        );
+        self.switch(
+            Successor { name, record: new, link: Some(link), peer_leg, receive },
+            session,
+            turn,
+        );
+        turn.half.leg.media.note_far(&offer);
+        turn.connect(far);
+    }
+}

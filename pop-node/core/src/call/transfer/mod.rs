@@ -1,0 +1,381 @@
+//! Transfers (RFC 3515, RFC 3891, RFC 5589). The roles and their words are in `call.proto`.
+//!
+//! ```text
+//!   blind      transferor ─order─▶ transferee ─CallSetup─▶ a new egress half
+//!   attended   transferor ─search─▶ consulting ─expect─▶ target
+//!              transferor ─order─▶ transferee ─join─▶ target
+//! ```
+//!
+//! The peers that stay keep their dialogs, and their halves take the id of a new call. That call is guarded,
+//! taken over and transferred again like any other. Until the target is there nothing has changed, so a transfer
+//! that fails, or loses a POP, leaves the calls as they were.
+
+mod consulting;
+mod outbox;
+mod records;
+mod released;
+mod replaces;
+mod switch;
+mod transferee;
+mod transferor;
+
+use proto::call::call_message::Kind;
+use proto::call::transfer_message::Kind as Word;
+use proto::call::{CallBye, Consultation, TransferMessage};
+use proto::id::CallId;
+use proto::profile::transfer::may_refer;
+use proto::time::{Duration, Instant, earlier};
+
+use self::outbox::Outbox;
+use self::switch::Resume;
+use self::transferee::Joining;
+use self::transferor::Referral;
+use super::program::Branch;
+use super::session::Session;
+use super::{Half, Input, LinkInput, Name, SipInput, State, Turn, is_of};
+use crate::resources::{CallKey, EndCause, Handle, Link, Refusal, Resources};
+use crate::sip::answers::{ALLOW, plain};
+use crate::sip::{HeaderName, Headers, Method, Text};
+
+pub(crate) use self::records::KeptLeg;
+pub(super) use self::released::Released;
+pub(crate) use self::replaces::find_replaced;
+
+/// Another half replies within this. One at a POP that knows no transfers never does.
+const REPLY_TIME: Duration = Duration::from_secs(3);
+/// A target rings for so long.
+const RING_TIME: Duration = Duration::from_secs(90);
+
+/// A half has this from the first transfer on in which it takes part.
+#[derive(Debug, Default)]
+pub(crate) struct Transfer {
+    role: Option<Role>,
+    /// The role is given up then.
+    until: Option<Instant>,
+    outbox: Outbox,
+    /// The transferor hung up then, without waiting for the outcome.
+    deserted: Option<(Instant, CallBye)>,
+    resume: Option<Resume>,
+    /// This becomes `kept` when the transferor leaves, and its record with it.
+    planned: Option<Box<KeptLeg>>,
+    kept: Option<KeptLeg>,
+}
+
+#[derive(Debug)]
+enum Role {
+    Transferor(Box<Referral>),
+    /// The transferee calls the target.
+    Ringing(Box<Branch>),
+    /// The transferee has asked the half of a target that was consulted.
+    Joining(Box<Joining>),
+    /// The peer of the transferee was passed the REFER.
+    Passing,
+    Consulting {
+        asker: Link,
+        found: Box<Consultation>,
+    },
+    Target(CallId),
+}
+
+/// Takes what is for a transfer out of an input. If nothing is left, the state gets a timeout, which does
+/// nothing before its time.
+pub(super) fn intercept(input: Input, state: &mut State, turn: &mut Turn<'_>) -> Input {
+    if turn.half.transfer.is_none() && !may_begin_transfer(&input) {
+        return input;
+    }
+    let State::Talking(session) = state else {
+        return consulting::handle_unanswered(input, state, turn);
+    };
+    let mut transfer = turn.half.transfer.take().unwrap_or_default();
+    let is_released =
+        matches!(&input, Input::Far(Kind::Transfer(said)) if said.kind == Some(Word::Status(200)));
+    let mut rest = transfer.handle(input, session, turn);
+    if let (None, Some((_, bye))) = (&transfer.role, &transfer.deserted) {
+        rest = rest.or_else(|| Some(Input::Far(Kind::Bye(bye.clone()))));
+    }
+    let outbox = is_released.then(|| std::mem::take(&mut transfer.outbox));
+    turn.half.transfer = Some(transfer);
+    if let Some(outbox) = outbox
+        && let State::Talking(session) = std::mem::replace(state, State::Over)
+    {
+        *state = Released::begin(*session, outbox, turn);
+    }
+    rest.unwrap_or(Input::Timeout)
+}
+
+fn may_begin_transfer(input: &Input) -> bool {
+    match input {
+        Input::Sip(SipInput::Request { request, .. }) => {
+            request.method == Method::Refer
+                || request.method == Method::Invite && !request.is_in_dialog()
+        }
+        Input::Far(Kind::Transfer(_)) => true,
+        Input::Link(LinkInput::Aside { said, .. }) => {
+            matches!(said.as_deref(), Some(Kind::Transfer(_)))
+        }
+        _ => false,
+    }
+}
+
+/// Returns the half for which the first message of a stream is meant.
+pub(crate) fn find_addressee(message: &TransferMessage, resources: &Resources) -> Option<CallKey> {
+    let handle = match message.kind.as_ref()? {
+        Word::Search(search) => Handle::Dialog(
+            Text::from(search.sip_call_id.as_str()),
+            Text::from(search.to_tag.as_str()),
+        ),
+        Word::Join(join) => Handle::Target(CallId::from_slice(&join.call_id)?),
+        _ => return None,
+    };
+    resources.index.find(&handle)
+}
+
+fn wrap(word: Word) -> Kind {
+    Kind::Transfer(Box::new(TransferMessage { kind: Some(word) }))
+}
+
+/// Begins to speak with a half of another call, at `pop`. Returns `None` if that should be here and is not.
+fn approach(pop: proto::id::PopId, word: Word, turn: &mut Turn<'_>) -> Option<Link> {
+    let message = TransferMessage { kind: Some(word) };
+    let link = match pop == turn.resources.config.id {
+        true => Link::Local(find_addressee(&message, turn.resources)?),
+        false => turn.resources.open_stream(turn.half.key, pop),
+    };
+    turn.resources.send_aside(&link, turn.half.key, Kind::Transfer(Box::new(message)));
+    Some(link)
+}
+
+/// A half keeps its name while it moves, because other POPs wait to hear of it by that name.
+fn is_moving(session: &Session, turn: &Turn<'_>) -> bool {
+    session.moving.is_some() || turn.custody.is_offered(Name::of(turn.half))
+}
+
+impl Transfer {
+    pub(super) fn restore(kept: KeptLeg) -> Box<Self> {
+        Box::new(Self { kept: Some(kept), ..Self::default() })
+    }
+
+    pub(super) fn deadline(&self, session: &Session) -> Option<Instant> {
+        let branch = match &self.role {
+            Some(Role::Ringing(branch)) => branch.deadline(),
+            _ => None,
+        };
+        let until = self.until.filter(|_| self.role.is_some());
+        earlier(earlier(until, branch), self.resume_at(session))
+    }
+
+    fn keep_leg(&mut self, now: Instant) {
+        if let Some(planned) = self.planned.take() {
+            self.kept.get_or_insert(planned.begin_at(now));
+        }
+    }
+
+    fn assume(&mut self, role: Role, until: Instant) {
+        (self.role, self.until) = (Some(role), Some(until));
+    }
+
+    fn is_free(&self, session: &Session, turn: &Turn<'_>) -> bool {
+        self.role.is_none() && turn.half.link.is_some() && !is_moving(session, turn)
+    }
+
+    fn handle(
+        &mut self,
+        input: Input,
+        session: &mut Session,
+        turn: &mut Turn<'_>,
+    ) -> Option<Input> {
+        match input {
+            Input::Sip(input) => return self.handle_sip(input, session, turn).map(Input::Sip),
+            Input::Far(Kind::Transfer(message)) => {
+                self.hear_other_half(message.kind?, session, turn)
+            }
+            Input::Link(LinkInput::Aside { link, said }) => {
+                return self.hear_aside(link, said, session, turn);
+            }
+            Input::Far(Kind::Bye(bye))
+                if matches!(
+                    self.role,
+                    Some(Role::Ringing(..) | Role::Joining(_) | Role::Target(_))
+                ) =>
+            {
+                turn.drop_link();
+                turn.custody.note_end(Name::of(turn.half).other(), EndCause::Transferred);
+                session.exchange.forget_far(turn.resources, turn.now);
+                session.orphaned = self.until;
+                self.deserted.get_or_insert((turn.now, bye));
+                self.keep_leg(turn.now);
+            }
+            Input::Link(LinkInput::Lost) | Input::Far(Kind::Rejoin(_)) => {
+                self.report(503, session, turn);
+                return Some(input);
+            }
+            Input::Timeout => {
+                if self.until.is_some_and(|until| until <= turn.now) {
+                    self.expire(session, turn);
+                }
+                self.watch_ringing(turn);
+                self.lift_hold(session, turn);
+            }
+            other => return Some(other),
+        }
+        None
+    }
+
+    fn handle_sip(
+        &mut self,
+        input: SipInput,
+        session: &mut Session,
+        turn: &mut Turn<'_>,
+    ) -> Option<SipInput> {
+        if self.outbox.awaits(&input) {
+            if let Some(status) = self.outbox.handle(&input, &mut session.dialog, turn) {
+                self.pass_status(if status < 300 { 100 } else { status }, turn);
+            }
+            return None;
+        }
+        let SipInput::Request { tx, flow, request } = &input else { return Some(input) };
+        let is_ours = match request.method {
+            Method::Invite if !request.is_in_dialog() => {
+                self.replace_dialog(*tx, *flow, request, session, turn);
+                return None;
+            }
+            Method::Refer => turn.may_refer(),
+            Method::Notify => transferee::is_of_refer(request),
+            _ => false,
+        };
+        if !is_ours || !is_of(&session.dialog, request) {
+            return Some(input);
+        }
+        session.follow_sender(request, *flow, turn);
+        let status = if session.dialog.accept_request(request).is_err() {
+            500
+        } else if request.method == Method::Notify {
+            self.hear_notify(request, turn)
+        } else {
+            let status = self.begin_referral(*tx, request, session, turn).err()?;
+            turn.resources.counters.transfers_failed += 1;
+            status
+        };
+        turn.respond(*tx, plain(request, status));
+        None
+    }
+
+    fn hear_other_half(&mut self, word: Word, session: &mut Session, turn: &mut Turn<'_>) {
+        match word {
+            Word::Order(order) => self.follow_order(*order, session, turn),
+            Word::Status(status) | Word::PeerStatus(status) => {
+                let status =
+                    u16::try_from(status).ok().filter(|status| (100..700).contains(status));
+                self.report(status.unwrap_or(500), session, turn);
+            }
+            Word::Expect(call_id) => self.expect_transferee(&call_id, session, turn),
+            Word::Ready(is_ready) => self.finish_consulting(if is_ready { 200 } else { 603 }, turn),
+            Word::Search(_) | Word::Found(_) | Word::Join(_) | Word::Joined(_) => {
+                turn.resources.counters.refuse(Refusal::BadPeerMessage);
+            }
+        }
+    }
+
+    fn hear_aside(
+        &mut self,
+        link: Link,
+        said: Option<Box<Kind>>,
+        session: &mut Session,
+        turn: &mut Turn<'_>,
+    ) -> Option<Input> {
+        let word = match said.as_deref() {
+            Some(Kind::Transfer(message)) => message.kind.clone(),
+            _ => None,
+        };
+        match (&self.role, word) {
+            (_, Some(Word::Search(search))) => self.begin_consulting(link, &search, session, turn),
+            (_, Some(Word::Join(join))) => self.accept_transferee(link, *join, session, turn),
+            (Some(Role::Ringing(branch)), _) if branch.speaks_on(&link) => {
+                self.hear_branch(said.map(|kind| *kind), session, turn);
+            }
+            (Some(Role::Joining(joining)), word) if joining.link == link => {
+                self.hear_target(word, session, turn)
+            }
+            (Some(Role::Transferor(referral)), word) if referral.searches_on(&link) => {
+                self.hear_consulting(word, session, turn);
+            }
+            _ => return Some(Input::Link(LinkInput::Aside { link, said })),
+        }
+        None
+    }
+
+    fn expire(&mut self, session: &mut Session, turn: &mut Turn<'_>) {
+        match &self.role {
+            Some(Role::Transferor(_)) => self.expire_referral(session, turn),
+            Some(Role::Ringing(..)) => self.fail(EndCause::RingTimeout, 480, turn),
+            Some(Role::Joining(_) | Role::Passing) => self.fail(EndCause::Unreachable, 504, turn),
+            Some(Role::Consulting { .. }) => self.finish_consulting(504, turn),
+            Some(Role::Target(_)) | None => self.drop_role(EndCause::Unreachable, turn),
+        }
+    }
+
+    /// Takes back what the role has begun. A target that still rings ends for `cause`.
+    fn drop_role(&mut self, cause: EndCause, turn: &mut Turn<'_>) {
+        match self.role.take() {
+            Some(Role::Transferor(referral)) => referral.close(487, turn),
+            Some(Role::Ringing(branch)) => branch.finish(cause, turn),
+            Some(Role::Joining(joining)) => {
+                // The target may have joined meanwhile. One at this POP replies at once.
+                if joining.link.peer().is_some() {
+                    turn.resources.send(&joining.link, Kind::Bye(CallBye::default()));
+                }
+                turn.resources.close_link(joining.link);
+            }
+            Some(Role::Consulting { asker, .. }) => consulting::refuse(asker, 481, turn),
+            Some(Role::Target(call_id)) => turn.resources.index.remove(&Handle::Target(call_id)),
+            Some(Role::Passing) | None => {}
+        }
+    }
+}
+
+impl Half {
+    /// Returns whether a transfer is under way, which would not follow it to another POP.
+    pub(crate) fn is_transferring(&self) -> bool {
+        self.transfer.as_ref().is_some_and(|transfer| transfer.role.is_some())
+    }
+
+    /// Whoever has called a short code, such as 112, stays in that call.
+    fn is_emergency(&self) -> bool {
+        self.side == super::Side::Ingress && self.record.to.short_code().is_some()
+    }
+
+    pub(super) fn kept_leg(&self) -> Option<&KeptLeg> {
+        self.transfer.as_ref()?.kept.as_ref()
+    }
+}
+
+impl Turn<'_> {
+    fn may_refer(&self) -> bool {
+        self.resources.view.trunk(self.half.peer_trunk()).is_some_and(may_refer)
+    }
+
+    /// Tells a peer that may transfer so. Some decide by Allow whether to transfer by themselves.
+    pub(super) fn offer_transfers(&self, headers: &mut Headers) {
+        if self.may_refer() {
+            headers.set(HeaderName::Allow, format!("{ALLOW}, REFER, NOTIFY"));
+            headers.push(HeaderName::Supported, "replaces, norefersub");
+        }
+    }
+
+    /// The other half was taken over, and has forgotten an order of ours.
+    pub(super) fn outdate_order(&mut self, session: &mut Session) {
+        if let Some(mut transfer) = self.half.transfer.take() {
+            transfer.report(503, session, self);
+            self.half.transfer = Some(transfer);
+        }
+    }
+
+    /// Ends a transfer that is under way. Returns when its transferor hung up, if it has.
+    pub(super) fn stop_transfer(&mut self) -> Option<Instant> {
+        let mut transfer = self.half.transfer.take()?;
+        transfer.drop_role(EndCause::CallerCancelled, self);
+        let deserted = transfer.deserted.take();
+        self.half.transfer = Some(transfer);
+        deserted.map(|(at, _)| at)
+    }
+}

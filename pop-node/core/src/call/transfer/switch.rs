@@ -1,0 +1,105 @@
+//! A half leaves its call and becomes a half of another one, while its peer keeps its dialog.
+
+use proto::id::{LegId, StreamId};
+use proto::time::{Duration, Instant};
+
+use super::Transfer;
+use crate::call::moving::Move;
+use crate::call::reinvite::{Exchange, full_offer};
+use crate::call::session::Session;
+use crate::call::{Name, Turn};
+use crate::media::{Direction, Lane};
+use crate::resources::{EndCause, Link, Record};
+
+const RESUMES_MAX: u8 = 3;
+/// This leaves room for a re-INVITE of the peer that crossed ours (RFC 3261 §14.1).
+const RESUME_AGAIN: Duration = Duration::from_secs(2);
+
+/// This is what the half is in the new call.
+pub(super) struct Successor {
+    pub(super) name: Name,
+    pub(super) record: Record,
+    pub(super) link: Option<Link>,
+    pub(super) peer_leg: Option<LegId>,
+    pub(super) receive: StreamId,
+}
+
+/// The transferor may have left the peer on hold.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Resume {
+    at: Instant,
+    tries: u8,
+}
+
+impl Transfer {
+    /// Hands in the record of the old call, whose other half has had the last word.
+    pub(super) fn switch(
+        &mut self,
+        successor: Successor,
+        session: &mut Session,
+        turn: &mut Turn<'_>,
+    ) {
+        let (cause, old) = (EndCause::Transferred, Name::of(turn.half));
+        let ended = self.deserted.take().map_or(turn.now, |(at, _)| at);
+        turn.custody.note_end(old.other(), cause);
+        turn.custody.forget_name(old);
+        let (half, resources) = (&mut *turn.half, &mut *turn.resources);
+        half.leg.disconnect(resources);
+        resources.records.past.add(half.call_id, half.timeline(), cause, ended);
+        if half.counts() {
+            let cdr = half.closed_record(resources.config.id.clone(), cause, 200, ended);
+            let missing = half.peer_leg.map(|leg| (leg, crate::resources::Which::Out));
+            resources.records.add(cdr, missing.into_iter().collect(), turn.now);
+        }
+        let Successor { name, record, link, peer_leg, receive } = successor;
+        resources.history.join(half.key.0, name.call_id);
+        let peer = link.as_ref().and_then(Link::peer).cloned();
+        half.record = Record { answered: Some(turn.now), peer, ..record };
+        (half.link, half.receive, half.far_leg, half.told) = (link, receive, None, None);
+        turn.recount(|half| {
+            (half.call_id, half.side, half.peer_leg) = (name.call_id, name.side, peer_leg)
+        });
+        session.exchange.disown(turn.resources, turn.now);
+        (session.orphaned, session.wish) = (None, Direction::SendRecv);
+        self.resume = Some(Resume { at: turn.now, tries: 0 });
+    }
+
+    pub(super) fn resume_at(&self, session: &Session) -> Option<Instant> {
+        let is_free = matches!(session.exchange, Exchange::Idle) && session.moving.is_none();
+        self.resume.filter(|_| is_free).map(|resume| resume.at)
+    }
+
+    pub(super) fn lift_hold(&mut self, session: &mut Session, turn: &mut Turn<'_>) {
+        let is_due = self.resume_at(session).is_some_and(|at| at <= turn.now);
+        let Some(Resume { tries, .. }) = self.resume.take_if(|_| is_due) else { return };
+        let is_held = turn
+            .half
+            .leg
+            .media
+            .agreed
+            .is_some_and(|agreed| agreed.direction != Direction::SendRecv);
+        if is_held && session.wish == Direction::SendRecv && tries < RESUMES_MAX {
+            self.resume = Some(Resume { at: turn.now + RESUME_AGAIN, tries: tries + 1 });
+            session.offer_unasked(full_offer(turn.half, session.wish), turn);
+        }
+    }
+}
+
+impl Session {
+    /// All legs of a call are on one lane. A leg that changes it gets another port, to which its peer is
+    /// re-INVITEd. Returns false if there is none.
+    pub(super) fn change_lane(&mut self, lane: Lane, turn: &mut Turn<'_>) -> bool {
+        if Lane::of(turn.half.leg.id) == lane {
+            return true;
+        }
+        if !turn.half.leg.reopen_on(lane, turn.half.key, turn.resources, turn.now) {
+            return false;
+        }
+        let direction = turn.half.leg.media.remote.as_ref().map(|remote| remote.direction);
+        let mut moving =
+            Move::new(turn.resources.config.id.clone(), direction.unwrap_or_default(), turn.now);
+        (moving.opened, moving.has_new_port) = (false, true);
+        self.moving = Some(Box::new(moving));
+        true
+    }
+}

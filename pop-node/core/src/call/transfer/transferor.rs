@@ -1,0 +1,192 @@
+//! The half that gets a REFER: it finds out who is meant, gives the order, and tells its peer how it goes.
+
+use proto::call::transfer_message::Kind as Word;
+use proto::call::{Consultation, TransferOrder, TransferSearch};
+use proto::id::PopId;
+
+use super::outbox::Draft;
+use super::{REPLY_TIME, RING_TIME, Role, Transfer, approach, records, replaces, wrap};
+use crate::call::forward::read_number;
+use crate::call::session::Session;
+use crate::call::{Turn, status};
+use crate::resources::Link;
+use crate::sip::answers::plain;
+use crate::sip::{HeaderName, Headers, Method, NameAddr, Request, ServerTx, reason_phrase};
+
+/// So many POPs are asked for the dialog of a Replaces.
+const SEARCHED_MAX: usize = 8;
+const REFER_SUB: &str = "Refer-Sub";
+
+#[derive(Debug)]
+pub(super) struct Referral {
+    /// This is `None` once the REFER has its response.
+    tx: Option<ServerTx>,
+    request: Request,
+    search: Option<Search>,
+    /// The last NOTIFY had this status.
+    told: u16,
+}
+
+#[derive(Debug)]
+struct Search {
+    dialog: TransferSearch,
+    link: Option<Link>,
+    /// The last one is asked next.
+    pops: Vec<PopId>,
+}
+
+impl Referral {
+    pub(super) fn searches_on(&self, link: &Link) -> bool {
+        self.search.as_ref().is_some_and(|search| search.link.as_ref() == Some(link))
+    }
+
+    /// Ends it, and refuses the REFER unless that was accepted.
+    pub(super) fn close(self, status: u16, turn: &mut Turn<'_>) {
+        if let Some(link) = self.search.and_then(|search| search.link) {
+            turn.resources.close_link(link);
+        }
+        // These would speak of the dialog in which the REFER came (RFC 5057 §5.1), or ask something of it.
+        let status = match status {
+            300..=399 | 401 | 404 | 405 | 407 | 408 | 410 | 416 | 480..=485 | 502 | 604 => 603,
+            other => other,
+        };
+        if let Some(tx) = self.tx {
+            turn.respond(tx, plain(&self.request, status));
+        }
+    }
+
+    /// A peer may do without NOTIFY (RFC 4488).
+    fn is_subscribed(&self) -> bool {
+        !self.request.headers.has_token(&HeaderName::new(REFER_SUB), "false")
+    }
+
+    fn to_notify(&self, status: u16) -> Draft {
+        let id = self.request.headers.cseq().map_or(0, |cseq| cseq.number);
+        let state = match status {
+            ..200 => format!("active;expires={}", 2 * RING_TIME.as_secs()),
+            _ => "terminated;reason=noresource".to_owned(),
+        };
+        let mut headers = Headers::new();
+        headers.push(HeaderName::Event, format!("refer;id={id}"));
+        headers.push(HeaderName::new("Subscription-State"), state);
+        let sipfrag = format!("SIP/2.0 {status} {}\r\n", reason_phrase(status));
+        Draft { method: Method::Notify, headers, sipfrag: Some(sipfrag.into()) }
+    }
+}
+
+impl Transfer {
+    /// Takes a REFER up. The error is the status of its response.
+    pub(super) fn begin_referral(
+        &mut self,
+        tx: ServerTx,
+        request: &Request,
+        session: &mut Session,
+        turn: &mut Turn<'_>,
+    ) -> Result<(), u16> {
+        let mut targets =
+            request.headers.get_all(&HeaderName::ReferTo).flat_map(NameAddr::parse_list);
+        let (Some(NameAddr { uri, .. }), None) = (targets.next(), targets.next()) else {
+            return Err(400);
+        };
+        let is_call = uri.params.get("method").is_none_or(|method| method == "INVITE");
+        if !is_call || turn.half.program.is_some() || turn.half.is_emergency() {
+            return Err(403);
+        }
+        if !self.is_free(session, turn) {
+            return Err(491);
+        }
+        let mut referral =
+            Box::new(Referral { tx: Some(tx), request: request.clone(), search: None, told: 0 });
+        match uri.header("Replaces") {
+            Some(value) => {
+                let dialog = replaces::read(&value, turn.half.peer_trunk()).ok_or(400_u16)?;
+                referral.search = Some(Search { dialog, link: None, pops: list_pops(turn) });
+            }
+            None => {
+                let to = read_number(&uri, turn).ok_or(603_u16)?;
+                give_order(to.as_str().to_owned(), None, turn);
+            }
+        }
+        self.assume(Role::Transferor(referral), turn.now + 2 * REPLY_TIME);
+        self.hear_consulting(None, session, turn);
+        Ok(())
+    }
+
+    /// Takes the reply to a search, and asks the next POP if that was not it.
+    pub(super) fn hear_consulting(
+        &mut self,
+        word: Option<Word>,
+        session: &mut Session,
+        turn: &mut Turn<'_>,
+    ) {
+        let Some(Role::Transferor(referral)) = &mut self.role else { return };
+        let Some(mut search) = referral.search.take() else { return };
+        if let Some(link) = search.link.take() {
+            turn.resources.close_link(link);
+        }
+        self.until = Some(turn.now + 2 * REPLY_TIME);
+        if let Some(Word::Found(found)) = word {
+            return match found.status {
+                180 => give_order(found.to, None, turn),
+                200 => give_order(found.to.clone(), Some(*found), turn),
+                refusal => self.report(status(refusal, 500), session, turn),
+            };
+        }
+        while let Some(pop) = search.pops.pop() {
+            search.link = approach(pop, Word::Search(search.dialog.clone()), turn);
+            if search.link.is_some() {
+                referral.search = Some(search);
+                return;
+            }
+        }
+        self.report(481, session, turn);
+    }
+
+    pub(super) fn expire_referral(&mut self, session: &mut Session, turn: &mut Turn<'_>) {
+        match &self.role {
+            Some(Role::Transferor(referral)) if referral.search.is_some() => {
+                self.hear_consulting(None, session, turn)
+            }
+            _ => self.report(504, session, turn),
+        }
+    }
+
+    /// Tells a transferor how its transfer stands.
+    pub(super) fn report(&mut self, status: u16, session: &mut Session, turn: &mut Turn<'_>) {
+        let Some(Role::Transferor(referral)) = &mut self.role else { return };
+        if let Some(tx) = referral.tx.take_if(|_| status < 300) {
+            let mut response = plain(&referral.request, 202);
+            response.headers.push(HeaderName::Contact, &session.dialog.contact);
+            if !referral.is_subscribed() {
+                response.headers.push(HeaderName::new(REFER_SUB), "false");
+            }
+            turn.respond(tx, response);
+            self.until = Some(turn.now + RING_TIME + REPLY_TIME);
+        }
+        if referral.tx.is_none() && referral.is_subscribed() && status > referral.told {
+            referral.told = status;
+            self.outbox.send(referral.to_notify(status), &mut session.dialog, turn);
+        }
+        if status >= 200
+            && let Some(Role::Transferor(referral)) = self.role.take()
+        {
+            turn.resources.counters.transfers_failed += u64::from(status >= 300);
+            referral.close(status, turn);
+        }
+    }
+}
+
+fn give_order(to: String, consultation: Option<Consultation>, turn: &mut Turn<'_>) {
+    let (trunk_id, billed) = (turn.half.peer_trunk().to_string(), records::billed(turn.half));
+    turn.tell(wrap(Word::Order(Box::new(TransferOrder { trunk_id, to, billed, consultation }))));
+}
+
+/// Returns the POPs at which the peer may have another call, this one last.
+fn list_pops(turn: &Turn<'_>) -> Vec<PopId> {
+    let (resources, own) = (&*turn.resources, &turn.resources.config.id);
+    let trunk = resources.view.trunk(turn.half.peer_trunk());
+    let named =
+        trunk.into_iter().flat_map(|trunk| &trunk.pop_ids).filter_map(|pop| PopId::new(pop).ok());
+    let others = named.filter(|pop| pop != own && !resources.is_out_of_reach(pop));
+    others.take(SEARCHED_MAX).chain([own.clone()]).collect()
+}

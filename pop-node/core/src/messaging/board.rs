@@ -1,0 +1,177 @@
+//! What all POPs together know of lines and mailboxes.
+//!
+//! The subject of a line is the name of a desk phone's account, or else a number.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::call::{Bulletin, SubjectState};
+use proto::id::{PopId, TrunkId};
+use proto::time::{Duration, Instant};
+
+use super::Desk;
+use super::documents::Line;
+use crate::call::{Calls, Phase, Side};
+use crate::resources::Refusal;
+
+const RENEWAL: Duration = Duration::from_secs(30);
+/// Interest and states outlast one renewal that is lost.
+const LIFETIME: Duration = Duration::from_secs(70);
+const WATCHED_MAX: usize = 100_000;
+const SUBJECT_BYTES_MAX: usize = 80;
+pub(super) const SUMMARY_BYTES_MAX: usize = 512;
+/// So many subjects with their states fit into a message between POPs.
+const BATCH: usize = 96;
+const MAILBOX: &str = "mailbox/";
+
+pub(super) fn mailbox_of(account: &TrunkId) -> String {
+    format!("{MAILBOX}{account}")
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Board {
+    /// These POPs are told of changes here, each until then.
+    watchers: BTreeMap<String, BTreeMap<PopId, Instant>>,
+    /// These watched lines have calls here.
+    lines: BTreeMap<String, u64>,
+    /// There is at most one for each account.
+    mailboxes: BTreeMap<String, SubjectState>,
+    /// These are the subjects of our own subscriptions, and what each POP has said of them.
+    heard: BTreeMap<String, BTreeMap<PopId, (SubjectState, Instant)>>,
+    unasked: Vec<String>,
+    /// These POPs, with these epochs, were in reach at the last renewal.
+    asked: Vec<(PopId, u64)>,
+    next_renewal: Instant,
+    pub(super) changed: BTreeSet<String>,
+}
+
+impl Board {
+    pub(super) fn is_idle(&self) -> bool {
+        self.watchers.is_empty() && self.heard.is_empty()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.heard.len() >= WATCHED_MAX
+    }
+
+    pub(super) fn watch(&mut self, subject: &str) {
+        if !self.heard.contains_key(subject) {
+            self.heard.insert(subject.to_owned(), BTreeMap::new());
+            self.unasked.push(subject.to_owned());
+        }
+    }
+
+    pub(super) fn state(&self, subject: &str) -> Option<&SubjectState> {
+        self.heard.get(subject)?.values().map(|(state, _)| state).max_by_key(|state| state.rank)
+    }
+
+    /// Asks about new subjects; and about all that are `wanted` when that is due, or POPs have come or gone.
+    pub(super) fn renew<'a>(&mut self, wanted: impl Iterator<Item = &'a str>, desk: &mut Desk<'_>) {
+        let (resources, now) = (&*desk.resources, desk.now);
+        let pops = resources.view.pops().filter(|(id, _)| !resources.is_out_of_reach(id));
+        let pops: Vec<_> = pops.map(|(id, pop)| (id.clone(), pop.epoch)).collect();
+        if self.next_renewal <= now || pops != self.asked {
+            let wanted: BTreeSet<&str> = wanted.collect();
+            self.heard.retain(|subject, _| wanted.contains(subject.as_str()));
+            self.asked.retain(|pop| pops.contains(pop));
+            for (subject, said) in &mut self.heard {
+                let before = said.len();
+                said.retain(|pop, (_, until)| {
+                    *until > now && self.asked.iter().any(|(id, _)| id == pop)
+                });
+                if said.len() < before {
+                    self.changed.insert(subject.clone());
+                }
+            }
+            self.watchers.values_mut().for_each(|pops| pops.retain(|_, until| *until > now));
+            self.watchers.retain(|_, pops| !pops.is_empty());
+            self.unasked = self.heard.keys().cloned().collect();
+            (self.asked, self.next_renewal) = (pops, now + RENEWAL);
+        }
+        for watched in std::mem::take(&mut self.unasked).chunks(BATCH) {
+            let bulletin = Bulletin { watched: watched.to_vec(), ..Bulletin::default() };
+            desk.bulletins
+                .extend(self.asked.iter().map(|(pop, _)| (pop.clone(), bulletin.clone())));
+        }
+    }
+
+    /// Tells the watchers of lines whose calls here have changed.
+    pub(super) fn publish(&mut self, calls: &Calls, desk: &mut Desk<'_>) {
+        let mut lines = BTreeMap::<String, u64>::new();
+        for call in calls.values() {
+            let (half, is_caller) = (&call.half, call.half.side == Side::Ingress);
+            let line = match call.phase() {
+                Phase::SettingUp if is_caller => Line::Calling,
+                Phase::SettingUp => Line::Ringing,
+                Phase::Answered => Line::Talking,
+                Phase::Ending => continue,
+            };
+            let number = if is_caller { half.record.from.as_ref() } else { Some(&half.record.to) };
+            for subject in [half.peer_trunk().as_str(), number.map_or("", |number| number.as_str())]
+            {
+                if self.watchers.contains_key(subject) {
+                    let rank = lines.entry(subject.to_owned()).or_default();
+                    *rank = (*rank).max(line as u64);
+                }
+            }
+        }
+        let before = std::mem::replace(&mut self.lines, lines);
+        let subjects = before.keys().chain(self.lines.keys());
+        let changed = subjects.filter(|subject| before.get(*subject) != self.lines.get(*subject));
+        self.tell_watchers(&changed.collect(), desk);
+    }
+
+    fn own_state(&self, subject: &str) -> SubjectState {
+        let rank = self.lines.get(subject).copied().unwrap_or(0);
+        let line = || SubjectState { subject: subject.to_owned(), rank, body: Vec::new() };
+        self.mailboxes.get(subject).cloned().unwrap_or_else(line)
+    }
+
+    fn tell_watchers(&self, subjects: &BTreeSet<&String>, desk: &mut Desk<'_>) {
+        let mut news = BTreeMap::<&PopId, Vec<SubjectState>>::new();
+        for subject in subjects {
+            for pop in self.watchers.get(*subject).into_iter().flat_map(BTreeMap::keys) {
+                news.entry(pop).or_default().push(self.own_state(subject));
+            }
+        }
+        news.into_iter().for_each(|(pop, states)| tell(pop, &states, desk));
+    }
+
+    pub(super) fn read(&mut self, from: &PopId, bulletin: Bulletin, desk: &mut Desk<'_>) {
+        let (until, mut states) = (desk.now + LIFETIME, Vec::new());
+        for subject in bulletin.watched {
+            let has_room =
+                self.watchers.len() < WATCHED_MAX || self.watchers.contains_key(&subject);
+            if has_room && subject.len() <= SUBJECT_BYTES_MAX {
+                states.extend(Some(self.own_state(&subject)).filter(|state| state.rank > 0));
+                self.watchers.entry(subject).or_default().insert(from.clone(), until);
+            } else {
+                desk.resources.counters.refuse(Refusal::BadPeerMessage);
+            }
+        }
+        tell(from, &states, desk);
+        let is_bounded = |state: &SubjectState| state.body.len() <= SUMMARY_BYTES_MAX;
+        for state in bulletin.states.into_iter().filter(is_bounded) {
+            if let Some(said) = self.heard.get_mut(&state.subject) {
+                self.changed.insert(state.subject.clone());
+                said.insert(from.clone(), (state, until));
+            }
+        }
+        for state in bulletin.mailboxes.into_iter().filter(is_bounded) {
+            let subject = state.subject.clone();
+            let name = subject.strip_prefix(MAILBOX).and_then(|name| TrunkId::new(name).ok());
+            if name.is_some_and(|name| desk.resources.account(&name).is_some()) {
+                // The later word wins here, whatever the clocks of POPs say.
+                let rank = state.rank.max(self.own_state(&subject).rank.saturating_add(1));
+                self.mailboxes.insert(subject.clone(), SubjectState { rank, ..state });
+                self.tell_watchers(&BTreeSet::from([&subject]), desk);
+            }
+        }
+    }
+}
+
+fn tell(pop: &PopId, states: &[SubjectState], desk: &mut Desk<'_>) {
+    for states in states.chunks(BATCH) {
+        desk.bulletins
+            .push_back((pop.clone(), Bulletin { states: states.to_vec(), ..Bulletin::default() }));
+    }
+}

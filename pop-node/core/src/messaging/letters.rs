@@ -1,0 +1,300 @@
+//! A MESSAGE, or a NOTIFY of waiting messages without a subscription, on its way to all devices of a trunk.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use proto::call::{Bulletin, Letter, LetterReceipt, SubjectState};
+use proto::control::Trunk;
+use proto::e164::E164;
+use proto::id::{PopId, TrunkId};
+use proto::profile::phone::is_phone;
+use proto::profile::transfer::takes_messages;
+use proto::time::{Duration, Instant};
+
+use super::board::{SUMMARY_BYTES_MAX, mailbox_of};
+use super::documents::{Package, SUMMARY};
+use super::{Asked, Desk, find_addressee, is_desk};
+use crate::call::{authorize, credentials};
+use crate::caller::identify;
+use crate::dialplan::DialPlan;
+use crate::resources::{Resolved, Resources};
+use crate::route::pops_of;
+use crate::sip::answers::plain;
+use crate::sip::{
+    CSeq, ClientTx, Flow, HeaderName, Method, NameAddr, Request, Response, ServerTx, Transport, Uri,
+};
+
+const BODY_BYTES_MAX: usize = 8_192;
+const UNDER_WAY_MAX: usize = 1_024;
+const PER_SENDER_MAX: usize = 64;
+/// The sender gets a response before its own transaction ends (RFC 4320 §4.2).
+const PATIENCE: Duration = Duration::from_secs(20);
+
+#[derive(Debug, Default)]
+pub(super) struct Letters {
+    /// The senders of these wait for their responses.
+    accepted: BTreeMap<u64, Accepted>,
+    resolving: BTreeMap<u64, (PopId, Letter)>,
+    sent: BTreeMap<ClientTx, Sent>,
+}
+
+#[derive(Debug)]
+struct Accepted {
+    tx: ServerTx,
+    request: Request,
+    sender: TrunkId,
+    courier: PopId,
+    until: Instant,
+}
+
+#[derive(Debug)]
+struct Sent {
+    origin: PopId,
+    id: u64,
+    trunk: TrunkId,
+    flow: Flow,
+    /// This is `None` once a challenge was answered.
+    request: Option<Request>,
+}
+
+impl Letters {
+    pub(super) fn is_idle(&self) -> bool {
+        self.accepted.is_empty()
+    }
+
+    /// Hands a request to a POP of its addressee. The error is the status of the response.
+    pub(super) fn accept(&mut self, asked: &Asked, desk: &mut Desk<'_>) -> Result<(), u16> {
+        let (request, resources) = (&asked.request, &mut *desk.resources);
+        let (is_summary, id) =
+            (request.method == Method::Notify, u64::from_be_bytes(resources.ids.unguessable()));
+        let sender = resources.view.trunk(&asked.trunk).ok_or(403_u16)?;
+        match request.headers.event().as_deref() {
+            _ if !is_summary => {}
+            // Some phones keep their router open so.
+            Some("keep-alive") => {
+                resources.respond(asked.tx, plain(request, 200), desk.now);
+                return Ok(());
+            }
+            // Other events make phones restart, or fetch their settings.
+            _ if Package::of(request) != Some(Package::Summary) => return Err(489),
+            _ if is_desk(sender) => return Err(403),
+            _ => {}
+        }
+        if request.body.len() > if is_summary { SUMMARY_BYTES_MAX } else { BODY_BYTES_MAX } {
+            return Err(413);
+        }
+        let own = self.accepted.values().filter(|other| other.sender == asked.trunk).count();
+        if self.accepted.len() >= UNDER_WAY_MAX || own >= PER_SENDER_MAX {
+            return Err(503);
+        }
+        let to = find_addressee(&request.uri, &asked.trunk, &resources.view).ok_or(404_u16)?;
+        let mut pops = pops_of(&resources.view, &to.trunk, &resources.config.id);
+        pops.retain(|pop| !resources.is_out_of_reach(pop));
+        let courier = pops.first().cloned().ok_or(480_u16)?;
+        let caller = identify(&mut request.clone(), sender).caller;
+        let letter = Letter {
+            id,
+            trunk_id: to.trunk.to_string(),
+            from: if caller.withheld { String::new() } else { caller.number },
+            to: to.number.as_str().to_owned(),
+            is_summary,
+            content_type: request
+                .headers
+                .get_str(&HeaderName::ContentType)
+                .unwrap_or("text/plain")
+                .to_owned(),
+            body: request.body.to_vec(),
+            max_forwards: u32::from(request.headers.max_forwards().unwrap_or(70)).saturating_sub(1),
+        };
+        if is_summary && to.is_desk {
+            let (subject, rank) = (mailbox_of(&to.trunk), resources.router.unix_ms(desk.now));
+            let mailboxes = vec![SubjectState { subject, rank, body: letter.body.clone() }];
+            let bulletin = Bulletin { mailboxes, ..Bulletin::default() };
+            desk.bulletins.extend(pops.into_iter().map(|pop| (pop, bulletin.clone())));
+            resources.respond(asked.tx, plain(request, 200), desk.now);
+        } else {
+            let (request, sender, until) =
+                (request.clone(), asked.trunk.clone(), desk.now + PATIENCE);
+            self.accepted.insert(
+                id,
+                Accepted { tx: asked.tx, request, sender, courier: courier.clone(), until },
+            );
+        }
+        resources.counters.messages_relayed += 1;
+        desk.bulletins
+            .push_back((courier, Bulletin { letter: Some(letter), ..Bulletin::default() }));
+        Ok(())
+    }
+
+    pub(super) fn confirm(&mut self, from: &PopId, receipt: LetterReceipt, desk: &mut Desk<'_>) {
+        if self.accepted.get(&receipt.id).is_some_and(|letter| letter.courier == *from)
+            && let Some(Accepted { tx, request, .. }) = self.accepted.remove(&receipt.id)
+        {
+            let status = match u16::try_from(receipt.status) {
+                Ok(status @ (200..=299 | 403 | 404 | 413 | 415 | 486 | 488 | 600..=699)) => status,
+                _ => 480,
+            };
+            desk.resources.respond(tx, Response::to_request(&request, status), desk.now);
+        }
+    }
+
+    pub(super) fn expire(&mut self, desk: &mut Desk<'_>) {
+        self.accepted.retain(|_, letter| {
+            let is_lost =
+                letter.until <= desk.now || desk.resources.is_out_of_reach(&letter.courier);
+            if is_lost {
+                desk.resources.respond(letter.tx, plain(&letter.request, 480), desk.now);
+            }
+            !is_lost
+        });
+    }
+
+    pub(super) fn deliver(&mut self, origin: &PopId, letter: Letter, desk: &mut Desk<'_>) {
+        let has_room = self.sent.len() + self.resolving.len() < UNDER_WAY_MAX;
+        let Some((name, trunk)) = find_trunk(&letter, desk.resources).filter(|_| has_room) else {
+            return self.report(origin, letter.id, 480, desk);
+        };
+        if is_phone(&trunk) {
+            for device in desk.resources.devices_of(&name) {
+                let mut request = write(&letter, &trunk, &device.flow, desk.resources);
+                request.iter_mut().for_each(|request| device.address(request, !is_desk(&trunk)));
+                self.send(
+                    Sent {
+                        origin: origin.clone(),
+                        id: letter.id,
+                        trunk: name.clone(),
+                        flow: device.flow,
+                        request,
+                    },
+                    desk,
+                );
+            }
+            return self.report(origin, letter.id, 480, desk);
+        }
+        let (transport, port) = (Transport::of(&trunk), u16::try_from(trunk.port).unwrap_or(0));
+        match trunk.host.trim_matches(['[', ']']).parse() {
+            Ok(ip) => {
+                let address =
+                    SocketAddr::new(ip, if port == 0 { transport.default_port() } else { port });
+                self.send_to_host(origin, &letter, &[address], desk);
+            }
+            Err(_) => {
+                let query = desk.resources.look_up(trunk.host, port, transport);
+                self.resolving.insert(query, (origin.clone(), letter));
+            }
+        }
+    }
+
+    pub(super) fn handle_resolved(&mut self, query: u64, result: &Resolved, desk: &mut Desk<'_>) {
+        if let Some((origin, letter)) = self.resolving.remove(&query) {
+            self.send_to_host(&origin, &letter, result.as_deref().unwrap_or_default(), desk);
+        }
+    }
+
+    fn send_to_host(
+        &mut self,
+        origin: &PopId,
+        letter: &Letter,
+        addresses: &[SocketAddr],
+        desk: &mut Desk<'_>,
+    ) {
+        if let Some((name, trunk)) = find_trunk(letter, desk.resources)
+            && let Some(flow) = addresses
+                .iter()
+                .find_map(|to| desk.resources.flow_to(&name, Transport::of(&trunk), *to))
+        {
+            // Its response may come from an address that no trunk lists.
+            desk.resources.peers.meet(flow.remote.ip());
+            desk.resources.peers.part(flow.remote.ip(), desk.now);
+            let request = write(letter, &trunk, &flow, desk.resources);
+            self.send(
+                Sent { origin: origin.clone(), id: letter.id, trunk: name, flow, request },
+                desk,
+            );
+        }
+        self.report(origin, letter.id, 480, desk);
+    }
+
+    fn send(&mut self, sent: Sent, desk: &mut Desk<'_>) {
+        if let Some(request) = sent.request.clone()
+            && let Ok(tx) = desk.resources.endpoint.request(request, sent.flow, desk.now)
+        {
+            self.sent.insert(tx, sent);
+        }
+    }
+
+    /// Returns whether `tx` is that of a letter.
+    pub(super) fn take_response(
+        &mut self,
+        tx: ClientTx,
+        response: Option<&Response>,
+        desk: &mut Desk<'_>,
+    ) -> bool {
+        let Some(mut sent) = self.sent.remove(&tx) else { return false };
+        let status = response.map_or(480, |response| response.status);
+        if let (401 | 407, Some(request), Some(challenge)) = (status, sent.request.take(), response)
+            && let Some(credentials) = desk.resources.view.trunk(&sent.trunk).and_then(credentials)
+            && let Some(again) = authorize(&request, challenge, &credentials, desk.resources)
+            && let Ok(tx) = desk.resources.endpoint.request(again, sent.flow, desk.now)
+        {
+            self.sent.insert(tx, sent);
+        } else {
+            self.report(&sent.origin, sent.id, status, desk);
+        }
+        true
+    }
+
+    /// A success is told at once, and a failure only if no other device may still take the letter.
+    fn report(&self, origin: &PopId, id: u64, status: u16, desk: &mut Desk<'_>) {
+        if status < 300 || self.sent.values().all(|sent| sent.id != id) {
+            let receipt = Some(LetterReceipt { id, status: status.into() });
+            desk.bulletins.push_back((origin.clone(), Bulletin { receipt, ..Bulletin::default() }));
+        }
+    }
+}
+
+fn find_trunk(letter: &Letter, resources: &Resources) -> Option<(TrunkId, Trunk)> {
+    let name = TrunkId::new(&letter.trunk_id).ok()?;
+    let trunk = resources.view.trunk(&name).filter(|trunk| takes_messages(trunk))?.clone();
+    Some((name, trunk))
+}
+
+/// Returns `None` for a letter that no POP should have written.
+fn write(
+    letter: &Letter,
+    trunk: &Trunk,
+    flow: &Flow,
+    resources: &mut Resources,
+) -> Option<Request> {
+    if letter.body.len() > BODY_BYTES_MAX || letter.content_type.contains(char::is_control) {
+        return None;
+    }
+    let (plan, own) = (DialPlan::of(trunk), resources.own_uri(Some("anonymous"), flow));
+    let from = E164::parse(&letter.from)
+        .ok()
+        .map(|from| plan.caller_uri(&from, &own.host, own.port))
+        .unwrap_or(own);
+    let (method, to) = (
+        if letter.is_summary { Method::Notify } else { Method::Message },
+        Uri::sip(None, flow.remote),
+    );
+    let mut request = Request::new(method.clone(), to.clone().with_transport(flow.transport));
+    let headers = &mut request.headers;
+    headers.push(HeaderName::MaxForwards, letter.max_forwards.min(70));
+    headers.push(HeaderName::From, &NameAddr::new(from).with_tag(resources.endpoint.new_token()));
+    headers.push(HeaderName::To, &NameAddr::new(to));
+    headers.push(HeaderName::CallId, resources.endpoint.new_token());
+    headers.push(HeaderName::CSeq, &CSeq { number: 1, method });
+    if letter.is_summary {
+        headers.push(HeaderName::Contact, &resources.contact(flow));
+        headers.push(HeaderName::Event, "message-summary");
+        headers.push(HeaderName::new("Subscription-State"), "terminated");
+    }
+    headers.push(
+        HeaderName::ContentType,
+        if letter.is_summary { SUMMARY } else { letter.content_type.as_str() },
+    );
+    request.body = letter.body.clone().into();
+    plan.address(&mut request, &E164::parse(&letter.to).ok()?);
+    Some(request)
+}

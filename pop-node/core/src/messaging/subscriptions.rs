@@ -1,0 +1,207 @@
+//! The notifier of RFC 6665. Each NOTIFY has the whole state, and one at a time is under way.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use proto::id::TrunkId;
+use proto::time::{Duration, Instant};
+
+use super::board::{Board, mailbox_of};
+use super::documents::Package;
+use super::{Asked, Desk, TICK, find_addressee};
+use crate::sip::{ClientTx, Dialog, Flow, HeaderName, Method, Response, Text};
+
+/// A phone whose POP is lost notices that at its next refresh, so this is how long its lamps can be wrong.
+const EXPIRES_MAX_S: u32 = 120;
+const SUBSCRIPTIONS_MAX: usize = 50_000;
+const PER_TRUNK_MAX: usize = 500;
+/// More NOTIFY are not sent in one tick, so that calls do not wait for them.
+const BURST_MAX: usize = 250;
+
+#[derive(Debug, Default)]
+pub(super) struct Subscriptions {
+    /// Those of each trunk are known by our tag.
+    all: BTreeMap<TrunkId, BTreeMap<Text, Box<Subscription>>>,
+    count: usize,
+    sent: BTreeMap<ClientTx, (TrunkId, Text)>,
+}
+
+#[derive(Debug)]
+struct Subscription {
+    dialog: Dialog,
+    flow: Flow,
+    /// The value of Event may have an id, which each NOTIFY repeats.
+    event: Bytes,
+    package: Package,
+    subject: String,
+    until: Instant,
+    /// A NOTIFY is owed from then on.
+    due: Option<Instant>,
+    is_notifying: bool,
+    told_rank: u64,
+    version: u32,
+}
+
+impl Subscriptions {
+    pub(super) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    pub(super) fn subjects(&self) -> impl Iterator<Item = &str> {
+        self.all.values().flat_map(BTreeMap::values).map(|one| one.subject.as_str())
+    }
+
+    /// Begins, refreshes or ends one. The error is the status of the response.
+    pub(super) fn subscribe(
+        &mut self,
+        asked: &Asked,
+        board: &mut Board,
+        desk: &mut Desk<'_>,
+    ) -> Result<(), u16> {
+        let (request, own) = (&asked.request, self.all.entry(asked.trunk.clone()).or_default());
+        let one = if let Some(tag) = request.headers.to_tag() {
+            let one = own
+                .get_mut(&tag)
+                .filter(|one| request.headers.call_id().as_ref() == Some(&one.dialog.call_id));
+            let one = one.ok_or(481_u16)?;
+            one.dialog.accept_request(request).map_err(|_| 500_u16)?;
+            // The number may have gone to another phone or tenant meanwhile.
+            if find_subject(one.package, &one.dialog, &asked.trunk, desk).as_ref()
+                != Some(&one.subject)
+            {
+                one.until = desk.now;
+                return Err(481);
+            }
+            one.due.get_or_insert(desk.now);
+            one
+        } else {
+            if self.count >= SUBSCRIPTIONS_MAX
+                || own.len() >= PER_TRUNK_MAX
+                || board.is_full()
+                || desk.resources.closed().is_some()
+            {
+                return Err(503);
+            }
+            let tag = desk.resources.endpoint.new_token();
+            let one = Subscription::begin(asked, &tag, desk)?;
+            board.watch(&one.subject);
+            self.count += 1;
+            own.entry(tag).or_insert(Box::new(one))
+        };
+        let seconds =
+            request.headers.expires().map_or(EXPIRES_MAX_S, |wish| wish.min(EXPIRES_MAX_S));
+        (one.flow, one.until) = (asked.flow, desk.now + Duration::from_secs(seconds.into()));
+        if let Some(contact) = request.headers.contact() {
+            one.dialog.remote_target = contact.uri;
+        }
+        let mut response = one.dialog.respond(request, 200);
+        response.headers.copy(&HeaderName::RecordRoute, &request.headers);
+        response.headers.push(HeaderName::Contact, &one.dialog.contact);
+        response.headers.push(HeaderName::Expires, seconds);
+        desk.resources.respond(asked.tx, response, desk.now);
+        Ok(())
+    }
+
+    /// Sends what is owed, and forgets those that are over.
+    pub(super) fn notify(&mut self, board: &mut Board, desk: &mut Desk<'_>) {
+        let (changed, now, mut room) = (std::mem::take(&mut board.changed), desk.now, BURST_MAX);
+        let is_closed = desk.resources.closed().is_some();
+        for (trunk, own) in &mut self.all {
+            own.retain(|tag, one| {
+                let is_over = is_closed || one.until <= now;
+                if is_over || changed.contains(&one.subject) && one.rank(board) != one.told_rank {
+                    one.due.get_or_insert(now);
+                }
+                if one.is_notifying || room == 0 || one.due.is_none_or(|due| due > now) {
+                    return true;
+                }
+                room -= 1;
+                if let Some(tx) = one.notify(board, desk) {
+                    self.sent.insert(tx, (trunk.clone(), tag.clone()));
+                }
+                !is_over
+            });
+        }
+        self.all.retain(|_, own| !own.is_empty());
+        self.count = self.all.values().map(BTreeMap::len).sum();
+    }
+
+    /// A NOTIFY that fails ends its subscription (RFC 6665 §4.2.2). Returns whether `tx` is one.
+    pub(super) fn take_response(&mut self, tx: ClientTx, response: Option<&Response>) -> bool {
+        let Some((trunk, tag)) = self.sent.remove(&tx) else { return false };
+        let Some(own) = self.all.get_mut(&trunk) else { return true };
+        match own.get_mut(&tag).filter(|_| response.is_some_and(Response::is_success)) {
+            Some(one) => one.is_notifying = false,
+            None => drop(own.remove(&tag)),
+        }
+        true
+    }
+}
+
+fn find_subject(
+    package: Package,
+    dialog: &Dialog,
+    trunk: &TrunkId,
+    desk: &Desk<'_>,
+) -> Option<String> {
+    // Phones name their mailbox in many ways, and may see no other.
+    if package == Package::Summary {
+        return Some(mailbox_of(trunk));
+    }
+    let line = find_addressee(&dialog.local.uri, trunk, &desk.resources.view)?;
+    Some(if line.is_desk { line.trunk.as_str() } else { line.number.as_str() }.to_owned())
+}
+
+impl Subscription {
+    fn begin(asked: &Asked, tag: &Text, desk: &Desk<'_>) -> Result<Self, u16> {
+        let (request, package) = (&asked.request, Package::of(&asked.request).ok_or(489_u16)?);
+        let types = request.headers.tokens(&HeaderName::Accept);
+        let fits = |kind: &Text| {
+            kind.contains('*') || kind.to_ascii_lowercase().starts_with(package.content_type())
+        };
+        if !types.is_empty() && !types.iter().any(fits) {
+            return Err(406);
+        }
+        let dialog =
+            Dialog::uas(request, tag, desk.resources.contact(&asked.flow)).map_err(|_| 400_u16)?;
+        Ok(Self {
+            subject: find_subject(package, &dialog, &asked.trunk, desk).ok_or(404_u16)?,
+            dialog,
+            flow: asked.flow,
+            event: request.headers.get(&HeaderName::Event).cloned().unwrap_or_default(),
+            package,
+            until: desk.now,
+            // By then the other POPs were asked and have answered.
+            due: Some(desk.now + 3 * TICK),
+            is_notifying: false,
+            told_rank: 0,
+            version: 0,
+        })
+    }
+
+    fn rank(&self, board: &Board) -> u64 {
+        board.state(&self.subject).map_or(0, |state| state.rank)
+    }
+
+    fn notify(&mut self, board: &Board, desk: &mut Desk<'_>) -> Option<ClientTx> {
+        let state = if self.until <= desk.now {
+            "terminated;reason=timeout".to_owned()
+        } else if desk.resources.closed().is_some() {
+            // It subscribes again at once, at another POP (RFC 6665 §4.1.3).
+            "terminated;reason=deactivated".to_owned()
+        } else {
+            format!("active;expires={}", self.until.since(desk.now).as_secs().max(1))
+        };
+        let mut request = self.dialog.request(Method::Notify);
+        request.headers.push(HeaderName::Contact, &self.dialog.contact);
+        request.headers.push(HeaderName::Event, self.event.clone());
+        request.headers.push(HeaderName::new("Subscription-State"), state);
+        let body =
+            self.package.write(board.state(&self.subject), &self.dialog.local.uri, self.version);
+        request.set_body(self.package.content_type(), body.into());
+        let tx = desk.resources.endpoint.request(request, self.flow, desk.now).ok()?;
+        (self.due, self.is_notifying, self.told_rank) = (None, true, self.rank(board));
+        self.version = self.version.saturating_add(1);
+        Some(tx)
+    }
+}

@@ -1,0 +1,79 @@
+//! Requests that neither begin a call nor come in the dialog of one: Replaces, MESSAGE, SUBSCRIBE and NOTIFY.
+
+use proto::call::TransferMessage;
+use proto::call::call_message::Kind;
+use proto::profile::transfer::{may_refer, takes_messages};
+use proto::time::Instant;
+
+use super::Pop;
+use crate::admission;
+use crate::call::{Input, LinkInput, SipInput, find_addressee, find_replaced};
+use crate::messaging::Asked;
+use crate::resources::{CallStream, Handle, Link};
+use crate::sip::answers::plain;
+use crate::sip::{Flow, HeaderName, Method, Request, ServerTx};
+
+impl Pop {
+    /// Handles the request if it is one of these and its trunk may send it, and says whether it did.
+    pub(super) fn serve(
+        &mut self,
+        tx: ServerTx,
+        flow: Flow,
+        request: &Request,
+        now: Instant,
+    ) -> bool {
+        let is_allowed = match request.method {
+            Method::Invite if request.headers.has(&HeaderName::Replaces) => may_refer,
+            Method::Message | Method::Subscribe | Method::Notify => takes_messages,
+            _ => return false,
+        };
+        let response =
+            match admission::find_sender(&mut self.resources, flow, request, is_allowed, now) {
+                None if request.headers.has_token(&HeaderName::Require, "replaces") => {
+                    plain(request, 420).with_header(HeaderName::Unsupported, "replaces")
+                }
+                None => return false,
+                Some(Err(response)) => response,
+                Some(Ok(trunk)) if request.method != Method::Invite => {
+                    let asked = Asked { tx, flow, request: request.clone(), trunk };
+                    self.messaging.handle_request(&asked, &mut self.resources, now);
+                    return true;
+                }
+                Some(Ok(trunk)) => {
+                    match find_replaced(request, &trunk, &self.calls, &self.resources) {
+                        Ok(key) => {
+                            self.deliver(
+                                key,
+                                Input::Sip(SipInput::Request {
+                                    tx,
+                                    flow,
+                                    request: request.clone(),
+                                }),
+                                now,
+                            );
+                            return true;
+                        }
+                        Err(status) => plain(request, status),
+                    }
+                }
+            };
+        self.resources.respond(tx, response, now);
+        true
+    }
+
+    /// Gives a stream that begins with a word of a transfer to the half that it names. Its end says that there is none.
+    pub(super) fn accept_transfer_stream(
+        &mut self,
+        stream: CallStream,
+        said: Box<TransferMessage>,
+        now: Instant,
+    ) {
+        let is_pop = self.resources.view.pop(&stream.peer).is_some_and(|pop| !pop.fenced);
+        let Some(key) = find_addressee(&said, &self.resources).filter(|_| is_pop) else {
+            return self.resources.close_stream(stream);
+        };
+        self.resources.index.add(Handle::Stream(stream.clone()), key);
+        let (link, said) = (Link::Remote(stream), Some(Box::new(Kind::Transfer(said))));
+        self.deliver(key, Input::Link(LinkInput::Aside { link, said }), now);
+    }
+}
