@@ -5,7 +5,9 @@
 
 use proto::call::call_message::Kind;
 use proto::call::{CallCharge, CallSetup};
+use proto::control::PhoneKind;
 use proto::id::TrunkId;
+use proto::profile::phone;
 use proto::time::Instant;
 
 use super::{Call, Custody, Half, Input, State, Turn};
@@ -13,8 +15,19 @@ use crate::caps::{Denial, Ticket};
 use crate::resources::{CallKey, EndCause, Refusal, Resources};
 use crate::view::View;
 
-/// Returns whose call it is by our own view. A call to a number of the mesh is no tenant's expense.
+/// Returns whose call it is by our own view. A call to a desk phone is no tenant's expense, whereas a PBX may
+/// be a gateway to anywhere.
 pub(super) fn read(setup: &CallSetup, view: &View) -> CallCharge {
+    let charge = read_by_number(setup, view);
+    let callee = TrunkId::new(&setup.trunk_id).ok().and_then(|id| phone::of(view.trunk(&id)?));
+    if callee.is_some_and(|account| account.kind() == PhoneKind::Desk) {
+        return CallCharge { source_trunk: charge.source_trunk, ..CallCharge::default() };
+    }
+    charge
+}
+
+/// Leaves aside by which trunk the call leaves. A call to a number of the mesh is no tenant's expense.
+fn read_by_number(setup: &CallSetup, view: &View) -> CallCharge {
     let (source_trunk, app) = match &setup.program {
         Some(placed) => (String::new(), &placed.app_id),
         None => (setup.source_trunk.clone(), &setup.source_app),
@@ -74,7 +87,8 @@ impl Turn<'_> {
         {
             return true;
         }
-        let (key, charge) = (self.resources.ids.new_key(), read(setup, &self.resources.view));
+        let (key, charge) =
+            (self.resources.ids.new_key(), read_by_number(setup, &self.resources.view));
         let verdict = admit(key, &charge, &self.half.leg.trunk, self.resources, self.now);
         self.resources.caps.release(key.0, self.now);
         verdict.inspect_err(|(_, refusal)| self.resources.counters.refuse(*refusal)).is_ok()

@@ -14,6 +14,7 @@ mod talk;
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
@@ -22,6 +23,7 @@ use proto::caps::SECONDS;
 use proto::control::{Cap, DestinationRules};
 use proto::destination::Destination;
 use proto::id::{PopId, TrunkId};
+use proto::profile::phone::is_phone;
 use proto::time::{Duration, Instant};
 
 use self::alarms::Alarms;
@@ -90,13 +92,25 @@ impl Ticket {
                 || !to.is_empty() && self.destination().fit(&cap.destination).is_some())
     }
 
-    fn find_rules<'a>(&self, view: &'a View) -> Vec<&'a DestinationRules> {
+    fn find_rules<'a>(&self, view: &'a View) -> Vec<Cow<'a, DestinationRules>> {
         let CallCharge { source_trunk, tenant, to } = &self.charge;
-        if to.is_empty() || !view.has_destination_rules() {
+        if to.is_empty() {
             return Vec::new();
         }
-        let subjects = [format!("tenant/{tenant}"), format!("trunk/{source_trunk}")];
-        subjects.iter().filter_map(|subject| view.destination_rules(subject)).collect()
+        let (mut rules, own) = (Vec::new(), || format!("trunk/{source_trunk}"));
+        if view.has_destination_rules() {
+            for subject in [format!("tenant/{tenant}"), own()] {
+                rules.extend(view.destination_rules(&subject).map(Cow::Borrowed));
+            }
+        }
+        // An account logs in from anywhere, so it is never without rules. These learn, and the control
+        // plane stores them when it hears of the first call.
+        if rules.is_empty()
+            && TrunkId::new(source_trunk).is_ok_and(|id| view.trunk(&id).is_some_and(is_phone))
+        {
+            rules.push(Cow::Owned(DestinationRules::new(&own(), u64::MAX)));
+        }
+        rules
     }
 
     fn is_watched(&self) -> bool {
@@ -135,7 +149,7 @@ impl Caps {
         at: Moment<'_>,
     ) -> Result<(), Denial> {
         for rules in ticket.find_rules(at.view) {
-            self.habits.check(rules, ticket.destination(), &mut self.alarms, at)?;
+            self.habits.check(&rules, ticket.destination(), &mut self.alarms, at)?;
         }
         self.classify(&mut ticket, at.view);
         let mut is_short = false;
@@ -169,7 +183,7 @@ impl Caps {
     fn classify(&self, ticket: &mut Ticket, view: &View) {
         let shares = self.shares.iter().filter(|(_, share)| ticket.is_under(&share.cap));
         ticket.shares = shares.map(|(id, _)| *id).collect();
-        let relation = |rules: &DestinationRules| Relation {
+        let relation = |rules: Cow<'_, DestinationRules>| Relation {
             subject: rules.subject.clone(),
             destination: ticket.destination().name().to_owned(),
         };

@@ -4,8 +4,9 @@ use proto::caps::DAY_MS;
 use proto::control::resource::Kind;
 use proto::control::resource_key::Kind as Key;
 use proto::control::{
-    CallingHabit, DestinationEdit, DestinationRules, OnChange, Resource, SuddenChange,
+    CallingHabit, DestinationEdit, DestinationRules, OnChange, Resource, SuddenChange, Trunk,
 };
+use proto::profile::phone::is_phone;
 use proto::raft::{Done, Reason, outcome};
 
 use crate::level::CAPS;
@@ -119,7 +120,12 @@ impl<S: Store> State<S> {
     }
 
     pub(super) fn note_change(&mut self, change: &SuddenChange, now_ms: u64, step: &mut Step) {
-        if let Some(mut rules) = self.tables.get::<DestinationRules>(&change.subject)
+        // POPs judge an account that has no rules by those of a new tenant.
+        let of_account = || {
+            let trunk = self.tables.get::<Trunk>(change.subject.strip_prefix("trunk/")?)?;
+            is_phone(&trunk).then(|| DestinationRules::new(&change.subject, now_ms))
+        };
+        if let Some(mut rules) = self.tables.get(&change.subject).or_else(of_account)
             && rules.note(change, now_ms)
         {
             self.write_rules(rules, step);

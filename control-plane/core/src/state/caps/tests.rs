@@ -147,3 +147,21 @@ fn only_a_new_tenant_has_closed_destinations_and_opening_one_answers_its_change(
     run.apply(Kind::DeleteTenant(DeleteTenant { tenant: "new".into(), expect: None }));
     assert_eq!((rules(&run).len(), run.state.tables.scan::<CallingHabit>(None).count()), (0, 0));
 }
+
+#[test]
+fn the_first_call_of_an_account_gives_it_rules_that_notice_later_changes() {
+    let mut run = Run::new();
+    let kind = proto::control::PhoneKind::Desk;
+    let account = |name| proto::profile::phone::account(name, kind, "secret", vec!["a".into()]);
+    run.apply(Kind::PutTrunk(account("desk")));
+    run.apply(Kind::PutTrunk(super::Trunk { profile: None, ..account("telco") }));
+    for (trunk, to) in [("telco", "DE"), ("gone", "DE"), ("desk", "DE"), ("desk", "LV")] {
+        let (subject, destination) = (format!("trunk/{trunk}"), to.to_owned());
+        let changes = vec![SuddenChange { subject, destination, ..<_>::default() }];
+        run.apply(Kind::LeaseCaps(CapReport { changes, ..run.report("a", [0; 3]) }));
+        run.now_ms += 8 * DAY_MS;
+    }
+    let rules: Vec<_> = run.state.destination_rules(None).collect();
+    assert_eq!((rules.len(), rules[0].closed.len()), (1, 3));
+    assert_eq!([&rules[0].known[0], &rules[0].changes[0].destination], ["DE", "LV"]);
+}

@@ -26,6 +26,7 @@ mod rescuing;
 mod residency;
 mod script;
 mod setups;
+mod shares;
 mod sick;
 mod taps;
 mod transports;

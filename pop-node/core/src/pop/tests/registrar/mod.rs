@@ -1,6 +1,7 @@
 //! Phones that register: the stage, and their routers.
 
 mod calls;
+mod caps;
 mod losses;
 mod messaging;
 mod register;
