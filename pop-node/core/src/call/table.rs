@@ -19,8 +19,10 @@ pub(crate) struct Calls {
 impl Calls {
     /// Returns what a message on a link, or with `None` its loss, is to the half that has the link.
     pub(crate) fn to_input(&self, key: CallKey, link: Link, said: Option<Kind>) -> Input {
-        let is_aside =
-            |call: &Call| call.half.program.is_some() && call.half.link.as_ref() != Some(&link);
+        let is_aside = |call: &Call| {
+            (call.half.program.is_some() || call.half.transfer.is_some())
+                && call.half.link.as_ref() != Some(&link)
+        };
         if self.get(&key).is_some_and(is_aside) {
             return Input::Link(LinkInput::Aside { link, said: said.map(Box::new) });
         }
@@ -72,10 +74,11 @@ impl Calls {
     /// Stores a new or changed half, or forgets one that is over.
     pub(crate) fn keep(
         &mut self,
-        call: Box<Call>,
+        mut call: Box<Call>,
         resources: &mut Resources,
         custody: &mut dyn Custody,
     ) {
+        call.half.update_cost(resources);
         let key = call.half.key;
         let answered = call.phase() == Phase::Answered && !call.half.is_test;
         custody.touch(Name::of(&call.half), key, answered);

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use proto::id::LegId;
 use proto::time::{Duration, Instant};
 
+use super::figures::Trouble;
 use super::keys::Keys;
 use super::latch::{Latch, SILENCE, Source};
 use super::measure::SilenceCause;
@@ -167,7 +168,11 @@ impl Leg {
     }
 
     pub(super) fn set(&mut self, params: &LegParams, now: Instant) {
-        let before = self.params.as_ref().map_or(Direction::Inactive, |p| p.direction);
+        let before = self
+            .params
+            .as_ref()
+            .filter(|_| !self.is_fax())
+            .map_or(Direction::Inactive, |p| p.direction);
         if !before.receives() && params.direction.receives() {
             self.heard = Some(now);
             self.monitor.quiet = None;
@@ -252,10 +257,14 @@ impl Leg {
         let Some((kind, codec)) = self.kind(packet) else {
             // What a stranger sends says nothing of the peer's codec.
             if !self.latch.may_be_at(source.ip()) {
-                self.monitor.wrong_source = Some(now);
+                self.monitor.refuse(Trouble::Stranger(source.ip()), now);
                 return Err(DropReason::WrongSource);
             }
-            self.monitor.codec_mismatch = Some(now);
+            let trouble = match (packet.header.payload_type, packet.payload) {
+                (number @ 96.., [0..=Key::FLASH, _, _, _]) => Trouble::UnknownKeys(number),
+                (number, _) => Trouble::UnknownCodec(number),
+            };
+            self.monitor.refuse(trouble, now);
             return Err(DropReason::UnknownPayloadType);
         };
         if !params.direction.receives() {
@@ -265,7 +274,7 @@ impl Leg {
             Source::Known => {}
             Source::Moved => events.push(MediaEvent::Latched { leg: id, remote: source }),
             Source::Refused => {
-                self.monitor.wrong_source = Some(now);
+                self.monitor.refuse(Trouble::Stranger(source.ip()), now);
                 return Err(DropReason::WrongSource);
             }
         }
@@ -314,14 +323,14 @@ impl Leg {
         let Some(secure) = self.secure.get() else { return Ok(packet.len()) };
         // Strangers shall not cost us a tag each.
         if !self.latch.may_be_at(source.ip()) {
-            self.monitor.wrong_source = Some(now);
+            self.monitor.refuse(Trouble::Stranger(source.ip()), now);
             return Err(DropReason::WrongSource);
         }
         let opened = secure.open(packet, now);
         if opened == Err(SrtpError::Tag) {
             match self.params.as_ref().is_some_and(|params| is_plain(params, packet)) {
-                true => self.monitor.not_encrypted = Some(now),
-                false => self.monitor.wrong_key = Some(now),
+                true => self.monitor.refuse(Trouble::NotEncrypted, now),
+                false => self.monitor.refuse(Trouble::WrongKey, now),
             }
         }
         Ok(opened?)
@@ -342,7 +351,7 @@ impl Leg {
         &mut self,
     ) -> Result<(&LegParams, &mut Outgoing, SocketAddr), DropReason> {
         let params = self.params.as_ref().ok_or(DropReason::NotConnected)?;
-        if !params.direction.sends() {
+        if !params.direction.sends() || self.is_fax() {
             return Err(DropReason::NotSending);
         }
         let remote = self.latch.current().ok_or(DropReason::NoRemote)?;
@@ -352,7 +361,7 @@ impl Leg {
     /// Returns where RTCP goes, and if from the RTP port.
     pub(super) fn rtcp_remote(&self) -> Option<(SocketAddr, bool)> {
         let params = self.params.as_ref()?;
-        let rtp = self.latch.current()?;
+        let rtp = self.latch.current().filter(|_| !self.is_fax())?;
         if params.rtcp_mux {
             return Some((rtp, true));
         }
@@ -364,14 +373,15 @@ impl Leg {
     /// Returns since when and why nothing is heard from the peer, if for long.
     pub(super) fn silence(&self, now: Instant) -> Option<Silence> {
         let receives = self.params.as_ref().is_some_and(|p| p.direction.receives());
-        self.monitor.silence(self.heard.filter(|_| receives)?, now)
+        self.monitor.silence(self.heard.filter(|_| receives && !self.is_fax())?, now)
     }
 
     /// Returns since when another POP sends nothing that the peer could hear, if for long.
     pub(super) fn stream_silence(&self, now: Instant) -> Option<Silence> {
         let Some(FarEnd::Stream(end)) = &self.far else { return None };
         let sends = self.params.as_ref().is_some_and(|p| p.direction.sends());
-        (sends && now - end.heard >= SILENT).then_some((end.heard, SilenceCause::NoStream))
+        (sends && !self.is_fax() && now - end.heard >= SILENT)
+            .then_some((end.heard, SilenceCause::NoStream))
     }
 
     /// Returns what of both was not told yet.
@@ -416,6 +426,7 @@ impl Leg {
             late,
             burst_ratio: totals.burst_ratio(),
             jitter,
+            trouble: self.monitor.trouble(self.heard),
             remote_lost: self.feedback.lost,
             remote_jitter: self.feedback.jitter,
             round_trip: self.feedback.round_trip,

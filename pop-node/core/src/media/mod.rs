@@ -18,6 +18,7 @@ use proto::time::{Duration, Instant, earlier};
 
 mod counters;
 mod demux;
+mod fax;
 mod figures;
 mod keys;
 mod latch;
@@ -58,7 +59,7 @@ use crate::codec::complexity::Complexity;
 pub use crate::overlay::LinkStats;
 use crate::rtp::Reception;
 pub use counters::{Counters, DropReason};
-pub use figures::{HeardReport, QualityReport, StreamReport};
+pub use figures::{HeardReport, QualityReport, StreamReport, Trouble};
 pub use measure::{Point, Rated, Rating, SilenceCause, StreamChange, Summary};
 pub use meter::Level;
 pub use overlay::PathCounts;

@@ -1,10 +1,14 @@
 //! Dialogs with peers that differ from the plain phone of the scripts.
 
 mod challenges;
+mod fax;
 mod forgery;
 mod nat;
+mod overload;
 mod profiles;
+mod redirects;
 mod ringing;
+mod transfers;
 
 use bytes::Bytes;
 use proto::control::resource::Kind;
@@ -48,6 +52,29 @@ impl Story {
             .unwrap();
         }
         story
+    }
+
+    /// Gives a trunk these settings in place of earlier ones.
+    fn set(&mut self, name: &str, settings: &[&str]) -> &mut Self {
+        for resource in numbers::resources() {
+            if let Some(Kind::Trunk(mut trunk)) = resource.kind
+                && trunk.trunk_id == name
+            {
+                settings.iter().for_each(|line| proto::profile::set(&mut trunk, line).unwrap());
+                self.world.publish(Kind::Trunk(trunk));
+            }
+        }
+        self
+    }
+
+    /// Closes Singapore for the calls of a trunk.
+    fn close_singapore(&mut self, trunk: &str) {
+        let (subject, closed) = (format!("trunk/{trunk}"), vec!["SG".to_owned()]);
+        self.world.publish(Kind::Destinations(proto::control::DestinationRules {
+            subject,
+            closed,
+            ..<_>::default()
+        }));
     }
 
     fn phone(&mut self, name: &str) -> &mut Phone {
