@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use control_core::liveness::{self as core, Judgment};
 use control_core::replica::Replica;
-use proto::control::{HeartbeatRequest, Pop};
+use proto::control::{HeartbeatRequest, Pop, Signs};
 use proto::id::NodeId;
 use proto::raft::{PopEpoch, PopSighting, RecordPops};
 use tokio::sync::watch;
@@ -33,6 +33,7 @@ pub struct Beat {
     pub calls: u32,
     /// The POP works with the view of this revision.
     pub view_revision: u64,
+    pub signs: Option<Signs>,
 }
 
 impl Beat {
@@ -78,6 +79,13 @@ impl Liveness {
         liveness
     }
 
+    /// Takes the checkup of a heartbeat. Returns false if the beat must neither count nor be answered.
+    pub fn examine(&self, beat: &HeartbeatRequest, now: Instant) -> bool {
+        let Some(checkup) = &beat.checkup else { return true };
+        let now = self.time(now);
+        self.lock().core.handle_checkup(&beat.pop_id, beat.epoch, checkup, now)
+    }
+
     /// Takes a heartbeat. Only those of the process the state names are
     /// shown.
     pub fn heard(&self, beat: &HeartbeatRequest, named: Option<&Pop>, now: Instant) {
@@ -91,7 +99,8 @@ impl Liveness {
             return;
         }
         let &HeartbeatRequest { epoch, calls, view_revision, .. } = beat;
-        beats.insert(beat.pop_id.clone(), Beat { at: now, epoch, calls, view_revision });
+        let signs = beat.checkup.as_ref().and_then(|checkup| checkup.signs);
+        beats.insert(beat.pop_id.clone(), Beat { at: now, epoch, calls, view_revision, signs });
     }
 
     /// A stream brings the heartbeats of a process from now on.
@@ -154,7 +163,7 @@ impl Liveness {
 
     /// Looks, asks and finds while this node leads, until it stops.
     async fn run(self: Arc<Self>, driver: Driver, pace: Pace) {
-        let mut voters = Vec::new();
+        let (mut voters, mut level) = (Vec::new(), 0);
         let (mut due, mut soon, mut led) = (Instant::now(), Instant::now(), false);
         loop {
             tokio::time::sleep(EVERY).await;
@@ -163,13 +172,17 @@ impl Liveness {
             self.tick(&pace, now);
             if now >= due || now < soon || (leads && !led) {
                 due = now + ROSTER_EVERY;
-                let Ok((roster, deciding)) = driver.query(roster).await else { return };
-                voters = deciding;
+                let Ok((roster, deciding, reached)) = driver.query(roster).await else { return };
+                (voters, level) = (deciding, reached);
                 let now = self.time(Instant::now());
                 self.lock().core.handle_roster(roster, now);
             }
             led = leads;
-            let Judgment { record, held } = self.look(leads, &voters);
+            let Judgment { mut record, held } = self.look(leads, &voters);
+            if leads && level >= control_core::level::SICKNESS {
+                let now = self.time(Instant::now());
+                record.diagnosed = self.lock().core.triage(now);
+            }
             telemetry::pops_held(held);
             if record != RecordPops::default() {
                 soon = now + ROSTER_SOON;
@@ -217,6 +230,12 @@ fn say(record: &RecordPops) {
     for PopEpoch { pop_id, epoch } in &record.fenced {
         tracing::warn!(pop_id, epoch, "a POP is given up: neither heartbeats nor paths of others");
     }
+    for pop in &record.diagnosed {
+        match pop.sickness {
+            Some(sickness) => tracing::warn!(pop_id = pop.pop_id, "a POP is {sickness}"),
+            None => tracing::info!(pop_id = pop.pop_id, "a POP is well again"),
+        }
+    }
     for pop in &record.found {
         let (pop_id, epoch) = (pop.pop_id.as_str(), pop.epoch);
         match pop.expired {
@@ -226,9 +245,9 @@ fn say(record: &RecordPops) {
     }
 }
 
-/// Returns the POPs of the state, and who decides.
-fn roster(replica: &Replica) -> (Vec<Pop>, Vec<u64>) {
-    (replica.state().pops_and_app_nodes().collect(), replica.voters())
+/// Returns the POPs of the state, who decides, and the feature level.
+fn roster(replica: &Replica) -> (Vec<Pop>, Vec<u64>, u32) {
+    (replica.state().pops_and_app_nodes().collect(), replica.voters(), replica.feature_level())
 }
 
 #[cfg(test)]

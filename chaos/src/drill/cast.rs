@@ -14,6 +14,7 @@ use proto::control::{Route, RouteCandidate, Trunk};
 
 use super::carriers::Carriers;
 use super::file::{Drill, Flow, Kind, Load, Shares};
+use super::phones;
 use crate::endpoint::{Agent, Config, Dial, Live, Reinvite, Reply, Report, Side};
 use crate::lab::pki::Files;
 use crate::lab::{Mesh, Site};
@@ -24,19 +25,21 @@ pub(super) struct Cast {
     agents: Vec<Agent>,
     sites: Vec<Site>,
     carriers: Carriers,
+    /// The POP beside which phones play.
+    phones: Option<String>,
     codec: Codec,
     shares: Shares,
     reports: Mutex<Vec<Report>>,
 }
 
 /// Called numbers: this, the position of the POP, and the number of the call.
-const CALLED: &str = "+4930";
+pub(super) const CALLED: &str = "+4930";
 /// Calling numbers, likewise.
-const CALLING: &str = "+4931";
+pub(super) const CALLING: &str = "+4931";
 /// Numbers of calls that come and go begin here.
 pub(super) const BRIEF_FROM: u32 = 1_000_000;
 
-fn numbered(base: &str, site: usize, call: u32) -> String {
+pub(super) fn numbered(base: &str, site: usize, call: u32) -> String {
     format!("{base}{site}{call:07}")
 }
 
@@ -72,17 +75,22 @@ impl Cast {
         let carriers = &drill.mesh.carriers;
         let agent = |(position, site): (usize, &Site)| {
             let address = SocketAddr::new(site.carrier, carriers.port(&site.id));
-            let tls = carriers.speaks_tls(&site.id).then(|| certify(mesh, site)).transpose()?;
+            let is_office = drill.load.phones.as_ref() == Some(&site.id);
+            let accounts = if is_office { phones::accounts(mesh, &drill.load) } else { Vec::new() };
+            let tls = (is_office || carriers.speaks_tls(&site.id))
+                .then(|| certify(mesh, site))
+                .transpose()?;
             let load = &drill.load;
             let transcoded: BTreeSet<String> = transcoded(load, position).flatten().collect();
             let config = Config { seed, diary: true, transcoded, ..Config::new(address) };
             let (reinvites, replies) = (stubborn(load, position), replies(load, position));
-            Agent::start(Config { reinvites, replies, tls, ..config })
+            Agent::start(Config { reinvites, replies, tls, accounts, ..config })
         };
         Ok(Self {
             agents: mesh.sites().iter().enumerate().map(agent).collect::<Result<_>>()?,
             sites: mesh.sites().to_vec(),
             carriers: carriers.clone(),
+            phones: drill.load.phones.clone(),
             codec: drill.load.codec,
             shares: drill.load.shares,
             reports: Mutex::new(Vec::new()),
@@ -111,8 +119,11 @@ impl Cast {
         talk: Option<Duration>,
     ) -> Result<u64> {
         let (from, to) = self.numbers(flow, call)?;
-        let mut proxy = self.sites.get(self.position(by)?).context("no site")?.sip;
-        proxy.set_port(self.carriers.port(&flow.from));
+        let site = self.sites.get(self.position(by)?).context("no site")?;
+        let proxy = match self.phones.as_ref() == Some(&flow.from) {
+            true => phones::server(site, call),
+            false => SocketAddr::new(site.sip.ip(), self.carriers.port(&flow.from)),
+        };
         Ok(self.agent(&flow.from)?.dial(Dial {
             proxy,
             from,

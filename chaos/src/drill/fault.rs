@@ -8,6 +8,9 @@ use anyhow::{Result, bail, ensure};
 
 use super::file::{Flow, MENU, Regions};
 
+const FLAP_EVERY: Duration = Duration::from_secs(5);
+const FLAP_DOWN: Duration = Duration::from_millis(1_500);
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
     /// After the load is up.
@@ -36,6 +39,16 @@ pub enum Verb {
     Silence,
     /// A restart from the programs of an earlier release to those of this one.
     Upgrade,
+    /// The process runs for 50 of every 500 ms.
+    Starve,
+    /// A tenth of the datagrams to and from its address is lost.
+    LosePackets,
+    /// Each write and sync of call records takes 10 s.
+    SlowDisk,
+    /// Its calendar jumps an hour ahead.
+    JumpClock,
+    /// An upstream is cut for 1.5 of every 5 s.
+    Flap,
 }
 
 /// To what it can be done.
@@ -59,7 +72,7 @@ pub enum Target {
 }
 
 impl Verb {
-    const ALL: [(&str, Self); 7] = [
+    const ALL: [(&str, Self); 12] = [
         ("cut", Self::Cut),
         ("drain", Self::Drain),
         ("kill", Self::Kill),
@@ -67,6 +80,11 @@ impl Verb {
         ("restart", Self::Restart),
         ("silence", Self::Silence),
         ("upgrade", Self::Upgrade),
+        ("starve", Self::Starve),
+        ("lose-packets", Self::LosePackets),
+        ("slow-disk", Self::SlowDisk),
+        ("jump-clock", Self::JumpClock),
+        ("flap", Self::Flap),
     ];
 
     pub(crate) fn parse(text: &str) -> Result<Self> {
@@ -156,8 +174,11 @@ impl Fault {
     pub(crate) fn check(&self, mesh: &Regions) -> Result<()> {
         use Target as T;
         let fits = match self.verb {
-            Verb::Cut => matches!(self.target, T::Upstream(..)),
-            Verb::Drain => matches!(self.target, T::Pop(_)),
+            Verb::Starve => !matches!(self.target, T::Upstream(..)),
+            Verb::Cut | Verb::Flap => matches!(self.target, T::Upstream(..)),
+            Verb::Drain | Verb::LosePackets | Verb::SlowDisk | Verb::JumpClock => {
+                matches!(self.target, T::Pop(_))
+            }
             Verb::Kill | Verb::Pause | Verb::Silence => {
                 !matches!(self.target, T::Upstream(..) | T::All)
             }
@@ -166,7 +187,9 @@ impl Fault {
         };
         ensure!(fits, "{} does not go with {:?}", self.verb, self.target.to_string());
         match (self.verb, self.lasts) {
-            (Verb::Pause, None) => bail!("for: a pause needs an end, as for = \"30s\""),
+            (Verb::Pause | Verb::Flap, None) => {
+                bail!("for: a {} needs an end, as for = \"30s\"", self.verb)
+            }
             (Verb::Restart | Verb::Upgrade, Some(_)) => {
                 bail!("for: a restart takes the time that it takes")
             }
@@ -175,6 +198,18 @@ impl Fault {
         let left = mesh.regions.len() > 1;
         ensure!(left || !matches!(self.target, T::Region(_)), "what: there is no other region");
         Ok(())
+    }
+
+    /// Returns the cuts that flapping consists of; any other fault is its only part.
+    pub(super) fn parts(&self) -> Vec<Self> {
+        let (Verb::Flap, Some(lasts)) = (self.verb, self.lasts) else { return vec![self.clone()] };
+        let cut = |after| Self {
+            at: self.at + after,
+            verb: Verb::Cut,
+            lasts: Some(FLAP_DOWN),
+            ..self.clone()
+        };
+        (0..).map(|flap| FLAP_EVERY * flap).take_while(|after| *after < lasts).map(cut).collect()
     }
 
     /// Whether a call has a leg where this happens; `led` is the region of the leader.

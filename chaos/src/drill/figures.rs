@@ -15,6 +15,9 @@ const BLIP: Duration = Duration::from_secs(1);
 const PTIME: Duration = Duration::from_millis(20);
 /// Share of the packets spoken afterwards that each side must hear.
 const HEARD_AFTER_MIN: f64 = 0.95;
+/// A side is whole when so many packets, 4 s of them, come without a silence and within [`WHOLE_TIME`].
+const WHOLE_PACKETS: usize = 200;
+const WHOLE_TIME: Duration = Duration::from_millis(4_030);
 
 /// When one side heard the other's voice, packet by packet, in order.
 pub type Ear = Vec<Instant>;
@@ -26,6 +29,8 @@ pub struct Fate {
     pub gap: Duration,
     /// Longest time in which not both sides heard the other; zero: no silence at all.
     pub silent: Duration,
+    /// Time from the fault until both sides were whole; the whole watch if they never were.
+    pub whole: Duration,
     /// Why it is not preserved; `None`: it is.
     pub lost: Option<Lost>,
 }
@@ -97,7 +102,19 @@ pub fn fate(ears: [&Ear; 2], ended: bool, watch: Watch) -> Fate {
     } else {
         None
     };
-    Fate { gap, silent, lost }
+    let whole =
+        ears.iter().map(|ear| whole_from(ear, watch) - watch.fault).max().unwrap_or_default();
+    Fate { gap, silent, whole, lost }
+}
+
+fn whole_from(ear: &Ear, watch: Watch) -> Instant {
+    let after = ear.get(ear.partition_point(|at| *at < watch.fault)..).unwrap_or_default();
+    let whole = after.windows(WHOLE_PACKETS).find_map(|packets| {
+        let (first, last) = (*packets.first()?, *packets.last()?);
+        let flows = || packets.iter().zip(packets.iter().skip(1)).all(|(a, b)| *b - *a <= SILENCE);
+        (last - first <= WHOLE_TIME && flows()).then_some(first)
+    });
+    whole.unwrap_or(watch.end)
 }
 
 /// Times between two packets that end after the fault, and the one that goes on at the end.
@@ -249,6 +266,17 @@ mod tests {
 
     fn judge(a: &[(u64, u64)], b: &[(u64, u64)]) -> Fate {
         fate([&ear(a), &ear(b)], false, WATCH)
+    }
+
+    #[test]
+    fn a_call_is_not_whole_while_it_comes_in_bursts_or_with_holes() {
+        let sent = || (0..30_000).step_by(20);
+        let bursts: Ear =
+            sent().map(|at| ms(if at < 15_000 { at / 500 * 500 + 500 } else { at })).collect();
+        let holes: Ear = sent().filter(|at| *at > 15_000 || at % 200 != 0).map(ms).collect();
+        let clean: Ear = sent().map(ms).collect();
+        let whole = |ear| fate([&clean, ear], false, WATCH).whole.as_millis();
+        assert_eq!([whole(&clean), whole(&bursts), whole(&holes)], [0, 5_000, 4_620]);
     }
 
     #[test]

@@ -12,6 +12,7 @@ use serde::Deserialize;
 
 use super::carriers::{Carriers, RawCarrier};
 use super::fault::{Fault, Target, Verb};
+use super::sick::{RawWhole, Whole};
 use super::words::{duration, percent};
 
 /// POPs of a drill; the lab's addresses hold no more.
@@ -31,6 +32,8 @@ pub struct Drill {
     pub title: String,
     /// What it shows, and why.
     pub about: String,
+    /// POPs defend themselves against sick hosts, as they do outside the lab.
+    pub sickness: bool,
     /// What is built.
     pub mesh: Regions,
     /// Who talks.
@@ -85,6 +88,8 @@ pub struct Load {
     pub sipp: u8,
     /// Calls to baresip, beside the others.
     pub baresip: u8,
+    /// The POP beside which registered phones take the place of the carrier.
+    pub phones: Option<String>,
     /// Calls that come and go all the time.
     pub new: Option<NewCalls>,
 }
@@ -193,6 +198,8 @@ pub struct Targets {
     pub audio_back: Limits,
     /// Longest time between two packets of either side.
     pub gap: Limits,
+    /// Until both sides hear without pauses and holes again.
+    pub whole: Option<Whole>,
     /// How long both sides must then be heard.
     pub two_way: Duration,
     /// Share of new calls that are answered and heard, in percent.
@@ -219,6 +226,8 @@ pub struct Limits {
 struct RawDrill {
     title: String,
     about: String,
+    #[serde(default)]
+    sickness: bool,
     mesh: RawMesh,
     load: RawLoad,
     fault: Vec<RawFault>,
@@ -263,6 +272,7 @@ struct RawLoad {
     sipp: u8,
     #[serde(default)]
     baresip: u8,
+    phones: Option<String>,
     new: Option<RawNew>,
 }
 
@@ -299,6 +309,7 @@ struct RawVerdict {
     audio_back: RawLimits,
     #[serde(default)]
     gap: RawLimits,
+    whole: Option<RawWhole>,
     two_way_for: String,
     new_calls: Option<String>,
     new_calls_after: Option<String>,
@@ -363,6 +374,17 @@ impl RawDrill {
             mesh.regions.iter().flat_map(|r| &r.pops).map(String::as_str).collect();
         let load = self.load.checked(&pops).context("[load]")?;
         let has_guests = load.sipp + load.baresip > 0;
+        if let Some(pop) = &load.phones {
+            ensure!(
+                pops.contains(pop.as_str()),
+                "[load]: phones: no POP {pop:?}; there are {pops:?}"
+            );
+            let has_menu = load.flows.iter().any(|flow| flow.to == MENU);
+            ensure!(
+                !has_guests && !has_menu,
+                "[load]: phones: only without sipp, baresip and menus"
+            );
+        }
         ensure!(
             !has_guests || !mesh.carriers.need_tls(),
             "[load]: sipp, baresip: only where no carrier has TLS"
@@ -380,8 +402,18 @@ impl RawDrill {
         }
         // Lines of a file are no lines of a page.
         let about = self.about.split_whitespace().collect::<Vec<_>>().join(" ");
-        let title = self.title;
-        Ok(Drill { name: name.to_owned(), title, about, mesh, load, faults, abort, verdict })
+        let (title, sickness) = (self.title, self.sickness);
+        Ok(Drill {
+            name: name.to_owned(),
+            title,
+            about,
+            sickness,
+            mesh,
+            load,
+            faults,
+            abort,
+            verdict,
+        })
     }
 }
 
@@ -472,6 +504,7 @@ impl RawLoad {
             shares,
             sipp: self.sipp,
             baresip: self.baresip,
+            phones: self.phones,
             new: new.transpose()?,
         })
     }
@@ -514,6 +547,7 @@ impl RawVerdict {
                 .transpose()?,
             audio_back: self.audio_back.checked().context("audio_back")?,
             gap: self.gap.checked().context("gap")?,
+            whole: self.whole.map(RawWhole::checked).transpose()?,
             two_way: duration(&self.two_way_for).context("two_way_for")?,
             new_calls: self
                 .new_calls

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 
 use super::fault::{Target, Verb};
+use crate::lab::ailment::Ailment;
 use crate::lab::process::Signal;
 use crate::lab::{Mesh, Node, Topology};
 use crate::wan::Profile;
@@ -18,13 +19,14 @@ pub(crate) struct Hands {
     control: Vec<String>,
     /// What the ways that are cut were like.
     before: BTreeMap<(String, String), Profile>,
+    ailments: Vec<(Verb, Node, Ailment)>,
 }
 
 impl Hands {
     /// For a mesh that was built so.
     pub(crate) fn new(topology: &Topology) -> Self {
         let (upstreams, control) = (topology.upstreams, topology.control.clone());
-        Self { upstreams, control, before: BTreeMap::new() }
+        Self { upstreams, control, before: BTreeMap::new(), ailments: Vec::new() }
     }
 
     /// The nodes that a target means now; `led` is the region of the leader.
@@ -85,6 +87,20 @@ impl Hands {
                 }
                 Ok(())
             }
+            (Verb::Starve | Verb::LosePackets | Verb::SlowDisk | Verb::JumpClock, _) => {
+                self.ailments.retain(|(of, node, _)| *of != verb || !nodes.contains(node));
+                for node in nodes.iter().filter(|_| !undo) {
+                    let ailment = match verb {
+                        Verb::Starve => Ailment::starve(mesh, node),
+                        Verb::LosePackets => Ailment::lose_packets(mesh, node),
+                        Verb::SlowDisk => Ailment::slow_disk(mesh, node),
+                        _ => Ailment::jump_clock(mesh, node),
+                    };
+                    self.ailments.push((verb, node.clone(), ailment?));
+                }
+                Ok(())
+            }
+            (Verb::Flap, _) => anyhow::bail!("only a drill can flap: chaos run link-flaps"),
             (Verb::Drain | Verb::Restart | Verb::Upgrade, _) => Ok(()),
         }
     }

@@ -23,9 +23,11 @@ pub mod file;
 mod guests;
 mod hands;
 mod menus;
+mod phones;
 mod records;
 mod report;
 mod restart;
+pub mod sick;
 mod stage;
 mod svg;
 mod timeline;
@@ -52,19 +54,26 @@ use crate::wan::Profile;
 use verdict::{Row, Run};
 
 /// The drills that are compiled in: name, text.
-const BUILT_IN: [(&str, &str); 16] = [
+const BUILT_IN: [(&str, &str); 23] = [
     ("app-host-kill", include_str!("../../drills/app-host-kill.toml")),
     ("app-kill", include_str!("../../drills/app-kill.toml")),
     ("app-pop-kill", include_str!("../../drills/app-pop-kill.toml")),
     ("carriers", include_str!("../../drills/carriers.toml")),
+    ("clock-jump", include_str!("../../drills/clock-jump.toml")),
     ("control-plane-gone", include_str!("../../drills/control-plane-gone.toml")),
+    ("disk-slow", include_str!("../../drills/disk-slow.toml")),
     ("drain", include_str!("../../drills/drain.toml")),
+    ("link-flaps", include_str!("../../drills/link-flaps.toml")),
+    ("phones-pop-kill", include_str!("../../drills/phones-pop-kill.toml")),
     ("pop-kill", include_str!("../../drills/pop-kill.toml")),
+    ("pop-lossy", include_str!("../../drills/pop-lossy.toml")),
     ("pop-pause", include_str!("../../drills/pop-pause.toml")),
     ("pop-silent", include_str!("../../drills/pop-silent.toml")),
+    ("pop-starved", include_str!("../../drills/pop-starved.toml")),
     ("profiles", include_str!("../../drills/profiles.toml")),
     ("region-loss", include_str!("../../drills/region-loss.toml")),
     ("region-loss-leader", include_str!("../../drills/region-loss-leader.toml")),
+    ("region-starved", include_str!("../../drills/region-starved.toml")),
     ("restart", include_str!("../../drills/restart.toml")),
     ("rolling-restart", include_str!("../../drills/rolling-restart.toml")),
     ("upgrade", include_str!("../../drills/upgrade.toml")),
@@ -100,6 +109,9 @@ pub struct Options {
     /// Listen for 10 s afterwards only, and shorten faults to 30 s
     #[arg(long)]
     pub quick: bool,
+    /// Switch the defences against sick hosts off, to see the drill fail without them
+    #[arg(long)]
+    pub undefended: bool,
     /// Write the report (NAME.html, NAME.json) into this directory
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
@@ -165,6 +177,7 @@ pub async fn run(options: &Options, screen: &mut Screen) -> Result<bool> {
     }
     ensure!((1..=100).contains(&options.repeat), "--repeat: 1 to 100");
     ensure!((1..=TOGETHER_MAX).contains(&options.together), "--together: 1 to {TOGETHER_MAX}");
+    drill.sickness &= !options.undefended;
     if options.quick {
         shorten(&mut drill);
     }
@@ -278,7 +291,9 @@ async fn lane(
             .keep_dir
             .as_ref()
             .map(|dir| if several { dir.join(format!("run-{number}")) } else { dir.clone() });
-        let topology = topology(&drill.mesh, settings, seed, keep_dir);
+        let mut topology = topology(&drill.mesh, settings, seed, keep_dir);
+        topology.phones = drill.load.phones.is_some();
+        topology.sip_tls |= topology.phones;
         let around =
             stage::Surroundings { topology: &topology, seed, bin_dir: &settings.bin_dir, label };
         let limit = drill.abort.longer_than + AROUND;

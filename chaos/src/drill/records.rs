@@ -14,6 +14,8 @@ pub(super) struct Written {
     pub(super) billed: Vec<String>,
     /// Causes in those.
     pub(super) causes: Vec<String>,
+    /// When they say that the call ended.
+    pub(super) ended: Vec<String>,
     /// The calls they are of: a caller who gave one way in up may have been answered there, too.
     calls: BTreeSet<String>,
 }
@@ -48,6 +50,7 @@ fn enter(book: &mut Book, pop: &str, text: &str) -> Result<()> {
         let written = book.entry(field("from").to_owned()).or_default();
         written.billed.push(pop.to_owned());
         written.causes.push(field("cause").to_owned());
+        written.ended.push(field("ended").to_owned());
         written.calls.insert(field("call_id").to_owned());
     }
     Ok(())

@@ -66,6 +66,7 @@ pub(super) async fn upgrade(
 
 /// As `systemctl restart` does it; returns when the node is back in the mesh.
 async fn again(mesh: &mut Mesh, node: &Node, notes: &Notes) -> Result<()> {
+    keep_up(mesh, node, notes).await?;
     notes.add("drill", format!("{node} is stopped and started again"));
     if mesh.is_running(node) {
         mesh.signal(node, Signal::TERM)?;
@@ -87,6 +88,25 @@ async fn again(mesh: &mut Mesh, node: &Node, notes: &Notes) -> Result<()> {
     })
     .await?;
     mesh.linked(BACK_PATIENCE).await
+}
+
+/// Waits while another POP cannot keep up: it would get more calls, and might be taken for lost.
+async fn keep_up(mesh: &Mesh, node: &Node, notes: &Notes) -> Result<()> {
+    let (deadline, mut told) = (Instant::now() + DRAIN_PATIENCE, false);
+    loop {
+        // Without a quorum nobody knows, and this restart may be what brings it back.
+        let pops = mesh.client().pops().await.unwrap_or_default().pops;
+        let mut pops = pops.into_iter().filter_map(|entry| entry.pop);
+        let Some(pop) = pops.find(|pop| pop.lags() && Node::pop(&pop.pop_id) != *node) else {
+            return Ok(());
+        };
+        let words = format!("{node} waits: {} cannot keep up", pop.pop_id);
+        ensure!(Instant::now() < deadline, "{words}, for {DRAIN_PATIENCE:?} now");
+        if !std::mem::replace(&mut told, true) {
+            notes.add("drill", words);
+        }
+        tokio::time::sleep(Duration::from_millis(250)).await;
+    }
 }
 
 /// What the running process says it is.

@@ -18,6 +18,7 @@ use super::fault::{Fault, Target, Verb};
 use super::file::{Drill, Flow, Kind};
 use super::guests::{self, Guest};
 use super::hands::Hands;
+use super::phones;
 use super::restart;
 use super::timeline::{self, Lookout, Notes};
 use super::turn::Turn;
@@ -123,7 +124,7 @@ pub(super) async fn run(
 
 fn steps(faults: &[Fault]) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
-    for fault in faults {
+    for fault in faults.iter().flat_map(Fault::parts) {
         steps.push(Step { at: fault.at, fault: fault.clone(), undo: false });
         if let Some(lasts) = fault.lasts {
             steps.push(Step { at: fault.at + lasts, fault: fault.clone(), undo: true });
@@ -138,9 +139,11 @@ type Briefs = (Arc<AtomicBool>, JoinHandle<Result<Vec<Placed>>>);
 impl<'a> Stage<'a> {
     async fn open(drill: &'a Drill, around: &'a Surroundings<'a>) -> Result<Self> {
         guests::check(&drill.load)?;
-        let mesh = Mesh::start(around.topology).await?;
+        let mesh = super::sick::prepare(around.topology, drill)?.bring_up().await?;
         cast::provision(&mesh, &drill.mesh.carriers).await?;
+        phones::provision(&mesh, &drill.load).await?;
         let cast = Arc::new(Cast::start(&mesh, drill, around.seed)?);
+        phones::wait_until_registered(&mesh, &drill.load).await?;
         let guests = guests::invite(&mesh, &cast, drill).await?;
         let now = endpoint::now();
         let hands = Hands::new(around.topology);
@@ -452,6 +455,9 @@ impl<'a> Stage<'a> {
             }
             tokio::time::sleep(TICK).await;
         }
+        if self.drill.verdict.whole.is_some() {
+            run.flaws = super::sick::flaws(&reports, &super::records::read(&data, &pops)?);
+        }
         run.crashed.clone_from(&self.crashed);
         run.logs = timeline::logged(&self.mesh.dir().join("log"), self.wall);
         account::events(&mut run, &observed, self.notes.all());
@@ -462,6 +468,7 @@ impl<'a> Stage<'a> {
     async fn close(mut self) -> Result<()> {
         self.lookout = None;
         drop(self.cast);
+        drop(self.hands);
         let mut mesh = self.mesh;
         let nodes: Vec<Node> = mesh.nodes().cloned().collect();
         for node in &nodes {

@@ -96,6 +96,8 @@ fn described(entry: &Entry) -> Option<(String, String)> {
         (pop.draining, "draining"),
     ];
     let mut words: Vec<&str> = words.iter().filter(|(is, _)| *is).map(|(_, w)| *w).collect();
+    let sickness = pop.sickness.map(|sickness| sickness.to_string());
+    words.extend(sickness.as_deref());
     if words.is_empty() {
         words.push("in service");
     }
@@ -154,12 +156,12 @@ pub(super) fn logged(dir: &Path, since: SystemTime) -> Vec<String> {
     found.into_iter().map(|(_, line)| line).collect()
 }
 
-fn day_ms(at: SystemTime) -> u128 {
+pub(super) fn day_ms(at: SystemTime) -> u128 {
     at.duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis()) % 86_400_000
 }
 
 /// The time of day of a line that begins with RFC 3339 in UTC, in ms.
-fn stamped(line: &str) -> Option<u128> {
+pub(super) fn stamped(line: &str) -> Option<u128> {
     let (_, time) = line.split_whitespace().next()?.strip_suffix('Z')?.split_once('T')?;
     let mut parts = time.split(':');
     let mut whole = || parts.next()?.parse::<u128>().ok();

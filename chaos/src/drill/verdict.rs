@@ -57,7 +57,7 @@ pub struct Event {
     pub what: String,
 }
 
-/// Something that went wrong for a caller in a menu.
+/// Something that went wrong for a caller in a menu, or at a sick host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Flaw {
     /// The name of the row that counts it.
@@ -76,7 +76,7 @@ pub struct Run {
     pub records: Vec<String>,
     /// Calls that two POPs held at once at the end.
     pub twice: Vec<String>,
-    /// What went wrong for callers in a menu.
+    /// What went wrong for callers in a menu, or at a sick host.
     pub flaws: Vec<Flaw>,
     /// Processes that ended although nobody ended them.
     pub crashed: Vec<String>,
@@ -185,6 +185,7 @@ pub fn rows(runs: &[Run], targets: &Targets) -> Vec<Row> {
     let stale = runs.iter().flat_map(|r| &r.calls).filter(|call| call.stale > 0);
     rows.push(none("calls disturbed by who no longer has them", stale.count()));
     rows.push(none("processes that ended by themselves", count(|r| r.crashed.len())));
+    rows.extend(targets.whole.into_iter().flat_map(|whole| super::sick::rows(runs, whole)));
     new_calls(&mut rows, runs, targets);
     rows
 }
@@ -258,7 +259,7 @@ mod tests {
             flow: "fra1 > sin1".into(),
             touched: true,
             kind: Kind::Plain,
-            fate: Fate { gap: silent, silent, lost },
+            fate: Fate { gap: silent, silent, whole: silent, lost },
             farewell: None,
             moves: 1,
             ends: Vec::new(),

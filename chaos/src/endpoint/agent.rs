@@ -16,6 +16,7 @@ use proto::time::{Instant, earlier};
 
 use super::call::{Call, Media, State};
 use super::listener::{Listener, Packet};
+use super::register::Line;
 use super::report::{End, Side};
 use super::secure::Secure;
 use super::session::{Agreed, Ours};
@@ -58,6 +59,7 @@ pub(super) struct Shell {
     pub(super) by_client: BTreeMap<ClientTx, u64>,
     pub(super) by_server: BTreeMap<ServerTx, u64>,
     pub(super) by_dialog: BTreeMap<DialogId, u64>,
+    pub(super) lines: Vec<Line>,
     inbox: Receiver<Order>,
     board: Arc<Mutex<Board>>,
     rng: Rng,
@@ -80,7 +82,7 @@ impl Shell {
             .with_context(|| format!("udp {} cannot be bound", config.address))?;
         let listen = |files| Tls::listen(config.address, files, poll.registry());
         let tls = config.tls.as_ref().map(listen).transpose()?;
-        if tls.is_none() {
+        if tls.is_none() || !config.accounts.is_empty() {
             poll.registry().register(&mut socket, SIP, Interest::READABLE)?;
         }
         let mut rng = Rng::split(config.seed, &config.address.to_string());
@@ -96,6 +98,7 @@ impl Shell {
         secret.fill_with(|| u8::try_from(rng.below(256)).unwrap_or(0));
         let shell = Self {
             keys: KeySource::new(secret),
+            lines: config.accounts.iter().cloned().map(Line::new).collect(),
             config,
             poll,
             socket,
@@ -142,6 +145,7 @@ impl Shell {
             }
             let now = Self::now();
             self.endpoint.handle_timeout(now);
+            self.register_due(now);
             self.advance(now);
             self.drain(now);
             self.show(now);
@@ -190,6 +194,10 @@ impl Shell {
     }
 
     fn receive_tls(&mut self, token: Token) {
+        // Nobody can connect to a phone.
+        if token == LISTENER && !self.lines.is_empty() {
+            return;
+        }
         let Some(received) = self.tls.as_mut().and_then(|tls| tls.handle_ready(token)) else {
             return;
         };
@@ -199,6 +207,7 @@ impl Shell {
             self.drain(now);
         }
         if received.is_closed {
+            self.leave_server(received.flow.remote, now);
             self.endpoint.handle_transport_error(received.flow, now);
         }
     }
@@ -269,10 +278,13 @@ impl Shell {
 
     fn drain(&mut self, now: Instant) {
         while let Some(event) = self.endpoint.poll_event() {
-            self.event(event, now);
+            if self.take_register_event(&event, now).is_none() {
+                self.event(event, now);
+            }
         }
         while let Some(transmit) = self.endpoint.poll_transmit() {
-            let is_sent = match &mut self.tls {
+            let is_sent = match self.tls.as_mut().filter(|_| transmit.flow.transport.is_reliable())
+            {
                 Some(tls) => tls.send(transmit.flow, &transmit.bytes),
                 None => self.socket.send_to(&transmit.bytes, transmit.flow.remote).is_ok(),
             };

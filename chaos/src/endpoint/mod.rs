@@ -5,7 +5,7 @@
 //! the codecs are pop-core's; SDP and RTP are read here, so that the instrument does not share
 //! the parsers of what it measures.
 //!
-//! Deliberately not here: plain TCP, registration, digest, video, RTCP (sipp and baresip do those).
+//! Deliberately not here: plain TCP, video, RTCP (sipp and baresip do those).
 
 mod agent;
 mod call;
@@ -14,6 +14,7 @@ mod listener;
 #[cfg(test)]
 mod moved_tests;
 pub mod prompts;
+pub mod register;
 mod report;
 mod secure;
 mod session;
@@ -110,6 +111,8 @@ pub struct Config {
     pub echoed: bool,
     /// With a certificate it speaks TLS, and only that.
     pub tls: Option<crate::lab::pki::Files>,
+    /// With accounts it plays phones, which speak TLS only to that port of a POP, and UDP otherwise.
+    pub accounts: Vec<register::Account>,
 }
 
 impl Config {
@@ -127,15 +130,14 @@ impl Config {
             transcoded: BTreeSet::new(),
             echoed: false,
             tls: None,
+            accounts: Vec::new(),
         }
     }
 
-    const fn transport(&self) -> Transport {
-        if self.tls.is_some() { Transport::Tls } else { Transport::Udp }
-    }
-
     const fn flow_to(&self, remote: SocketAddr) -> Flow {
-        Flow::new(self.transport(), self.address, remote)
+        let is_tls = self.tls.is_some()
+            && (self.accounts.is_empty() || remote.port() == crate::lab::PHONE_TLS_PORT);
+        Flow::new(if is_tls { Transport::Tls } else { Transport::Udp }, self.address, remote)
     }
 }
 

@@ -48,7 +48,7 @@ impl Shell {
         invite.headers.push(HeaderName::To, &to);
         invite.headers.push(HeaderName::CallId, call_id);
         invite.headers.push(HeaderName::CSeq, &CSeq { number: 1, method: Method::Invite });
-        invite.headers.push(HeaderName::Contact, &self.contact(&dial.from));
+        invite.headers.push(HeaderName::Contact, &self.contact(&dial.from, dial.proxy));
         let offer = ours.offer(&dial.codecs);
         invite.set_body("application/sdp", Bytes::from(offer));
         let flow = self.config.flow_to(dial.proxy);
@@ -81,9 +81,10 @@ impl Shell {
         Ok(())
     }
 
-    fn contact(&self, user: &str) -> NameAddr {
+    pub(super) fn contact(&self, user: &str, peer: SocketAddr) -> NameAddr {
         NameAddr::new(
-            Uri::sip(Some(user), self.config.address).with_transport(self.config.transport()),
+            Uri::sip(Some(user), self.config.address)
+                .with_transport(self.config.flow_to(peer).transport),
         )
     }
 
@@ -207,7 +208,8 @@ impl Shell {
         // What it is once, it stays.
         ours.secure = Some(agreed.key.is_some());
         let tag = self.endpoint.new_token();
-        let dialog = Dialog::uas(request, &tag, self.contact(&to)).map_err(|_| 400u16)?;
+        let dialog =
+            Dialog::uas(request, &tag, self.contact(&to, flow.remote)).map_err(|_| 400u16)?;
         self.endpoint.respond(tx, dialog.respond(request, 180), now);
         self.by_dialog.insert(dialog.id(), number);
         self.by_server.insert(tx, number);
@@ -284,7 +286,11 @@ impl Shell {
             State::Calling { .. } if response.is_success() => {
                 self.handle_answer(number, response, now)
             }
-            State::Calling { .. } => self.finish(number, End::Refused(response.status), now),
+            State::Calling { .. } => {
+                if self.answer_challenge(number, response, now).is_none() {
+                    self.finish(number, End::Refused(response.status), now);
+                }
+            }
             State::Ending { bye } if *bye == tx && response.is_final() => {
                 call.bye = Some(Bye::Sent(Some(response.status)));
                 let end = if response.is_success() {
@@ -342,7 +348,7 @@ impl Shell {
         let (talk, peer, digits) = (call.talk, call.peer, std::mem::take(&mut call.digits));
         self.by_dialog.insert(dialog.id(), number);
         let flow = self.flow(&dialog, peer);
-        self.endpoint.send_ack(tx, dialog.ack(1), flow, now);
+        self.endpoint.send_ack(tx, dialog.ack(dialog.local_cseq), flow, now);
         call_up(self.calls.get_mut(&number), dialog, talk.map(|talk| now + talk));
         let Some(ours) = self.calls.get(&number).map(|call| call.ours.clone()) else { return };
         match ours.agreed(&response.body) {

@@ -11,6 +11,10 @@ use anyhow::{Result, bail};
 pub const SIP_PORT: u16 = 5060;
 /// The same for TLS.
 pub const SIP_TLS_PORT: u16 = 5061;
+/// Where phones register by UDP and TCP.
+pub const PHONE_PORT: u16 = 5070;
+/// The same for TLS.
+pub const PHONE_TLS_PORT: u16 = 5071;
 /// Overlay port of POPs and their WAN fronts.
 pub const OVERLAY_PORT: u16 = 4433;
 /// API and raft port of control nodes.

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use serde::Serialize;
 
 use super::pki::Files;
-use super::{BMP_PORT, Routers, SIP_TLS_PORT};
+use super::{BMP_PORT, Routers};
 
 #[derive(Serialize)]
 struct Tls<'a> {
@@ -93,6 +93,7 @@ pub(super) struct Pop<'a> {
     pub(super) data_dir: &'a Path,
     pub(super) sip: SocketAddr,
     pub(super) sip_tls: Option<Files>,
+    pub(super) phones: Option<SocketAddr>,
     pub(super) media: IpAddr,
     pub(super) overlay: Vec<SocketAddr>,
     pub(super) advertise: Vec<SocketAddr>,
@@ -122,8 +123,9 @@ impl Inherit {
     }
 }
 
+/// TLS is one port above the others.
 fn listen(sip: SocketAddr, tls: bool) -> Vec<String> {
-    let tls = tls.then(|| format!("tls:{}", SocketAddr::new(sip.ip(), SIP_TLS_PORT)));
+    let tls = tls.then(|| format!("tls:{}", SocketAddr::new(sip.ip(), sip.port() + 1)));
     [format!("udp:{sip}"), format!("tcp:{sip}")].into_iter().chain(tls).collect()
 }
 
@@ -158,6 +160,10 @@ impl Pop<'_> {
         let certificate =
             self.sip_tls.as_ref().map(|Files { cert, key, .. }| [Certificate { cert, key }]);
         Sip { listen: listen(self.sip, certificate.is_some()), certificate }
+    }
+
+    fn phones(&self) -> Option<Sip<'_>> {
+        Some(Sip { listen: listen(self.phones?, self.sip_tls.is_some()), certificate: None })
     }
 
     fn media(&self) -> Media {
@@ -204,6 +210,7 @@ impl Pop<'_> {
         struct File<'a> {
             pop: Identity<'a>,
             sip: Sip<'a>,
+            phones: Option<Sip<'a>>,
             media: Media,
             overlay: Overlay<'a>,
             control: Endpoints<'a>,
@@ -220,6 +227,7 @@ impl Pop<'_> {
             &File {
                 pop: Identity { id, region, mesh, data_dir, heir },
                 sip: self.sip(),
+                phones: self.phones(),
                 media: self.media(),
                 overlay: Overlay { listen: &self.overlay, advertise: &self.advertise },
                 control: Endpoints { endpoints: self.control },

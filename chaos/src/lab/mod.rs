@@ -6,6 +6,7 @@
 
 mod address;
 pub mod admin;
+pub mod ailment;
 mod apps;
 mod config;
 pub mod pki;
@@ -26,7 +27,10 @@ use anyhow::{Context, Result, bail};
 use proto::identity::{Identity, Kind};
 use tempfile::TempDir;
 
-pub use address::{ADMIN_PORT, API_PORT, BMP_PORT, OVERLAY_PORT, SIP_PORT, SIP_TLS_PORT};
+pub use address::{
+    ADMIN_PORT, API_PORT, BMP_PORT, OVERLAY_PORT, PHONE_PORT, PHONE_TLS_PORT, SIP_PORT,
+    SIP_TLS_PORT,
+};
 pub use apps::{AppSite, Apps};
 
 use crate::wan::{Profile, Wan};
@@ -60,10 +64,14 @@ pub struct Topology {
     pub media_threads: Option<u8>,
     /// POPs speak SIP over TLS, too, with a certificate for their address and `POP.sip.test`.
     pub sip_tls: bool,
+    /// POPs have listeners for phones, by the transports of their trunks.
+    pub phones: bool,
     /// POPs and their heirs, which have their addresses when they are lost.
     pub heirs: Vec<(String, String)>,
     /// A POP that its routers tell of its upstreams, by BMP.
     pub bgp: Option<Routers>,
+    /// POPs look for signs of sickness. On one busy machine they would find some.
+    pub sickness: bool,
     /// Where programs run.
     pub apps: Apps,
     /// Where `control-plane` and `pop-node` are.
@@ -90,8 +98,10 @@ impl Topology {
             shared_media: false,
             media_threads: None,
             sip_tls: false,
+            phones: false,
             heirs: Vec::new(),
             bgp: None,
+            sickness: false,
             apps: Apps::default(),
             bin_dir: bin_dir.to_owned(),
             keep_dir: None,
@@ -162,6 +172,31 @@ pub struct Site {
 }
 
 impl Site {
+    /// Where phones register by UDP and TCP, with [`Topology::phones`].
+    pub const fn phones(&self) -> SocketAddr {
+        SocketAddr::new(self.sip.ip(), PHONE_PORT)
+    }
+
+    /// The same for TLS.
+    pub const fn phones_tls(&self) -> SocketAddr {
+        SocketAddr::new(self.sip.ip(), PHONE_TLS_PORT)
+    }
+
+    /// Waits until at least so many devices are registered at this POP.
+    pub async fn wait_for_phones(&self, count: usize, patience: Duration) -> Result<()> {
+        let (what, mut found) = (format!("{count} phones are registered at {}", self.id), 0);
+        let waited = crate::peers::eventually(&what, patience, async || {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            let page = admin::get(self.admin, "/metrics").await.unwrap_or_default();
+            let series = page.lines().filter(|line| line.starts_with("pop_phones_registered"));
+            found = series
+                .filter_map(|line| line.rsplit(' ').next()?.parse::<usize>().ok())
+                .sum::<usize>();
+            Ok((found >= count).then_some(()))
+        });
+        waited.await.with_context(|| format!("{found} are"))
+    }
+
     /// Where it takes SIP over TLS, if the topology has that.
     pub const fn sip_tls(&self) -> SocketAddr {
         SocketAddr::new(self.sip.ip(), SIP_TLS_PORT)
@@ -202,11 +237,15 @@ pub struct Mesh {
 impl Mesh {
     /// Starts everything, and waits until each POP serves calls and knows the others.
     pub async fn start(topology: &Topology) -> Result<Self> {
-        let mut mesh = Self::prepare(topology)?;
-        mesh.launch()?;
-        mesh.ready(Duration::from_secs(30)).await?;
-        mesh.linked(Duration::from_secs(20)).await?;
-        Ok(mesh)
+        Self::prepare(topology)?.bring_up().await
+    }
+
+    /// Does the same for a mesh that is prepared.
+    pub async fn bring_up(mut self) -> Result<Self> {
+        self.launch()?;
+        self.ready(Duration::from_secs(30)).await?;
+        self.linked(Duration::from_secs(20)).await?;
+        Ok(self)
     }
 
     /// Makes addresses, certificates, configurations and the WAN; starts no process. Call it

@@ -103,6 +103,7 @@ impl<'a> Plan<'a> {
                 data_dir: &self.data_dir(&node)?,
                 sip: site.sip,
                 sip_tls: self.topology.sip_tls.then(certify).transpose()?,
+                phones: self.topology.phones.then(|| site.phones()),
                 media: site.sip.ip(),
                 overlay: fronts.iter().map(|front| front.target).collect(),
                 advertise: fronts.iter().map(reached_at).collect(),
@@ -193,6 +194,12 @@ impl<'a> Plan<'a> {
             env: vec![
                 ("VOXMESH_LOG".into(), self.topology.log.clone()),
                 ("NO_COLOR".into(), "1".into()),
+                (
+                    "VOXMESH_SICKNESS".into(),
+                    if self.topology.sickness { "on" } else { "off" }.into(),
+                ),
+                // A lab shares its machine, and would refuse calls whenever something else runs.
+                ("VOXMESH_SHED".into(), "off".into()),
             ],
             log: self.dir.join("log").join(format!("{node}.log")),
         };

@@ -63,7 +63,7 @@ pub enum Action {
     },
     /// Does what a drill can do: `chaos lab do kill pop fra1`, `… do cut upstream fra1/0`
     Do {
-        /// cut, drain, kill, pause, restart, silence
+        /// cut, drain, kill, pause, restart, silence, starve, lose-packets, slow-disk
         verb: String,
         /// pop NAME, region NAME, control plane, control leader, upstream NAME/0, all nodes
         #[arg(required = true)]

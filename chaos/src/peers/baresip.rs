@@ -53,6 +53,10 @@ pub struct Phone<'a> {
     pub srtp: Option<&'static str>,
     /// Picks up by itself; else it rings until told.
     pub answers: bool,
+    /// A line of its file `accounts`, which replaces the one made of the fields above.
+    pub account: Option<&'a str>,
+    /// Its file `contacts`: with an account, whom it watches and sends messages to.
+    pub contacts: &'a str,
 }
 
 impl Phone<'_> {
@@ -71,6 +75,8 @@ impl Phone<'_> {
             tls: None,
             srtp: None,
             answers: true,
+            account: None,
+            contacts: "",
         }
     }
 
@@ -87,9 +93,12 @@ impl Phone<'_> {
             std::fs::write(&both, [std::fs::read(cert)?, std::fs::read(key)?].concat())?;
             config += &format!("sip_certificate {}\nsip_cafile {}\n", both.display(), ca.display());
         }
+        if self.account.is_some() {
+            config += "module uuid.so\nmodule_app contact.so\nmodule_app mwi.so\nmodule_app presence.so\n";
+        }
         std::fs::write(dir.join("config"), config)?;
         std::fs::write(dir.join("accounts"), self.account())?;
-        std::fs::write(dir.join("contacts"), "")?;
+        std::fs::write(dir.join("contacts"), format!("{}\n", self.contacts))?;
         let args = ["-f".into(), dir.display().to_string(), "-s".into(), "-v".into()];
         let mut process = start_in(&dir, self.name, "baresip", args.to_vec())?;
         let control = SocketAddr::new(self.address, CONTROL_PORT);
@@ -152,6 +161,9 @@ impl Phone<'_> {
     }
 
     fn account(&self) -> String {
+        if let Some(line) = self.account {
+            return format!("{line};audio_codecs={}\n", self.codecs.join(","));
+        }
         let transport = match self.tls {
             Some(_) => ";transport=tls",
             None if self.tcp => ";transport=tcp",

@@ -81,7 +81,8 @@ impl Liveness {
             if expired && !pending && !is_doomed && verdict.is_back() {
                 back.push(id.clone());
             } else if verdict.is_silent() {
-                let over = !known.runs_apps && !is_doomed && witnesses.miss(id);
+                let is_blamed = witnesses.miss(id) || self.fails_to_answer(id, now);
+                let over = !known.runs_apps && !is_doomed && is_blamed;
                 if over || (!expired && !pending) {
                     going.insert(id.clone(), Going { heard: verdict.heard, over });
                 }

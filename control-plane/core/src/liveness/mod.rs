@@ -12,12 +12,17 @@
 //! Expired is what may return. When the other POPs do not see it either (`witness`), it is fenced:
 //! that epoch is over, and others take its calls.
 //!
+//! A POP that lives but serves badly is sick (`triage`).
+//!
 //! What is found becomes a command (`RecordPops`); the state says who is expired or fenced, this
 //! machine only who should be.
 
 mod judge;
 #[cfg(test)]
 mod tests;
+mod triage;
+#[cfg(test)]
+mod triage_tests;
 mod witness;
 
 use std::cmp::Ordering;
@@ -76,13 +81,14 @@ struct Known {
     broken: Option<Instant>,
     /// The POP says that it does not see these POPs.
     unseen: BTreeSet<String>,
+    chart: triage::Chart,
     /// A newer epoch beats that the state does not name. Either the process has just registered and this node
     /// lags, or nobody registered it.
     ahead: Option<Box<Known>>,
 }
 
 impl Known {
-    const fn new(epoch: u64, now: Instant) -> Self {
+    fn new(epoch: u64, now: Instant) -> Self {
         Self {
             epoch,
             noticed: now,
@@ -95,6 +101,7 @@ impl Known {
             doomed: None,
             broken: None,
             unseen: BTreeSet::new(),
+            chart: triage::Chart::default(),
             ahead: None,
         }
     }
@@ -124,6 +131,7 @@ impl Known {
         self.expired = Some(pop.expired);
         self.fenced = pop.fenced;
         self.runs_apps = pop.runs_apps;
+        self.chart.name(pop, now);
     }
 
     /// The state names this epoch: whatever beats with another one, it is this that is judged.
@@ -164,6 +172,8 @@ pub struct Liveness {
     asked: String,
     /// These POPs were lately found expired or over.
     recent: BTreeMap<String, Instant>,
+    /// This node last looked for sick POPs then, as the leader.
+    triaged: Option<Instant>,
 }
 
 impl Liveness {
@@ -179,6 +189,7 @@ impl Liveness {
             ticked: now,
             asked: String::new(),
             recent: BTreeMap::new(),
+            triaged: None,
         }
     }
 

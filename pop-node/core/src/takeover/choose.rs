@@ -135,7 +135,7 @@ fn others<'a>(
     let others = view.pops().filter(|(id, pop)| *id != own && Some(*id) != peer && !pop.fenced);
     let other = |(id, pop): (&'a PopId, &'a Pop)| Other {
         id,
-        leaves: pop.expired || pop.cordoned,
+        leaves: pop.expired || pop.cordoned || pop.is_unfit(),
         near: regions.contains(&pop.region.as_str()),
         home: regions.first() == Some(&pop.region.as_str()),
         ruled_out: Accepted::by_all(view, trunks, id) == Accepted::No,

@@ -1,4 +1,4 @@
-//! A POP that is drained hands its halves to their guardians, a few at a time. Until a guardian says
+//! A POP that is drained, or sick, hands its halves to their guardians, a few at a time. Until a guardian says
 //! that the peer followed, the half is ours and goes on; if the peer did not, we re-INVITE it back.
 
 use std::collections::BTreeSet;
@@ -7,7 +7,8 @@ use proto::id::PopId;
 use proto::time::{Duration, Instant};
 
 use super::Takeover;
-use super::feed::OwnHalf;
+use super::adopt::is_urgent;
+use super::feed::{Feed, OwnHalf};
 use super::stop::Stop;
 use crate::call::{Input, Name, TakeoverInput};
 use crate::resources::{CallKey, Resources};
@@ -16,6 +17,9 @@ use crate::resources::{CallKey, Resources};
 const AT_ONCE: usize = 32;
 /// A drain looks for halves to hand over at this interval.
 const ROUND: Duration = Duration::from_millis(20);
+/// A sick POP runs seldom and has little time to spare, so it offers more halves less often.
+const AT_ONCE_SICK: usize = 96;
+const ROUND_SICK: Duration = Duration::from_millis(100);
 /// A guardian that says nothing has not taken the half.
 const PATIENCE: Duration = Duration::from_secs(100);
 /// A half that could not be handed over is offered again after this.
@@ -49,7 +53,9 @@ impl Takeover<'_> {
         if self.guard.drain_at.is_some_and(|at| at > now) {
             return;
         }
-        self.guard.drain_at = (!self.guard.own.is_empty()).then(|| now + ROUND);
+        let hurries = is_leaving(self.resources) && !self.guard.feeds.values().any(Feed::is_narrow);
+        let (at_once, round) = if hurries { (AT_ONCE_SICK, ROUND_SICK) } else { (AT_ONCE, ROUND) };
+        self.guard.drain_at = (!self.guard.own.is_empty()).then(|| now + round);
         let own = &self.guard.own;
         self.guard.handing.retain(|name, handing| match handing {
             _ if !own.contains_key(name) => false,
@@ -58,7 +64,7 @@ impl Takeover<'_> {
             Handing::Refused(until) => *until > now,
         });
         let offered = |handing: &&Handing| matches!(handing, Handing::Offered(..));
-        let room = AT_ONCE.saturating_sub(self.guard.handing.values().filter(offered).count());
+        let room = at_once.saturating_sub(self.guard.handing.values().filter(offered).count());
         for name in self.movable(room) {
             if let Some(guardian) = self.hand_over(name, None, now) {
                 self.guard.handing.insert(name, Handing::Offered(now, guardian));
@@ -68,11 +74,33 @@ impl Takeover<'_> {
 
     /// Returns the halves to offer now; both of a call that has both here. What no guardian can take yet
     /// holds up none of the others.
-    fn movable(&self, room: usize) -> BTreeSet<Name> {
+    fn movable(&self, room: usize) -> Vec<Name> {
         let own = &self.guard.own;
-        let free = own.keys().filter(|name| self.may_leave(**name, false)).take(room);
-        let pairs = free.flat_map(|name| [*name, name.other()]);
-        pairs.filter(|name| own.contains_key(name)).collect()
+        let is_free = |name: &Name| {
+            self.may_leave(*name, false)
+                && self.guard.taker(*name, false).is_some_and(|to| !is_spared(self.resources, &to))
+        };
+        let free = own.keys().copied().filter(is_free);
+        let chosen: Vec<Name> = if room > 0 && is_leaving(self.resources) {
+            let mut all: Vec<Name> = free.collect();
+            all.sort_by_cached_key(|name| self.rank(*name));
+            all
+        } else {
+            free.take(room).collect()
+        };
+        let mut seen = BTreeSet::new();
+        let pairs = chosen.into_iter().take(room).flat_map(|name| [name, name.other()]);
+        pairs.filter(|name| own.contains_key(name) && seen.insert(*name)).collect()
+    }
+
+    /// Calls to short codes rank lowest, then those that sound worst.
+    fn rank(&self, name: Name) -> u32 {
+        let call = self.guard.own.get(&name).and_then(|own| self.calls.get(&own.key()));
+        if call.is_some_and(|call| is_urgent(&call.half.record)) {
+            return 0;
+        }
+        let mos = call.and_then(|call| call.half.leg.measured.quality.as_ref()?.point?.mos);
+        mos.map_or(u32::MAX, |mos| (mos * 100.0) as u32)
     }
 
     /// A guardian could take this half now, and the other one of its call if that is here, too. With `older`,
@@ -161,7 +189,28 @@ impl super::Guard {
         if let Some(stop) = self.stop {
             return matches!(stop, Stop::Draining { .. });
         }
-        let own = resources.view.pop(&resources.config.id);
-        own.is_some_and(|pop| pop.draining && pop.epoch == resources.config.epoch.0)
+        is_drained(resources) || is_leaving(resources)
     }
+}
+
+fn registration(resources: &Resources) -> Option<&proto::control::Pop> {
+    resources.view.pop(&resources.config.id).filter(|pop| pop.epoch == resources.config.epoch.0)
+}
+
+fn is_drained(resources: &Resources) -> bool {
+    registration(resources).is_some_and(|pop| pop.draining)
+}
+
+fn is_leaving(resources: &Resources) -> bool {
+    resources.judge.defences().hand_over
+        && registration(resources).is_some_and(|pop| pop.is_leaving())
+}
+
+/// Returns whether halves stay here rather than move to this POP. A process that stops has no choice, a
+/// drain waits for a POP that cannot keep up, and a sick POP moves calls only to where they are better off.
+pub(super) fn is_spared(resources: &Resources, taker: &PopId) -> bool {
+    let Some(taker) = resources.view.pop(taker).filter(|_| !resources.is_closing()) else {
+        return false;
+    };
+    if is_drained(resources) { taker.lags() } else { taker.is_unfit() || !taker.is_in_service() }
 }

@@ -390,6 +390,11 @@ impl Feed {
         self.in_flight < self.window.clamp(FIRST_WINDOW, WINDOW)
     }
 
+    /// The guardian is not known to have room for more answers than a 0.1.0 has.
+    pub(super) const fn is_narrow(&self) -> bool {
+        self.is_open() && self.window < WINDOW
+    }
+
     /// The guardian has yet to confirm something that was sent.
     pub(super) const fn is_busy(&self) -> bool {
         self.is_open() && self.in_flight > 0

@@ -133,6 +133,8 @@ impl Takeover<'_> {
             Ok(accepted) => accepted,
             Err(refusal) => {
                 self.resources.counters.refuse(refusal);
+                self.resources.counters.capsules_without_room +=
+                    u64::from(refusal == Refusal::Overload);
                 return self.acknowledge(stream, half, 0);
             }
         };

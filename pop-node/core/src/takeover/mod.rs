@@ -225,8 +225,8 @@ impl Guard {
 
     /// The view is another one; whether POPs came, went, or were found lost is seen here. Most news of
     /// a POP change nothing for those whose calls it guards.
-    pub(crate) fn note_view(&mut self, view: &View) {
-        let pops = hash_of(view);
+    pub(crate) fn note_view(&mut self, view: &View, own: &PopId) {
+        let pops = hash_of(view, own);
         self.noticed_abroad &= self.pops == pops;
         self.claims.review_at_once();
         self.stale |= std::mem::replace(&mut self.pops, pops) != pops;
@@ -256,11 +256,13 @@ impl Guard {
 }
 
 /// Hashes all that choosing guardians and finding lost POPs asks of a view.
-fn hash_of(view: &View) -> u64 {
+fn hash_of(view: &View, own: &PopId) -> u64 {
     let mut hasher = DefaultHasher::new();
     for (id, pop) in view.pops() {
         (id.as_str(), &pop.region, pop.epoch).hash(&mut hasher);
         (pop.expired, pop.fenced, pop.cordoned).hash(&mut hasher);
+        // A POP that falls sick has no time to send all its capsules anew.
+        (id != own && pop.is_unfit()).hash(&mut hasher);
     }
     for (id, trunk) in view.trunks().filter(|(_, trunk)| !trunk.accepted_pop_ids.is_empty()) {
         (id.as_str(), &trunk.pop_ids, &trunk.accepted_pop_ids).hash(&mut hasher);

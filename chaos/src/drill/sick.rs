@@ -1,0 +1,84 @@
+//! What drills with a sick host need beside the others. Their calls are never silent for long, so it is asked
+//! when they are whole again.
+
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result};
+use serde::Deserialize;
+
+use super::fault::{Target, Verb};
+use super::figures::percentile;
+use super::file::Drill;
+use super::records::Book;
+use super::timeline::{day_ms, stamped};
+use super::verdict::{Bound, Flaw, Row, Run, none};
+use super::words::{duration, percent};
+use crate::endpoint::Report;
+use crate::lab::ailment::Ailment;
+use crate::lab::{Mesh, Node, Topology};
+
+/// This is how the row of [`Whole`] begins.
+pub const WHOLE: &str = "calls are whole again";
+const RESTLESS: &str = "sides that were moved more than once";
+const MISDATED: &str = "records dated in the future";
+const DAY_MS: u128 = 86_400_000;
+
+/// So many percent of the calls that the fault touches must be whole again after this time.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Whole {
+    pub calls: f64,
+    pub after: Duration,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RawWhole {
+    calls: String,
+    after: String,
+}
+
+impl RawWhole {
+    pub(super) fn checked(self) -> Result<Whole> {
+        let calls = percent(&self.calls).context("whole.calls")?;
+        Ok(Whole { calls, after: duration(&self.after).context("whole.after")? })
+    }
+}
+
+pub(super) fn prepare(topology: &Topology, drill: &Drill) -> Result<Mesh> {
+    let mut mesh = Mesh::prepare(&Topology { sickness: drill.sickness, ..topology.clone() })?;
+    for fault in &drill.faults {
+        if let (Verb::JumpClock, Target::Pop(pop)) = (fault.verb, &fault.target) {
+            Ailment::prepare_clock(&mut mesh, &Node::pop(pop))?;
+        }
+    }
+    Ok(mesh)
+}
+
+pub(super) fn flaws(reports: &[Report], book: &Book) -> Vec<Flaw> {
+    let restless =
+        reports.iter().filter(|side| side.moves.iter().filter(|m| m.answer == 200).count() > 1);
+    let now = day_ms(SystemTime::now());
+    let is_ahead =
+        |time: &&String| stamped(time).is_none_or(|at| (now + DAY_MS - at) % DAY_MS > DAY_MS / 2);
+    let misdated = book.values().flat_map(|written| &written.ended).filter(is_ahead);
+    restless
+        .map(|side| Flaw { row: RESTLESS, words: side.to.clone() })
+        .chain(misdated.map(|time| Flaw { row: MISDATED, words: time.clone() }))
+        .collect()
+}
+
+pub(super) fn rows(runs: &[Run], whole: Whole) -> [Row; 3] {
+    let touched = runs.iter().flat_map(|run| &run.calls).filter(|call| call.touched);
+    let mut times: Vec<Duration> = touched.map(|call| call.fate.whole).collect();
+    times.sort_unstable();
+    let whole = Row {
+        name: format!("{WHOLE}, p{}", whole.calls),
+        ours: percentile(&times, whole.calls).map_or(f64::NAN, |time| time.as_millis() as f64),
+        unit: "ms",
+        target: Some(Bound::AtMost(whole.after.as_millis() as f64)),
+    };
+    let count = |row| {
+        none(row, runs.iter().flat_map(|run| &run.flaws).filter(|flaw| flaw.row == row).count())
+    };
+    [whole, count(RESTLESS), count(MISDATED)]
+}

@@ -1,0 +1,130 @@
+//! Whose fault it is when POPs hear each other badly. Loss from everybody is ours; pauses or loss from one
+//! POP while another is heard well are that one's. With a single peer nobody can tell.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use proto::id::PopId;
+use proto::overlay::PathId;
+use proto::time::{Duration, Instant};
+
+use crate::overlay::{LinkStats, Reception};
+
+/// A path that loses this many percent is lossy.
+pub(super) const LOSSY: u32 = 4;
+/// Loss is judged on the latest datagrams, on this many if there are as many, and never on less than half.
+const ENOUGH: u64 = 100;
+/// This many looks are remembered, which is half a minute. An idle path needs most of that.
+const LOOKS_MAX: usize = 120;
+/// A path that brought enough within so many looks tells of the present.
+const LOOKS_BUSY: usize = 12;
+/// A POP stutters whose pauses add up to [`PAUSED`] within this time.
+const WINDOW: Duration = Duration::from_secs(8);
+const PAUSED: Duration = Duration::from_millis(1_500);
+/// One outage counts for so much at most: a single one is no stutter.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Heard {
+    /// This is the loss that all paths towards this POP share.
+    pub loss_percent: u32,
+    pub pausing: Vec<PopId>,
+    pub lossy: Vec<PopId>,
+}
+
+#[derive(Debug, Default)]
+pub struct Hearing(BTreeMap<PopId, Peer>);
+
+#[derive(Debug, Default)]
+struct Peer {
+    is_seen: bool,
+    paused: Duration,
+    pauses: VecDeque<(Instant, Duration)>,
+    paths: BTreeMap<PathId, Path>,
+}
+
+#[derive(Debug, Default)]
+struct Path {
+    totals: LinkStats,
+    /// Each look has the datagrams received and lost. The newest comes first.
+    looks: VecDeque<(u64, u64)>,
+}
+
+impl Hearing {
+    /// Takes the totals of all peers, at each [`INTERVAL`](super::INTERVAL).
+    pub fn look(&mut self, receptions: Vec<Reception>, now: Instant) -> Heard {
+        let mut before = std::mem::take(&mut self.0);
+        for reception in receptions {
+            let mut peer = before.remove(&reception.peer).unwrap_or_default();
+            peer.add(&reception, now);
+            self.0.insert(reception.peer, peer);
+        }
+        let loss = self.shared_loss(LOOKS_BUSY).or_else(|| self.shared_loss(LOOKS_MAX));
+        let is_well = |peer: &Peer| peer.is_seen && peer.pauses() < PAUSED / 3 && !peer.is_lossy();
+        let hears_well = self.0.values().any(is_well);
+        let those = |is: fn(&Peer) -> bool| {
+            let blamed = self.0.iter().filter(|(_, peer)| hears_well && is(peer));
+            blamed.map(|(id, _)| id.clone()).collect()
+        };
+        Heard {
+            loss_percent: loss.unwrap_or(0),
+            pausing: those(|peer| peer.pauses() >= PAUSED),
+            lossy: those(Peer::is_lossy),
+        }
+    }
+
+    fn shared_loss(&self, looks: usize) -> Option<u32> {
+        let losses: Vec<u32> = self.0.values().filter_map(|peer| peer.loss(looks)).collect();
+        losses.iter().copied().min().filter(|_| losses.len() >= 2)
+    }
+}
+
+impl Peer {
+    fn add(&mut self, reception: &Reception, now: Instant) {
+        let pause = reception.paused.saturating_sub(self.paused).min(PAUSE_MAX);
+        (self.is_seen, self.paused) = (reception.is_seen, reception.paused);
+        self.pauses.retain(|(at, _)| now.since(*at) < WINDOW);
+        if !pause.is_zero() {
+            self.pauses.push_back((now, pause));
+        }
+        self.paths.retain(|id, _| reception.paths.contains_key(id));
+        for (id, totals) in &reception.paths {
+            self.paths.entry(*id).or_default().add(*totals);
+        }
+    }
+
+    fn pauses(&self) -> Duration {
+        self.pauses.iter().map(|(_, pause)| *pause).sum()
+    }
+
+    /// Returns the loss of its best path, because media takes that one.
+    fn loss(&self, looks: usize) -> Option<u32> {
+        self.paths.values().filter_map(|path| path.loss(looks)).min()
+    }
+
+    fn is_lossy(&self) -> bool {
+        self.loss(LOOKS_BUSY).or_else(|| self.loss(LOOKS_MAX)).is_some_and(|loss| loss >= LOSSY)
+    }
+}
+
+impl Path {
+    fn add(&mut self, totals: LinkStats) {
+        let before = std::mem::replace(&mut self.totals, totals);
+        let received = totals.received.saturating_sub(before.received);
+        let lost = totals.lost.saturating_sub(before.lost);
+        // What an outage took counts as a pause, and says nothing of the path now.
+        let was_outage = totals.bursts > before.bursts && lost > received;
+        self.looks.truncate(LOOKS_MAX - 1);
+        self.looks.push_front((received, if was_outage { 0 } else { lost }));
+    }
+
+    fn loss(&self, looks: usize) -> Option<u32> {
+        let (mut all, mut missing) = (0, 0);
+        for (received, lost) in self.looks.iter().take(looks) {
+            (all, missing) = (all + received + lost, missing + lost);
+            if all >= ENOUGH {
+                break;
+            }
+        }
+        (all >= ENOUGH / 2).then(|| u32::try_from(missing * 100 / all).unwrap_or(100))
+    }
+}

@@ -1,0 +1,69 @@
+//! How late a media thread runs, in a form that another thread can read at any moment.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+
+use proto::time::{Duration, Instant};
+
+/// A jitter buffer hides less than this.
+const AUDIBLE: Duration = Duration::from_millis(40);
+
+/// All values are in ns.
+#[derive(Debug, Default)]
+pub(super) struct Lateness {
+    /// The next turn should be over by then. It is 0 while none is expected.
+    due: AtomicU64,
+    /// This adds up the audible delays.
+    stalled: AtomicU64,
+    longest: AtomicU64,
+}
+
+impl Lateness {
+    /// The thread has turned, and sleeps for so long at most.
+    pub(super) fn note_turn(&self, now: Instant, sleep: Duration) {
+        let late = self.overdue(now);
+        self.due.store((now + sleep).as_nanos(), Relaxed);
+        if !late.is_zero() {
+            let nanos = u64::try_from(late.as_nanos()).unwrap_or(0);
+            self.longest.fetch_max(nanos, Relaxed);
+            self.stalled.fetch_add(if late >= AUDIBLE { nanos } else { 0 }, Release);
+        }
+    }
+
+    /// Returns all audible delays so far, with the one that may be going on.
+    pub(super) fn stalled(&self, now: Instant) -> Duration {
+        // In this order, a delay that ends meanwhile is not counted twice.
+        let past = Duration::from_nanos(self.stalled.load(Acquire));
+        past + Some(self.overdue(now)).filter(|late| *late >= AUDIBLE).unwrap_or_default()
+    }
+
+    pub(super) fn take_longest(&self, now: Instant) -> Duration {
+        Duration::from_nanos(self.longest.swap(0, Relaxed)).max(self.overdue(now))
+    }
+
+    fn overdue(&self, now: Instant) -> Duration {
+        match self.due.load(Relaxed) {
+            0 => Duration::ZERO,
+            due => now.since(Instant::from_nanos(due)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn audible_delays_count_once_whether_they_are_over_or_not() {
+        let (lateness, at, ms) = (Lateness::default(), Instant::from_millis, Duration::from_millis);
+        lateness.note_turn(at(1_000), ms(20));
+        lateness.note_turn(at(1_050), ms(20));
+        assert_eq!(
+            (lateness.stalled(at(1_060)), lateness.take_longest(at(1_060))),
+            (ms(0), ms(30))
+        );
+        assert_eq!(lateness.stalled(at(1_500)), ms(430));
+        lateness.note_turn(at(1_500), ms(20));
+        assert_eq!(lateness.stalled(at(1_500)), ms(430));
+    }
+}
