@@ -30,7 +30,10 @@ pub(crate) fn speaks_for(view: &View, source: IpAddr, asked: &Flow) -> bool {
 /// connection or a password proves more, and lets the real carrier call in the meantime.
 pub(super) fn is_suspect(resources: &Resources, id: &TrunkId, trunk: &Trunk, flow: &Flow) -> bool {
     let owing = &resources.endpoint.unacknowledged;
-    let mut of_trunk = owing.values().filter(|peer| calls_from(&resources.view, id, **peer));
+    let mut of_trunk = owing.values().filter(|peer| {
+        calls_from(&resources.view, id, **peer)
+            || resources.registrars.trunks_at(**peer).is_some_and(|trunks| trunks.contains(id))
+    });
     owing.len() >= UNACKNOWLEDGED_MAX
         && !flow.transport.is_reliable()
         && trunk.inbound_auth.is_none()

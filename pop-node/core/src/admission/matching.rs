@@ -2,15 +2,20 @@
 //!
 //! Of the trunks that have its source address and whose conditions it meets, the longest block wins,
 //! then most conditions, the longest prefix of To, the user of its credentials, and the first name.
+//! Trunks that register also have the addresses of their registrars: before all others if the call is for
+//! their Contact, else after them.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use proto::control::{Nat, Trunk};
 use proto::id::TrunkId;
+use proto::profile::register::Account;
 use proto::profile::{matching, tls};
 
-use crate::resources::{Refusal, TlsPeer};
+use crate::resources::registrars::{line_mark, mark_of};
+use crate::resources::{Refusal, Resources, TlsPeer};
 use crate::sip::{Flow, NameAddr, Request, Transport, digest};
 use crate::view::View;
 
@@ -23,10 +28,21 @@ pub(crate) struct Caller<'a> {
 
 impl Caller<'_> {
     /// Returns its trunk, or why it has none.
-    pub(crate) fn find_trunk(&self, view: &View) -> Result<TrunkId, Refusal> {
+    pub(crate) fn find_trunk(&self, resources: &Resources) -> Result<TrunkId, Refusal> {
+        let (view, source) = (&resources.view, self.flow.remote.ip());
+        let by_source = || view.acl().trunks(source).chain(resources.registrars.trunks_at(source));
+        let addressed: BTreeSet<TrunkId> = match resources.registrars.is_empty() {
+            true => BTreeSet::new(),
+            false => by_source()
+                .flatten()
+                .filter(|id| self.is_for_contact(id, resources))
+                .cloned()
+                .collect(),
+        };
         let users = digest::claimed_users(self.request);
         let mut refusal = Refusal::NotACaller;
-        for trunks in view.acl().trunks(self.flow.remote.ip()) {
+        for trunks in Some(&addressed).filter(|ids| !ids.is_empty()).into_iter().chain(by_source())
+        {
             let ranked = trunks.iter().filter_map(|id| {
                 let trunk = view.trunk(id)?;
                 let prefix = self.match_prefix(trunk).filter(|_| self.meets_conditions(trunk))?;
@@ -46,6 +62,16 @@ impl Caller<'_> {
             }
         }
         Err(refusal)
+    }
+
+    /// Returns whether the request is for the Contact that a trunk registers. Some carriers drop its
+    /// parameters.
+    fn is_for_contact(&self, id: &TrunkId, resources: &Resources) -> bool {
+        let Some(account) = resources.view.trunk(id).and_then(Account::of) else { return false };
+        match mark_of(&self.request.uri) {
+            Some(mark) => mark == line_mark(&resources.config.mesh, id),
+            None => self.request.uri.user() == Some(account.contact_user),
+        }
     }
 
     /// Returns the length of the longest of a trunk's prefixes that To begins with, or 0 if it lists none.

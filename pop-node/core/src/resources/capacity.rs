@@ -4,6 +4,18 @@ use proto::id::TrunkId;
 
 use super::{Refusal, Resources};
 
+/// A call that is transcoded costs as much as so many that are relayed.
+const TRANSCODED_COST: usize = 10;
+/// Emergency calls may exceed `max_calls` by a tenth, and by so many calls at least.
+const EMERGENCY_CALLS_MIN: usize = 10;
+
+/// This is what a new call asks of the POP.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Demand {
+    pub(crate) is_transcoded: bool,
+    pub(crate) is_emergency: bool,
+}
+
 impl Resources {
     /// Returns why no call is taken at all, if so.
     pub(crate) fn closed(&self) -> Option<Refusal> {
@@ -22,8 +34,24 @@ impl Resources {
 
     /// Returns whether there is no room for another call. Calls that came in or left here count, a local one
     /// once.
-    pub(crate) fn is_overloaded(&self) -> bool {
-        self.live_calls >= self.config.limits.max_calls
+    pub(crate) fn is_overloaded(&self, demand: Demand) -> bool {
+        let limits = &self.config.limits;
+        if demand.is_emergency {
+            let reserve = (limits.max_calls / 10).max(EMERGENCY_CALLS_MIN);
+            return self.live_calls >= limits.max_calls.saturating_add(reserve);
+        }
+        let cost = if demand.is_transcoded { TRANSCODED_COST } else { 1 };
+        self.live_calls >= limits.max_calls || self.cost() + cost > limits.max_cost
+    }
+
+    /// Returns what all calls cost, counted in relayed ones.
+    pub(crate) fn cost(&self) -> usize {
+        self.live_calls + self.transcoding * (TRANSCODED_COST - 1)
+    }
+
+    /// A half begins or ceases to transcode.
+    pub(crate) fn count_transcoding(&mut self, begins: bool) {
+        self.transcoding = self.transcoding.saturating_add_signed(if begins { 1 } else { -1 });
     }
 
     /// Returns whether a trunk is full, counting its calls in both directions.

@@ -5,6 +5,8 @@
 mod client;
 mod nonces;
 
+use std::net::IpAddr;
+
 use md5::{Digest, Md5};
 use proto::time::Instant;
 use sha2::Sha256;
@@ -80,12 +82,39 @@ pub struct Verifier<'a> {
     realm: &'a str,
     nonces: &'a mut Nonces,
     algorithms: Vec<Algorithm>,
+    source: Option<IpAddr>,
+}
+
+/// This is what credentials show before their password is looked at.
+#[derive(Debug)]
+pub(crate) struct Claim {
+    pub(crate) username: String,
+    /// They answer a fresh challenge that went to this address, so their sender receives there.
+    pub(crate) challenged: Option<IpAddr>,
 }
 
 impl<'a> Verifier<'a> {
     pub fn new(realm: &'a str, nonces: &'a mut Nonces) -> Self {
         let algorithms = vec![Algorithm::Sha256, Algorithm::Md5];
-        Self { realm, nonces, algorithms }
+        Self { realm, nonces, algorithms, source: None }
+    }
+
+    /// Writes into each challenge where it goes.
+    pub(crate) fn for_source(self, source: IpAddr) -> Self {
+        Self { source: Some(source), ..self }
+    }
+
+    pub(crate) fn claim(&self, request: &Request, now: Instant) -> Option<Claim> {
+        let params = self.find_answer(request)?;
+        let challenged = params.get("nonce").and_then(|nonce| self.nonces.recipient(&nonce, now));
+        Some(Claim { username: params.get("username").unwrap_or_default(), challenged })
+    }
+
+    fn find_answer(&self, request: &Request) -> Option<AuthParams> {
+        let answers = request.headers.get_all(&HeaderName::Authorization);
+        answers
+            .filter_map(|value| AuthParams::parse(value))
+            .find(|params| params.get("realm").as_deref() == Some(self.realm))
     }
 
     /// Uses these hashes instead of SHA-256 and MD5; an empty list changes nothing.
@@ -100,7 +129,7 @@ impl<'a> Verifier<'a> {
     /// Returns 401 to `request` with a WWW-Authenticate for each hash, best first (RFC 8760 §2.4).
     pub fn challenge(&mut self, request: &Request, stale: bool, now: Instant) -> Response {
         let mut response = Response::to_request(request, 401);
-        let nonce = self.nonces.issue(now);
+        let nonce = self.nonces.issue(self.source, now);
         let stale = if stale { ", stale=true" } else { "" };
         for algorithm in &self.algorithms {
             let value = format!(
@@ -120,11 +149,7 @@ impl<'a> Verifier<'a> {
         password: impl Fn(&str) -> Option<String>,
         now: Instant,
     ) -> Verdict {
-        let answers = request.headers.get_all(&HeaderName::Authorization);
-        let ours = answers
-            .filter_map(|value| AuthParams::parse(value))
-            .find(|params| params.get("realm").as_deref() == Some(self.realm));
-        let Some(params) = ours else { return Verdict::Missing };
+        let Some(params) = self.find_answer(request) else { return Verdict::Missing };
         let Some(username) = params.get("username") else { return Verdict::Wrong };
         let Some(password) = password(&username) else { return Verdict::Wrong };
         if !self.is_right(request, &params, &username, &password) {

@@ -1,0 +1,177 @@
+//! What is held against one source, and when that is enough for a ban.
+
+use std::collections::BTreeMap;
+
+use proto::time::{Duration, Instant};
+
+use super::{Ban, Offence, Source, make_room};
+
+/// So many failures in a row ban a name at a source. After a ban, fewer do.
+pub(super) const GUESSES_MAX: u32 = 10;
+const GUESSES_AFTER_BAN: u32 = 3;
+/// Failures under so many names ban a source. Each user who has logged in from there allows one more.
+const STRANGE_NAMES_MAX: usize = 10;
+/// So many extensions that do not exist, each at most a step from the next, are a search.
+const SEQUENCE: usize = 5;
+const STEP_MAX: u64 = 2;
+/// So many names are remembered of a source.
+pub(super) const NAMES_MAX: usize = 64;
+/// The failures of a name are forgotten after so long without another.
+pub(super) const QUIET: Duration = Duration::from_secs(3_600);
+
+/// Each ban lasts twice as long as the one before. That of a name stays short, because it is mostly a
+/// phone whose owner is about to correct the password.
+const NAME_BAN: Duration = Duration::from_secs(60);
+const NAME_BAN_MAX: Duration = Duration::from_secs(600);
+const SOURCE_BAN: Duration = Duration::from_secs(600);
+const SOURCE_BAN_MAX: Duration = Duration::from_secs(86_400);
+/// Emergency calls pass a ban. After one with a wrong password the next has to wait for so long, or
+/// dialling 112 would be the way to guess.
+const EMERGENCY_PAUSE: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy)]
+pub(super) struct Circumstances {
+    /// There is an account of this name.
+    pub(super) exists: bool,
+    /// It has logged in from this source before.
+    pub(super) is_regular: bool,
+    /// Many other sources have failed at it.
+    pub(super) is_besieged: bool,
+    pub(super) is_emergency: bool,
+    /// So many users have logged in from this source.
+    pub(super) regulars: usize,
+}
+
+#[derive(Debug, Default)]
+struct Term {
+    length: Duration,
+    until: Instant,
+}
+
+impl Term {
+    fn renew(&mut self, least: Duration, most: Duration, now: Instant) -> Instant {
+        self.length = (self.length * 2).clamp(least, most);
+        self.until = now + self.length;
+        self.until
+    }
+}
+
+#[derive(Debug, Default)]
+struct Name {
+    failures: u32,
+    failed: Instant,
+    exists: bool,
+    is_regular: bool,
+    next_emergency: Instant,
+    term: Term,
+}
+
+#[derive(Debug)]
+pub(super) struct Suspect {
+    source: Source,
+    names: BTreeMap<String, Name>,
+    offence: Offence,
+    term: Term,
+}
+
+impl Suspect {
+    pub(super) fn new(source: Source) -> Self {
+        Self { source, names: BTreeMap::new(), offence: Offence::Scanning, term: Term::default() }
+    }
+
+    pub(super) fn banned_until(&self, user: &str, is_regular: bool) -> Instant {
+        let own = self.names.get(user).map_or(Instant::ZERO, |name| name.term.until);
+        if is_regular { own } else { own.max(self.term.until) }
+    }
+
+    pub(super) fn wholly_banned_until(&self) -> Instant {
+        self.term.until
+    }
+
+    pub(super) fn next_emergency(&self, user: &str) -> Instant {
+        self.names.get(user).map_or(Instant::ZERO, |name| name.next_emergency)
+    }
+
+    pub(super) fn has_tried(&self, user: &str) -> bool {
+        self.names.contains_key(user)
+    }
+
+    /// Returns its last failure or the end of its last ban, so that the banned are forgotten last.
+    pub(super) fn matters_until(&self) -> Instant {
+        let times = self.names.values().map(|name| name.failed.max(name.term.until));
+        times.fold(self.term.until, Instant::max)
+    }
+
+    /// A ban in force stays: it is meant for another device than the one that has just logged in.
+    pub(super) fn forgive(&mut self, user: &str, now: Instant) {
+        if self.names.get(user).is_some_and(|name| name.term.until <= now) {
+            self.names.remove(user);
+        }
+    }
+
+    pub(super) fn fail(&mut self, user: String, how: Circumstances, now: Instant) -> Option<Ban> {
+        self.names.retain(|_, name| now - name.failed <= QUIET);
+        make_room(&mut self.names, NAMES_MAX, |name| name.failed.max(name.term.until));
+        let name = self.names.entry(user.clone()).or_default();
+        name.failures = name.failures.saturating_add(1);
+        (name.failed, name.exists, name.is_regular) = (now, how.exists, how.is_regular);
+        if how.is_emergency {
+            name.next_emergency = now + EMERGENCY_PAUSE;
+        }
+        let mut ban = None;
+        if (name.failures >= GUESSES_MAX || how.is_besieged) && name.term.until <= now {
+            name.failures = GUESSES_MAX - GUESSES_AFTER_BAN;
+            let least = if how.is_besieged { NAME_BAN_MAX } else { NAME_BAN };
+            let until = name.term.renew(least, NAME_BAN_MAX, now);
+            let (source, offence) = (self.source, Offence::Guessing);
+            ban = Some(Ban { source, user: Some(user), offence, until });
+        }
+        self.ban_whole(how.regulars, now).or(ban)
+    }
+
+    fn ban_whole(&mut self, regulars: usize, now: Instant) -> Option<Ban> {
+        if self.term.until > now {
+            return None;
+        }
+        let strange = self.names.values().filter(|name| !name.is_regular).count();
+        self.offence = if strange >= (STRANGE_NAMES_MAX + regulars).min(NAMES_MAX) {
+            Offence::Scanning
+        } else if regulars == 0 && self.has_sequence() {
+            Offence::Sequence
+        } else {
+            return None;
+        };
+        if now - self.term.until > SOURCE_BAN_MAX {
+            self.term = Term::default();
+        }
+        self.term.renew(SOURCE_BAN, SOURCE_BAN_MAX, now);
+        self.bans(now).next()
+    }
+
+    fn has_sequence(&self) -> bool {
+        let unknown = self.names.iter().filter(|(_, name)| !name.exists);
+        let mut numbers: Vec<u64> = unknown.filter_map(|(user, _)| extension(user)).collect();
+        numbers.sort_unstable();
+        numbers.dedup();
+        numbers.chunk_by(|a, b| b - a <= STEP_MAX).any(|run| run.len() >= SEQUENCE)
+    }
+
+    /// Returns the bans in force, that of the whole source first.
+    pub(super) fn bans(&self, now: Instant) -> impl Iterator<Item = Ban> {
+        let source = self.source;
+        let whole = Ban { source, user: None, offence: self.offence, until: self.term.until };
+        let names = self.names.iter().filter(move |(_, name)| name.term.until > now);
+        let names = names.map(move |(user, name)| Ban {
+            source,
+            user: Some(user.clone()),
+            offence: Offence::Guessing,
+            until: name.term.until,
+        });
+        (whole.until > now).then_some(whole).into_iter().chain(names)
+    }
+}
+
+/// Returns the last number in a name, its domain aside.
+fn extension(user: &str) -> Option<u64> {
+    user.split('@').next()?.rsplit(|c: char| !c.is_ascii_digit()).find_map(|run| run.parse().ok())
+}

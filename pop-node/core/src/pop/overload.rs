@@ -1,0 +1,146 @@
+//! SIP on its way into a POP that may have more of it than it can handle.
+//!
+//! Emergency calls and all that belongs to a call are handled as they come. Other INVITEs wait in the
+//! lobby until the shell has nothing else to do and the pace allows them, or get a 503 that costs no
+//! parser, transaction or record. While nothing piles up, nothing waits.
+
+use std::net::IpAddr;
+
+use bytes::Bytes;
+use proto::control::Sign;
+use proto::time::{Duration, Instant};
+
+use super::{Pop, PopCommand, Refusal};
+use crate::admission::is_behind_nat;
+use crate::admission::lobby::Waiting;
+use crate::bans::Ban;
+use crate::sip::Flow;
+use crate::sip::glance::{Glance, may_be_emergency};
+
+/// This is the length of a packet: callers hear more than that.
+const LATE: Duration = Duration::from_millis(20);
+/// With so many messages behind it, an INVITE lets them go first.
+const BACKLOG: usize = 8;
+/// Overdue calls are refused so much later at most, and together: waking costs more than refusing.
+const REFUSAL_DELAY: Duration = Duration::from_millis(50);
+
+impl Pop {
+    /// Does what `handle_sip` does, unless the message is a new call that has to wait. `backlog` counts the
+    /// messages that have come after it.
+    pub fn offer_sip(&mut self, flow: Flow, bytes: &Bytes, backlog: usize, now: Instant) {
+        let glance = || Glance::at(bytes);
+        if bytes.starts_with(b"INVITE ")
+            && (self.knows(flow.remote.ip(), now) || self.is_phone_flow(&flow))
+            && let Some(invite) = glance().filter(|invite| self.can_wait(&flow, invite))
+            && !self.lobby.redeem(invite.ticket())
+        {
+            let trunk = self.resources.view.acl().trunk(flow.remote.ip());
+            let goes_first = self.lobby.note_offer(trunk, now);
+            let (fingerprint, ticket) = (invite.fingerprint(), invite.ticket());
+            let call = Waiting { flow, bytes: bytes.clone(), fingerprint, ticket, since: now };
+            let is_free = self.lobby.deadline().is_none() && self.resources.pace.next_turn() <= now;
+            match is_free && backlog < BACKLOG {
+                true => self.let_in(&call, now),
+                false => self.lobby.push(call, goes_first),
+            }
+        } else {
+            // A CANCEL that overtook its INVITE would leave the callee ringing.
+            if bytes.starts_with(b"CANCEL ")
+                && let Some(call) = glance().and_then(|it| self.lobby.take(it.fingerprint()))
+            {
+                self.let_in(&call, now);
+            }
+            let ends_refusal = self.lobby.is_shedding(now)
+                && bytes.starts_with(b"ACK ")
+                && glance().is_some_and(|ack| ack.has_tag_of_refusal());
+            if !ends_refusal {
+                self.handle_sip(flow, bytes, now);
+            }
+        }
+        self.shed_overdue(now);
+    }
+
+    /// Returns from when on `handle_leisure` has something to do.
+    pub fn poll_leisure(&self) -> Option<Instant> {
+        Some((self.lobby.deadline()? + REFUSAL_DELAY).min(self.resources.pace.next_turn()))
+    }
+
+    /// No other input waits, so one new call may have its turn.
+    pub fn handle_leisure(&mut self, now: Instant) {
+        self.shed_overdue(now);
+        if self.resources.pace.next_turn() <= now
+            && let Some(call) = self.lobby.take_next()
+        {
+            self.let_in(&call, now);
+        }
+    }
+
+    /// Says, many times a second, how late calls in progress have been served since the last time.
+    pub fn handle_lateness(&mut self, late: Duration, now: Instant) {
+        let is_behind = matches!(self.resources.judge.complaint(), Some(Sign::Queue | Sign::Drops));
+        self.resources.pace.note_lateness(late > LATE || is_behind, now);
+        self.shed_overdue(now);
+    }
+
+    /// Returns whether calls have just been refused for lack of time.
+    pub fn is_shedding(&self, now: Instant) -> bool {
+        self.lobby.is_shedding(now)
+    }
+
+    /// Returns the share of `max_cost` that the calls here use.
+    pub fn cost_ratio(&self) -> f64 {
+        self.resources.cost() as f64 / self.resources.config.limits.max_cost as f64
+    }
+
+    pub fn bans(&self, now: Instant) -> impl Iterator<Item = Ban> {
+        self.resources.bans.list(now)
+    }
+
+    /// Returns how many bans of the address there were.
+    pub fn lift_bans(&mut self, address: IpAddr, now: Instant) -> usize {
+        self.resources.bans.lift(address, now)
+    }
+
+    /// A call that has a transaction was let in before: this is a retransmission.
+    fn can_wait(&self, flow: &Flow, invite: &Glance<'_>) -> bool {
+        let view = &self.resources.view;
+        let trunks = view.acl().trunks(flow.remote.ip()).flatten();
+        let mut plans = trunks.filter_map(|id| view.trunk(id)?.profile.as_ref()?.numbers.as_ref());
+        invite.to_tag().is_none()
+            && !may_be_emergency(invite.uri, "")
+            && !plans.any(|plan| {
+                let called = invite.header(&plan.called_header_in).unwrap_or(invite.uri);
+                may_be_emergency(called, &plan.strip_prefix)
+            })
+            && !self.resources.endpoint.serves_call(invite.call_id)
+    }
+
+    fn let_in(&mut self, call: &Waiting, now: Instant) {
+        if self.lobby.has_refused(call.fingerprint) {
+            return self.shed(call, now);
+        }
+        self.resources.pace.take(now);
+        self.lobby.give_ticket(call.ticket);
+        self.handle_sip(call.flow, &call.bytes, now);
+    }
+
+    fn shed_overdue(&mut self, now: Instant) {
+        while let Some(call) = self.lobby.take_overdue(now) {
+            self.shed(&call, now);
+        }
+    }
+
+    fn shed(&mut self, call: &Waiting, now: Instant) {
+        let resources = &self.resources;
+        let is_hidden = || is_behind_nat(&resources.view, call.flow.remote.ip());
+        // A copy of it may have been let in meanwhile.
+        let invite =
+            Glance::at(&call.bytes).filter(|it| !resources.endpoint.serves_call(it.call_id));
+        let Some((flow, bytes)) = invite.and_then(|it| it.refuse(call.flow, &is_hidden)) else {
+            return self.handle_sip(call.flow, &call.bytes, now);
+        };
+        self.lobby.note_refusal(call.fingerprint, now);
+        self.resources.counters.refuse(Refusal::Shed);
+        self.resources.command(PopCommand::SendSip { flow, bytes });
+    }
+}

@@ -1,0 +1,93 @@
+//! The one way in which a password is checked: challenge, ban, digest (RFC 3261 §22.2).
+
+use std::net::SocketAddr;
+
+use proto::time::{Duration, Instant};
+
+use super::{Notice, Refusal, Resources};
+use crate::bans::{Ban, Login, Outcome};
+use crate::sip::answers::plain;
+use crate::sip::digest::{Algorithm, Claim, Verdict, Verifier};
+use crate::sip::{Flow, HeaderName, Request, Response};
+
+/// This is a request that has to show a password.
+pub(crate) struct Applicant<'a> {
+    pub(crate) flow: &'a Flow,
+    pub(crate) request: &'a Request,
+    /// An empty one stands for the name of the mesh.
+    pub(crate) realm: &'a str,
+    pub(crate) algorithms: Vec<Algorithm>,
+    /// Names of users are unique within this: a trunk's id, or a domain.
+    pub(crate) scope: &'a str,
+    /// A request without credentials asks for this account, as a REGISTER does in To.
+    pub(crate) named: Option<&'a str>,
+    pub(crate) is_emergency: bool,
+}
+
+impl Resources {
+    /// Returns the user who has shown the right password, or the response for one who has not.
+    /// `password` looks a user up.
+    pub(crate) fn log_in(
+        &mut self,
+        applicant: &Applicant<'_>,
+        password: &dyn Fn(&str) -> Option<String>,
+        now: Instant,
+    ) -> Result<String, (Response, Refusal)> {
+        let Applicant { flow, request, realm, scope, named, is_emergency, .. } = *applicant;
+        let realm = if realm.is_empty() { self.config.mesh.as_str() } else { realm };
+        let mut verifier = Verifier::new(realm, &mut self.nonces)
+            .with_algorithms(applicant.algorithms.clone())
+            .for_source(flow.remote.ip());
+        let claim = verifier.claim(request, now);
+        let Some(Claim { username, challenged: Some(address) }) = claim else {
+            // Nobody could be blamed for this guess, so the response must not tell whether it is right.
+            let challenge = verifier.challenge(request, claim.is_some(), now);
+            if flow.transport.is_reliable() && self.config.limits.bans && !is_emergency {
+                if let Some(left) = self.bans.bars_all(flow.remote.ip(), now) {
+                    return Err(banned(request, left));
+                }
+                if let Some(name) = named.filter(|name| password(name).is_none()) {
+                    for ban in self.bans.note_probe(flow.remote, &format!("{name}@{scope}"), now) {
+                        self.announce_ban(ban);
+                    }
+                }
+            }
+            return Err((challenge, Refusal::AuthChallenge));
+        };
+        // The datagram may name any source. The one who got the challenge is the one who answers.
+        let source = SocketAddr::new(address, flow.remote.port());
+        let user = &format!("{username}@{scope}");
+        let login = Login { source, user, is_emergency };
+        if let Some(left) = self.bans.bars(&login, now) {
+            return Err(banned(request, left));
+        }
+        let outcome = match verifier.verify(request, password, now) {
+            Verdict::Valid { .. } => Outcome::Accepted,
+            Verdict::Wrong if password(&username).is_some() => Outcome::WrongPassword,
+            Verdict::Wrong => Outcome::UnknownUser,
+            Verdict::Missing | Verdict::Stale => {
+                return Err((verifier.challenge(request, true, now), Refusal::AuthChallenge));
+            }
+        };
+        if self.config.limits.bans
+            && let Some(ban) = self.bans.note(&login, outcome, now)
+        {
+            self.announce_ban(ban);
+        }
+        match outcome {
+            Outcome::Accepted => Ok(username),
+            _ => Err((plain(request, 403), Refusal::AuthWrong)),
+        }
+    }
+
+    fn announce_ban(&mut self, ban: Ban) {
+        self.counters.bans += 1;
+        self.notice(Notice::Banned(ban));
+    }
+}
+
+fn banned(request: &Request, left: Duration) -> (Response, Refusal) {
+    let mut response = plain(request, 403);
+    response.headers.push(HeaderName::RetryAfter, (left.as_secs() + 1).to_string());
+    (response, Refusal::Banned)
+}

@@ -1,0 +1,72 @@
+//! How fast new calls are taken while those in progress are served late.
+//!
+//! There is no limit until that happens. Then the rate falls below what was just taken, and grows ever
+//! faster for as long as nothing is late. So it needs no figure of the machine, and no history.
+
+use proto::time::{Duration, Instant};
+
+const ROUND: Duration = Duration::from_millis(500);
+/// Every machine has a hiccup now and then.
+const LATE_LOOKS_MAX: u32 = 1;
+/// Fewer calls in a round are not why the POP is late.
+const CALLS_MIN: u32 = 8;
+/// Calls are never further apart. A POP that is late even so is sick.
+const GAP_MAX: Duration = Duration::from_millis(200);
+/// After so many rounds in time there is no limit again.
+const CALM_ROUNDS: u32 = 30;
+/// Turns that nobody took stay good for so long.
+const SLACK: Duration = Duration::from_millis(50);
+/// The call of another POP cannot wait here, so it may take a turn that is so far ahead.
+const ADVANCE: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Default)]
+pub(crate) struct Pace {
+    /// This lies between two calls; zero means no limit.
+    gap: Duration,
+    next: Instant,
+    round_began: Instant,
+    taken: u32,
+    late_looks: u32,
+    calm_rounds: u32,
+}
+
+impl Pace {
+    /// Returns when the next call may be taken.
+    pub(crate) fn next_turn(&self) -> Instant {
+        self.next
+    }
+
+    pub(crate) fn take(&mut self, now: Instant) {
+        self.taken = self.taken.saturating_add(1);
+        self.next = self.next + (now - self.next).saturating_sub(SLACK) + self.gap;
+    }
+
+    pub(crate) fn take_in_advance(&mut self, now: Instant) -> bool {
+        let has_turn = self.next <= now + ADVANCE;
+        if has_turn {
+            self.take(now);
+        }
+        has_turn
+    }
+
+    pub(crate) fn note_lateness(&mut self, is_late: bool, now: Instant) {
+        self.late_looks += u32::from(is_late);
+        let length = now - self.round_began;
+        if length < ROUND {
+            return;
+        }
+        if self.late_looks > LATE_LOOKS_MAX {
+            self.calm_rounds = 0;
+            if self.taken >= CALLS_MIN {
+                self.gap = self.gap.max(length / self.taken);
+            }
+            self.gap = (self.gap * 9 / 8).min(GAP_MAX);
+        } else if self.calm_rounds < CALM_ROUNDS {
+            self.calm_rounds += 1;
+            self.gap = self.gap * 50 / (50 + self.calm_rounds);
+        } else {
+            self.gap = Duration::ZERO;
+        }
+        (self.round_began, self.taken, self.late_looks) = (now, 0, 0);
+    }
+}
