@@ -43,7 +43,7 @@ async fn start(dir: &Path, values: Values) -> Result<Process> {
     Ok(process)
 }
 
-/// An Asterisk with a TLS trunk to a POP, steered over its manager interface.
+/// An Asterisk that is steered over its manager interface.
 #[derive(Debug)]
 pub struct Pbx {
     process: Process,
@@ -53,10 +53,15 @@ pub struct Pbx {
 }
 
 impl Pbx {
-    /// Starts it, and logs in.
+    /// Starts one with a TLS trunk to a POP.
     pub async fn start(dir: &Path, address: IpAddr, pop: SocketAddr, tls: &Files) -> Result<Self> {
-        let values = Values::of_certificate(tls).with("role", "pbx").with("steered", "yes");
-        let process = start(dir, values.with("address", address).with("next", pop)).await?;
+        Self::start_as(dir, "pbx", address, Values::of_certificate(tls).with("next", pop)).await
+    }
+
+    /// Starts it with `pjsip-ROLE.conf`, and logs in.
+    pub async fn start_as(dir: &Path, role: &str, address: IpAddr, values: Values) -> Result<Self> {
+        let values = values.with("role", role).with("steered", "yes").with("address", address);
+        let process = start(dir, values).await?;
         let manager = BufReader::new(TcpStream::connect((address, MANAGER_PORT)).await?);
         let mut pbx = Self { process, manager, unread: Vec::new() };
         pbx.act("Login", &[("Username", "test"), ("Secret", "test")]).await?;

@@ -4,6 +4,7 @@ pub mod asterisk;
 pub mod bfd;
 pub mod config;
 pub mod kamailio;
+pub mod linphone;
 pub mod quality;
 pub mod rpki;
 pub mod tone;

@@ -17,8 +17,13 @@ const FRAMES: usize = 25;
 
 /// Waits until a phone has heard half a second of this tone, from now on.
 pub async fn hear(phone: &Baresip, hz: u16, patience: Duration) -> Result<()> {
+    hear_in(&|| phone.heard().unwrap_or_default(), hz, patience).await
+}
+
+/// The same for any recording that grows; `newest` says where it is.
+pub async fn hear_in(newest: &dyn Fn() -> PathBuf, hz: u16, patience: Duration) -> Result<()> {
     let recording = || -> (PathBuf, Vec<u8>) {
-        let path = phone.heard().unwrap_or_default();
+        let path = newest();
         let bytes = std::fs::read(&path).unwrap_or_default();
         (path, bytes)
     };

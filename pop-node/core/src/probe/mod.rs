@@ -1,18 +1,22 @@
-//! What a POP sends to trunks of its own accord: OPTIONS pings, and test calls for operators.
+//! What a POP sends to trunks of its own accord: OPTIONS pings, REGISTER, and test calls for operators.
 
 mod pings;
+mod register;
 mod trunk_test;
 
 use crate::call::{Calls, Custody};
 use crate::resources::Resources;
 
 pub(crate) use pings::Pings;
+pub(crate) use register::Registrations;
+pub use register::{Registration, RegistrationState};
 pub(crate) use trunk_test::Tests;
 pub use trunk_test::{Check, Grade, TestOrder, TestRefusal, TestReport, TestState, TestVerdict};
 
 /// This holds pings and tests with all that they act on, for one event.
 pub(crate) struct Prober<'a> {
     pub(crate) pings: &'a mut Pings,
+    pub(crate) registrations: &'a mut Registrations,
     pub(crate) tests: &'a mut Tests,
     pub(crate) calls: &'a mut Calls,
     pub(crate) resources: &'a mut Resources,

@@ -78,10 +78,14 @@ impl Prober<'_> {
             !trunk.host.is_empty() && trunk.pop_ids.iter().any(|pop| pop == config.id.as_str())
         });
         health.follow(ours, now);
+        self.registrations.follow(self.resources, now);
     }
 
-    pub(crate) fn notice_health(&mut self) {
+    pub(crate) fn notice_health(&mut self, now: Instant) {
         while let Some(change) = self.resources.health.poll_change() {
+            if change.fault.is_some() {
+                self.registrations.doubt(&change.trunk, change.address, now);
+            }
             self.resources.notice(Notice::Health(change));
         }
     }

@@ -283,3 +283,19 @@ fn a_trunk_below_a_floor_rests_and_comes_back() {
         assert_eq!(after(good, 1_440, 1_700), "abcd");
     }
 }
+
+#[test]
+fn a_sick_pop_comes_first_for_its_share_of_the_calls_only() {
+    for percent in [0, 25, 75, 100] {
+        let sickness = Some(proto::control::Sickness { percent, ..<_>::default() });
+        let mesh = view(vec![
+            trunk("a", "192.0.2.1", &["fra1", "sin1"]),
+            route("49", vec![way("a", 1, 1)]),
+            Kind::Pop(Pop { pop_id: "fra1".into(), sickness, ..Pop::default() }),
+        ]);
+        let found: Vec<_> = (0..500).map(|n| find(&mesh, "+498912345678", "fra1", n)).collect();
+        assert!(found.iter().all(|candidates| candidates.len() == 2));
+        let first = found.iter().filter(|candidates| candidates[0] == "a@fra1").count();
+        assert!((first / 5).abs_diff(percent as usize) <= 6, "{first} of 500 at {percent} %");
+    }
+}

@@ -1,0 +1,182 @@
+//! Registration of trunks at their carriers (RFC 3261 §10.2).
+//!
+//! The view says which POP registers (`route::registrant`), so POPs exchange no word about it. One that is
+//! relieved only stops refreshing. Its successor removes its binding after it has made its own, so that
+//! the carrier always has somebody to call.
+//!
+//! Deliberately absent: Service-Route, redirection, and relieving a POP that lives but is refused.
+
+mod client;
+mod messages;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+
+use proto::control::Trunk;
+use proto::id::TrunkId;
+use proto::profile::register::Account;
+use proto::time::{Duration, Instant};
+
+use self::client::{Awaited, Client};
+use crate::resources::{Resolved, Resources};
+use crate::sip::{Event, Flow};
+
+/// Trunks that come to this POP together begin so far apart.
+const PACE: Duration = Duration::from_millis(2);
+/// The binding of an account that was changed has so long to go, before one is made that may look the same.
+const SUCCESSION: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RegistrationState {
+    Registered,
+    /// The first attempt is under way.
+    Registering,
+    Failed,
+    /// It is not this POP's turn.
+    Standby,
+}
+
+impl RegistrationState {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Registered => "registered",
+            Self::Registering => "registering",
+            Self::Failed => "failed",
+            Self::Standby => "standby",
+        }
+    }
+}
+
+/// This is what one POP knows of the registration of a trunk at its carrier.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Registration {
+    pub state: RegistrationState,
+    /// This tells an operator more: where, how long, or why not.
+    pub finding: String,
+}
+
+/// There is a client for each trunk of this POP that registers, and for a moment for each that did.
+#[derive(Debug, Default)]
+pub(crate) struct Registrations {
+    clients: BTreeMap<u64, Client>,
+    current: BTreeMap<TrunkId, u64>,
+    awaited: BTreeMap<Awaited, u64>,
+    deadlines: BTreeSet<(Instant, u64)>,
+}
+
+impl Registrations {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.deadlines.first().map(|(at, _)| *at)
+    }
+
+    pub(crate) fn trunks(&self) -> impl Iterator<Item = &TrunkId> {
+        self.current.keys()
+    }
+
+    pub(crate) fn report(&self, trunk: &TrunkId, now: Instant) -> Option<Registration> {
+        Some(self.clients.get(self.current.get(trunk)?)?.report(now))
+    }
+
+    /// Follows a view whose trunks or POPs may have changed.
+    pub(crate) fn follow(&mut self, resources: &mut Resources, now: Instant) {
+        let here = resources.config.id.clone();
+        let is_here = |trunk: &Trunk| trunk.pop_ids.iter().any(|pop| pop == here.as_str());
+        let mut start = now;
+        for (id, key) in self.current.clone() {
+            let is_same = |new: &&Trunk| self.clients.get(&key).is_some_and(|old| old.serves(new));
+            let trunk = resources.view.trunk(&id).filter(is_same);
+            if trunk.is_some_and(is_here) {
+                self.change(key, &mut |client| client.follow(resources, &mut start, now));
+                continue;
+            }
+            let has_successor = trunk.is_some();
+            self.current.remove(&id);
+            self.change(key, &mut |client| client.retire(has_successor, resources, now));
+        }
+        let new = resources.view.trunks().filter(|(id, trunk)| {
+            Account::of(trunk).is_some() && is_here(trunk) && !self.current.contains_key(id)
+        });
+        let new: Vec<TrunkId> = new.map(|(id, _)| id.clone()).collect();
+        if self.clients.len() > self.current.len() {
+            start += SUCCESSION;
+        }
+        for id in new {
+            let key = resources.ids.number();
+            self.clients.insert(key, Client::new(id.clone(), resources));
+            self.current.insert(id, key);
+            self.change(key, &mut |client| client.follow(resources, &mut start, now));
+        }
+    }
+
+    pub(crate) fn handle_timeout(&mut self, resources: &mut Resources, now: Instant) {
+        while let Some((at, key)) = self.deadlines.first().copied()
+            && at <= now
+        {
+            self.change(key, &mut |client| client.handle_timeout(resources, now));
+        }
+    }
+
+    pub(crate) fn handle_resolved(
+        &mut self,
+        query: u64,
+        result: &Resolved,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
+        if let Some(key) = self.awaited.get(&Awaited::Addresses(query)).copied() {
+            let found = result.as_deref().unwrap_or_default();
+            self.change(key, &mut |client| client.try_addresses(found, resources, now));
+        }
+    }
+
+    /// Returns whether the event belongs to a REGISTER.
+    pub(crate) fn take_event(
+        &mut self,
+        event: &Event,
+        resources: &mut Resources,
+        now: Instant,
+    ) -> bool {
+        let (Event::Response { tx, .. } | Event::ClientFailed { tx, .. }) = event else {
+            return false;
+        };
+        let Some(key) = self.awaited.get(&Awaited::Response(*tx)).copied() else { return false };
+        self.change(key, &mut |client| client.handle_event(event, resources, now));
+        true
+    }
+
+    /// A carrier may call over the connection that registered, and over no other.
+    pub(crate) fn handle_transport_error(
+        &mut self,
+        flow: &Flow,
+        resources: &Resources,
+        now: Instant,
+    ) {
+        for trunk in resources.registrars.trunks_at(flow.remote.ip()).into_iter().flatten() {
+            self.doubt(trunk, flow.remote, now);
+        }
+    }
+
+    /// Refreshes early if the binding is at this registrar.
+    pub(crate) fn doubt(&mut self, trunk: &TrunkId, registrar: SocketAddr, now: Instant) {
+        if let Some(key) = self.current.get(trunk).copied() {
+            self.change(key, &mut |client| client.doubt(registrar, now));
+        }
+    }
+
+    /// Changes a client, and the indexes with it.
+    fn change(&mut self, key: u64, change: &mut dyn FnMut(&mut Client)) {
+        let Some(client) = self.clients.get_mut(&key) else { return };
+        if let Some(at) = client.due {
+            self.deadlines.remove(&(at, key));
+        }
+        if let Some(awaited) = client.awaited() {
+            self.awaited.remove(&awaited);
+        }
+        change(client);
+        self.deadlines.extend(client.due.map(|at| (at, key)));
+        self.awaited.extend(client.awaited().map(|awaited| (awaited, key)));
+        if client.is_over() {
+            self.clients.remove(&key);
+        }
+    }
+}

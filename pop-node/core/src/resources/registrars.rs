@@ -1,0 +1,69 @@
+//! What calls need to know of registrations at carriers: who may call, and where we are registered.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+
+use proto::id::TrunkId;
+use sha2::{Digest, Sha256};
+
+use crate::sip::Uri;
+
+/// This parameter of a registered Contact names the trunk and the POP, as `MARK-POP`.
+pub(crate) const LINE: &str = "line";
+
+/// Returns what the Contacts of one trunk have in common at all POPs. It is no secret.
+pub(crate) fn line_mark(mesh: &str, trunk: &TrunkId) -> String {
+    let hash = Sha256::digest(format!("{mesh}/{trunk}"));
+    format!("{:012x}", hash.iter().take(6).fold(0, |mark, byte| mark << 8 | u64::from(*byte)))
+}
+
+/// Returns the mark of a Contact that some POP may have registered.
+pub(crate) fn mark_of(contact: &Uri) -> Option<&str> {
+    Some(contact.params.get(LINE)?.split_once('-')?.0)
+}
+
+/// Each trunk that registers has a few entries.
+#[derive(Debug, Default)]
+pub(crate) struct Registrars {
+    addresses: BTreeMap<TrunkId, Vec<SocketAddr>>,
+    trunks: BTreeMap<IpAddr, BTreeSet<TrunkId>>,
+}
+
+impl Registrars {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.addresses.is_empty()
+    }
+
+    /// Returns the trunks that have a registrar at this address.
+    pub(crate) fn trunks_at(&self, address: IpAddr) -> Option<&BTreeSet<TrunkId>> {
+        self.trunks.get(&address.to_canonical())
+    }
+
+    /// The registrar that last took a registration comes first.
+    pub(crate) fn addresses(&self, trunk: &TrunkId) -> &[SocketAddr] {
+        self.addresses.get(trunk).map_or(&[], Vec::as_slice)
+    }
+
+    pub(crate) fn prefer(&mut self, trunk: &TrunkId, registrar: SocketAddr) {
+        if let Some(addresses) = self.addresses.get_mut(trunk) {
+            addresses.sort_by_key(|address| *address != registrar);
+        }
+    }
+
+    /// Replaces the registrars of a trunk; with none, the trunk is forgotten.
+    pub(crate) fn set(&mut self, trunk: &TrunkId, addresses: Vec<SocketAddr>) {
+        for old in self.addresses.remove(trunk).unwrap_or_default() {
+            let trunks = self.trunks.entry(old.ip()).or_default();
+            trunks.remove(trunk);
+            if trunks.is_empty() {
+                self.trunks.remove(&old.ip());
+            }
+        }
+        for new in &addresses {
+            self.trunks.entry(new.ip()).or_default().insert(trunk.clone());
+        }
+        if !addresses.is_empty() {
+            self.addresses.insert(trunk.clone(), addresses);
+        }
+    }
+}
