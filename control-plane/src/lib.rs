@@ -29,4 +29,5 @@ pub mod snapshot;
 pub mod telemetry;
 pub mod text;
 pub mod tls;
+mod vitals;
 pub mod wal;

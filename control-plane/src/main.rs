@@ -26,6 +26,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 struct Cli {
     #[command(flatten)]
     run: Option<File>,
+    /// Print a configuration that explains each key
+    #[arg(long, exclusive = true)]
+    example_config: bool,
     #[command(subcommand)]
     command: Option<Command>,
 }
@@ -70,6 +73,11 @@ struct File {
 fn main() -> ExitCode {
     enroll::panics::abort_after(|| {});
     let cli = Cli::parse();
+    if cli.example_config {
+        let written =
+            std::io::stdout().write_all(include_bytes!("../../deploy/control-plane.toml"));
+        return written.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+    }
     match (cli.command, cli.run) {
         (Some(Command::Check(file)), _) => check_file(&file),
         (Some(Command::Join { token, dir, address, start }), _) => {

@@ -212,6 +212,7 @@ impl Ready {
         let own = channel(node, &self.config.api.to_string(), &rotation.client())?;
         tokio::spawn(rotation.run(own, peers));
         tracing::info!(%node, api = %self.config.api, admin = %self.config.admin, "control node");
+        enroll::notify::report_alive();
         tokio::select! {
             () = signals => {}
             ended = &mut end => return Err(failed(ended)),

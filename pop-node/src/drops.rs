@@ -60,7 +60,7 @@ reasons! {
     OverlaySocketFull = "overlay_socket_full",
     /// A name was to be resolved while too many others were being resolved.
     ResolverBusy = "resolver_busy",
-    /// A stranger's datagram came while SIP messages were waiting.
+    /// A stranger's datagram came while SIP messages were waiting, or among many of its kind.
     UdpUnknownSource = "udp_unknown_source",
     /// SIP over TCP had more connections than `[limits] max_tcp_connections`.
     TcpConnectionRefused = "tcp_connection_refused",

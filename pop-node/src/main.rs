@@ -25,6 +25,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 struct Cli {
     #[command(flatten)]
     run: Option<File>,
+    /// Print a configuration that explains each key
+    #[arg(long, exclusive = true)]
+    example_config: bool,
     #[command(subcommand)]
     command: Option<Command>,
 }
@@ -117,6 +120,10 @@ struct File {
 fn main() -> ExitCode {
     enroll::panics::abort_after(|| {});
     let cli = Cli::parse();
+    if cli.example_config {
+        let written = std::io::stdout().write_all(include_bytes!("../../deploy/pop-node.toml"));
+        return written.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+    }
     match (cli.command, cli.run) {
         (Some(Command::Check { file, peer }), _) => check_file(&file, peer.as_deref()),
         (Some(Command::Join { token, dir, address, start }), _) => {

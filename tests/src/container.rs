@@ -22,7 +22,7 @@ mkdir $groups
     --private-network --register=no --keep-unit --link-journal=no --console=pipe
 ) </dev/null &
 trap 'pkill -KILL -P $! || :; wait; umount root; find $groups -depth -type d -delete' EXIT
-until first=$(pgrep -x -P $! systemd) && [ -S /proc/$first/root/run/systemd/private ]; do kill -0 $!; sleep 0.1; done
+until first=$(pgrep -x -P $! systemd) && nsenter -m -t $first test -S /run/systemd/private; do kill -0 $!; sleep 0.1; done
 ip link add to$$ type veth peer name eth0 netns $first
 ip link set to$$ master lan up
 nsenter -n -t $first sh -ec "ip address add $3/24 dev eth0; ip link set eth0 up"

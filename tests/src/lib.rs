@@ -11,6 +11,7 @@
 //! - [`upstreams`]: two POPs with two upstreams each, calls between them, and what fails.
 
 pub mod bench;
+pub mod container;
 pub mod host;
 pub mod linear;
 pub mod peers;

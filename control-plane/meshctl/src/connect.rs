@@ -83,6 +83,11 @@ impl Mesh {
         Self::dial(endpoints, &Credentials::load(&self.files)?, self.files.clone(), self.patience)
     }
 
+    /// The same, but it gives up after this time at the latest.
+    pub(crate) fn hurried(self, patience: Duration) -> Self {
+        Self { patience: self.patience.min(patience), ..self }
+    }
+
     /// The caller's own certificate files.
     pub(crate) fn files(&self) -> &TlsFiles {
         &self.files

@@ -266,6 +266,8 @@ pub(crate) struct PopDoc {
     pub(crate) fenced: bool,
     pub(crate) cordoned: bool,
     pub(crate) draining: bool,
+    /// Absent: it is well.
+    pub(crate) sickness: Option<SicknessDoc>,
     /// Absent: the answering node never heard it.
     pub(crate) silent_ms: Option<u64>,
     pub(crate) calls: u32,
@@ -274,6 +276,16 @@ pub(crate) struct PopDoc {
     pub(crate) overlay_address: String,
     pub(crate) sip_addresses: Vec<String>,
     pub(crate) version: String,
+}
+
+#[derive(Serialize, Debug, Clone, PartialEq, Eq)]
+pub(crate) struct SicknessDoc {
+    sign: &'static str,
+    stage: &'static str,
+    /// The share of its new calls that it takes.
+    percent: u32,
+    #[serde(skip)]
+    pub(crate) words: String,
 }
 
 impl From<proto::control::list_pops_response::Entry> for PopDoc {
@@ -286,6 +298,12 @@ impl From<proto::control::list_pops_response::Entry> for PopDoc {
             fenced: pop.fenced,
             cordoned: pop.cordoned,
             draining: pop.draining,
+            sickness: pop.sickness.filter(|_| !pop.fenced).map(|sickness| SicknessDoc {
+                sign: sickness.sign().name(),
+                stage: sickness.stage().name(),
+                percent: sickness.percent,
+                words: sickness.to_string(),
+            }),
             silent_ms: entry.silent_ms,
             calls: entry.calls,
             epoch: pop.epoch,

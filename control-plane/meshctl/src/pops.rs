@@ -104,6 +104,24 @@ async fn steer(
     Ok(mesh.call(request, ask).await?.header.unwrap_or_default().revision)
 }
 
+/// Drains a POP as a step of a larger command.
+pub(crate) async fn empty(name: &str, patience_ms: u64, mesh: &Mesh) -> Result<()> {
+    let write = Write { request_id: None, dry_run: false };
+    let ask = async |channel, request| PopsClient::new(channel).drain(request).await;
+    let revision = steer(name, &write, mesh, ask).await?;
+    let drain = Drain { name: name.into(), no_wait: false, wait_at_most: Some(patience_ms), write };
+    wait(&drain, revision, mesh, Instant::now()).await.map(drop)
+}
+
+/// Undoes [`empty`], and returns the revision.
+pub(crate) async fn end_drain(name: &str, stays_cordoned: bool, mesh: &Mesh) -> Result<u64> {
+    let ask = async |channel, request| match stays_cordoned {
+        true => PopsClient::new(channel).cordon(request).await,
+        false => PopsClient::new(channel).uncordon(request).await,
+    };
+    steer(name, &Write { request_id: None, dry_run: false }, mesh, ask).await
+}
+
 async fn entries(mesh: &Mesh, read: Read) -> Result<ListPopsResponse> {
     let request = ListPopsRequest { read: read.options(), consistency: 0 };
     let ask = async |channel, request| {
@@ -134,6 +152,10 @@ fn row(pop: &PopDoc) -> Vec<String> {
         (false, _) if pop.fenced => "given up".to_owned(),
         (false, Some(ms)) => format!("gone, silent here {} s", ms / 1_000),
         (false, None) => "gone, never heard here".to_owned(),
+    };
+    let heard = match &pop.sickness {
+        Some(sickness) => format!("{heard}, {}", sickness.words),
+        None => heard,
     };
     let state = match (pop.draining, pop.cordoned) {
         (true, _) => format!("{heard}, draining"),

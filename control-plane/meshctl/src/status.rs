@@ -23,15 +23,15 @@ const PATIENCE: Duration = Duration::from_secs(3);
 type Found = (String, Result<StatusResponse, Status>);
 
 #[derive(Serialize)]
-struct Document {
+pub(crate) struct Document {
     cluster_id: String,
     leader_id: u64,
     /// Whom leadership goes to when all is calm; 0: all are alike.
     preferred_id: u64,
     members: Vec<MemberDoc>,
     /// One for each member; the endpoints, if none of them names the members.
-    nodes: Vec<NodeDoc>,
-    healthy: bool,
+    pub(crate) nodes: Vec<NodeDoc>,
+    pub(crate) healthy: bool,
 }
 
 #[derive(Serialize, Clone, PartialEq, Eq)]
@@ -44,22 +44,23 @@ struct MemberDoc {
 }
 
 #[derive(Serialize)]
-struct NodeDoc {
-    address: String,
-    node_id: Option<u64>,
+pub(crate) struct NodeDoc {
+    pub(crate) address: String,
+    pub(crate) node_id: Option<u64>,
     priority: Option<i64>,
-    role: Option<String>,
+    pub(crate) role: Option<String>,
     leader_id: Option<u64>,
     term: Option<u64>,
     commit_index: Option<u64>,
-    applied_index: Option<u64>,
-    revision: Option<u64>,
-    version: Option<String>,
-    error: Option<String>,
+    pub(crate) applied_index: Option<u64>,
+    pub(crate) revision: Option<u64>,
+    pub(crate) version: Option<String>,
+    pub(crate) error: Option<String>,
+    #[serde(skip)]
+    pub(crate) facts: String,
 }
 
-/// Prints the nodes; success if one leads and a majority of the voters answered.
-pub(crate) async fn run(mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
+pub(crate) async fn survey(mesh: &Mesh) -> Result<Document> {
     let mut found = ask_all(mesh).await;
     // Twice: an endpoint may be behind, and the leader that it leads to knows of further members.
     for _ in 0..2 {
@@ -69,7 +70,12 @@ pub(crate) async fn run(mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
         found.extend(ask_all(&mesh.at(&unasked)?).await);
     }
     let learners = learners(mesh, &found).await.unwrap_or_default();
-    let document = document(&found, &learners);
+    Ok(document(&found, &learners))
+}
+
+/// Prints the nodes; success if one leads and a majority of the voters answered.
+pub(crate) async fn run(mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
+    let document = survey(mesh).await?;
     let healthy = document.healthy;
     let rows: Vec<Vec<String>> = document.nodes.iter().map(row).collect();
     let head = [
@@ -203,6 +209,7 @@ fn node((address, answer): &Found) -> NodeDoc {
         revision: header.map(|h| h.revision),
         version: answer.map(|a| a.version.clone()),
         error,
+        facts: answer.map(|a| a.facts.clone()).unwrap_or_default(),
     }
 }
 

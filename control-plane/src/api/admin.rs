@@ -28,7 +28,9 @@ impl Admin for Api {
                     priority: member.priority,
                 }
             });
+            let facts = crate::vitals::facts(driver.health(), self.0.issuing.is_some());
             Ok(StatusResponse {
+                facts: serde_json::to_string(&facts).unwrap_or_default(),
                 header: Some(header),
                 leader_id: status.leader.map_or(0, |leader| leader.0),
                 role: status.role.as_str().into(),

@@ -50,6 +50,7 @@ pub(super) async fn watch(writing: Weak<Writing>, pace: Pace, stalled: watch::Se
         let Some(writing) = writing.upgrade() else { return };
         let takes = writing.takes();
         telemetry::disk_write_age(takes);
+        crate::vitals::note_election_timeout(pace.election());
         let now = takes > pace.election();
         if stalled.send_if_modified(|before| std::mem::replace(before, now) != now) {
             if now {

@@ -212,6 +212,7 @@ impl Log {
             file.write_all_at(&buffer, self.at).named(&path, "written")?;
             file.sync_data().named(&path, "synced")?;
             telemetry::synced(began.elapsed());
+            crate::vitals::note_sync(began.elapsed());
         }
         self.at += buffer.len() as u64;
         if buffer.capacity() <= 1 << 20 {

@@ -625,6 +625,13 @@ fn others() -> Vec<Row> {
             },
             c::AskPopRequest { pop_id: "fra1".into(), question: None }
         ),
+        read!(
+            "Pops/LiftBan",
+            Err((Code::Unavailable, "POP_NOT_HEARD")),
+            "address",
+            c::LiftBanRequest { pop_id: "fra1".into(), address: "192.0.2.7".into() },
+            c::LiftBanRequest { pop_id: "fra1".into(), address: "pbx".into() }
+        ),
         // Who may only read ends no calls.
         read!(
             "Pops/Ask",

@@ -43,7 +43,7 @@ impl Supervisor {
 
 async fn supervise(program: PathBuf, file: PathBuf, mut stopped: oneshot::Receiver<()>) {
     let mut command = Command::new(program);
-    command.args(["app", "--supervised", "--config"]).arg(file);
+    command.args(["app", "--supervised", "--config"]).arg(file).env_remove(enroll::notify::SOCKET);
     // In a group of its own it does not hear Ctrl-C, and serves calls while the POP drains.
     command.stdin(Stdio::piped()).process_group(0).kill_on_drop(true);
     let mut backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(5), 1);

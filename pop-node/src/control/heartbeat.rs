@@ -89,7 +89,7 @@ async fn beat(
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut last = tokio::time::Instant::now();
-    let mut unseen = shared.unseen.clone();
+    let (mut unseen, mut checkup) = (shared.unseen.clone(), shared.checkup.subscribe());
     // What does not fit yet leaves when the one before has, and says the newest.
     let mut due = false;
     let mut answered: Vec<PopAnswer> = Vec::new();
@@ -104,6 +104,7 @@ async fn beat(
                         continue;
                     }
                     if !asks && let Some(at) = sent.pop_front() {
+                        node.skew_ms.store(skew_ms(answer.unix_ms, at), Ordering::Relaxed);
                         renew(shared, node, Some(at), events);
                     }
                     node.heard.store(true, Ordering::Relaxed);
@@ -124,6 +125,7 @@ async fn beat(
             }
             // Who is out of sight is told at once: others may be waiting for that word.
             Ok(()) = unseen.changed() => due = true,
+            Ok(()) = checkup.changed() => due = true,
             permit = beats.reserve(), if due => {
                 let Ok(permit) = permit else { return Status::unavailable("the stream broke") };
                 unseen.mark_unchanged();
@@ -156,6 +158,17 @@ fn renew(shared: &Shared, node: &Node, at: Option<Instant>, events: &mpsc::Sende
     let _ = events.try_send(Event::Lease(until));
 }
 
+/// A node read its clock between `sent` and now, so a slow answer is never taken for a wrong clock.
+fn skew_ms(theirs: u64, sent: Instant) -> u64 {
+    let ours = crate::clock::unix_ms();
+    let under_way = u64::try_from(sent.elapsed().as_millis()).unwrap_or(u64::MAX);
+    if theirs == 0 {
+        0
+    } else {
+        theirs.abs_diff(theirs.clamp(ours.saturating_sub(under_way), ours))
+    }
+}
+
 /// The answer to a question goes with the next heartbeat.
 async fn reply(
     asked: mpsc::Sender<Asked>,
@@ -179,6 +192,7 @@ fn heartbeat(shared: &Shared, pop_id: &str, epoch: u64) -> HeartbeatRequest {
         calls: shared.calls.load(Ordering::Relaxed),
         view_revision: shared.revision.load(Ordering::Relaxed),
         answers: Vec::new(),
+        checkup: shared.checkup.borrow().clone(),
         unseen: shared.unseen.borrow().iter().take(UNSEEN_MAX).map(ToString::to_string).collect(),
     }
 }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use pop_core::bgp::Hint;
 use pop_core::media::PathCounts;
 use pop_core::overlay::{Moment, PathCommand, Paths, PathsConfig, PeerReport, RelayKeys, Route};
+use pop_core::sickness::{self, Heard, Hearing};
 use proto::id::PopId;
 use proto::overlay::{Datagram, PathId, PopTag, Relayed};
 use proto::time::Instant;
@@ -54,6 +55,7 @@ pub(super) struct Known {
     pub(super) remotes: watch::Receiver<BTreeSet<IpAddr>>,
     /// A path led to these POPs and none does now.
     pub(super) unseen: watch::Receiver<BTreeSet<PopId>>,
+    pub(super) heard: watch::Receiver<Heard>,
 }
 
 pub(super) struct Keeper {
@@ -77,6 +79,9 @@ pub(super) struct Keeper {
     unseen: watch::Sender<BTreeSet<PopId>>,
     /// That was last looked at then.
     looked: Instant,
+    hearing: Hearing,
+    heard: watch::Sender<Heard>,
+    listened: Instant,
     /// These are routes the media threads had no room for.
     held: BTreeMap<PopId, Route>,
     keys: BTreeMap<PopTag, Option<RelayKeys>>,
@@ -107,6 +112,9 @@ impl Keeper {
             remotes,
             unseen,
             looked: Instant::ZERO,
+            hearing: Hearing::default(),
+            heard: watch::Sender::default(),
+            listened: Instant::ZERO,
             paths: Paths::new(config),
             registry,
             media,
@@ -122,7 +130,8 @@ impl Keeper {
             told: BTreeMap::new(),
             counts: None,
         };
-        (keeper, Known { remotes: addresses, unseen: out_of_sight })
+        let heard = keeper.heard.subscribe();
+        (keeper, Known { remotes: addresses, unseen: out_of_sight, heard })
     }
 
     pub(super) async fn run(mut self) {
@@ -154,6 +163,10 @@ impl Keeper {
             if now - self.looked >= UNSEEN {
                 self.looked = now;
                 self.look_around(now);
+            }
+            if now - self.listened >= sickness::INTERVAL {
+                self.listened = now;
+                self.heard.send_replace(self.hearing.look(self.paths.receptions(now), now));
             }
             self.execute();
         }

@@ -192,6 +192,11 @@ impl Links {
         self.known.unseen.clone()
     }
 
+    /// Returns how well the other POPs are heard.
+    pub fn heard(&self) -> pop_core::sickness::Heard {
+        self.known.heard.borrow().clone()
+    }
+
     /// What speaks against sending to an address from one of our upstreams is this now.
     pub async fn hint(&self, hints: Vec<(u8, IpAddr, Hint)>) {
         // Only while the process ends nobody listens.

@@ -10,6 +10,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct Load {
     before: Option<(Instant, Duration)>,
+    /// This is the last measurement.
+    pub(super) percent: u32,
 }
 
 impl Load {
@@ -21,7 +23,9 @@ impl Load {
         }
         let cpu = cpu()?;
         let (at, before) = self.before.replace((now, cpu))?;
-        Some(cpu.saturating_sub(before).as_secs_f64() / (now - at).as_secs_f64())
+        let share = cpu.saturating_sub(before).as_secs_f64() / (now - at).as_secs_f64();
+        self.percent = (share * 100.0).round() as u32;
+        Some(share)
     }
 }
 

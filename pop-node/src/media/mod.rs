@@ -11,6 +11,7 @@
 //! packet means is left to the core, and QUIC to `link`.
 
 mod cores;
+mod lateness;
 mod links;
 mod load;
 mod newest;
@@ -35,7 +36,7 @@ use pop_core::overlay::Route;
 use pop_core::pop::MediaAddresses;
 use proto::id::PopId;
 use proto::overlay::{self, PathId};
-use proto::time::Duration;
+use proto::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 
 use newest::Newest;
@@ -109,6 +110,7 @@ struct Wake {
     pending: AtomicBool,
     /// This counts the turns of the thread so far.
     turns: AtomicU64,
+    lateness: lateness::Lateness,
 }
 
 impl Wake {
@@ -164,6 +166,26 @@ impl Handle {
     /// Returns turns of each thread so far, for [`Watch`].
     pub fn turns(&self) -> impl Iterator<Item = u64> {
         self.inlets.iter().map(|inlet| inlet.wake.turns.load(Ordering::Relaxed))
+    }
+
+    /// Returns for how long each thread has been audibly late so far.
+    pub fn stalled(&self, now: Instant) -> impl Iterator<Item = Duration> {
+        self.inlets.iter().map(move |inlet| inlet.wake.lateness.stalled(now))
+    }
+
+    /// Returns the longest delay of any thread since this was last asked.
+    pub fn take_lateness(&self, now: Instant) -> Duration {
+        self.inlets
+            .iter()
+            .map(|inlet| inlet.wake.lateness.take_longest(now))
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// Returns how full the fullest queue of datagrams is.
+    pub fn queue_percent(&self) -> u32 {
+        let waiting = self.inlets.iter().map(|inlet| inlet.datagrams.waiting()).max().unwrap_or(0);
+        u32::try_from(waiting * 100 / DATAGRAMS_MAX).unwrap_or(100)
     }
 
     /// Hands over a datagram of a peer. If its thread is behind, the oldest is dropped and counted.
@@ -283,7 +305,12 @@ fn start_one(
         shared::Shared::open(addresses, port, faces.dscp, &poll)
     });
     let shared = shared.transpose()?;
-    let wake = Arc::new(Wake { waker, pending: AtomicBool::new(false), turns: AtomicU64::new(0) });
+    let wake = Arc::new(Wake {
+        waker,
+        pending: AtomicBool::new(false),
+        turns: AtomicU64::new(0),
+        lateness: <_>::default(),
+    });
     let (orders, orders_in) = sync_channel(ORDERS_MAX);
     let (datagrams, datagrams_in) = newest::queue(DATAGRAMS_MAX);
     let inputs = thread::Inputs { orders: orders_in, datagrams: datagrams_in, wake: wake.clone() };

@@ -19,6 +19,10 @@ pub(super) fn queue<T>(most: usize) -> (Newest<T>, Receiver<T>) {
 }
 
 impl<T> Newest<T> {
+    pub(super) fn waiting(&self) -> usize {
+        self.sender.len()
+    }
+
     /// Adds one, and says how many were dropped.
     pub(super) fn push(&self, item: T) -> u64 {
         let Err(full) = self.sender.try_send(item) else { return 0 };
@@ -48,7 +52,7 @@ mod tests {
     fn a_thread_that_is_behind_loses_the_oldest_datagrams_and_they_are_counted() {
         let (_poll, waker) = Poll::new().unwrap();
         let (pending, turns) = (AtomicBool::new(false), AtomicU64::new(0));
-        let wake = Arc::new(Wake { waker, pending, turns });
+        let wake = Arc::new(Wake { waker, pending, turns, lateness: <_>::default() });
         let (orders, _orders_in) = sync_channel(1);
         let (datagrams, thread) = queue(3);
         let drops = Drops::default();

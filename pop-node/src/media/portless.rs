@@ -33,8 +33,12 @@ impl Portless {
     pub fn new(drops: Drops) -> (Self, Handle) {
         let woken = Arc::new(Notify::new());
         let waker = poll::Waker::Task(woken.clone());
-        let wake =
-            Arc::new(Wake { waker, pending: AtomicBool::new(false), turns: AtomicU64::new(0) });
+        let wake = Arc::new(Wake {
+            waker,
+            pending: AtomicBool::new(false),
+            turns: AtomicU64::new(0),
+            lateness: <_>::default(),
+        });
         let (orders, orders_in) = sync_channel(ORDERS_MAX);
         let (datagrams, datagrams_in) = newest::queue(DATAGRAMS_MAX);
         let inputs = Inputs { orders: orders_in, datagrams: datagrams_in, wake: wake.clone() };

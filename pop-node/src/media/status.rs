@@ -19,6 +19,8 @@ pub struct Status {
     /// This is the libopus complexity in use, where it is lowest.
     pub opus_complexity: Option<u8>,
     pub threads: Vec<ThreadFigures>,
+    /// This is the load of the busiest thread in the last second.
+    pub busy_percent: u32,
 }
 
 impl Status {
@@ -31,6 +33,7 @@ impl Status {
             }
         }
         self.legs += other.legs;
+        self.busy_percent = self.busy_percent.max(other.busy_percent);
         let lowest = self.opus_complexity.into_iter().chain(other.opus_complexity).min();
         self.opus_complexity = lowest;
         self.threads.extend(other.threads);
@@ -72,7 +75,14 @@ mod tests {
             let mut counters = Counters::default();
             counters.rtp_received = rtp_received;
             let threads = vec![ThreadFigures { legs, rtp_received }];
-            Status { counters, links, legs, opus_complexity: Some(complexity), threads }
+            Status {
+                counters,
+                links,
+                legs,
+                opus_complexity: Some(complexity),
+                threads,
+                busy_percent: 0,
+            }
         };
         let mut sum = Status::default();
         sum.add(one(vec![(peer("iad1"), link(3, 5))], 2, 9, 10));

@@ -4,7 +4,9 @@
 use proto::time::{Duration, Instant};
 
 /// A thread with nothing to do turns as often, so that it is seen to live.
-pub(super) const PULSE: Duration = Duration::from_millis(500);
+pub(super) const PULSE: Duration = Duration::from_millis(100);
+/// One that has legs turns as often as they send, so that a delay of their packets is seen as its own.
+pub(super) const PULSE_BUSY: Duration = Duration::from_millis(20);
 /// A thread that stands still so long is worth a count.
 const STALLED: Duration = Duration::from_secs(1);
 /// It will not turn any more. Its turns are bounded and take milliseconds, and a busy machine gives

@@ -11,6 +11,8 @@ use pop_core::view::Acl;
 
 /// An address is remembered until at least so many others were sent to.
 const PEERS_MAX: usize = 16_384;
+/// So many datagrams of strangers reach the loop between two of its ticks.
+const STRANGERS_PER_TICK: u32 = 16;
 
 #[derive(Clone, Default)]
 pub(super) struct Gate(Arc<Mutex<Known>>);
@@ -21,6 +23,9 @@ struct Known {
     trunks: Option<Acl>,
     recent: BTreeSet<IpAddr>,
     earlier: BTreeSet<IpAddr>,
+    /// So many more datagrams of strangers may pass; `None` means any number.
+    strangers: Option<u32>,
+    is_shedding: bool,
 }
 
 impl Gate {
@@ -39,10 +44,26 @@ impl Gate {
         }
     }
 
-    pub(super) fn knows(&self, source: IpAddr) -> bool {
-        let known = self.lock();
-        known.recent.contains(&source)
+    pub(super) fn tick(&self, is_shedding: bool) {
+        let mut known = self.lock();
+        (known.strangers, known.is_shedding) = (Some(STRANGERS_PER_TICK), is_shedding);
+    }
+
+    pub(super) fn is_shedding(&self) -> bool {
+        self.lock().is_shedding
+    }
+
+    /// A few strangers pass while the loop is not busy: it may know one that the gate does not know yet.
+    pub(super) fn lets_pass(&self, source: IpAddr, is_busy: bool) -> bool {
+        let mut known = self.lock();
+        let is_known = known.recent.contains(&source)
             || known.earlier.contains(&source)
-            || known.trunks.as_ref().is_none_or(|trunks| trunks.knows(source))
+            || known.trunks.as_ref().is_none_or(|trunks| trunks.knows(source));
+        if is_known || is_busy {
+            return is_known;
+        }
+        let left = known.strangers;
+        known.strangers = left.map(|left| left.saturating_sub(1));
+        left != Some(0)
     }
 }

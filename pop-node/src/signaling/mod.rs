@@ -380,7 +380,7 @@ impl Signaling {
             }
             Event::Leisure => self.pop.handle_leisure(now),
             Event::Copied(calls) => self.pop.handle_records_copied(&calls, now),
-            Event::Sip(event) => self.sip(event, now),
+            Event::Sip(event) => self.take_batch(event, now),
             Event::Phone(event) => self.phone(event, now),
         }
         // Timers run also after other events: under load the timer alone could come late.

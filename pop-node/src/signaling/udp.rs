@@ -24,6 +24,8 @@ const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 /// While fewer messages wait, the call machine judges each source: it may know one that the gate
 /// does not know yet.
 const STRANGERS_MAX: usize = 16;
+/// An overloaded POP lets datagrams gather for so long: handling them together costs far less.
+const NAP: std::time::Duration = std::time::Duration::from_millis(10);
 
 /// This holds all UDP sockets, by local address.
 pub struct Udp {
@@ -64,6 +66,10 @@ impl Udp {
         self.gate.set_trunks(view.acl().clone());
     }
 
+    pub(super) fn tick(&self, is_shedding: bool) {
+        self.gate.tick(is_shedding);
+    }
+
     pub(super) fn close(&mut self, local: SocketAddr) {
         if let Some((_, reader)) = self.sockets.remove(&local) {
             reader.abort();
@@ -98,8 +104,19 @@ async fn read(
         if block.capacity() < MAX_MESSAGE_BYTES {
             block.reserve(BLOCK_BYTES);
         }
-        match socket.recv_buf_from(&mut block).await {
-            Ok((_, remote)) if is_busy() && !gate.knows(remote.ip()) => {
+        let received = match gate.is_shedding().then(|| socket.try_recv_buf_from(&mut block)) {
+            Some(Err(error)) if error.kind() == io::ErrorKind::WouldBlock => {
+                tokio::time::sleep(NAP).await;
+                continue;
+            }
+            Some(received) => {
+                tokio::task::coop::consume_budget().await;
+                received
+            }
+            None => socket.recv_buf_from(&mut block).await,
+        };
+        match received {
+            Ok((_, remote)) if !gate.lets_pass(remote.ip(), is_busy()) => {
                 block.clear();
                 drops.count(Reason::UdpUnknownSource);
             }

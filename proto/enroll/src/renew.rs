@@ -1,6 +1,7 @@
 //! Renewal: the next certificate for the same identity, asked for with the present one.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use proto::control::RenewRequest;
@@ -10,6 +11,7 @@ use tokio::sync::watch;
 use tonic::Status;
 use tonic::transport::Channel;
 
+use crate::diagnosis::facts::Certificate;
 use crate::files;
 use crate::join::{JoinError, Joined, request_of, take};
 
@@ -63,6 +65,36 @@ const AGE: Duration = Duration::from_secs(10);
 const RENEW_AGAIN: Duration = Duration::from_secs(600);
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 
+/// This is what [`keep_fresh`] last saw. A process has one certificate.
+#[derive(Clone)]
+struct Kept {
+    validity: Validity,
+    file: Option<PathBuf>,
+}
+
+fn kept() -> MutexGuard<'static, Option<Kept>> {
+    static KEPT: Mutex<Option<Kept>> = Mutex::new(None);
+    KEPT.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Says how the certificate of this process stands.
+pub fn facts() -> Option<Certificate> {
+    let Kept { validity, file } = kept().clone()?;
+    Some(Certificate {
+        left_seconds: validity.left(SystemTime::now()),
+        lifetime_seconds: validity.not_after.saturating_sub(validity.not_before),
+        renews_itself: file.is_some(),
+        obstacle: file.as_deref().and_then(obstacle),
+    })
+}
+
+/// Says why this process could not replace the file, which is written beside itself and renamed.
+pub fn obstacle(file: &Path) -> Option<String> {
+    let dir = file.parent()?;
+    let error = rustix::fs::access(dir.join("."), rustix::fs::Access::WRITE_OK).err()?;
+    Some(format!("{} cannot be written: {error}", dir.display()))
+}
+
 /// Shows the seconds that are left, and renews `file` in time by asking `nodes` in turn; for ever.
 /// Without a file that holds key and certificate both, renewal is left to who wrote the two.
 pub async fn keep_fresh(
@@ -75,6 +107,7 @@ pub async fn keep_fresh(
     loop {
         let (now, current) = (SystemTime::now(), *validity.borrow());
         show(current.left(now));
+        *kept() = Some(Kept { validity: current, file: file.map(Path::to_owned) });
         let mut pause = AGE;
         if let (true, Some(file)) = (current.is_due(now), file)
             && !renewed(file, &nodes()).await

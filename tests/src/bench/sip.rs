@@ -43,7 +43,7 @@ pub(super) struct Call {
 }
 
 /// The value of the first header of this name.
-fn header<'a>(message: &'a str, name: &str) -> Result<&'a str> {
+pub(super) fn header<'a>(message: &'a str, name: &str) -> Result<&'a str> {
     message
         .lines()
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
@@ -67,7 +67,11 @@ impl From<(SocketAddr, u32)> for Side {
     }
 }
 
-fn body(Side(media, ssrc): Side, Format(payload_type, lines): Format, key: Option<&str>) -> String {
+pub(super) fn body(
+    Side(media, ssrc): Side,
+    Format(payload_type, lines): Format,
+    key: Option<&str>,
+) -> String {
     let (ip, port) = (media.ip(), media.port());
     let ssrc = ssrc.map_or(String::new(), |ssrc| format!("a=ssrc:{ssrc} cname:bench\r\n"));
     let (profile, crypto) = match key {

@@ -82,7 +82,7 @@ pub(super) async fn run(arguments: &[String]) -> Result<Table> {
 }
 
 /// The rows that are judged, and what belongs to them.
-fn add(table: &mut Table, event: &str, outcome: &Outcome) {
+pub(super) fn add(table: &mut Table, event: &str, outcome: &Outcome) {
     for row in outcome.rows.iter().filter(|row| row.target.is_some() || tells(row)) {
         table.add(Figure {
             name: format!("{event}: {}", row.name),

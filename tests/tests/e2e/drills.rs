@@ -102,6 +102,21 @@ fn calls_of_each_named_profile_survive_their_pop() {
     a_call_of_each_flow_moves("profiles");
 }
 
+/// Ten calls are each flow on UDP and on TLS.
+#[test]
+fn calls_of_registered_phones_survive_their_pop() {
+    run(async {
+        let mut drill = small("phones-pop-kill")?;
+        (drill.load.new, drill.verdict.new_calls) = (None, None);
+        drill.verdict.audio_back = Limits::default();
+        drill.faults[0].at = Duration::from_secs(1);
+        let outcome = drill::perform(drill, &once()?, &mut Screen::stdout()).await?;
+        assert_holds(&outcome);
+        assert!(outcome.runs[0].calls.iter().all(|call| call.touched && call.moves > 0));
+        Ok(())
+    });
+}
+
 fn a_call_of_each_flow_moves(name: &str) {
     run(async {
         let mut drill = small(name)?;

@@ -147,7 +147,10 @@ impl Replica {
         if level < FENCING {
             record.fenced.clear();
         }
-        let nothing = record.found.is_empty() && record.fenced.is_empty();
+        if level < crate::level::SICKNESS {
+            record.diagnosed.clear();
+        }
+        let nothing = record == RecordPops::default();
         let kind = Kind::RecordPops(record);
         if !nothing && level_of(&kind) <= level {
             self.propose_later(kind);

@@ -35,7 +35,7 @@ impl<S: Store> State<S> {
         // What operators said of it stays; a new epoch is a new life.
         let (cordoned, draining) = known.map_or((false, false), |pop| (pop.cordoned, pop.draining));
         let (expired, fenced) = (false, false);
-        let pop = Pop { epoch, expired, fenced, cordoned, draining, ..pop.clone() };
+        let pop = Pop { epoch, expired, fenced, cordoned, draining, sickness: None, ..pop.clone() };
         self.tables.put(&pop);
         step.put(Resource { kind: Some(shown(pop.clone())) });
         Ok(outcome::Kind::Pop(pop))
@@ -70,6 +70,16 @@ impl<S: Store> State<S> {
             let Some(pop) = known.filter(meant) else { continue };
             let pop = Pop { expired, fenced, ..pop };
             self.tables.put(&pop);
+            changed.push(pop);
+        }
+        for found in &record.diagnosed {
+            let meant = |pop: &Pop| {
+                pop.epoch == found.epoch && !pop.fenced && pop.sickness != found.sickness
+            };
+            let Some(pop) = self.tables.get::<Pop>(&found.pop_id).filter(meant) else { continue };
+            let pop = Pop { sickness: found.sickness, ..pop };
+            self.tables.put(&pop);
+            changed.retain(|earlier| earlier.pop_id != pop.pop_id);
             changed.push(pop);
         }
         for pop in changed {
@@ -174,6 +184,23 @@ mod tests {
             assert!(!pop.fenced && !pop.expired);
             assert!(fence(&mut state, epoch).event.is_none(), "of before");
         }
+    }
+
+    #[test]
+    fn sickness_is_of_one_epoch() {
+        let mut state = State::bootstrap(&[1]);
+        let (epoch, sickness) = (register(&mut state, "r1"), Some(<_>::default()));
+        let diagnosed =
+            vec![proto::raft::record_pops::Diagnosis { pop_id: "fra1".into(), epoch, sickness }];
+        let kind = Some(Kind::RecordPops(RecordPops { diagnosed, ..RecordPops::default() }));
+        let command = Command { principal: "control/1".into(), kind, ..Command::default() };
+        assert!(
+            state.apply(2, &command).event.is_some() && state.apply(2, &command).event.is_none()
+        );
+        assert_eq!(state.pop("fra1").unwrap().sickness, sickness);
+        register(&mut state, "r2");
+        state.apply(3, &command);
+        assert_eq!(state.pop("fra1").unwrap().sickness, None);
     }
 
     fn steer(state: &mut State, request: &str, cordoned: bool, draining: bool) -> Applied {

@@ -64,6 +64,7 @@ async fn tell_lag(whole: watch::Receiver<Instant>, late: Duration) {
     loop {
         let lag = whole.borrow().elapsed();
         telemetry::shipping_lag(lag);
+        crate::vitals::note_backup(lag, lag > late);
         if lag > late && !was_late {
             tracing::warn!(seconds = lag.as_secs(), "the archive is behind: check backup.target");
         }

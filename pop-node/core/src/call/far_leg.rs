@@ -146,6 +146,7 @@ fn read(bytes: &[u8], said: Instant) -> Option<QualityReport> {
         stream: None,
         heard: report.heard.map(read_heard),
         said: Some(said),
+        trouble: None,
     })
 }
 

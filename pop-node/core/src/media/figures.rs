@@ -57,6 +57,21 @@ pub struct QualityReport {
     pub heard: Option<HeardReport>,
     /// The leg is at another POP, which said this then; its last seconds may be missing.
     pub said: Option<Instant>,
+    pub trouble: Option<Trouble>,
+}
+
+/// This says what a leg drops although its peer means it to be heard.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Trouble {
+    Stranger(std::net::IpAddr),
+    NotEncrypted,
+    WrongKey,
+    /// Audio has a payload type that was not agreed on.
+    UnknownCodec(u8),
+    /// Keys had a payload type that was not agreed on.
+    UnknownKeys(u8),
+    /// Keys for the peer had no way to it.
+    KeysNotSent,
 }
 
 impl QualityReport {

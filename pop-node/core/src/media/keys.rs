@@ -151,6 +151,11 @@ impl Media {
             self.run_keys(id, now);
             return Ok(true);
         }
+        if code <= Key::FLASH
+            && leg.params.as_ref().is_some_and(|params| params.telephone_event.is_none())
+        {
+            leg.monitor.refuse(super::Trouble::KeysNotSent, now);
+        }
         if keys.player.waiting.iter().any(|key| key.code == code)
             || keys.doubled == Some(packet.timestamp)
         {

@@ -3,6 +3,7 @@
 
 use proto::time::{Duration, Instant};
 
+use super::figures::Trouble;
 use super::measure::{Point, SilenceCause, Summary};
 use super::meter::{Level, Meter};
 use super::timeline::Kept;
@@ -13,6 +14,8 @@ use crate::rtp::{Reception, Totals};
 
 /// A silence is reported once it has lasted this long.
 pub(super) const SILENT: Duration = Duration::from_secs(10);
+/// Packets that are dropped so long after the last good one are more than strays.
+const STRAYS: Duration = Duration::from_secs(2);
 /// Speech of a packet is spoken before it is sent, and a codec looks ahead.
 const PACKET: Duration = Duration::from_millis(20);
 
@@ -66,10 +69,13 @@ pub(super) struct Monitor {
     pub(super) quiet: Option<Instant>,
     /// These record the last packets from a wrong source and of a wrong payload type; on an SRTP leg also
     /// plain ones and those of a wrong key.
-    pub(super) wrong_source: Option<Instant>,
-    pub(super) codec_mismatch: Option<Instant>,
-    pub(super) not_encrypted: Option<Instant>,
-    pub(super) wrong_key: Option<Instant>,
+    wrong_source: Option<Instant>,
+    codec_mismatch: Option<Instant>,
+    not_encrypted: Option<Instant>,
+    wrong_key: Option<Instant>,
+    /// This says why the last of those was dropped, and when.
+    refused: Option<(Trouble, Instant)>,
+    lost_keys: Option<Trouble>,
     told: Option<SilenceCause>,
     /// Until then silence is in the summary.
     silence_counted: Instant,
@@ -133,6 +139,28 @@ impl Monitor {
             () => SilenceCause::NoPackets,
         };
         Some((heard, cause))
+    }
+
+    /// Notes why a packet is dropped.
+    pub(super) fn refuse(&mut self, trouble: Trouble, now: Instant) {
+        match trouble {
+            Trouble::Stranger(_) => self.wrong_source = Some(now),
+            Trouble::NotEncrypted => self.not_encrypted = Some(now),
+            Trouble::WrongKey => self.wrong_key = Some(now),
+            Trouble::UnknownCodec(_) => self.codec_mismatch = Some(now),
+            Trouble::UnknownKeys(_) | Trouble::KeysNotSent => {
+                self.lost_keys = Some(trouble);
+                return;
+            }
+        }
+        self.refused = Some((trouble, now));
+    }
+
+    /// Lost sound counts until a good packet is `heard`, lost keys for the rest of the call.
+    pub(super) fn trouble(&self, heard: Option<Instant>) -> Option<Trouble> {
+        let lasting =
+            self.refused.filter(|(_, at)| heard.is_some_and(|heard| *at >= heard + STRAYS));
+        lasting.map(|(trouble, _)| trouble).or(self.lost_keys)
     }
 
     /// Returns the silence unless it was reported before.

@@ -1,7 +1,10 @@
 //! What is known of the paths to a POP, and why they are used as they are.
 
+use std::collections::BTreeMap;
+
 use proto::id::PopId;
-use proto::time::Instant;
+use proto::overlay::PathId;
+use proto::time::{Duration, Instant};
 
 use super::choice::Candidate;
 use super::route::{Hop, Route};
@@ -114,4 +117,15 @@ pub struct PeerReport {
     pub changes: Vec<Change>,
     /// This counts the changes by reason.
     pub totals: Vec<(Why, u64)>,
+}
+
+/// These are the totals of what came from a POP.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Reception {
+    pub peer: PopId,
+    pub is_seen: bool,
+    /// For so long its probes were overdue on all paths at once.
+    pub paused: Duration,
+    /// These are its direct paths.
+    pub paths: BTreeMap<PathId, super::LinkStats>,
 }

@@ -19,7 +19,7 @@ mod stats;
 mod tests;
 mod words;
 
-pub use explain::{Change, PathReport, PeerReport, Why};
+pub use explain::{Change, PathReport, PeerReport, Reception, Why};
 pub use health::Health;
 pub use history::{Moment, Seen};
 pub use lane::LaneWindow;

@@ -54,7 +54,7 @@ pub(super) struct Path {
     media: LinkStats,
     media_before: LinkStats,
     pub(super) heard_at: Option<Instant>,
-    expected_within: Duration,
+    pub(super) expected_within: Duration,
     /// Nothing has come in time since then.
     pub(super) silent: Option<Instant>,
     /// This holds the sequence of the probe to echo, and when it came.

@@ -80,6 +80,16 @@ impl Pop {
         self.resources.health.report(trunk, now)
     }
 
+    /// Returns `None` unless this is a POP of the trunk, and the trunk registers at its carrier.
+    pub fn registration(&self, trunk: &TrunkId, now: Instant) -> Option<super::Registration> {
+        self.registrations.report(trunk, now)
+    }
+
+    pub fn registrations(&self, now: Instant) -> Vec<(TrunkId, super::Registration)> {
+        let trunks = self.registrations.trunks();
+        trunks.filter_map(|id| Some((id.clone(), self.registration(id, now)?))).collect()
+    }
+
     /// Returns the health of all trunks that it watches.
     pub fn watched_trunks(&self, now: Instant) -> Vec<(TrunkId, TrunkHealth)> {
         self.resources.health.trunks().map(|id| (id.clone(), self.trunk_health(id, now))).collect()

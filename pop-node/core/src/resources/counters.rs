@@ -139,6 +139,8 @@ pub struct PopCounters {
     pub stray_answers: u64,
     /// This counts the capsules sent to guardians.
     pub capsules_sent: u64,
+    /// So many of the refusals for overload were of capsules, and not of calls.
+    pub capsules_without_room: u64,
     /// This counts the halves that had to be guarded outside the region in which their capsules should stay.
     pub halves_guarded_abroad: u64,
     /// This counts the halves of lost or drained POPs taken over.

@@ -62,7 +62,7 @@ impl Ids {
         Duration::from_nanos(mixed.checked_rem(range).unwrap_or(0))
     }
 
-    pub(super) fn number(&mut self) -> u64 {
+    pub(crate) fn number(&mut self) -> u64 {
         self.next += 1;
         self.next
     }

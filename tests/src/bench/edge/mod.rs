@@ -50,19 +50,19 @@ pub(super) async fn run(arguments: &[String]) -> Result<Table> {
     Ok(table)
 }
 
-fn pin(pid: u32, cores: &str) -> Result<()> {
+pub(super) fn pin(pid: u32, cores: &str) -> Result<()> {
     let output = Command::new("taskset").args(["-acp", cores, &pid.to_string()]).output()?;
     ensure!(output.status.success(), "taskset: {}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }
 
 /// Moves processes to the core that is measured.
-fn isolate(pids: &[u32]) -> Result<()> {
+pub(super) fn isolate(pids: &[u32]) -> Result<()> {
     pids.iter().try_for_each(|pid| pin(*pid, &cpu::CORE_TESTED.to_string()))
 }
 
 /// CPU time of processes so far, with threads that have ended: Asterisk has one for each call.
-fn cpu_time(pids: &[u32]) -> Result<Duration> {
+pub(super) fn cpu_time(pids: &[u32]) -> Result<Duration> {
     let read = |pid: &u32| -> Result<Duration> {
         let clock = nix::time::clock_getcpuclockid(nix::unistd::Pid::from_raw(pid.cast_signed()))?;
         Ok(clock.now()?.into())
@@ -95,6 +95,12 @@ fn pop(scene: &Scene) -> Result<&Process> {
     scene.mesh.process(&Node::pop(POP)).context("the POP does not run")
 }
 
-fn figure(name: &str, peer: Option<f64>, ours: f64, target: Target, unit: &'static str) -> Figure {
+pub(super) fn figure(
+    name: &str,
+    peer: Option<f64>,
+    ours: f64,
+    target: Target,
+    unit: &'static str,
+) -> Figure {
     Figure { name: name.to_owned(), peer, ours, target, unit }
 }

@@ -330,7 +330,11 @@ fn arbitrary_command() -> impl Strategy<Value = (u64, Command)> {
                 13 => {
                     let found = Found { pop_id: a.clone(), epoch: 1, expired: b.is_empty() };
                     let fenced = vec![PopEpoch { pop_id: a, epoch: 2 }; b.len().min(2)];
-                    Kind::RecordPops(RecordPops { found: vec![found], fenced })
+                    Kind::RecordPops(RecordPops {
+                        found: vec![found],
+                        fenced,
+                        diagnosed: Vec::new(),
+                    })
                 }
                 14 => {
                     Kind::SteerPop(SteerPop { pop_id: a, cordoned: b.is_empty(), draining: true })

@@ -55,6 +55,11 @@ impl MediaSession {
         self.session.security().insists()
     }
 
+    /// Returns where the peer is told to send.
+    pub(crate) const fn told(&self) -> std::net::SocketAddr {
+        std::net::SocketAddr::new(self.session.address, self.session.port)
+    }
+
     /// Returns whether SRTP was agreed on.
     pub(crate) fn is_encrypted(&self) -> bool {
         self.session.security().keys().is_some()

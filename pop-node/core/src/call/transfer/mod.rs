@@ -53,6 +53,7 @@ pub(crate) struct Transfer {
     /// The role is given up then.
     until: Option<Instant>,
     outbox: Outbox,
+    has_had_refer: bool,
     /// The transferor hung up then, without waiting for the outcome.
     deserted: Option<(Instant, CallBye)>,
     resume: Option<Resume>,

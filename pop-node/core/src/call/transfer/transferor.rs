@@ -25,6 +25,9 @@ pub(super) struct Referral {
     search: Option<Search>,
     /// The last NOTIFY had this status.
     told: u16,
+    /// NOTIFY names the CSeq of any REFER but the first (RFC 3515 §2.4.6). A proxy that logs in for its
+    /// phones renumbers their requests, and such a phone would not know the number.
+    id: Option<u32>,
 }
 
 #[derive(Debug)]
@@ -61,13 +64,13 @@ impl Referral {
     }
 
     fn to_notify(&self, status: u16) -> Draft {
-        let id = self.request.headers.cseq().map_or(0, |cseq| cseq.number);
+        let id = self.id.map(|id| format!(";id={id}")).unwrap_or_default();
         let state = match status {
             ..200 => format!("active;expires={}", 2 * RING_TIME.as_secs()),
             _ => "terminated;reason=noresource".to_owned(),
         };
         let mut headers = Headers::new();
-        headers.push(HeaderName::Event, format!("refer;id={id}"));
+        headers.push(HeaderName::Event, format!("refer{id}"));
         headers.push(HeaderName::new("Subscription-State"), state);
         let sipfrag = format!("SIP/2.0 {status} {}\r\n", reason_phrase(status));
         Draft { method: Method::Notify, headers, sipfrag: Some(sipfrag.into()) }
@@ -83,6 +86,8 @@ impl Transfer {
         session: &mut Session,
         turn: &mut Turn<'_>,
     ) -> Result<(), u16> {
+        let is_first = !std::mem::replace(&mut self.has_had_refer, true);
+        let id = request.headers.cseq().filter(|_| !is_first).map(|cseq| cseq.number);
         let mut targets =
             request.headers.get_all(&HeaderName::ReferTo).flat_map(NameAddr::parse_list);
         let (Some(NameAddr { uri, .. }), None) = (targets.next(), targets.next()) else {
@@ -95,8 +100,13 @@ impl Transfer {
         if !self.is_free(session, turn) {
             return Err(491);
         }
-        let mut referral =
-            Box::new(Referral { tx: Some(tx), request: request.clone(), search: None, told: 0 });
+        let mut referral = Box::new(Referral {
+            tx: Some(tx),
+            request: request.clone(),
+            search: None,
+            told: 0,
+            id,
+        });
         match uri.header("Replaces") {
             Some(value) => {
                 let dialog = replaces::read(&value, turn.half.peer_trunk()).ok_or(400_u16)?;

@@ -209,6 +209,7 @@ impl Paths {
         let header = &datagram.header;
         let Some(state) = self.peers.get_mut(from) else { return false };
         state.reached = true;
+        state.end_pause(now);
         let room = state.paths.len() < PATHS_MAX;
         if let Some(via) = via.filter(|via| room && PathId::via(via) == header.path) {
             let chosen = || Path::new(Hop::via(via.clone()), now);

@@ -20,6 +20,8 @@ const CHANGES_MAX: usize = 64;
 /// A POP is out of sight when no path brought anything for so long. Only others' word beside it has
 /// consequences, so three missed probes are enough.
 const UNSEEN_AFTER: Duration = Duration::from_millis(700);
+/// A probe that is overdue by less is jitter.
+const PAUSE_MIN: Duration = Duration::from_millis(150);
 
 #[derive(Debug, Default)]
 pub(super) struct Peer {
@@ -45,6 +47,8 @@ pub(super) struct Peer {
     pub(super) newest_word: Option<u32>,
     /// A probe came from this process, whenever that was.
     pub(super) reached: bool,
+    /// For so long its probes were overdue on all paths at once.
+    pub(super) paused: Duration,
 }
 
 impl Peer {
@@ -55,6 +59,15 @@ impl Peer {
             path.up && (lately || path.due().is_some_and(|due| now < due))
         };
         self.reached && !self.paths.values().any(seen)
+    }
+
+    /// A probe has come, and its path is yet to hear of it.
+    pub(super) fn end_pause(&mut self, now: Instant) {
+        let heard = self.paths.values().filter_map(|path| path.heard_at).max();
+        let living = self.paths.values().filter(|path| path.up && path.silent.is_none());
+        let expected = living.map(|path| path.expected_within).min();
+        let overdue = heard.zip(expected).map(|(heard, expected)| now.since(heard + expected));
+        self.paused += overdue.filter(|overdue| *overdue >= PAUSE_MIN).unwrap_or_default();
     }
 
     pub(super) fn has_calls(&self, now: Instant) -> bool {

@@ -6,7 +6,7 @@ use proto::time::{Duration, Instant};
 use super::Paths;
 use super::peer::Peer;
 use crate::overlay::choice::{beside, next};
-use crate::overlay::explain::{PathReport, PeerReport};
+use crate::overlay::explain::{PathReport, PeerReport, Reception};
 use crate::overlay::history::Moment;
 
 impl Paths {
@@ -26,6 +26,21 @@ impl Paths {
     /// Returns POPs that a path led to and none does now, by what came and by connections that broke.
     pub fn unseen(&self, now: Instant) -> impl Iterator<Item = &PopId> {
         self.peers.iter().filter(move |(_, peer)| peer.is_unseen(now)).map(|(id, _)| id)
+    }
+
+    /// Returns what came from each POP. Children are left out, because they share the host of their POP.
+    pub fn receptions(&self, now: Instant) -> Vec<Reception> {
+        let reception = |(id, peer): (&PopId, &Peer)| {
+            let direct = peer.paths.iter().filter(|(id, path)| path.up && !id.is_relayed());
+            Reception {
+                peer: id.clone(),
+                is_seen: peer.reached && !peer.is_unseen(now),
+                paused: peer.paused,
+                paths: direct.map(|(id, path)| (*id, path.received())).collect(),
+            }
+        };
+        let is_child = |id: &PopId| id.as_str().ends_with(proto::identity::CHILD_SUFFIX);
+        self.peers.iter().filter(|(id, _)| !is_child(id)).map(reception).collect()
     }
 
     /// Returns the paths to a POP as they were at `at`; `None` if nothing is known from then.

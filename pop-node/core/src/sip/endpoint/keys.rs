@@ -1,5 +1,6 @@
 //! How messages find their transaction (RFC 3261 §17.1.3, §17.2.3, §8.2.2.2).
 
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -64,6 +65,18 @@ pub(super) struct MergeKey {
 }
 
 impl MergeKey {
+    /// Returns whether one of `keys` has this Call-ID.
+    pub(super) fn any_of_call<T>(keys: &BTreeMap<Self, T>, call_id: &str) -> bool {
+        let first = Self {
+            call_id: Text::from(call_id).into(),
+            from_tag: Text::default(),
+            cseq: 0,
+            method: Method::Invite,
+            uri: String::new(),
+        };
+        keys.range(&first..).next().is_some_and(|(key, _)| key.call_id == first.call_id)
+    }
+
     /// Returns `None` for a request in a dialog: those are never merged.
     pub(super) fn new(request: &Request) -> Option<Self> {
         if request.is_in_dialog() {

@@ -19,6 +19,7 @@ use proto::time::Instant;
 
 use self::keys::{AckKey, ClientKey, MergeKey, ServerKey};
 use self::large::LargeRequests;
+pub(super) use self::receive::reply_path;
 use self::tokens::Tokens;
 pub use self::types::{
     ClientTx, Config, Event, FailReason, Invited, Overloaded, ServerTx, Transmit,
@@ -26,7 +27,9 @@ pub use self::types::{
 use super::advertised::Advertised;
 use super::counters::Counters;
 use super::digest::CREDENTIALS;
+use super::echo::Echoes;
 use super::flow::Flow;
+use super::glance::may_be_emergency;
 use super::header::HeaderName;
 use super::message::{Method, Request, Response};
 use super::text::Text;
@@ -100,6 +103,7 @@ impl Outbox {
 pub struct Endpoint {
     pub(crate) advertised: Advertised,
     pub(crate) large: LargeRequests,
+    pub(crate) echoes: Echoes,
     max_transactions: usize,
     user_agent: Text,
     supported: Vec<Text>,
@@ -129,6 +133,7 @@ impl Endpoint {
         Self {
             advertised: Advertised::default(),
             large: LargeRequests::default(),
+            echoes: Echoes::default(),
             max_transactions: config.max_transactions,
             user_agent: config.user_agent,
             supported: config.supported,
@@ -198,11 +203,25 @@ impl Endpoint {
         Ok(tx)
     }
 
+    /// Returns whether a request outside of a dialog with this Call-ID has a transaction.
+    pub(crate) fn serves_call(&self, call_id: &str) -> bool {
+        MergeKey::any_of_call(&self.merges, call_id)
+    }
+
     /// Returns how many transactions may be alive beside this one: what belongs to a call, a BYE above all,
-    /// has room when nothing new has, whichever side it comes from.
+    /// has room when nothing new has, whichever side it comes from. Emergency calls may use half of that room.
     fn room_for(&self, request: &Request) -> usize {
         let most = self.max_transactions;
-        if request.is_in_dialog() { most } else { most - most / RESERVED }
+        let usual = most - most / RESERVED;
+        let is_emergency =
+            || request.method == Method::Invite && may_be_emergency(&request.uri.to_string(), "");
+        if request.is_in_dialog() {
+            most
+        } else if self.transactions() >= usual && is_emergency() {
+            usual.midpoint(most)
+        } else {
+            usual
+        }
     }
 
     fn start_client(

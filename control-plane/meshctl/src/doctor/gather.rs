@@ -1,0 +1,249 @@
+//! Asking everybody for their facts. One control node that answers is enough, with or without a leader.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::{Duration, UNIX_EPOCH};
+
+use anyhow::Result;
+use enroll::diagnosis::facts::{ControlFacts, PopFacts};
+use futures_util::future::join_all;
+use proto::control::caps_client::CapsClient;
+use proto::control::list_pops_response::Entry;
+use proto::control::pop_question::About;
+use proto::control::pops_client::PopsClient;
+use proto::control::routing_client::RoutingClient;
+use proto::control::{FactsQuestion, ListPopsRequest, ListRequest, ReadConsistency};
+use serde::Serialize;
+
+use crate::connect::{LIST_BYTES_MAX, Mesh, Unreached};
+use crate::{status, survey};
+
+/// A control node gives a POP 3 s to answer.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// This is all that rules see, and all that a bundle holds.
+#[derive(Default, Serialize)]
+pub(super) struct Facts {
+    pub(super) seconds: u32,
+    /// The facts of trunks are of this call only.
+    pub(super) call: Option<String>,
+    pub(super) has_quorum: bool,
+    pub(super) members: Vec<Member>,
+    pub(super) pops: Vec<Site>,
+    /// Each trunk has its POPs.
+    pub(super) trunks: BTreeMap<String, Vec<String>>,
+    pub(super) changes: Vec<Change>,
+    /// This says who told nothing, and why.
+    pub(super) missing: BTreeMap<String, String>,
+}
+
+#[derive(Default, Serialize)]
+pub(super) struct Member {
+    pub(super) name: String,
+    pub(super) address: String,
+    /// There is none if it does not answer.
+    pub(super) role: Option<String>,
+    pub(super) version: String,
+    pub(super) clock: Option<Offset>,
+    pub(super) facts: Option<ControlFacts>,
+}
+
+#[derive(Default, Serialize)]
+pub(super) struct Site {
+    pub(super) name: String,
+    pub(super) version: String,
+    pub(super) is_lost: bool,
+    pub(super) is_cordoned: bool,
+    pub(super) is_draining: bool,
+    pub(super) sickness: Option<String>,
+    pub(super) signs: String,
+    /// Its last heartbeat told of so many.
+    pub(super) calls: u32,
+    pub(super) clock: Option<Offset>,
+    pub(super) facts: Option<PopFacts>,
+}
+
+impl Site {
+    pub(super) fn state(&self) -> &str {
+        match () {
+            () if self.is_lost => "lost",
+            () if self.is_draining => "draining",
+            () if self.is_cordoned => "cordoned",
+            () => self.sickness.as_deref().unwrap_or("serving"),
+        }
+    }
+}
+
+/// A tenant or trunk calls in a new way, and no operator has answered yet.
+#[derive(Serialize)]
+pub(super) struct Change {
+    pub(super) subject: String,
+    pub(super) destination: String,
+    pub(super) is_surge: bool,
+}
+
+/// A clock is ahead of ours by something between these: it was read while we waited for the answer.
+#[derive(Clone, Copy, Default, Serialize)]
+pub(super) struct Offset {
+    pub(super) least_ms: i64,
+    pub(super) most_ms: i64,
+}
+
+impl Offset {
+    fn of(told_ms: u64, asked_ms: i64) -> Self {
+        let told = i64::try_from(told_ms).unwrap_or(i64::MAX);
+        Self { least_ms: told - unix_ms(), most_ms: told - asked_ms }
+    }
+}
+
+fn unix_ms() -> i64 {
+    i64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
+}
+
+pub(super) async fn gather(mesh: &Mesh, seconds: u32, call: Option<String>) -> Result<Facts> {
+    let (mut facts, answering) = ask_nodes(mesh, seconds, call).await?;
+    if let Err(why) = ask_for_lists(&answering, &mut facts).await {
+        facts.missing.insert("trunks or destinations".into(), format!("{why:#}"));
+    }
+    Ok(facts)
+}
+
+/// Returns what control nodes and POPs tell of themselves, and the control nodes that answer.
+pub(super) async fn ask_nodes(
+    mesh: &Mesh,
+    seconds: u32,
+    call: Option<String>,
+) -> Result<(Facts, Mesh)> {
+    let question = FactsQuestion { seconds, call_id: call.clone().unwrap_or_default() };
+    let mut facts = Facts { seconds, call, ..Facts::default() };
+    let mesh = mesh.at(&ask_members(mesh, &mut facts).await?)?.hurried(PATIENCE);
+    let request = ListPopsRequest { consistency: ReadConsistency::Local.into(), read: None };
+    let list = async |channel, request| {
+        PopsClient::new(channel).max_decoding_message_size(LIST_BYTES_MAX).list(request).await
+    };
+    facts.pops = mesh.call(request, list).await?.pops.into_iter().map(site).collect();
+    let asked = facts.pops.iter_mut().map(|site| ask_pop(&mesh, site, question.clone()));
+    let failures = join_all(asked).await;
+    for (site, failure) in facts.pops.iter().zip(failures) {
+        // Whoever cordons a POP may also stop it.
+        let failure = failure.filter(|_| !(site.is_lost && site.is_cordoned));
+        facts.missing.extend(failure.map(|why| (site.name.clone(), why)));
+    }
+    Ok((facts, mesh))
+}
+
+/// Returns the addresses of those that answer, the one that knows most first.
+async fn ask_members(mesh: &Mesh, facts: &mut Facts) -> Result<Vec<String>> {
+    let asked_ms = unix_ms();
+    let status = status::survey(mesh).await?;
+    facts.has_quorum = status.healthy;
+    let mut answering = Vec::new();
+    for node in status.nodes {
+        let name = node.node_id.map_or_else(|| node.address.clone(), |id| format!("control-{id}"));
+        let told: Option<ControlFacts> = serde_json::from_str(&node.facts).ok();
+        if told.is_none() {
+            let why = node.error.unwrap_or_else(|| "its version tells no facts".into());
+            facts.missing.insert(name.clone(), why);
+        }
+        if node.role.is_some() {
+            answering.push((told.is_none(), Reverse(node.applied_index), node.address.clone()));
+        }
+        facts.members.push(Member {
+            name,
+            address: node.address,
+            role: node.role,
+            version: node.version.unwrap_or_default(),
+            clock: told.as_ref().map(|told| Offset::of(told.unix_ms, asked_ms)),
+            facts: told,
+        });
+    }
+    if answering.is_empty() {
+        let said: Vec<_> =
+            facts.missing.iter().map(|(who, why)| format!("{who} ({why})")).collect();
+        return Err(Unreached::new(said.join(", ")).into());
+    }
+    answering.sort();
+    Ok(answering.into_iter().map(|(.., address)| address).collect())
+}
+
+fn site(entry: Entry) -> Site {
+    let (pop, signs) = (entry.pop.unwrap_or_default(), entry.signs.unwrap_or_default());
+    Site {
+        is_lost: !entry.alive || pop.fenced,
+        is_cordoned: pop.cordoned,
+        is_draining: pop.draining,
+        sickness: pop.sickness.map(|sickness| sickness.to_string()),
+        signs: format!(
+            "late {} %, queue {} %, drops {} %, loss {} %, disk {} ms, clock {} ms",
+            signs.late_percent,
+            signs.queue_percent,
+            signs.drops_percent,
+            signs.loss_percent,
+            signs.disk_ms,
+            signs.clock_ms
+        ),
+        calls: entry.calls,
+        name: pop.pop_id,
+        version: pop.version,
+        ..Site::default()
+    }
+}
+
+/// Returns why it tells nothing, if so. Without a quorum, a POP that is lost is still listed as alive.
+async fn ask_pop(mesh: &Mesh, site: &mut Site, question: FactsQuestion) -> Option<String> {
+    if site.is_lost {
+        return Some("the control nodes have given it up".into());
+    }
+    let asked_ms = unix_ms();
+    let answer = survey::ask(mesh, &site.name, About::Facts(question)).await;
+    match answer.and_then(|answer| Ok(serde_json::from_str::<PopFacts>(&answer.document)?)) {
+        Ok(told) => {
+            let left_out = told.trunks_left_out;
+            site.clock = Some(Offset::of(told.unix_ms, asked_ms));
+            site.facts = Some(told);
+            (left_out > 0).then(|| {
+                format!(
+                    "{left_out} quiet trunks found no room in its answer; use a shorter --since"
+                )
+            })
+        }
+        Err(why) if why.is::<Unreached>() => {
+            site.is_lost = true;
+            Some("it answers through no control node".into())
+        }
+        Err(why) => Some(format!("{why:#}")),
+    }
+}
+
+async fn ask_for_lists(mesh: &Mesh, facts: &mut Facts) -> Result<()> {
+    let request =
+        ListRequest { consistency: ReadConsistency::Local.into(), ..ListRequest::default() };
+    let list = async |channel, request| {
+        RoutingClient::new(channel)
+            .max_decoding_message_size(LIST_BYTES_MAX)
+            .list_trunks(request)
+            .await
+    };
+    let trunks = mesh.call(request.clone(), list).await?.trunks;
+    facts.trunks = trunks.into_iter().map(|trunk| (trunk.trunk_id, trunk.pop_ids)).collect();
+    let mut request = ListRequest { page_size: 1_000, ..request };
+    loop {
+        let list = async |channel, request| {
+            CapsClient::new(channel)
+                .max_decoding_message_size(LIST_BYTES_MAX)
+                .list_destinations(request)
+                .await
+        };
+        let page = mesh.call(request.clone(), list).await?;
+        for rules in page.rules {
+            for change in rules.changes.into_iter().filter(|change| change.approved_until_ms == 0) {
+                let (subject, destination) = (rules.subject.clone(), change.destination);
+                facts.changes.push(Change { subject, destination, is_surge: change.is_surge });
+            }
+        }
+        if page.next_page_token.is_empty() {
+            return Ok(());
+        }
+        request.page_token = page.next_page_token;
+    }
+}

@@ -1,0 +1,147 @@
+//! `meshctl doctor`, `health` and `top`: three views of the same facts. `gather` asks for them, and `rules` turns
+//! them into findings.
+
+mod gather;
+pub(crate) mod health;
+mod rules;
+pub(crate) mod top;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use enroll::diagnosis::Finding;
+use proto::id::CallId;
+use proto::symptom::MEMORY;
+use serde_json::json;
+
+use self::gather::{Facts, gather};
+use crate::connect::Mesh;
+use crate::table::Printer;
+use crate::values::duration_ms;
+
+#[derive(Args)]
+#[command(after_help = "Examples:
+  meshctl doctor
+  meshctl doctor carrier-de --since 30s
+  meshctl doctor --bundle ticket.json")]
+pub(crate) struct Doctor {
+    /// Only what concerns this POP, control node (control-1), trunk or call id [default: the whole mesh]
+    #[arg(value_name = "POP|TRUNK|CALL")]
+    subject: Option<String>,
+    #[command(flatten)]
+    since: Since,
+    /// Also write the findings and the facts of the whole mesh to this file, without numbers, passwords or keys
+    #[arg(long, value_name = "FILE")]
+    bundle: Option<PathBuf>,
+}
+
+#[derive(Args, Clone, Copy)]
+pub(crate) struct Since {
+    /// How far to look back, up to 1h
+    #[arg(long = "since", value_name = "DURATION", default_value = "10m", value_parser = seconds)]
+    seconds: u32,
+}
+
+fn seconds(text: &str) -> Result<u32, String> {
+    let seconds = Some(duration_ms(text)? / 1_000).filter(|n| (1..=MEMORY.as_secs()).contains(n));
+    seconds.and_then(|n| n.try_into().ok()).ok_or_else(|| "give 1s to 1h".to_owned())
+}
+
+pub(crate) async fn run(wanted: Doctor, mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
+    let call = wanted.subject.as_deref().and_then(CallId::parse).map(|id| id.to_string());
+    let facts = gather(mesh, wanted.since.seconds, call).await?;
+    let mut findings = rules::judge(&facts);
+    let mut is_whole = facts.missing.is_empty();
+    if let Some(subject) = &wanted.subject {
+        let nodes = nodes_of(subject, &facts)?;
+        is_whole = !nodes.iter().any(|node| facts.missing.contains_key(*node));
+        findings.retain(|one| match &one.trunk {
+            Some(trunk) if facts.call.is_none() => trunk == subject || one.node == *subject,
+            _ => nodes.contains(&one.node.as_str()),
+        });
+    }
+    if let Some(path) = &wanted.bundle {
+        let bundle =
+            json!({ "meshctl": env!("CARGO_PKG_VERSION"), "findings": findings, "facts": facts });
+        std::fs::write(path, format!("{bundle:#}\n"))
+            .with_context(|| format!("--bundle {} cannot be written", path.display()))?;
+    }
+    let mut text: String = findings.iter().map(describe).collect();
+    text += &name_missing(&facts);
+    text += &match (findings.is_empty(), &facts.call) {
+        (true, Some(id)) => {
+            format!("Nothing found. `meshctl call ladder {id}` shows its messages.")
+        }
+        (true, None) => format!("Nothing found in the last {}.", span(facts.seconds.into())),
+        (false, _) => "Each code has a heading in the runbook (runbook.md).".to_owned(),
+    };
+    printer.done(&json!({ "findings": findings, "missing": facts.missing }), &text)?;
+    Ok(if findings.is_empty() && is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Returns the nodes whose faults can harm the subject.
+fn nodes_of<'a>(subject: &str, facts: &'a Facts) -> Result<Vec<&'a str>> {
+    let listed = facts.trunks.get(subject);
+    let pops = facts.pops.iter().filter(|site| {
+        let mut trunks = site.facts.iter().flat_map(|told| told.trunks.keys());
+        site.name == subject
+            || listed.is_some_and(|pops| pops.contains(&site.name))
+            || trunks.any(|trunk| facts.call.is_some() || trunk == subject)
+    });
+    let members =
+        facts.members.iter().map(|member| member.name.as_str()).filter(|name| *name == subject);
+    let nodes: Vec<&str> = pops.map(|site| site.name.as_str()).chain(members).collect();
+    ensure!(
+        listed.is_some() || !nodes.is_empty(),
+        "{}{subject:?} is no POP, no trunk, and no call of the last {}: look further back with --since, or get \
+         the id of a call from `meshctl call find`",
+        name_missing(facts),
+        span(facts.seconds.into())
+    );
+    Ok(nodes)
+}
+
+fn place(finding: &Finding) -> String {
+    match (finding.node.as_str(), &finding.trunk) {
+        ("", None) => "mesh".to_owned(),
+        ("", Some(trunk)) => format!("trunk {trunk}"),
+        (node, None) => node.to_owned(),
+        (node, Some(trunk)) => format!("trunk {trunk} at {node}"),
+    }
+}
+
+fn describe(finding: &Finding) -> String {
+    let mut text = format!("{}: {}", finding.code, place(finding));
+    if finding.calls_hurt > 0 {
+        text += &format!(", calls hurt: {}", finding.calls_hurt);
+    }
+    if finding.last_seconds_ago > 0 {
+        text += &format!(", last seen {} ago", span(finding.last_seconds_ago));
+    }
+    text += &format!("\n  {}\n", finding.sentence);
+    text.extend(finding.evidence.iter().map(|line| format!("    {line}\n")));
+    if !finding.calls.is_empty() {
+        text += &format!("    calls: {}\n", finding.calls.join(" "));
+    }
+    text + &format!("  Fix: {}\n\n", finding.fix)
+}
+
+fn name_missing(facts: &Facts) -> String {
+    facts.missing.iter().map(|(who, why)| format!("Missing: {who}: {why}\n")).collect()
+}
+
+/// Writes a time in the unit that suits it.
+fn span(seconds: u64) -> String {
+    match seconds {
+        ..120 => format!("{seconds} s"),
+        120..7_200 => format!("{} min", seconds / 60),
+        7_200..172_800 => format!("{} h", seconds / 3_600),
+        _ => format!("{} days", seconds / 86_400),
+    }
+}
+
+fn bytes(count: u64) -> String {
+    if count >= 10 << 30 { format!("{} GiB", count >> 30) } else { format!("{} MiB", count >> 20) }
+}

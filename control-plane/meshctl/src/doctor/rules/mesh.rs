@@ -1,0 +1,136 @@
+//! Rules about control nodes, and those that compare nodes with each other.
+
+use enroll::diagnosis::facts::{Certificate, ControlFacts};
+use enroll::diagnosis::{Finding, host};
+
+use crate::doctor::gather::{Facts, Offset};
+use crate::doctor::{bytes, span};
+
+const CLOCK_OFF_MS: i64 = 1_000;
+const DAY: i64 = 86_400;
+
+pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
+    let mut found = Vec::new();
+    if !facts.has_quorum {
+        let sentence = "No leader has a majority: calls go on, but those of a lost POP would not be taken over.";
+        let fix = "Start the silent control nodes, or mend the network between them.";
+        let answering = facts.members.iter().filter(|member| member.role.is_some()).count();
+        let evidence = format!("{answering} of {} members answer", facts.members.len());
+        found.push(Finding::new("no_quorum", sentence, fix).because(evidence));
+    }
+    for member in &facts.members {
+        let mut own = member.facts.as_ref().map(|told| control(told, facts)).unwrap_or_default();
+        if member.role.is_none() {
+            let fix = "On its host: systemctl status control-plane; control-plane check";
+            let why = facts.missing.get(&member.name).map_or("", String::as_str);
+            let finding = Finding::new("member_down", "A control node does not answer.", fix);
+            own.push(finding.because(format!("{}: {why}", member.address)));
+        }
+        found.extend(own.into_iter().map(|one| one.at(&member.name)));
+    }
+    found.extend(clocks(facts));
+    let lives = |name: &String| facts.pops.iter().any(|site| site.name == *name && !site.is_lost);
+    for (id, pops) in
+        facts.trunks.iter().filter(|(_, pops)| !pops.is_empty() && !pops.iter().any(lives))
+    {
+        let fix = format!(
+            "Start one, or add one that the carrier accepts: meshctl trunks set {id} pops+=POP"
+        );
+        let finding = Finding::new("calls_to_closed_pop", "None of its POPs lives.", &fix);
+        found.push(finding.because(format!("its POPs: {}", pops.join(", "))).of_trunk(id));
+    }
+    for change in &facts.changes {
+        let (subject, destination) = (&change.subject, &change.destination);
+        let what = if change.is_surge { "far more minutes than usual" } else { "its first call" };
+        let flag = subject.replace('/', " ");
+        let fix = format!(
+            "Ask its owner, then close it, or: meshctl destinations open --{flag} {destination}"
+        );
+        let finding =
+            Finding::new("sudden_change", "Somebody calls in a new way, which may be fraud.", &fix)
+                .because(format!("{subject} has {what} to {destination}"));
+        found.push(Finding { trunk: subject.strip_prefix("trunk/").map(str::to_owned), ..finding });
+    }
+    found
+}
+
+fn control(told: &ControlFacts, facts: &Facts) -> Vec<Finding> {
+    let mut found = certificate(told.certificate.as_ref(), facts);
+    let election = told.election_ms;
+    if let Some(sync) = told.sync_ms.filter(|sync| election > 0 && *sync >= election / 4) {
+        let fix = "Give node.data_dir a local SSD of its own; until then raise timers.election.";
+        let finding =
+            Finding::new("control_disk_slow", "Its disk is too slow for it to lead.", fix);
+        found.push(
+            finding.because(format!(
+                "a write takes {sync} ms, an election begins after {election} ms"
+            )),
+        );
+    }
+    if told.disk_is_low {
+        let sentence = "Its disk is nearly full, so the mesh refuses what makes its data grow.";
+        let finding = Finding::new("disk_low", sentence, "Make room on the disk of node.data_dir.");
+        found.push(
+            finding.because(format!("{} are free", bytes(told.disk_free_bytes.unwrap_or(0)))),
+        );
+    }
+    if let Some(lag) = told.backup_lag_seconds.filter(|_| told.backup_is_late) {
+        let fix = "See in its log why backup.target cannot be written.";
+        let finding = Finding::new("backup_late", "A restore would lose changes.", fix);
+        found.push(finding.because(format!("the archive has not been whole for {}", span(lag))));
+    }
+    found
+}
+
+pub(super) fn certificate(told: Option<&Certificate>, facts: &Facts) -> Vec<Finding> {
+    let Some(told) = told else { return Vec::new() };
+    let left = format!("it is valid for {} more", span(told.left_seconds.max(0).unsigned_abs()));
+    let mut found: Vec<Finding> = told.obstacle.iter().cloned().map(host::unwritable).collect();
+    // A member that tells nothing may be the one that issues.
+    let mut members = facts.members.iter().map(|member| member.facts.as_ref());
+    let nobody_issues = members.all(|told| told.is_some_and(|told| !told.issues_certificates));
+    if told.renews_itself && nobody_issues && told.left_seconds < 365 * DAY {
+        let fix = "Give a control node [ca], or replace the file in time: meshctl pki issue";
+        found.push(Finding::new(
+            "certificate_will_not_renew",
+            "No control node issues certificates.",
+            fix,
+        ));
+    }
+    // One that renews itself does so with a third of its time left, however short that is.
+    let overdue = if told.renews_itself { told.lifetime_seconds / 4 } else { i64::MAX };
+    if told.left_seconds < overdue.min(14 * DAY) {
+        let fix = "Replace its files, which needs no restart: meshctl pki issue";
+        found.push(Finding::new(
+            "certificate_ending",
+            "Its certificate ends, and it will drop out of the mesh.",
+            fix,
+        ));
+    }
+    found.into_iter().map(|one| one.because(left.clone())).collect()
+}
+
+/// The middle one of all clocks is taken to be right. That of the operator's machine is one of them.
+fn clocks(facts: &Facts) -> Vec<Finding> {
+    let members = facts.members.iter().filter_map(|member| Some((&member.name, member.clock?)));
+    let nodes = members.chain(facts.pops.iter().filter_map(|site| Some((&site.name, site.clock?))));
+    let mut all: Vec<Offset> =
+        nodes.clone().map(|(_, clock)| clock).chain([Offset::default()]).collect();
+    all.sort_by_key(|clock| clock.least_ms.midpoint(clock.most_ms));
+    // Of two middle ones, the one nearer to our own counts.
+    let middle = all.get((all.len() - 1) / 2..=all.len() / 2).unwrap_or_default();
+    let Some(right) = middle.iter().min_by_key(|clock| clock.most_ms.unsigned_abs()) else {
+        return Vec::new();
+    };
+    let mut found = Vec::new();
+    for (name, clock) in nodes {
+        let ahead = (clock.least_ms.saturating_sub(right.most_ms), "ahead of");
+        let (off, way) = ahead.max((right.least_ms.saturating_sub(clock.most_ms), "behind"));
+        if off > CLOCK_OFF_MS {
+            let fix = "On its host: timedatectl set-ntp true, and see that UDP port 123 is open.";
+            let finding = Finding::new("clock_off", "Its clock is wrong.", fix).at(name);
+            found.push(finding.because(format!("it is at least {off} ms {way} the others")));
+        }
+    }
+    found
+}

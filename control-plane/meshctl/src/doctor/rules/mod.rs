@@ -1,0 +1,24 @@
+//! Facts in, findings out. No rule asks anybody or reads a clock. docs/runbook.md states each one in words.
+
+mod calls;
+mod mesh;
+mod pop;
+#[cfg(test)]
+mod tests;
+mod trunk;
+
+use std::cmp::Reverse;
+
+use enroll::diagnosis::Finding;
+
+use super::gather::Facts;
+
+/// Returns all findings, those that hurt the most calls first.
+pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
+    let mut findings = mesh::judge(facts);
+    for site in &facts.pops {
+        findings.extend(pop::judge(site, facts).into_iter().map(|one| one.at(&site.name)));
+    }
+    findings.sort_by_key(|one| Reverse(one.calls_hurt));
+    findings
+}

@@ -1,0 +1,147 @@
+//! Each rule beside its nearest harmless neighbour. tests/tests/e2e/doctor has the real faults.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, from_value, json};
+
+use super::judge;
+use crate::doctor::gather::{Facts, Member, Offset, Site};
+
+fn mesh(control: Value, pop: Value) -> Facts {
+    let (role, facts) = (Some("leader".to_owned()), Some(from_value(control).unwrap()));
+    let member = Member { name: "control-1".into(), role, facts, ..Member::default() };
+    let site =
+        Site { name: "fra1".into(), facts: Some(from_value(pop).unwrap()), ..Site::default() };
+    let other = Site { name: "iad1".into(), ..Site::default() };
+    Facts { has_quorum: true, members: vec![member], pops: vec![site, other], ..Facts::default() }
+}
+
+fn codes(facts: &Facts) -> String {
+    let found = judge(facts);
+    assert!(found.iter().all(|one| !one.evidence.is_empty()), "{found:?}");
+    found.iter().map(|one| one.code).collect::<Vec<_>>().join(" ")
+}
+
+fn of_trunk(trunk: &Value) -> String {
+    codes(&mesh(json!({}), json!({ "trunks": { "t": trunk } })))
+}
+
+/// Each line has the codes, or none, and the facts.
+fn check(lines: &str, judge: fn(Value) -> String) {
+    for line in lines.lines().filter(|line| line.contains('{')) {
+        let (expected, facts) = line.split_at(line.find('{').unwrap());
+        assert_eq!(judge(serde_json::from_str(facts).unwrap()), expected.trim(), "{facts}");
+    }
+}
+
+#[test]
+fn a_trunk_needs_a_pattern_and_is_mended_by_good_calls() {
+    let lines = r#"
+        no_audio {"examined":100,"symptoms":{"no_packets":{"count":5}}}
+        {"examined":100,"symptoms":{"no_packets":{"count":4}}}
+        no_audio {"examined":24,"symptoms":{"no_packets":{"count":20,"calls_since":4}}}
+        {"examined":25,"symptoms":{"no_packets":{"count":20,"calls_since":5}}}
+        no_audio {"examined":120,"symptoms":{"no_packets":{"count":10,"calls_since":20}}}
+        {"symptoms":{"turned_away":{"count":9},"of_a_newer_version":{"count":9}}}
+        large_invite_lost {"down":"x","reflection":{},"symptoms":{"large_unanswered":{"count":2,"cases":[{}]}}}
+        trunk_down {"down":"x","reflection":{"seconds_ago":9},"symptoms":{"large_unanswered":{"count":2,"cases":[{}]}}}
+        {"reflection":{},"symptoms":{"large_unanswered":{"count":2,"cases":[{}]},"small_unanswered":{"count":1}}}
+        private_address {"reflection":{"local":"10.0.0.1","seen":"192.0.2.1","told_sip":"192.0.2.1","told_media":"10.0.0.1"}}
+        {"reflection":{"local":"10.0.0.1","seen":"192.0.2.1","told_sip":"pop.example","told_media":"192.0.2.1"}}
+        {"reflection":{"local":"10.0.0.1","seen":"10.0.0.1","told_sip":"10.0.0.1","told_media":"10.0.0.2"}}
+        few_answers {"sent":20,"failed":10}
+        slow_setup {"sent":50,"failed":20,"slow":10}
+        calls_refused {"attempts":20,"causes":{"no_route":{"count":10}}}
+        {"attempts":200,"causes":{"no_route":{"count":10},"caller_cancelled":{"count":90}}}
+        near_capacity {"calls":2,"limit":2}
+    "#;
+    check(lines, |trunk| of_trunk(&trunk));
+}
+
+#[test]
+fn timers_are_told_from_people() {
+    let ended = |symptom: &str, hung_up: bool, ages: &[u64]| {
+        let cases: Vec<_> =
+            ages.iter().map(|age| json!({ "lasted_seconds": age, "hung_up": hung_up })).collect();
+        of_trunk(&json!({ "symptoms": { symptom: { "count": ages.len(), "cases": cases } } }))
+    };
+    assert_eq!(ended("lasted_long", true, &[300, 899, 900, 410, 901]), "session_timeout");
+    assert_eq!(ended("lasted_long", false, &[899, 900, 901]), "", "the other trunk hung up");
+    assert_eq!(ended("lasted_long", true, &[300, 300, 301, 500, 700, 900]), "");
+    assert_eq!(ended("lasted", true, &[32, 32, 31]), "ack_missing");
+    assert_eq!(ended("lasted", true, &[45, 45, 45]), "", "an announcement");
+    assert_eq!(ended("held", true, &[60, 60, 60, 7]), "cut_on_hold");
+    assert_eq!(ended("held", true, &[2, 2, 2]), "", "transfers");
+}
+
+#[test]
+fn a_pop_is_judged_by_its_limits() {
+    let lines = r#"
+        {"calls":89,"calls_limit":100,"unguarded":3,"counted":{"media_socket_full":{"count":3}}}
+        near_capacity {"calls":90,"calls_limit":100}
+        overloaded {"calls":90,"calls_limit":100,"counted":{"shed":{"count":1}}}
+        media_ports_used_up {"ports_used":95,"ports_limit":100}
+        poor_audio {"counted":{"bad_intervals":{"count":20},"rated_intervals":{"count":200}}}
+        {"counted":{"bad_intervals":{"count":20},"rated_intervals":{"count":2000}}}
+        calls_unguarded view_stale link_down {"unguarded":1,"view_is_stale":true,"unreached":["iad1"]}
+        disk_low bgp_feed_down {"host":{"disk_free_bytes":9},"silent_routers":["x"]}
+        {"host":{"softirq_percent":{"cpu0":90},"conntrack_count":800,"conntrack_max":1000}}
+        {"host":{"softirq_percent":{"cpu0":60,"cpu1":50}}}
+        {"host":{"softirq_percent":{"cpu0":20,"cpu1":0}}}
+        conntrack_full {"counted":{"conntrack_drops":{"count":1}}}
+    "#;
+    check(lines, |pop| codes(&mesh(json!({}), pop)));
+    let mut facts = mesh(json!({}), json!({}));
+    facts.pops[1].sickness = Some("late".into());
+    assert_eq!(codes(&facts), "pop_sick");
+    facts.pops[1].is_lost = true;
+    assert_eq!(codes(&facts), "pop_lost");
+    facts.pops[1].is_cordoned = true;
+    assert_eq!(codes(&facts), "");
+}
+
+#[test]
+fn a_control_node_is_judged_by_disk_backup_and_certificate() {
+    let lines = r#"
+        {"sync_ms":99,"election_ms":400,"backup_lag_seconds":5}
+        control_disk_slow disk_low {"sync_ms":100,"election_ms":400,"disk_is_low":true}
+        backup_late {"backup_lag_seconds":99,"backup_is_late":true}
+        certificate_ending {"certificate":{"left_seconds":80000,"lifetime_seconds":86400}}
+        certificate_will_not_renew {"certificate":{"left_seconds":80000,"lifetime_seconds":86400,"renews_itself":true}}
+        {"issues_certificates":true,"certificate":{"left_seconds":30000,"lifetime_seconds":86400,"renews_itself":true}}
+        certificate_ending {"issues_certificates":true,"certificate":{"left_seconds":9,"lifetime_seconds":86400,"renews_itself":true}}
+    "#;
+    check(lines, |control| codes(&mesh(control, json!({}))));
+}
+
+#[test]
+fn neither_a_slow_answer_nor_the_operators_clock_is_held_against_a_node() {
+    let mut facts = mesh(json!({}), json!({}));
+    let clock = |least_ms, most_ms| Some(Offset { least_ms, most_ms });
+    (facts.members[0].clock, facts.pops[0].clock) = (clock(60_000, 60_010), clock(60_000, 63_000));
+    assert_eq!(codes(&facts), "");
+    facts.members[0].clock = clock(-5, 5);
+    assert_eq!(judge(&facts).iter().map(|one| &*one.node).collect::<Vec<_>>(), ["fra1"]);
+}
+
+#[test]
+fn the_runbook_has_a_heading_for_each_code_and_no_other() {
+    let rules = [
+        include_str!("calls.rs"),
+        include_str!("mesh.rs"),
+        include_str!("pop.rs"),
+        include_str!("trunk.rs"),
+        include_str!("../../../../../proto/enroll/src/diagnosis/host.rs"),
+    ];
+    let rules = rules.concat().replace(" add(", "Finding::new(");
+    let made = rules
+        .split("Finding::new(")
+        .filter_map(|rest| rest.trim_start().strip_prefix('"')?.split('"').next());
+    let runbook =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/runbook.md"))
+            .unwrap();
+    let headings = runbook.lines().filter_map(|line| line.strip_prefix("### "));
+    let headings: BTreeSet<_> =
+        headings.filter(|heading| !heading.contains(char::is_uppercase)).collect();
+    assert_eq!(made.collect::<BTreeSet<_>>(), headings);
+}

@@ -1,0 +1,157 @@
+//! Rules about how a trunk stands with one POP.
+
+use enroll::diagnosis::Finding;
+use enroll::diagnosis::facts::{Reflection, TrunkFacts, is_private};
+
+/// Fewer attempts say nothing of a trunk.
+const ATTEMPTS_MIN: u64 = 10;
+
+/// Adds to what its calls have shown. What is only an effect of that is left out.
+pub(super) fn judge(id: &str, trunk: &TrunkFacts, found: &mut Vec<Finding>) {
+    if let Some(echo) = &trunk.reflection {
+        found.extend(
+            addresses(id, echo).map(|one| one.hurting(trunk.examined).last_seen(echo.seconds_ago)),
+        );
+    }
+    let is_explained =
+        found.iter().any(|one| ["large_invite_lost", "media_mismatch"].contains(&one.code));
+    found.extend(failures(id, trunk).filter(|_| !is_explained));
+    if trunk.slow >= ATTEMPTS_MIN.max(trunk.sent / 5) {
+        let fix =
+            format!("meshctl call find --trunk {id}, then send the carrier a meshctl call ladder.");
+        let finding = Finding::new("slow_setup", "Callers wait long until it rings.", &fix)
+            .hurting(trunk.slow);
+        found.push(
+            finding.because(format!("{} of {} attempts took 8 s or more", trunk.slow, trunk.sent)),
+        );
+    }
+    if let Some((address, most)) = trunk.strangers.iter().max_by_key(|(_, tries)| tries.count) {
+        let fix = format!(
+            "If the carrier confirms the address: meshctl trunks set {id} sources+={address}"
+        );
+        let finding = Finding::new(
+            "unknown_source",
+            "Calls from an address near its own get no answer.",
+            &fix,
+        );
+        let evidence =
+            trunk.strangers.iter().take(10).map(|(from, tries)| {
+                format!("INVITEs or connections from {from}: {}", tries.count)
+            });
+        // An INVITE without an answer is sent seven times (RFC 3261 §17.1.1.2).
+        let hurt = trunk.strangers.values().map(|tries| tries.count.div_ceil(7)).sum();
+        found.push(
+            Finding { evidence: evidence.collect(), ..finding }
+                .hurting(hurt)
+                .last_seen(most.last_seconds_ago),
+        );
+    }
+    if let Some(why) = &trunk.unregistered {
+        let fix = format!(
+            "Compare outbound_auth and register.* of `meshctl trunks get {id}` with the carrier's data."
+        );
+        let sentence = "We are not registered at the carrier, so it sends no calls.";
+        found.push(Finding::new("not_registered", sentence, &fix).because(why.clone()));
+    }
+    if !trunk.bans.is_empty() {
+        let fix = "Correct the password at the peer, then: meshctl bans lift ADDRESS";
+        let finding =
+            Finding::new("source_banned", "One of its addresses failed to log in too often.", fix);
+        let hurt = trunk.causes.get("banned").map_or(0, |refused| refused.count);
+        found.push(Finding { evidence: trunk.bans.clone(), ..finding }.hurting(hurt));
+    }
+    found.extend(refusals(id, trunk));
+}
+
+fn addresses(id: &str, echo: &Reflection) -> Option<Finding> {
+    if let Some(changed) = echo.changed_via {
+        let fix = format!(
+            "Switch the SIP ALG of the router off, or: meshctl trunks set {id} transport=tls"
+        );
+        let finding =
+            Finding::new("sip_alg", "Something on the way rewrites our SIP messages.", &fix);
+        return Some(
+            finding
+                .because(format!("our Via names {}, and comes back as {changed}", echo.told_sip)),
+        );
+    }
+    let seen = echo.seen.filter(|seen| Some(*seen) != echo.local)?;
+    let (mut tables, mut evidence) = (Vec::new(), vec![format!("it sees us at {seen}")]);
+    for (table, place, told) in
+        [("[sip]", "Contact", &echo.told_sip), ("[media]", "SDP", &echo.told_media)]
+    {
+        if told.trim_matches(['[', ']']).parse().is_ok_and(|ip| is_private(ip) && ip != seen) {
+            tables.push(table);
+            evidence.push(format!("our {place} names {told}"));
+        }
+    }
+    let fix = format!(
+        "Set advertise = \"{seen}\" in {} of the POP, and restart it.",
+        tables.join(" and ")
+    );
+    let finding = Finding::new(
+        "private_address",
+        "The POP is behind NAT, but tells its private address.",
+        &fix,
+    );
+    (!tables.is_empty()).then_some(Finding { evidence, ..finding })
+}
+
+fn failures(id: &str, trunk: &TrunkFacts) -> Option<Finding> {
+    let fix = format!("meshctl trunks test {id} says which step fails.");
+    if let Some(why) = &trunk.down {
+        let finding = Finding::new("trunk_down", "None of its addresses takes calls.", &fix);
+        return Some(finding.because(why.clone()).hurting(trunk.failed));
+    }
+    (trunk.failed >= ATTEMPTS_MIN.max(trunk.sent / 2)).then(|| {
+        let statuses: Vec<_> =
+            trunk.statuses.iter().map(|(status, count)| format!("{count} × {status}")).collect();
+        Finding::new("few_answers", "Most calls to it fail.", &fix)
+            .because(format!(
+                "{} of {} attempts: {}",
+                trunk.failed,
+                trunk.sent,
+                statuses.join(", ")
+            ))
+            .hurting(trunk.failed)
+    })
+}
+
+/// These are calls from the trunk that the mesh turned down.
+fn refusals(id: &str, trunk: &TrunkFacts) -> Vec<Finding> {
+    let mut found = Vec::new();
+    for (cause, refused) in &trunk.causes {
+        let finding = match cause.as_str() {
+            "cap_reached" => {
+                let fix = "meshctl caps list shows which. Rule out fraud before you raise it.";
+                Finding::new("cap_reached", "Its calls are refused by a cap.", fix)
+            }
+            "destination_closed" | "destination_held" => {
+                let fix = "Ask its owner whether the calls are wanted; meshctl destinations open lets them pass.";
+                Finding::new("destination_closed", "It calls where it may not.", fix)
+            }
+            "auth_wrong" if !trunk.bans.is_empty() => continue,
+            "auth_wrong" | "bad_number" | "no_region" | "no_route" | "no_app_node"
+            | "unacknowledged"
+                if refused.count >= ATTEMPTS_MIN.max(trunk.attempts / 5) =>
+            {
+                let fix = format!(
+                    "meshctl call find --trunk {id} --failed, then meshctl routes explain NUMBER"
+                );
+                Finding::new("calls_refused", "Many of its calls are refused.", &fix)
+            }
+            _ => continue,
+        };
+        let evidence =
+            format!("{} of {} attempts ended with {cause}", refused.count, trunk.attempts);
+        found.push(
+            finding.because(evidence).hurting(refused.count).last_seen(refused.last_seconds_ago),
+        );
+    }
+    if trunk.limit > 0 && trunk.calls >= trunk.limit.into() {
+        let fix = format!("If the carrier takes more: meshctl trunks set {id} max_calls=N");
+        let finding = Finding::new("near_capacity", "It has all the calls that it may have.", &fix);
+        found.push(finding.because(format!("{} of {} calls", trunk.calls, trunk.limit)));
+    }
+    found
+}

@@ -1,0 +1,118 @@
+//! `meshctl top`: the load of POPs and trunks, the busiest first.
+
+use std::cmp::Reverse;
+use std::io::IsTerminal as _;
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::Args;
+use enroll::diagnosis::facts::{RATED, RATED_BAD, TrunkFacts};
+use serde_json::json;
+
+use super::gather::{Facts, Site, ask_nodes};
+use super::health::section;
+use super::{name_missing, rules, seconds};
+use crate::connect::{Mesh, Unreached};
+use crate::table::Printer;
+
+/// Counts and shares are those of the last minute.
+const SECONDS: u32 = 60;
+
+#[derive(Args)]
+pub(crate) struct Top {
+    /// Time between two screens
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = seconds)]
+    every: u32,
+    /// End after so many screens [default: never on a terminal, else 1]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    count: Option<u64>,
+    /// Show so many POPs, and so many trunks
+    #[arg(long, value_name = "N", default_value_t = 15)]
+    rows: usize,
+}
+
+pub(crate) async fn run(wanted: Top, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let usual = if std::io::stdout().is_terminal() { u64::MAX } else { 1 };
+    for turn in 0..wanted.count.unwrap_or(usual) {
+        if turn > 0 {
+            tokio::time::sleep(Duration::from_secs(wanted.every.into())).await;
+        }
+        let facts = match ask_nodes(mesh, SECONDS, None).await {
+            Ok((facts, _)) => facts,
+            // Whoever watches an outage wants to see its end.
+            Err(why) if turn > 0 && why.is::<Unreached>() => {
+                Facts { missing: [("all".to_owned(), why.to_string())].into(), ..Facts::default() }
+            }
+            Err(why) => return Err(why),
+        };
+        let document = json!({ "pops": facts.pops, "missing": facts.missing });
+        if !printer.screen(&document, &screen(&facts, wanted.rows))? {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn screen(facts: &Facts, rows: usize) -> String {
+    let mut pops: Vec<&Site> = facts.pops.iter().collect();
+    pops.sort_by_key(|site| Reverse(site.calls));
+    let head = ["POP", "STATE", "CALLS", "PORTS", "MEDIA BUSY", "BAD AUDIO", "UNGUARDED"];
+    let mut text = section(&head, pops.into_iter().map(pop).collect(), rows);
+    let mut trunks = Vec::new();
+    for site in &facts.pops {
+        let all = site.facts.iter().flat_map(|told| &told.trunks);
+        trunks.extend(
+            all.map(|(id, told)| (Reverse((told.calls, told.attempts)), trunk(id, site, told))),
+        );
+    }
+    trunks.sort();
+    let head = ["TRUNK", "POP", "CALLS", "ATTEMPTS/MIN", "ANSWERED", "FAILED OUT", "SLOW OUT"];
+    text += &section(&head, trunks.into_iter().map(|(_, row)| row).collect(), rows);
+    text += &name_missing(facts);
+    let findings = rules::judge(facts);
+    match findings.first() {
+        Some(first) => format!(
+            "{text}Findings: {}, first {}; see `meshctl doctor`",
+            findings.len(),
+            first.code
+        ),
+        None => text + "No findings in the last minute.",
+    }
+}
+
+fn share(part: u64, all: u64) -> String {
+    part.saturating_mul(100).checked_div(all).map_or_else(|| "-".to_owned(), |n| format!("{n} %"))
+}
+
+fn pop(site: &Site) -> Vec<String> {
+    let mut row = vec![site.name.clone(), site.state().to_owned()];
+    match &site.facts {
+        Some(told) => row.extend([
+            format!("{}/{}", told.calls, told.calls_limit),
+            told.ports_limit
+                .map_or_else(|| "shared".to_owned(), |all| format!("{}/{all}", told.ports_used)),
+            format!("{} %", told.busy_percent),
+            share(told.count(RATED_BAD).count, told.count(RATED).count),
+            told.unguarded.to_string(),
+        ]),
+        None if site.is_lost => {}
+        None => row.push(site.calls.to_string()),
+    }
+    row
+}
+
+fn trunk(id: &str, site: &Site, told: &TrunkFacts) -> Vec<String> {
+    vec![
+        id.to_owned(),
+        site.name.clone(),
+        if told.limit == 0 {
+            told.calls.to_string()
+        } else {
+            format!("{}/{}", told.calls, told.limit)
+        },
+        told.attempts.to_string(),
+        share(told.answered, told.attempts),
+        share(told.failed, told.sent),
+        share(told.slow, told.sent),
+    ]
+}

@@ -1,0 +1,66 @@
+//! What `meshctl doctor` is told of this process beyond raft. Like metrics, it is noted where it happens.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use enroll::diagnosis::facts::ControlFacts;
+
+use crate::driver::wall_ms;
+use crate::wal::Health;
+
+/// The middle one of so many writes stands for the disk: a single slow one says little.
+const SYNCS_KEPT: usize = 5;
+const SYNCS_AGE_MAX: Duration = Duration::from_secs(600);
+
+struct Vitals {
+    syncs: VecDeque<(Instant, Duration)>,
+    election: Duration,
+    backup_lag: Option<Duration>,
+    backup_is_late: bool,
+}
+
+fn vitals() -> MutexGuard<'static, Vitals> {
+    static VITALS: Mutex<Vitals> = Mutex::new(Vitals {
+        syncs: VecDeque::new(),
+        election: Duration::ZERO,
+        backup_lag: None,
+        backup_is_late: false,
+    });
+    VITALS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub(crate) fn note_sync(took: Duration) {
+    let syncs = &mut vitals().syncs;
+    syncs.truncate(SYNCS_KEPT - 1);
+    syncs.push_front((Instant::now(), took));
+}
+
+pub(crate) fn note_election_timeout(election: Duration) {
+    vitals().election = election;
+}
+
+pub(crate) fn note_backup(lag: Duration, is_late: bool) {
+    let mut vitals = vitals();
+    (vitals.backup_lag, vitals.backup_is_late) = (Some(lag), is_late);
+}
+
+pub(crate) fn facts(disk: &Health, issues_certificates: bool) -> ControlFacts {
+    let certificate = enroll::renew::facts();
+    let vitals = vitals();
+    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    let recent = vitals.syncs.iter().filter(|(at, _)| at.elapsed() < SYNCS_AGE_MAX);
+    let mut syncs: Vec<u64> = recent.map(|(_, took)| millis(*took)).collect();
+    syncs.sort_unstable();
+    ControlFacts {
+        unix_ms: wall_ms(),
+        sync_ms: syncs.get(syncs.len().saturating_sub(1) / 2).copied(),
+        election_ms: millis(vitals.election),
+        disk_free_bytes: Some(disk.free_bytes()).filter(|free| *free != u64::MAX),
+        disk_is_low: disk.is_low(),
+        certificate,
+        issues_certificates,
+        backup_lag_seconds: vitals.backup_lag.map(|lag| lag.as_secs()),
+        backup_is_late: vitals.backup_is_late,
+    }
+}

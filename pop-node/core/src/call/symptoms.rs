@@ -1,0 +1,140 @@
+//! What a half notices for `meshctl doctor`.
+
+use proto::symptom::Symptom;
+use proto::time::{Duration, Instant};
+
+use super::{Half, Turn};
+use crate::codec::Codec;
+use crate::media::{Direction, Trouble};
+use crate::resources::EndCause;
+use crate::sip::{ClientTx, Request, Response, Transport};
+use crate::symptoms::{Case, Evidence, describe_media};
+
+/// A peer that has sent nothing so long after the answer is not just slow.
+const FIRST_PACKET: Duration = Duration::from_secs(4);
+/// No timer of SIP ends a call earlier.
+const LASTED: Duration = Duration::from_secs(30);
+const LASTED_LONG: Duration = Duration::from_secs(240);
+/// A larger request may leave in fragments (RFC 3261 §18.1.1).
+const LARGE_BYTES: usize = 1_300;
+
+impl Half {
+    /// Returns what is wrong with the media of an answered leg, by its latest report.
+    pub(crate) fn media_symptom(&self) -> Option<(Symptom, Evidence)> {
+        let (answered, report) = (self.record.answered?, self.leg.measured.quality.as_ref()?);
+        let (symptom, label, value) = match report.trouble {
+            Some(Trouble::UnknownKeys(number)) => {
+                (Symptom::KeysLost, "its keys have payload type", number.to_string())
+            }
+            Some(Trouble::KeysNotSent) => {
+                (Symptom::KeysLost, "its SDP lacks", "telephone-event".to_owned())
+            }
+            _ if report.codec == Some(Codec::T38) => return None,
+            // Music on hold may come from anywhere, or not at all.
+            _ if self.leg.measured.held.is_some() => return None,
+            Some(Trouble::Stranger(ip)) => (Symptom::Stranger, "media comes from", ip.to_string()),
+            Some(Trouble::NotEncrypted) => {
+                (Symptom::WrongKey, "its packets are", "plain RTP".to_owned())
+            }
+            Some(Trouble::WrongKey) => {
+                (Symptom::WrongKey, "its packets are", "of another key".to_owned())
+            }
+            Some(Trouble::UnknownCodec(number)) => {
+                (Symptom::UnknownCodec, "its audio has payload type", number.to_string())
+            }
+            None => {
+                let point = report.point.filter(|_| report.received == 0)?;
+                // The leg of a call that has moved is younger than the answer.
+                if point.length.min(point.end.since(answered)) < FIRST_PACKET {
+                    return None;
+                }
+                (Symptom::NoPackets, "our SDP names", self.leg.media.told().to_string())
+            }
+        };
+        let mut evidence = vec![(label, value)];
+        let named = self.leg.media.remote.as_ref().and_then(|remote| remote.rtp);
+        evidence.extend(named.map(|rtp| ("its SDP names", rtp.to_string())));
+        evidence.extend(
+            self.record.moved_from.iter().map(|pop| ("the call moved from", pop.to_string())),
+        );
+        Some((symptom, evidence))
+    }
+}
+
+impl Turn<'_> {
+    fn note_symptom(&mut self, symptom: Symptom, evidence: Evidence) {
+        let case = Case::new(self.half.call_id, self.now);
+        self.resources.symptoms.note(&self.half.leg.trunk, symptom, case, evidence);
+    }
+
+    fn note_length(&mut self, symptom: Symptom, began: Instant, hung_up: bool) {
+        let case =
+            Case { call: self.half.call_id, at: self.now, lasted: self.now.since(began), hung_up };
+        self.resources.symptoms.note(&self.half.leg.trunk, symptom, case, Vec::new());
+    }
+
+    /// Notes when a hold begins and ends.
+    pub(super) fn watch_hold(&mut self) {
+        let leg = &mut self.half.leg;
+        if leg.media.agreed.is_some_and(|agreed| agreed.direction != Direction::SendRecv) {
+            leg.measured.held.get_or_insert(self.now);
+        } else if let Some(began) = leg.measured.held.take() {
+            self.note_length(Symptom::Held, began, false);
+        }
+    }
+
+    /// Notes what the end of the call shows.
+    pub(super) fn note_last_symptoms(&mut self, cause: EndCause) {
+        self.resources.symptoms.count_call(&self.half.leg.trunk, self.now);
+        let Some(answered) = self.half.record.answered else { return };
+        if let Some((symptom, evidence)) = self.half.media_symptom() {
+            self.note_symptom(symptom, evidence);
+        }
+        let hung_up = cause == self.half.near_hung_up();
+        if let Some(began) = self.half.leg.measured.held {
+            return self.note_length(Symptom::Held, began, hung_up);
+        }
+        for (symptom, least) in [(Symptom::Lasted, LASTED), (Symptom::LastedLong, LASTED_LONG)] {
+            if self.now.since(answered) >= least {
+                self.note_length(symptom, answered, hung_up);
+            }
+        }
+    }
+
+    /// Notes why this half ends the call. The other half learns the same cause, but its trunk is not to blame.
+    pub(super) fn note_own_end(&mut self, cause: EndCause) {
+        let flow = self.half.leg.sip.flow;
+        if cause == EndCause::AckMissing {
+            let contact = format!(
+                "{}:{}",
+                self.resources.own_uri(None, &flow).host.as_str(),
+                flow.local.port()
+            );
+            let evidence =
+                vec![("our Contact", contact), ("the INVITE came from", flow.remote.to_string())];
+            self.note_symptom(Symptom::AckMissing, evidence);
+        } else if cause == EndCause::SessionExpired {
+            let age = self.now.since(self.half.record.answered.unwrap_or(self.now)).as_secs();
+            self.note_symptom(
+                Symptom::SessionExpired,
+                vec![("not refreshed, ended after", format!("{age} s"))],
+            );
+        }
+    }
+
+    pub(super) fn note_unanswered(&mut self, invite: ClientTx) {
+        let Some(invited) = self.resources.endpoint.invited(invite) else { return };
+        let bytes = invited.request.serialize().len();
+        let is_large = invited.flow.transport == Transport::Udp && bytes > LARGE_BYTES;
+        let symptom = if is_large { Symptom::LargeUnanswered } else { Symptom::SmallUnanswered };
+        let sent = format!("{bytes} bytes to {}", invited.flow.remote);
+        self.note_symptom(symptom, vec![("unanswered INVITE", sent)]);
+    }
+
+    /// The trunk refused our offer, or gave an answer of no use.
+    pub(super) fn note_mismatch(&mut self, invite: &Request, response: &Response) {
+        let theirs = format!("{} {}", response.status, describe_media(&response.body));
+        let evidence = vec![("we offer", describe_media(&invite.body)), ("it answers", theirs)];
+        self.note_symptom(Symptom::NotAcceptable, evidence);
+    }
+}

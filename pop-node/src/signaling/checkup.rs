@@ -1,0 +1,98 @@
+//! Gathers the signs of sickness for the core, and tells heartbeats, metrics and the log what comes of them.
+
+use pop_core::sickness::{INTERVAL, LIMITS};
+use proto::control::sickness::Stage;
+use proto::control::{Checkup, Sickness, Sign, Signs};
+use proto::time::{Duration, Instant};
+
+use super::Signaling;
+use crate::telemetry as t;
+
+/// A call brings about so many packets a second.
+const PACKETS_PER_CALL: u64 = 100;
+/// Fewer calls count as so many, or a handful of drops would make an idle POP sick.
+const CALLS_MIN: u64 = 10;
+
+/// This is what the last checkup found.
+#[derive(Debug, Default)]
+pub(super) struct Examined {
+    at: Instant,
+    stalled: Vec<Duration>,
+    complaint: Sign,
+    sickness: Option<Sickness>,
+}
+
+impl Signaling {
+    pub(super) fn check_up(&mut self, calls: u32, now: Instant) {
+        let passed = now.since(self.examined.at);
+        if passed < INTERVAL {
+            return;
+        }
+        let (outputs, heard) = (&self.outputs, self.outputs.links.heard());
+        let stalled: Vec<Duration> = outputs.media.stalled(now).collect();
+        let late =
+            stalled.iter().zip(&self.examined.stalled).map(|(is, was)| is.saturating_sub(*was));
+        let packets = u64::from(calls).max(CALLS_MIN) * PACKETS_PER_CALL;
+        let signs = Signs {
+            late_percent: narrow(
+                late.max().unwrap_or_default().as_millis() * 100 / passed.as_millis(),
+            )
+            .min(100),
+            queue_percent: if self.held.is_empty() { outputs.media.queue_percent() } else { 100 },
+            drops_percent: narrow(outputs.gauges.drops_per_second() * 100 / packets).min(100),
+            loss_percent: heard.loss_percent,
+            disk_ms: narrow(outputs.gauges.disk_time().as_millis()),
+            clock_ms: narrow(outputs.control.skew_ms()),
+        };
+        let checkup = self.pop.handle_signs(signs, &heard, now);
+        let found = Examined {
+            at: now,
+            stalled,
+            complaint: checkup.complaint(),
+            sickness: self.pop.sickness(),
+        };
+        found.log(&self.examined, &signs, calls);
+        found.set_metrics(&signs);
+        self.examined = found;
+        outputs.control.checkup.send_if_modified(|told| {
+            let is_news = told.as_ref().map(Checkup::complaint) != Some(checkup.complaint());
+            *told = Some(checkup);
+            is_news
+        });
+    }
+}
+
+fn narrow(value: impl TryInto<u32>) -> u32 {
+    value.try_into().unwrap_or(u32::MAX)
+}
+
+impl Examined {
+    fn log(&self, before: &Self, signs: &Signs, calls: u32) {
+        if self.complaint != before.complaint && self.complaint != Sign::Unspecified {
+            tracing::warn!(
+                sign = self.complaint.name(),
+                ?signs,
+                "a sign of sickness is past its limit"
+            );
+        }
+        match self.sickness {
+            same if same == before.sickness => {}
+            Some(sickness) => tracing::warn!(calls, "this POP is {sickness}"),
+            None => tracing::info!("this POP is well again"),
+        }
+    }
+
+    fn set_metrics(&self, signs: &Signs) {
+        let sickness = self.sickness.unwrap_or_default();
+        for stage in Stage::ALL {
+            t::SICK.set_of("stage", stage.name(), f64::from(sickness.stage() == stage));
+        }
+        for sign in Sign::ALL {
+            let counts = sickness.sign() == sign || self.complaint == sign;
+            t::SICK_SIGN.set_of("sign", sign.name(), f64::from(counts));
+        }
+        for limit in &LIMITS {
+            t::SIGN_RATIO.set_of("sign", limit.sign.name(), limit.ratio(signs));
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! What nodes tell of themselves, as JSON. Every field has a default, so that versions may differ.
+//!
+//! Facts go into tickets as they are: they hold no telephone number, user name, password or key.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+
+use serde::{Deserialize, Serialize};
+
+/// These are names in [`PopFacts::counted`], beside those of refusals and drops in the metrics.
+pub const CONNTRACK_DROPS: &str = "conntrack_drops";
+pub const RATED: &str = "rated_intervals";
+pub const RATED_BAD: &str = "bad_intervals";
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PopFacts {
+    pub unix_ms: u64,
+    pub calls: usize,
+    pub calls_limit: usize,
+    pub ports_used: usize,
+    /// There is none if all legs share a port.
+    pub ports_limit: Option<usize>,
+    pub media_ports: String,
+    /// This is the load of the busiest media thread.
+    pub busy_percent: u32,
+    /// At least so many halves have had no guardian at each of the last looks.
+    pub unguarded: usize,
+    pub view_is_stale: bool,
+    /// These counters grew in the time that was asked about.
+    pub counted: BTreeMap<String, Counted>,
+    pub trunks: BTreeMap<String, TrunkFacts>,
+    /// So many trunks found no room in the answer.
+    pub trunks_left_out: usize,
+    /// These POPs are in service, but no path to them carries.
+    pub unreached: Vec<String>,
+    pub silent_routers: Vec<String>,
+    pub certificate: Option<Certificate>,
+    /// Each sentence is about a certificate for SIP that ends soon.
+    pub sip_certificates: Vec<String>,
+    pub host: Host,
+}
+
+impl PopFacts {
+    pub fn count(&self, name: &str) -> Counted {
+        self.counted.get(name).copied().unwrap_or_default()
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Counted {
+    pub count: u64,
+    pub last_seconds_ago: u64,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TrunkFacts {
+    pub calls: u64,
+    pub limit: u32,
+    pub attempts: u64,
+    pub answered: u64,
+    /// Of the attempts so many were ours; so many of these failed, or took long to ring.
+    pub sent: u64,
+    pub failed: u64,
+    pub slow: u64,
+    /// This counts those that failed by their SIP status.
+    pub statuses: BTreeMap<u16, u64>,
+    /// This counts the calls that came from it and were not answered, by their causes.
+    pub causes: BTreeMap<String, Counted>,
+    /// Symptoms were looked for in so many calls.
+    pub examined: u64,
+    pub symptoms: BTreeMap<String, Seen>,
+    pub reflection: Option<Reflection>,
+    /// These say why, if so.
+    pub down: Option<String>,
+    pub unregistered: Option<String>,
+    /// Each sentence is about one of its addresses that is banned.
+    pub bans: Vec<String>,
+    /// This counts INVITEs from addresses of no trunk that are nearest to this one.
+    pub strangers: BTreeMap<String, Counted>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Seen {
+    pub count: u64,
+    /// So many calls have ended without the symptom since the last case.
+    pub calls_since: u64,
+    /// These are the last ones, the newest first.
+    pub cases: Vec<Case>,
+    /// These are labels and values of the newest.
+    pub evidence: Vec<(String, String)>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Case {
+    pub call: String,
+    pub seconds_ago: u64,
+    pub lasted_seconds: u64,
+    /// The peer of the trunk hung up.
+    pub hung_up: bool,
+}
+
+/// This sets what a trunk is told of our addresses beside what its last response shows.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Reflection {
+    pub seconds_ago: u64,
+    pub local: Option<IpAddr>,
+    pub told_sip: String,
+    pub told_media: String,
+    pub seen: Option<IpAddr>,
+    pub changed_via: Option<SocketAddr>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Host {
+    pub softirq_percent: BTreeMap<String, u64>,
+    pub conntrack_count: u64,
+    pub conntrack_max: u64,
+    pub rmem_max: u64,
+    pub disk_free_bytes: Option<u64>,
+    pub ways: Vec<Way>,
+}
+
+/// This says how packets from one of our addresses leave for the internet.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Way {
+    pub address: String,
+    pub interface: String,
+    pub leaves_by: String,
+    pub rp_filter: u64,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Certificate {
+    pub left_seconds: i64,
+    pub lifetime_seconds: i64,
+    pub renews_itself: bool,
+    /// This says why its file could not be replaced.
+    pub obstacle: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ControlFacts {
+    pub unix_ms: u64,
+    /// This is the median of its last writes to the log.
+    pub sync_ms: Option<u64>,
+    pub election_ms: u64,
+    pub disk_free_bytes: Option<u64>,
+    pub disk_is_low: bool,
+    pub certificate: Option<Certificate>,
+    pub issues_certificates: bool,
+    /// There is none without `[backup]`.
+    pub backup_lag_seconds: Option<u64>,
+    pub backup_is_late: bool,
+}
+
+/// Returns whether the internet has no route to an address.
+pub fn is_private(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(ip) => {
+            let is_shared = matches!(ip.octets(), [100, 64..=127, ..]);
+            ip.is_private() || ip.is_loopback() || ip.is_link_local() || is_shared
+        }
+        IpAddr::V6(ip) => ip.is_unique_local() || ip.is_loopback() || ip.is_unicast_link_local(),
+    }
+}

@@ -1,0 +1,62 @@
+//! Rules about the machine of a POP. They need no running process, so `pop-node check` has them too.
+
+use super::Finding;
+use super::facts::{Counted, Host};
+
+/// `conntrack_drops` is what the kernel dropped lately for want of an entry.
+pub fn judge(host: &Host, conntrack_drops: Counted) -> Vec<Finding> {
+    let mut found = Vec::new();
+    found.extend(interrupts(host));
+    found.extend(conntrack(host, conntrack_drops));
+    for way in host.ways.iter().filter(|way| way.leaves_by != way.interface) {
+        let (address, interface) = (&way.address, &way.interface);
+        let sentence =
+            format!("What is sent from {address} leaves by another upstream than its own.");
+        let fix = format!(
+            "ip route add default via GATEWAY dev {interface} table 101; ip rule add from {address} table 101"
+        );
+        let strict =
+            if way.rp_filter == 1 { ", so the kernel also drops what arrives there" } else { "" };
+        found.push(
+            Finding::new("wrong_upstream", &sentence, &fix)
+                .because(format!(
+                    "{address} is on {interface}, its route leaves by {}",
+                    way.leaves_by
+                ))
+                .because(format!("rp_filter of {interface} is {}{strict}", way.rp_filter)),
+        );
+    }
+    found
+}
+
+pub fn unwritable(obstacle: String) -> Finding {
+    let fix =
+        "Move the file below /var/lib/voxmesh, and give its directory to the user of the service.";
+    Finding::new("certificate_will_not_renew", "Its certificate cannot be replaced.", fix)
+        .because(obstacle)
+}
+
+/// One core may take all interrupts as long as they leave it time.
+fn interrupts(host: &Host) -> Option<Finding> {
+    let (core, most) = host.softirq_percent.iter().max_by_key(|(_, percent)| **percent)?;
+    let others = host.softirq_percent.iter().filter(|(other, _)| *other != core);
+    let next = others.map(|(_, percent)| *percent).max()?;
+    (*most >= 50 && next <= most / 4).then(|| {
+        let fix = "Give the card a queue for each core (ethtool -L DEV combined N) and run irqbalance, \
+                   or set rps_cpus of its queues.";
+        Finding::new("interrupts_on_one_core", "One core handles nearly all packets.", fix)
+            .because(format!("{core} spends {most} % in softirq, the next core {next} %"))
+    })
+}
+
+fn conntrack(host: &Host, drops: Counted) -> Option<Finding> {
+    let (count, max) = (host.conntrack_count, host.conntrack_max);
+    (drops.count > 0 || (max > 0 && count >= max - max / 10)).then(|| {
+        let fix = format!(
+            "Exempt the SIP and media ports with notrack, or: sysctl -w net.netfilter.nf_conntrack_max={}",
+            max.saturating_mul(4)
+        );
+        Finding::new("conntrack_full", "The kernel's table of connections has no room for new calls.", &fix)
+            .because(format!("{count} of {max} entries are in use, {} packets were dropped", drops.count))
+    })
+}

@@ -1,0 +1,54 @@
+//! Facts and findings. A rule is a pure function from the first to the second.
+
+pub mod facts;
+pub mod host;
+
+use serde::Serialize;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    /// Each code has a heading in docs/runbook.md.
+    pub code: &'static str,
+    /// This is a POP, or `control-ID`; empty for the mesh as a whole.
+    pub node: String,
+    pub trunk: Option<String>,
+    pub sentence: String,
+    pub evidence: Vec<String>,
+    pub fix: String,
+    pub calls_hurt: u64,
+    /// These are the ids of the last few.
+    pub calls: Vec<String>,
+    pub last_seconds_ago: u64,
+}
+
+impl Finding {
+    pub fn new(code: &'static str, sentence: &str, fix: &str) -> Self {
+        Self { code, sentence: sentence.to_owned(), fix: fix.to_owned(), ..Self::default() }
+    }
+
+    #[must_use]
+    pub fn because(mut self, evidence: String) -> Self {
+        self.evidence.push(evidence);
+        self
+    }
+
+    #[must_use]
+    pub fn hurting(self, calls_hurt: u64) -> Self {
+        Self { calls_hurt, ..self }
+    }
+
+    #[must_use]
+    pub fn at(self, node: &str) -> Self {
+        Self { node: node.to_owned(), ..self }
+    }
+
+    #[must_use]
+    pub fn of_trunk(self, trunk: &str) -> Self {
+        Self { trunk: Some(trunk.to_owned()), ..self }
+    }
+
+    #[must_use]
+    pub fn last_seen(self, last_seconds_ago: u64) -> Self {
+        Self { last_seconds_ago, ..self }
+    }
+}
