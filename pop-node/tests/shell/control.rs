@@ -139,6 +139,13 @@ impl Pops for Node {
         Err(Status::unimplemented("not in this test"))
     }
 
+    async fn lift_ban(
+        &self,
+        _: Request<wire::LiftBanRequest>,
+    ) -> Result<Response<wire::LiftBanResponse>, Status> {
+        Err(Status::unimplemented("not in this test"))
+    }
+
     async fn ask(
         &self,
         _: Request<wire::AskPopRequest>,
