@@ -40,6 +40,7 @@ pub const REVOKING: u32 = 8;
 fn has_phone_options(trunk: &proto::control::Trunk) -> bool {
     trunk.profile.as_ref().is_some_and(|profile| {
         profile.phone.is_some()
+            || profile.register.is_some()
             || profile.transfer.is_some()
             || profile.media.is_some_and(|media| media.t38)
             || profile.sip.is_some_and(|sip| sip.messages)
