@@ -99,6 +99,7 @@ table! {
     CALLS_COST = Gauge "pop_calls_cost_ratio" Count
         "The share of [limits] max_cost that the calls use now";
     BANS = Gauge "pop_bans" Count "Bans in force, of sources and of single users at a source";
+    BANS_BEGUN = Counter "pop_bans_begun_total" Count "Bans that began";
     CALLS_LIMIT = Gauge "pop_calls_limit" Count "Calls that this POP takes at most";
     CALLS_BEGUN = Counter "pop_calls_begun_total" Count
         "Calls admitted (in), and attempts to leave here (out) {direction}";
@@ -106,6 +107,11 @@ table! {
         "Calls answered, counted where they came in";
     CALLS_REJOINED = Counter "pop_calls_rejoined_total" Count
         "Calls whose halves lost their stream and found another";
+    TRANSFERS = Counter "pop_transfers_total" Count
+        "Transfers that reached their target (made), or did not (failed) {result}";
+    REDIRECTS = Counter "pop_redirects_total" Count "3xx responses that were followed or passed on";
+    MESSAGES = Counter "pop_messages_total" Count
+        "MESSAGE, SUBSCRIBE and NOTIFY that were relayed, or refused {result}";
     CANDIDATES_FAILED = Counter "pop_candidates_failed_total" Count
         "Candidates given up for the next one";
     CANDIDATES_PASSED_OVER = Counter "pop_candidates_passed_over_total" Count

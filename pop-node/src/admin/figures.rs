@@ -161,9 +161,15 @@ pub(super) fn set_call_totals(counters: &PopCounters) {
         (t::TAKEOVERS, "lost", counters.halves_lost),
         (t::HANDOVERS, "moved", counters.halves_handed_over),
         (t::HANDOVERS, "kept", counters.halves_kept),
+        (t::TRANSFERS, "made", counters.transfers_made),
+        (t::TRANSFERS, "failed", counters.transfers_failed),
+        (t::MESSAGES, "relayed", counters.messages_relayed),
+        (t::MESSAGES, "refused", counters.messages_refused),
     ] {
         metric.total_of("result", result, total);
     }
+    t::BANS_BEGUN.total(counters.bans);
+    t::REDIRECTS.total(counters.redirects);
     t::CALLS_ANSWERED.total(counters.calls_answered);
     t::CALLS_REJOINED.total(counters.calls_rejoined);
     t::CANDIDATES_FAILED.total(counters.candidates_failed);
