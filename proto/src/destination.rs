@@ -46,7 +46,11 @@ pub struct Destination {
 impl Destination {
     /// Looks up "+" and digits in the numbering plans.
     pub fn of(number: &str) -> Self {
-        let parsed = PHONE_NUMBER_UTIL.parse(number, None).ok();
+        let mut parsed = PHONE_NUMBER_UTIL.parse(number, None).ok();
+        // Networks ignore digits behind a whole number, so they must not hide what it is.
+        if let Some(parsed) = &mut parsed {
+            parsed.truncate_too_long_number();
+        }
         let has_code = |codes: &[&str]| codes.iter().any(|code| number.starts_with(code));
         // Personal numbers look like mobile ones and are priced like premium ones.
         let is_premium = matches!(

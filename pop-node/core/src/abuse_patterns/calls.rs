@@ -51,7 +51,10 @@ const ABUSE: [(&str, &[Run]); 8] = [
     ("satellite phones all night", &[run(1, 300, 30 * SECOND, 30, SATELLITE)]),
     ("premium numbers in the usual countries", &[run(11, 200, MINUTE, 10, PREMIUM)]),
     ("a burst to far countries", &[run(2, 600, 200, 45, FAR)]),
-    ("short trials by day, then the night", &[run(10, 12, 20 * MINUTE, 1, FAR), run(22, 400, 10 * SECOND, 30, FAR)]),
+    (
+        "short trials by day, then the night",
+        &[run(10, 12, 20 * MINUTE, 1, FAR), run(22, 400, 10 * SECOND, 30, FAR)],
+    ),
     ("islands that look like North America", &[run(3, 200, 20 * SECOND, 20, CARIBBEAN)]),
     ("one long call after another", &[run(0, 23, HOUR, 55, FAR)]),
     ("usual countries, resold at night", &[run(0, 2000, 10 * SECOND, 8, USUAL)]),
@@ -82,7 +85,8 @@ impl Run {
 pub(crate) fn patterns(seed: u64) -> Vec<Pattern> {
     let mut dice = Dice(seed);
     let workdays = (0..=JUDGED_FROM_MS / DAY).filter(|day| day % 7 < 5);
-    let usual: Vec<_> = workdays.flat_map(|day| WORKDAY.play(day * DAY, false, &mut dice)).collect();
+    let usual: Vec<_> =
+        workdays.flat_map(|day| WORKDAY.play(day * DAY, false, &mut dice)).collect();
     let days = ABUSE.iter().map(|day| (day, true)).chain(HONEST.iter().map(|day| (day, false)));
     let mut patterns = Vec::new();
     for (&(name, runs), is_abuse) in days {

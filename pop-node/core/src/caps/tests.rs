@@ -134,6 +134,7 @@ fn the_narrowest_name_decides_and_a_country_does_not_open_its_premium_numbers() 
         ("", "+5351234567", true),
         ("CU", "+5351234567", false),
         ("DE +49 +", "+499001234567", true),
+        ("", "+49900123456789", true),
         ("+499001", "+499001234567", false),
         ("+870", "+881612345678", true),
         ("+870", "+870773123456", false),
