@@ -3,6 +3,7 @@
 
 use proto::control::{Pop, Trunk};
 use proto::id::PopId;
+use proto::profile::register::Account;
 
 use super::find_trunk;
 use crate::resources::Resources;
@@ -38,6 +39,10 @@ fn open_percent(resources: &Resources) -> u32 {
 
 /// Links count beside the view, which stays as it is while the control plane is gone.
 fn has_other_pop(resources: &Resources, trunk: &Trunk) -> bool {
+    // A carrier at which we register knows only the POP that has registered last.
+    if Account::of(trunk).is_some() {
+        return false;
+    }
     let is_named = |id: &PopId| {
         let mut named = trunk.pop_ids.iter().chain(&trunk.accepted_pop_ids);
         named.any(|name| name == id.as_str() || name == "*")

@@ -2,7 +2,7 @@
 
 use proto::control::resource::Kind;
 use proto::control::sickness::Stage;
-use proto::control::{Sickness, Sign};
+use proto::control::{RegisterOptions, Sickness, Sign};
 use proto::id::{PopId, TrunkId};
 
 use super::guarding::{after, talking};
@@ -65,6 +65,19 @@ fn only_callers_who_have_another_pop_are_sent_away() {
             "{trace}"
         );
     }
+}
+
+#[test]
+fn a_carrier_at_which_we_register_is_not_sent_away() {
+    let mut world = World::new();
+    let mut trunk = fra1(&mut world).view().trunk(&TrunkId::new("alice").unwrap()).unwrap().clone();
+    trunk.accepted_pop_ids = vec!["sin1".into()];
+    trunk.profile.get_or_insert_default().register =
+        Some(RegisterOptions { on: true, user: "acme".into(), ..RegisterOptions::default() });
+    world.publish(Kind::Trunk(trunk));
+    find(&mut world, "fra1", Stage::Leaving);
+    let trace = play(&mut world, "alice calls +4930901820 pcmu");
+    assert!(trace.contains("-> bob: INVITE"), "{trace}");
 }
 
 #[test]
