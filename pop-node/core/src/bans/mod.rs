@@ -145,7 +145,7 @@ impl Bans {
         }
         let mut until = suspect.banned_until(&key.1, regular.is_some());
         if login.is_emergency {
-            until = until.min(suspect.next_emergency(&key.1));
+            until = until.min(suspect.next_emergency(&key.1, regular.is_some()));
         }
         (until > now).then(|| until - now)
     }

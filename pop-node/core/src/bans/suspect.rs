@@ -28,6 +28,8 @@ const SOURCE_BAN_MAX: Duration = Duration::from_secs(86_400);
 /// Emergency calls pass a ban. After one with a wrong password the next has to wait for so long, or
 /// dialling 112 would be the way to guess.
 const EMERGENCY_PAUSE: Duration = Duration::from_secs(5);
+/// Within that pause so many of them may fail under all names that exist, since names can be changed.
+const EMERGENCY_GUESSES_MAX: u32 = 10;
 
 #[derive(Clone, Copy)]
 pub(super) struct Circumstances {
@@ -72,11 +74,19 @@ pub(super) struct Suspect {
     names: BTreeMap<String, Name>,
     offence: Offence,
     term: Term,
+    /// Emergency calls of those who have never logged in from here pass a ban from then on.
+    next_strange_emergency: Instant,
 }
 
 impl Suspect {
     pub(super) fn new(source: Source) -> Self {
-        Self { source, names: BTreeMap::new(), offence: Offence::Scanning, term: Term::default() }
+        Self {
+            source,
+            names: BTreeMap::new(),
+            offence: Offence::Scanning,
+            term: Term::default(),
+            next_strange_emergency: Instant::ZERO,
+        }
     }
 
     pub(super) fn banned_until(&self, user: &str, is_regular: bool) -> Instant {
@@ -88,8 +98,9 @@ impl Suspect {
         self.term.until
     }
 
-    pub(super) fn next_emergency(&self, user: &str) -> Instant {
-        self.names.get(user).map_or(Instant::ZERO, |name| name.next_emergency)
+    pub(super) fn next_emergency(&self, user: &str, is_regular: bool) -> Instant {
+        let own = self.names.get(user).map_or(Instant::ZERO, |name| name.next_emergency);
+        if is_regular { own } else { own.max(self.next_strange_emergency) }
     }
 
     pub(super) fn has_tried(&self, user: &str) -> bool {
@@ -117,6 +128,10 @@ impl Suspect {
         (name.failed, name.exists, name.is_regular) = (now, how.exists, how.is_regular);
         if how.is_emergency {
             name.next_emergency = now + EMERGENCY_PAUSE;
+        }
+        if how.is_emergency && how.exists && !how.is_regular {
+            let from = self.next_strange_emergency.max(now.before(EMERGENCY_PAUSE));
+            self.next_strange_emergency = from + EMERGENCY_PAUSE / EMERGENCY_GUESSES_MAX;
         }
         let mut ban = None;
         if (name.failures >= GUESSES_MAX || how.is_besieged) && name.term.until <= now {

@@ -72,6 +72,27 @@ fn emergency_calls_are_no_quick_way_to_guess() {
 }
 
 #[test]
+fn nor_are_emergency_calls_under_many_names() {
+    let (mut bans, now) = (Bans::default(), Instant::from_millis(100_000));
+    let source = "192.0.2.1:1".parse().unwrap();
+    bans.note(&Login { source, user: "anna", is_emergency: false }, Accepted, now);
+    let mut heard = 0;
+    for number in 0..1_000 {
+        let user = number.to_string();
+        let login = Login { source, user: &user, is_emergency: true };
+        if bans.bars(&login, now).is_none() {
+            bans.note(&login, WrongPassword, now);
+            heard += 1;
+        }
+    }
+    assert_eq!(heard, 11);
+    let moved = "192.0.2.1:2".parse().unwrap();
+    assert_eq!(bans.bars(&Login { source: moved, user: "anna", is_emergency: true }, now), None);
+    let newcomer = Login { source, user: "ben", is_emergency: true };
+    assert_eq!(bans.bars(&newcomer, now + Duration::from_secs(1)), None);
+}
+
+#[test]
 fn a_botnet_gets_one_guess_an_address_and_fills_no_memory() {
     let mut door = Door::default();
     for n in 0..2 * SUSPECTS_MAX {
