@@ -38,7 +38,9 @@ impl Pace {
 
     pub(crate) fn take(&mut self, now: Instant) {
         self.taken = self.taken.saturating_add(1);
-        self.next = self.next + (now - self.next).saturating_sub(SLACK) + self.gap;
+        let next = self.next + (now - self.next).saturating_sub(SLACK) + self.gap;
+        // A cancelled call is taken out of turn, and a flood of them must leave no debt behind.
+        self.next = next.min(now + ADVANCE + GAP_MAX);
     }
 
     pub(crate) fn take_in_advance(&mut self, now: Instant) -> bool {
@@ -68,5 +70,20 @@ impl Pace {
             self.gap = Duration::ZERO;
         }
         (self.round_began, self.taken, self.late_looks) = (now, 0, 0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calls_that_are_taken_out_of_turn_do_not_close_the_pop_for_long() {
+        let (mut pace, now) =
+            (Pace { gap: GAP_MAX, ..Pace::default() }, Instant::from_millis(1_000));
+        for _ in 0..1_000 {
+            pace.take(now);
+        }
+        assert!(now < pace.next_turn() && pace.next_turn() < now + ROUND);
     }
 }
