@@ -132,7 +132,8 @@ impl Pop {
 
     fn shed(&mut self, call: &Waiting, now: Instant) {
         let resources = &self.resources;
-        let is_hidden = || is_behind_nat(&resources.view, call.flow.remote.ip());
+        let (host, is_of_phone) = (call.flow.remote.ip(), resources.is_phone_flow(&call.flow));
+        let is_hidden = || is_of_phone || is_behind_nat(&resources.view, host);
         // A copy of it may have been let in meanwhile.
         let invite =
             Glance::at(&call.bytes).filter(|it| !resources.endpoint.serves_call(it.call_id));
@@ -141,6 +142,11 @@ impl Pop {
         };
         self.lobby.note_refusal(call.fingerprint, now);
         self.resources.counters.refuse(Refusal::Shed);
-        self.resources.command(PopCommand::SendSip { flow, bytes });
+        // As at the registrar's door, a datagram of a stranger may name a victim as its source.
+        let phones = &mut self.resources.phones;
+        let is_stranger = is_of_phone && !flow.transport.is_reliable() && !phones.table.knows(host);
+        if !is_stranger || phones.strangers.may_answer(host, now) {
+            self.resources.command(PopCommand::SendSip { flow, bytes });
+        }
     }
 }

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use proto::time::Duration;
 
 use super::{Story, TO_BOB};
-use crate::pop::{Limits, Pop, Refusal};
+use crate::pop::{Limits, Pop, PopCommand, Refusal};
+use crate::sip::{Flow, Transport};
 
 const SOS: &str = "alice calls 112 pcmu";
 const ERIN: &str = "erin calls +4930901820 pcmu";
@@ -75,6 +76,26 @@ fn a_call_that_was_let_in_is_not_refused_afterwards() {
 #[test]
 fn a_call_can_be_cancelled_while_it_waits() {
     Story::new().crowd(TO_BOB).crowd("alice cancels").sees("487 to INVITE").rest().lacks("bob");
+}
+
+#[test]
+fn a_stranger_at_the_port_for_phones_gets_few_refusals_and_gets_them_through_its_nat() {
+    let mut story = Story::new();
+    let flow = Flow::udp("127.0.1.1:5070".parse().unwrap(), "198.51.100.7:40000".parse().unwrap());
+    story.home().resources.config.phones = vec![(Transport::Udp, flow.local)];
+    let now = story.world.now;
+    for _ in 0..30 {
+        let invite = Bytes::from(story.write(TO_BOB).replace(";rport", ""));
+        story.home().offer_sip(flow, &invite, 100, now);
+    }
+    story.home().handle_leisure(now + Duration::from_millis(300));
+    let mut answered = Vec::new();
+    while let Some(command) = story.home().poll_command() {
+        if let PopCommand::SendSip { flow, .. } = command {
+            answered.push(flow.remote);
+        }
+    }
+    assert_eq!(answered, [flow.remote; 20]);
 }
 
 #[test]
