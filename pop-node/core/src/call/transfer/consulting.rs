@@ -69,7 +69,7 @@ impl Transfer {
         if !is_meant(search, &asker, &session.dialog, turn) {
             return refuse(asker, 481, turn);
         }
-        if turn.half.program.is_some() {
+        if turn.half.program.is_some() || turn.half.is_emergency() {
             return refuse(asker, 403, turn);
         }
         if !self.is_free(session, turn) {

@@ -292,6 +292,14 @@ fn a_transfer_that_fails_leaves_the_call_as_it_was() {
 }
 
 #[test]
+fn an_emergency_call_is_not_transferred_in_either_of_the_two_dialogs() {
+    let mut office = Office::new(None);
+    office.call("mallory", FRA1, "bob", "+41112");
+    office.refer("mallory", &format!("{CAROL}@mesh")).sees("403 to REFER");
+    office.refer_to_dialog_of("mallory").sees("403 to REFER").lacks("BYE");
+}
+
+#[test]
 fn a_transferor_need_not_wait_for_the_outcome() {
     for origin in [None, Some(FRA1), Some(SIN1)] {
         for (end, last) in [
