@@ -7,9 +7,9 @@ use proto::id::{Epoch, PopId, TrunkId};
 use proto::profile::phone::{DEVICES_MAX, EXPIRES_MAX};
 use proto::time::{Duration, Instant};
 
+use super::Registrar;
 use super::register::CONTACT_BYTES_MAX;
-use super::{Registrar, is_served_by};
-use crate::resources::phones::{Account, Binding, Holder, Origin};
+use crate::resources::phones::{Account, Binding, Holder, Origin, is_served_by};
 use crate::resources::{PopCommand, Refusal};
 use crate::sip::{Flow, NameAddr, TrunkTag};
 

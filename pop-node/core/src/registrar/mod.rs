@@ -17,7 +17,7 @@ mod register;
 mod screen;
 
 use proto::control::Trunk;
-use proto::id::{PopId, TrunkId};
+use proto::id::TrunkId;
 use proto::profile::phone;
 use proto::time::Instant;
 
@@ -38,12 +38,6 @@ pub(crate) struct Registrar<'a> {
 /// All POPs must come to the same value, whatever their release.
 fn hash(seed: u64, text: &str) -> u64 {
     text.bytes().fold(seed, |hash, byte| splitmix(hash ^ u64::from(byte)))
-}
-
-/// Returns whether a POP is given the password of an account.
-fn is_served_by(account: &Trunk, pop: &PopId) -> bool {
-    let mut named = account.pop_ids.iter().chain(&account.accepted_pop_ids);
-    account.accepted_pop_ids.is_empty() || named.any(|id| id == pop.as_str() || id == "*")
 }
 
 /// A binding ends when the password changes, or TLS becomes a must.

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use proto::id::{PopId, TrunkId};
 use proto::numbering::EMERGENCY_CODES;
 
+use super::Registrar;
 use super::keep_alive::answer_stun;
-use super::{Registrar, is_served_by};
-use crate::resources::phones::{POP_PARAM, is_relayed};
+use crate::resources::phones::{POP_PARAM, is_relayed, is_served_by};
 use crate::resources::{Applicant, Handle, PopCommand, Refusal};
 use crate::sip::answers::{busy, other_request, plain};
 use crate::sip::digest::{self, Algorithm};

@@ -3,7 +3,8 @@
 use proto::call::call_message::Kind;
 use proto::call::transfer_message::Kind as Word;
 use proto::call::{CallBye, Consultation, TransferJoin, TransferSearch};
-use proto::id::{CallId, LegId};
+use proto::id::{CallId, LegId, PopId};
+use proto::profile::phone::is_phone;
 
 use super::records::{self, Party};
 use super::switch::Successor;
@@ -13,6 +14,7 @@ use crate::call::moving::capsule::record;
 use crate::call::session::Session;
 use crate::call::{Input, LinkInput, Name, Side, SipInput, State, Turn, cause, program};
 use crate::media::Lane;
+use crate::resources::phones::is_served_by;
 use crate::resources::{EndCause, Handle, Link, Refusal};
 use crate::sip::Dialog;
 
@@ -26,14 +28,19 @@ pub(super) fn refuse(asker: Link, status: u32, turn: &mut Turn<'_>) {
 }
 
 /// A trunk may name only its own dialogs, and only its own POPs speak for it: guardians know the tags, too.
+/// A phone has its calls at any POP that is given its password.
 fn is_meant(search: &TransferSearch, asker: &Link, dialog: &Dialog, turn: &Turn<'_>) -> bool {
     let trunk = turn.resources.view.trunk(turn.half.peer_trunk());
-    let is_of_trunk =
-        |pop: &str| trunk.is_some_and(|trunk| trunk.pop_ids.iter().any(|id| id == pop));
+    let is_of_trunk = |pop: &PopId| {
+        trunk.is_some_and(|trunk| {
+            trunk.pop_ids.iter().any(|id| id == pop.as_str())
+                || is_phone(trunk) && is_served_by(trunk, pop)
+        })
+    };
     turn.may_refer()
         && turn.half.peer_trunk().as_str() == search.trunk_id
         && dialog.remote.tag().unwrap_or_default().as_str() == search.from_tag
-        && asker.peer().is_none_or(|pop| is_of_trunk(pop.as_str()))
+        && asker.peer().is_none_or(is_of_trunk)
 }
 
 /// Handles an input of a half that is not talking. A target that still rings is cancelled, to be called anew

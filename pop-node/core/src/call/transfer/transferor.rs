@@ -197,6 +197,15 @@ fn list_pops(turn: &Turn<'_>) -> Vec<PopId> {
     let trunk = resources.view.trunk(turn.half.peer_trunk());
     let named =
         trunk.into_iter().flat_map(|trunk| &trunk.pop_ids).filter_map(|pop| PopId::new(pop).ok());
-    let others = named.filter(|pop| pop != own && !resources.is_out_of_reach(pop));
-    others.take(SEARCHED_MAX).chain([own.clone()]).collect()
+    // A phone calls by the POP where it has registered, which its account need not name.
+    let holders =
+        resources.ways_to(turn.half.peer_trunk()).into_iter().filter_map(|way| way.holder);
+    let mut pops = vec![own.clone()];
+    for pop in holders.chain(named) {
+        if pops.len() <= SEARCHED_MAX && !pops.contains(&pop) && !resources.is_out_of_reach(&pop) {
+            pops.push(pop);
+        }
+    }
+    pops.reverse();
+    pops
 }

@@ -67,6 +67,12 @@ impl Reach {
     }
 }
 
+/// Returns whether a POP is given the password of an account.
+pub(crate) fn is_served_by(account: &Trunk, pop: &PopId) -> bool {
+    let mut named = account.pop_ids.iter().chain(&account.accepted_pop_ids);
+    account.accepted_pop_ids.is_empty() || named.any(|id| id == pop.as_str() || id == "*")
+}
+
 impl Resources {
     /// Returns whether a flow ends at a listener for phones, ours or another POP's.
     pub(crate) fn is_phone_flow(&self, flow: &Flow) -> bool {

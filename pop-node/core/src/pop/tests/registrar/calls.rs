@@ -117,3 +117,25 @@ fn declining_stops_one_account_and_a_phone_that_registers_meanwhile_rings() {
     office.got("colleague", &Method::Cancel);
     office.finish("laptop", "alice");
 }
+
+/// The call that is transferred is at a home, and the consultation at fra1, which the account does not name.
+#[test]
+fn rfc5589_an_attended_transfer_finds_the_consultation_where_the_phone_has_registered() {
+    let mut office = Office::new();
+    office.0.pops.values_mut().for_each(|pop| pop.resources.config.limits.max_calls = 10);
+    office.set_up("mobile", "desk", "fra1");
+    office.plug_in("desk", "desk", "fra1");
+    office.play("alice calls +4930555021 pcmu; mobile answers pcmu; alice acks");
+    office.play("desk calls +4930901820 pcmu; desk authenticates secret");
+    office.play("bob answers pcmu; desk acks");
+    let headers = &office.phone("desk").response.as_ref().unwrap().headers;
+    let [id, to, from] =
+        [headers.call_id(), headers.to_tag(), headers.from_tag()].map(Option::unwrap);
+    let lines = format!("Refer-To: <sip:mesh?Replaces={id}%3Bto-tag%3D{to}%3Bfrom-tag%3D{from}>");
+    let refer = script::phone(&mut office.0, "mobile", &["says", "REFER"]).unwrap();
+    let refer = String::from_utf8_lossy(&refer).replace("CSeq:", &format!("{lines}\r\nCSeq:"));
+    office.0.phone_sends("mobile", &Bytes::from(refer));
+    office.play("wait 1s");
+    assert!(office.0.trace.contains("-> mobile: 202 to REFER"), "{}", office.0.trace);
+    office.got("desk", &Method::Bye);
+}
