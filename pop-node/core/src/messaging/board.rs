@@ -1,6 +1,6 @@
 //! What all POPs together know of lines and mailboxes.
 //!
-//! The subject of a line is the name of a desk phone's account, or else a number.
+//! The subject of a line is the name of an account that is a desk phone's or has no number, or else a number.
 
 use std::collections::{BTreeMap, BTreeSet};
 

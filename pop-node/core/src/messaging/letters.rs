@@ -96,7 +96,7 @@ impl Letters {
             id,
             trunk_id: to.trunk.to_string(),
             from: if caller.withheld { String::new() } else { caller.number },
-            to: to.number.as_str().to_owned(),
+            to: to.number.as_ref().map_or("", E164::as_str).to_owned(),
             is_summary,
             content_type: request
                 .headers
@@ -276,7 +276,7 @@ fn write(
         .unwrap_or(own);
     let (method, to) = (
         if letter.is_summary { Method::Notify } else { Method::Message },
-        Uri::sip(None, flow.remote),
+        Uri::sip(letter.to.is_empty().then_some(trunk.trunk_id.as_str()), flow.remote),
     );
     let mut request = Request::new(method.clone(), to.clone().with_transport(flow.transport));
     let headers = &mut request.headers;
@@ -295,6 +295,8 @@ fn write(
         if letter.is_summary { SUMMARY } else { letter.content_type.as_str() },
     );
     request.body = letter.body.clone().into();
-    plan.address(&mut request, &E164::parse(&letter.to).ok()?);
+    if !letter.to.is_empty() {
+        plan.address(&mut request, &E164::parse(&letter.to).ok()?);
+    }
     Some(request)
 }

@@ -65,7 +65,8 @@ impl<'a> Desk<'a> {
 }
 
 struct Addressee {
-    number: E164,
+    /// An account that is asked for by its name may have none.
+    number: Option<E164>,
     trunk: TrunkId,
     is_desk: bool,
 }
@@ -221,15 +222,20 @@ fn find_addressee(uri: &Uri, asker: &TrunkId, view: &View) -> Option<Addressee> 
                 Rule::Unallocated | Rule::Missing => return None,
             };
             let ways = ways.iter().filter_map(|way| Some((way.priority, find(&way.trunk_id)?)));
-            (number, ways.min_by_key(|(priority, _)| *priority)?.1)
+            (Some(number), ways.min_by_key(|(priority, _)| *priority)?.1)
         }
         None => {
             let trunk = find(&dialled.text)?;
-            (E164::parse(own_number(trunk)).ok()?, trunk)
+            let number = E164::parse(own_number(trunk)).ok();
+            if number.is_none() && !phone::is_phone(trunk) {
+                return None;
+            }
+            (number, trunk)
         }
     };
+    let called = number.as_ref().map_or("", E164::as_str);
     let is_of_tenant =
-        tenant_of(sender, own_number(sender), view) == tenant_of(trunk, number.as_str(), view);
+        tenant_of(sender, own_number(sender), view) == tenant_of(trunk, called, view);
     is_of_tenant.then_some(Addressee {
         number,
         trunk: TrunkId::new(&trunk.trunk_id).ok()?,

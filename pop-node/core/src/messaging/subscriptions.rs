@@ -149,7 +149,11 @@ fn find_subject(
         return Some(mailbox_of(trunk));
     }
     let line = find_addressee(&dialog.local.uri, trunk, &desk.resources.view)?;
-    Some(if line.is_desk { line.trunk.as_str() } else { line.number.as_str() }.to_owned())
+    let subject = match &line.number {
+        Some(number) if !line.is_desk => number.as_str(),
+        _ => line.trunk.as_str(),
+    };
+    Some(subject.to_owned())
 }
 
 impl Subscription {

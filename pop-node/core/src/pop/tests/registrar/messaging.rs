@@ -108,6 +108,16 @@ fn rfc3428_a_message_reaches_all_devices_and_its_sender_hears_the_outcome() {
 }
 
 #[test]
+fn an_account_without_a_number_of_its_own_is_found_by_its_name() {
+    let mut office = office();
+    office.send("ben", "MESSAGE desk", TEXT, "x");
+    office.accept("ann", &Method::Message, "To: <sip:desk@");
+    office.assert_last("ben", "200 to MESSAGE");
+    office.send("ben", "SUBSCRIBE desk", LAMP, "");
+    office.accept("ben", &Method::Notify, "<state>terminated");
+}
+
+#[test]
 fn rfc4235_a_lamp_follows_a_call_at_another_pop() {
     let mut office = office();
     office.send("ben", &format!("SUBSCRIBE {ANN}"), LAMP, "");
