@@ -106,8 +106,13 @@ impl Board {
                 Phase::Ending => continue,
             };
             let number = if is_caller { half.record.from.as_ref() } else { Some(&half.record.to) };
-            for subject in [half.peer_trunk().as_str(), number.map_or("", |number| number.as_str())]
-            {
+            // While several accounts ring, the peer of the half is only the one that spoke last.
+            let ringing = match line {
+                Line::Ringing => desk.resources.ring_group(&half.leg.trunk),
+                Line::Calling | Line::Talking => Vec::new(),
+            };
+            let own = [half.peer_trunk().as_str(), number.map_or("", |number| number.as_str())];
+            for subject in own.into_iter().chain(ringing.iter().map(TrunkId::as_str)) {
                 if self.watchers.contains_key(subject) {
                     let rank = lines.entry(subject.to_owned()).or_default();
                     *rank = (*rank).max(line as u64);

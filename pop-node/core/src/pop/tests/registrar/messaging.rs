@@ -135,6 +135,21 @@ fn rfc4235_a_lamp_follows_a_call_at_another_pop() {
 }
 
 #[test]
+fn the_lamps_of_all_who_ring_show_it_and_then_only_that_of_the_one_who_answers() {
+    let mut office = office();
+    office.account("desk", &["phone.also_ring=other"]);
+    office.send("ben", &format!("SUBSCRIBE {ANN}"), LAMP, "");
+    office.accept("ben", &Method::Notify, "<state>terminated");
+    for (steps, shown) in [
+        ("alice calls +4930555021 pcmu; ben rings", r#""recipient"><state>early"#),
+        ("ben answers pcmu; alice acks", "<state>terminated"),
+    ] {
+        office.play(&format!("{steps}; wait 600ms"));
+        office.accept("ben", &Method::Notify, shown);
+    }
+}
+
+#[test]
 fn rfc6665_a_subscription_is_refreshed_ended_and_runs_out() {
     let mut office = office();
     for (wish, wait) in [(0, "wait 1s"), (5, "ben oks; wait 5s")] {
