@@ -306,6 +306,9 @@ fn what_a_trunk_asks_for_has_its_level() {
     assert_eq!(level(Trunk { accepted_pop_ids: vec!["*".into()], ..low.clone() }), 7);
     assert_eq!(level(low), 5);
     assert_eq!(level(Trunk { profile: Some(<_>::default()), ..Trunk::default() }), 7);
+    let registers =
+        proto::control::TrunkProfile { register: Some(<_>::default()), ..<_>::default() };
+    assert_eq!(level(Trunk { profile: Some(registers), ..Trunk::default() }), 9);
     assert_eq!(level(Trunk { transport: 3, ..Trunk::default() }), 7);
     assert_eq!(level_of(&Kind::UpdateTrunk(<_>::default())), 7);
     assert_eq!(level(Trunk { noise_suppression: true, ..Trunk::default() }), 5);

@@ -4,6 +4,7 @@ use prost::Message as _;
 use proto::control::{
     App, Resource, RouteCandidate, Transport, Trunk, TrunkProfile, resource, resource_key,
 };
+use proto::profile::phone::is_phone;
 use proto::raft::{Done, Reason, Rejected, UpdateTrunk, outcome};
 
 use super::{Answer, State, Step, Store, refuse, rejected};
@@ -90,6 +91,10 @@ impl<S: Store> State<S> {
         self.index.rivals.remove_trunk(&old);
         self.price_lists_of(trunk_id).iter().for_each(|list| self.remove_prices(list, step));
         self.withdraw_trunk(trunk_id, step);
+        // The next account of this name must not find destinations open that were opened for this one.
+        if is_phone(&old) {
+            self.delete_destinations(&format!("trunk/{trunk_id}"), step);
+        }
         self.tables.delete::<Trunk>(trunk_id);
         step.delete(resource_key::Kind::TrunkId(trunk_id.into()));
         Ok(outcome::Kind::Done(Done {}))

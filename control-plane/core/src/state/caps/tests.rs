@@ -164,4 +164,6 @@ fn the_first_call_of_an_account_gives_it_rules_that_notice_later_changes() {
     let rules: Vec<_> = run.state.destination_rules(None).collect();
     assert_eq!((rules.len(), rules[0].closed.len()), (1, 3));
     assert_eq!([&rules[0].known[0], &rules[0].changes[0].destination], ["DE", "LV"]);
+    run.apply(Kind::DeleteTrunk("desk".into()));
+    assert_eq!(run.state.destination_rules(None).count(), 0, "the rules outlive their account");
 }
