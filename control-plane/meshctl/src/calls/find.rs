@@ -147,7 +147,9 @@ fn parse_time(text: &str, now: Timestamp) -> Option<Timestamp> {
     let today = TimeZone::UTC.to_datetime(now).date();
     let in_utc = || TimeZone::UTC.to_timestamp(today.to_datetime(text.parse::<Time>().ok()?)).ok();
     let at = format!("{today}T{text}").parse().ok().or_else(in_utc)?;
-    at.checked_sub(SignedDuration::from_hours(if at > now { 24 } else { 0 })).ok()
+    // In another zone it may be yesterday still, or tomorrow already.
+    let days = (now.as_second() - at.as_second()).div_euclid(86_400);
+    at.checked_add(SignedDuration::from_hours(24 * days)).ok()
 }
 
 pub(super) async fn run(find: Find, mesh: &Mesh, printer: &Printer) -> Result<()> {
@@ -217,6 +219,8 @@ mod tests {
             assert_eq!(read(text).as_deref(), Some("2027-01-31T09:05:00Z"), "{text}");
         }
         assert_eq!(read("23:50").as_deref(), Some("2027-01-30T23:50:00Z"));
+        assert_eq!(read("00:30+13:00").as_deref(), Some("2027-01-31T11:30:00Z"));
+        assert_eq!(read("23:30-13:00").as_deref(), Some("2027-01-30T12:30:00Z"));
         for text in ["20270131", "120000", "12:34@pbx", "a1@10.0.0.1:5060", ""] {
             assert_eq!(read(text), None, "{text}");
         }
