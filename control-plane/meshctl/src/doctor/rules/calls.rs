@@ -32,7 +32,7 @@ impl Calls<'_> {
     }
 
     fn media(&self) -> Vec<Finding> {
-        let (id, common, mut found) = (self.id, self.trunk.examined / COMMON, Vec::new());
+        let (id, common, mut found) = (self.id, self.trunk.examined.div_ceil(COMMON), Vec::new());
         let fix = "See that the carrier can reach the address in our SDP, and that no firewall drops its media.";
         let finding =
             Finding::new("no_audio", "Its calls are answered, but no media comes from it.", fix);
@@ -71,7 +71,7 @@ impl Calls<'_> {
     }
 
     fn setup(&self, is_cordoned: bool) -> Vec<Finding> {
-        let (id, common, mut found) = (self.id, self.trunk.examined / COMMON, Vec::new());
+        let (id, common, mut found) = (self.id, self.trunk.examined.div_ceil(COMMON), Vec::new());
         let fix =
             format!("Make both sides agree: meshctl trunks set {id} codecs=… media_encryption=…");
         let sentence = "Calls fail with 488: the two sides share no codec, or differ on SRTP.";
@@ -118,7 +118,11 @@ impl Calls<'_> {
             "Calls end after 32 s, because its ACK does not arrive.",
             fix,
         );
-        found.extend(self.often(Symptom::AckMissing, self.trunk.examined / COMMON, finding));
+        found.extend(self.often(
+            Symptom::AckMissing,
+            self.trunk.examined.div_ceil(COMMON),
+            finding,
+        ));
 
         let fix =
             format!("Its Contact may be out of reach: meshctl trunks set {id} sip.nat=always");
@@ -137,7 +141,7 @@ impl Calls<'_> {
             Finding::new("session_timeout", "Long calls end when a timer runs out.", &fix);
         found.extend(self.often(
             Symptom::SessionExpired,
-            self.count(Symptom::LastedLong) / COMMON,
+            self.count(Symptom::LastedLong).div_ceil(COMMON),
             finding.clone(),
         ));
         found.extend(self.alike(Symptom::LastedLong, 240..=u64::MAX, finding));

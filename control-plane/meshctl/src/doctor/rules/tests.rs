@@ -39,6 +39,7 @@ fn a_trunk_needs_a_pattern_and_is_mended_by_good_calls() {
     let lines = r#"
         no_audio {"examined":100,"symptoms":{"no_packets":{"count":5}}}
         {"examined":100,"symptoms":{"no_packets":{"count":4}}}
+        {"examined":39,"symptoms":{"no_packets":{"count":1}}}
         no_audio {"examined":24,"symptoms":{"no_packets":{"count":20,"calls_since":4}}}
         {"examined":25,"symptoms":{"no_packets":{"count":20,"calls_since":5}}}
         no_audio {"examined":120,"symptoms":{"no_packets":{"count":10,"calls_since":20}}}
