@@ -153,7 +153,12 @@ impl Upgrade {
             return self.restart(step, node, revision, mesh).await;
         }
         if let Err(why) = pops::empty(name, self.wait_at_most, mesh).await {
-            pops::end_drain(name, node.is_cordoned, mesh).await?;
+            let unsure = || {
+                format!(
+                    "{name} was not restarted ({why:#}), and may stay drained until `meshctl pop uncordon {name}`"
+                )
+            };
+            pops::end_drain(name, node.is_cordoned, mesh).await.with_context(unsure)?;
             return Err(why
                 .context(format!("{name} was not restarted, and its drain was ended after this")));
         }
