@@ -77,6 +77,10 @@ impl History {
             && let Some(challenged) = self.legs.remove(&before)
         {
             (leg.steps, leg.peers) = (challenged.steps, challenged.peers);
+            // Otherwise each call of a trunk that logs in would push a refused one out.
+            if let Some(place) = self.refused.iter().rposition(|refused| *refused == before) {
+                self.refused.remove(place);
+            }
         }
         self.legs.insert(key, Box::new(leg));
     }
@@ -273,5 +277,19 @@ mod tests {
         assert_eq!((totals.len(), counted), (101, 45_002));
         history.expire(&View::default(), at + 2 * AGE_MAX);
         assert!(history.legs.is_empty() && history.dialogs.is_empty());
+    }
+
+    #[test]
+    fn challenges_that_were_met_push_no_refused_call_out() {
+        let (mut history, at) = (History::default(), Instant::from_millis(1));
+        let end = End { at, cause: "auth_challenge", status: 407 };
+        let challenged = |name: &str| LegHistory::new(Direction::In, name, at);
+        let call = |name: &str| LegHistory { call_id: Some(CallId([0; 16])), ..challenged(name) };
+        history.refuse(call("refused"), End { at, cause: "no_route", status: 404 });
+        for number in 0..=REFUSED_MAX {
+            history.refuse(challenged(&number.to_string()), end);
+            history.begin(number as u64, call(&number.to_string()));
+        }
+        assert_eq!((history.ended_after(Instant::ZERO).count(), history.horizon()), (1, None));
     }
 }
