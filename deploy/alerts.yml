@@ -13,9 +13,10 @@ groups:
           summary: "most calls of trunk {{ $labels.trunk }} fail"
           runbook: docs/runbook.md#voxmeshfewanswers
 
+      # Prometheus 3 stores the bound 8 as 8.0.
       - alert: VoxmeshSlowSetup
         expr: >-
-          sum by (trunk) (rate(pop_trunk_post_dial_delay_seconds_bucket{direction="out",le="8"}[5m]))
+          sum by (trunk) (rate(pop_trunk_post_dial_delay_seconds_bucket{direction="out",le=~"8|8.0"}[5m]))
           / (sum by (trunk) (rate(pop_trunk_post_dial_delay_seconds_count{direction="out"}[5m])) > 20 / 300) < 0.9
         for: 5m
         labels: { severity: ticket, doctor: slow_setup }
