@@ -53,7 +53,7 @@ groups:
           runbook: docs/runbook.md#voxmeshpooraudio
 
       - alert: VoxmeshCallsUnguarded
-        expr: pop_unguarded_halves > 0.05 * pop_calls_active
+        expr: pop_unguarded_halves > 0.05 * pop_calls_active unless on () count(up{job="voxmesh-pop"}) == 1
         for: 5m
         labels: { severity: ticket, doctor: calls_unguarded }
         annotations:
