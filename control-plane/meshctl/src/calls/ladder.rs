@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
 use proto::control::LegsQuestion;
+use proto::id::CallId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -14,6 +15,8 @@ use crate::survey;
 use crate::table::Printer;
 
 const ARROW_WIDTH: usize = 26;
+/// An id also finds the calls that became a part of that one.
+const PARTS_MAX: u32 = 16;
 
 /// One SIP message.
 #[derive(Serialize, Deserialize)]
@@ -50,15 +53,30 @@ impl Rung {
     }
 }
 
+/// Programs know a call by its CallSid.
+fn parse_id(text: &str) -> Option<String> {
+    CallId::parse(text.strip_prefix("CA").unwrap_or(text)).map(|id| id.to_string())
+}
+
 async fn ask(mesh: &Mesh, text: &str) -> Result<Found> {
-    search(mesh, LegsQuestion { text: text.into(), limit: 2, with_steps: true, ..<_>::default() })
+    let limit = if parse_id(text).is_some() { PARTS_MAX } else { 2 };
+    search(mesh, LegsQuestion { text: text.into(), limit, with_steps: true, ..<_>::default() })
         .await
+}
+
+/// Returns the id of the call that was named, or else of the newest.
+fn choose(calls: &[Vec<Leg>], wanted: &str) -> Option<String> {
+    // A call that an attended transfer made has no leg but those that joined it.
+    let is_found = |id: &String| {
+        calls.iter().flatten().any(|leg| leg.call() == id.as_str() || leg.joined.contains(id))
+    };
+    parse_id(wanted).filter(is_found).or_else(|| Some(calls.last()?.first()?.call().to_owned()))
 }
 
 pub(super) async fn run(wanted: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let mut found = ask(mesh, wanted).await?;
-    let newest = found.calls.last().and_then(|legs| legs.first());
-    let id = newest.context("no such call is known: see `meshctl call find`")?.call().to_owned();
+    let id =
+        choose(&found.calls, wanted).context("no such call is known: see `meshctl call find`")?;
     // Only one POP knows a SIP Call-ID.
     if id != wanted {
         found = ask(mesh, &id).await?;
@@ -67,7 +85,8 @@ pub(super) async fn run(wanted: &str, mesh: &Mesh, printer: &Printer) -> Result<
     let joined: BTreeSet<String> = legs.iter().flat_map(|leg| leg.joined.clone()).collect();
     for call in joined.iter().filter(|call| **call != id) {
         let more = ask(mesh, call).await?.calls.into_iter().flatten();
-        legs.extend(more.filter(|leg| leg.call() == call && !leg.steps.is_empty()));
+        let known: BTreeSet<String> = legs.iter().map(|leg| leg.call().to_owned()).collect();
+        legs.extend(more.filter(|leg| !known.contains(leg.call()) && !leg.steps.is_empty()));
     }
     let mut pops = survey::pops(mesh).await?;
     pops.retain(|(pop, _)| legs.iter().any(|leg| leg.pop == *pop && !leg.steps.is_empty()));
@@ -139,6 +158,17 @@ fn to_rows(legs: &[Leg], sounds: &[Sound]) -> Vec<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_call_that_is_named_goes_before_those_that_joined_it() {
+        let [first, second, made] = ["a", "b", "c"].map(|digit| digit.repeat(32));
+        let calls = [&first, &second].map(|id| json!([{ "call_id": id, "joined": [made] }]));
+        let calls: Vec<Vec<Leg>> = serde_json::from_value(json!(calls)).unwrap();
+        assert_eq!(choose(&calls, &made).as_ref(), Some(&made));
+        assert_eq!(choose(&calls, &format!("CA{first}")).as_ref(), Some(&first));
+        assert_eq!(choose(&calls, "+4930123456").as_ref(), Some(&second));
+        assert_eq!(choose(&[], &first), None);
+    }
 
     #[test]
     fn both_sides_repeats_and_changes_of_sound_share_one_axis() {
