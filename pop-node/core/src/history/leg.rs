@@ -179,7 +179,7 @@ impl Search {
         let end = self.number.trim_start_matches('0');
         let is_country = |code: &str| code.starts_with('+') && code.len() <= 4;
         party == self.text
-            || party.strip_suffix(&self.number).is_some_and(is_country)
+            || !self.number.is_empty() && party.strip_suffix(&self.number).is_some_and(is_country)
             || end.len() >= SUFFIX_DIGITS_MIN && party.ends_with(end)
     }
 
@@ -206,5 +206,16 @@ impl Search {
                 || self.call_id.is_some_and(|id| leg.is_of(id))
                 || self.is_party(&leg.from)
                 || self.is_party(&leg.to))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_country_code_that_was_dialled_alone_is_no_party_of_other_searches() {
+        assert!(Search::of("112").is_party("+49112") && Search::of("+49").is_party("+49"));
+        assert!(!Search::of("a84b4c76@pbx.example").is_party("+49"));
     }
 }
