@@ -17,6 +17,7 @@ use proto::call::CallSetup;
 use proto::control::Trunk;
 use proto::e164::E164;
 use proto::id::TrunkId;
+use proto::profile::phone::is_phone;
 use proto::time::Instant;
 
 use self::matching::Caller;
@@ -269,8 +270,10 @@ fn refuse(
     refusal: Refusal,
     now: Instant,
 ) -> Option<Call> {
+    let trunk = arrival.trunk_id.as_ref().and_then(|id| resources.view.trunk(id));
     let mut leg = LegHistory {
         trunk: arrival.trunk_id.clone(),
+        is_of_account: trunk.is_some_and(is_phone),
         from: arrival.from.as_ref().map_or("", E164::as_str).into(),
         to: arrival.to.as_str().into(),
         ..LegHistory::new(

@@ -82,7 +82,7 @@ impl Half {
             transcodes: false,
         };
         resources.add_calls(usize::from(half.counts()));
-        half.begin_history(&mut resources.history);
+        half.begin_history(resources);
         half
     }
 

@@ -1,22 +1,26 @@
 //! What a half tells the history of its POP.
 
+use proto::profile::phone::is_phone;
+
 use super::{Half, Side, Turn};
-use crate::history::{Direction, End, History, LegHistory};
+use crate::history::{Direction, End, LegHistory};
+use crate::resources::Resources;
 
 impl Half {
-    pub(super) fn begin_history(&self, history: &mut History) {
+    pub(super) fn begin_history(&self, resources: &mut Resources) {
         let direction = if self.side == Side::Ingress { Direction::In } else { Direction::Out };
         let record = &self.record;
         let leg = LegHistory {
             call_id: Some(self.call_id),
             trunk: Some(self.leg.trunk.clone()),
+            is_of_account: resources.view.trunk(&self.leg.trunk).is_some_and(is_phone),
             from: record.from.as_ref().map_or("", |from| from.as_str()).into(),
             to: record.to.as_str().into(),
             moved_from: record.moved_from.clone(),
             answered: record.answered,
             ..LegHistory::new(direction, &self.leg.sip.call_id, record.started)
         };
-        history.begin(self.key.0, leg);
+        resources.history.begin(self.key.0, leg);
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use proto::id::TrunkId;
+use proto::profile::phone::is_phone;
 use proto::time::Duration;
 
 use super::leg::{Direction, End, LegHistory};
@@ -10,6 +11,8 @@ use crate::view::View;
 
 /// So many trunks have totals of their own: the first that have a call.
 const TRUNKS_MAX: usize = 100;
+/// Accounts come in thousands, and must leave places for the carriers.
+const ACCOUNTS_MAX: usize = 50;
 /// Peers choose statuses. Beyond so many kinds, they are counted by their class.
 const STATUSES_MAX: usize = 24;
 
@@ -115,21 +118,26 @@ pub struct TrunkTally {
     pub limit: u32,
     pub inbound: Tally,
     pub outbound: Tally,
+    is_account: bool,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Tallies(BTreeMap<Option<TrunkId>, TrunkTally>);
 
 impl Tallies {
-    fn place(&mut self, trunk: &TrunkId) -> &mut TrunkTally {
+    fn place(&mut self, trunk: &TrunkId, is_account: bool) -> &mut TrunkTally {
         let own = Some(trunk.clone());
+        let accounts = || self.0.values().filter(|tally| tally.is_account).count();
         let has_place = self.0.contains_key(&own)
-            || self.0.len() < TRUNKS_MAX + usize::from(self.0.contains_key(&None));
-        self.0.entry(own.filter(|_| has_place)).or_default()
+            || self.0.len() < TRUNKS_MAX + usize::from(self.0.contains_key(&None))
+                && (!is_account || accounts() < ACCOUNTS_MAX);
+        let empty = || TrunkTally { is_account: is_account && has_place, ..<_>::default() };
+        self.0.entry(own.filter(|_| has_place)).or_insert_with(empty)
     }
 
     pub(super) fn count(&mut self, leg: &LegHistory, add: fn(&mut Tally, &LegHistory)) {
-        let Some(trunk) = leg.trunk.as_ref().map(|trunk| self.place(trunk)) else { return };
+        let Some(trunk) = &leg.trunk else { return };
+        let trunk = self.place(trunk, leg.is_of_account);
         match leg.direction {
             Direction::In => add(&mut trunk.inbound, leg),
             Direction::Out => add(&mut trunk.outbound, leg),
@@ -150,8 +158,8 @@ impl Tallies {
         live.for_each(|leg| report.count(leg, |tally, _| tally.calls += 1));
         // A rate misses the first call of a trunk whose counters did not begin at 0.
         let own = view.trunks().filter(|(_, trunk)| trunk.pop_ids.iter().any(|id| id == pop));
-        for (id, _) in own.take(TRUNKS_MAX) {
-            report.place(id);
+        for (id, _) in own.filter(|(_, trunk)| !is_phone(trunk)).take(TRUNKS_MAX) {
+            report.place(id, false);
         }
         for (id, tally) in &mut report.0 {
             tally.limit = id.as_ref().and_then(|id| view.trunk(id)).map_or(0, |it| it.max_calls);

@@ -49,6 +49,8 @@ pub struct LegHistory {
     pub sip_call_id: Box<str>,
     pub direction: Direction,
     pub trunk: Option<TrunkId>,
+    /// The trunk is the account of a phone or PBX.
+    pub is_of_account: bool,
     pub from: Box<str>,
     pub to: Box<str>,
     pub moved_from: Option<PopId>,
@@ -80,6 +82,7 @@ impl LegHistory {
             sip_call_id: cut(sip_call_id).into(),
             direction,
             trunk: None,
+            is_of_account: false,
             from: Box::default(),
             to: Box::default(),
             moved_from: None,

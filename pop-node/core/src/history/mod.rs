@@ -280,6 +280,23 @@ mod tests {
     }
 
     #[test]
+    fn a_carrier_has_figures_of_its_own_after_a_thousand_phones_have_called() {
+        let (mut history, at) = (History::default(), Instant::from_millis(1));
+        let leg = |trunk: &str| LegHistory {
+            call_id: Some(CallId([0; 16])),
+            trunk: TrunkId::new(trunk).ok(),
+            is_of_account: trunk != "telco",
+            ..LegHistory::new(Direction::In, trunk, at)
+        };
+        for trunk in (0..1_000).map(|desk| format!("desk-{desk}")).chain(["telco".into()]) {
+            history.refuse(leg(&trunk), End { at, cause: "no_route", status: 404 });
+        }
+        let totals = history.totals(&View::default(), "fra1");
+        let refused = |trunk| totals[&trunk].inbound.statuses[&404];
+        assert_eq!([refused(TrunkId::new("telco").ok()), refused(None)], [1, 950]);
+    }
+
+    #[test]
     fn challenges_that_were_met_push_no_refused_call_out() {
         let (mut history, at) = (History::default(), Instant::from_millis(1));
         let end = End { at, cause: "auth_challenge", status: 407 };
