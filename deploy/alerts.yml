@@ -35,7 +35,7 @@ groups:
       - alert: VoxmeshSilentLegs
         expr: >-
           (sum by (pop) (rate(pop_silent_legs_total{cause!="muted"}[5m])) > 5 / 300)
-          / sum by (pop) (rate(pop_calls_answered_total[5m])) > 0.05
+          / sum by (pop) (rate(pop_trunk_attempts_total{outcome="answered"}[5m])) > 0.05
         for: 2m
         labels: { severity: page, doctor: no_audio }
         annotations:
