@@ -58,6 +58,8 @@ pub(crate) struct NodeDoc {
     pub(crate) error: Option<String>,
     #[serde(skip)]
     pub(crate) facts: String,
+    #[serde(skip)]
+    pub(crate) is_learner: bool,
 }
 
 pub(crate) async fn survey(mesh: &Mesh) -> Result<Document> {
@@ -143,12 +145,15 @@ fn document(found: &[Found], learners: &[u64]) -> Document {
     let leader = best.filter(|answer| answer.role == "leader");
     let members: Vec<MemberDoc> = best.map(members).unwrap_or_default();
     let header = best.and_then(|answer| answer.header.clone()).unwrap_or_default();
-    let nodes: Vec<NodeDoc> = if members.is_empty() {
+    let mut nodes: Vec<NodeDoc> = if members.is_empty() {
         found.iter().map(node).collect()
     } else {
         members.iter().map(|member| member_node(found, member)).collect()
     };
-    let voters = nodes.iter().filter(|node| node.node_id.is_none_or(|id| !learners.contains(&id)));
+    for node in &mut nodes {
+        node.is_learner = node.node_id.is_some_and(|id| learners.contains(&id));
+    }
+    let voters = nodes.iter().filter(|node| !node.is_learner);
     let majority = voters.clone().filter(|node| node.role.is_some()).count() > voters.count() / 2;
     Document {
         cluster_id: header.cluster_id,
@@ -210,6 +215,7 @@ fn node((address, answer): &Found) -> NodeDoc {
         version: answer.map(|a| a.version.clone()),
         error,
         facts: answer.map(|a| a.facts.clone()).unwrap_or_default(),
+        is_learner: false,
     }
 }
 

@@ -62,6 +62,7 @@ struct Node {
     host: String,
     version: String,
     is_up: bool,
+    is_learner: bool,
     is_cordoned: bool,
     is_draining: bool,
     lags: bool,
@@ -221,10 +222,10 @@ fn find<'a>(all: &'a [Node], name: &str) -> Result<&'a Node> {
     })
 }
 
-/// A mesh of fewer than three members cannot do better than to have all of them up.
+/// A mesh of fewer than three voters cannot do better than to have all of them up.
 fn check_majority(all: &[Node]) -> Result<()> {
-    let members = all.iter().filter(|node| node.role < Role::Pop);
-    let (up, count) = (members.clone().filter(|node| node.is_up).count(), members.count());
+    let voters = all.iter().filter(|node| node.role < Role::Pop && !node.is_learner);
+    let (up, count) = (voters.clone().filter(|node| node.is_up).count(), voters.count());
     ensure!(
         up == count || up > count / 2 + 1,
         "only {up} of {count} control nodes answer, so a restart would cost the majority: bring one back"
@@ -253,6 +254,7 @@ fn control_node(node: status::NodeDoc) -> Node {
         host: host_of(&node.address),
         version: node.version.unwrap_or_default(),
         is_up: node.role.is_some(),
+        is_learner: node.is_learner,
         revision: node.revision.unwrap_or(0),
         ..Node::default()
     }
@@ -328,6 +330,10 @@ mod tests {
         assert!(plan("--skip iad1", &all).starts_with("control-3 does not answer"));
         assert_eq!(plan("fra1 --skip iad1,control-3", &all), "fra1@2001:db8::1");
         check_majority(&all).unwrap_err();
+        let learner =
+            || Node { role: Role::Follower, is_up: true, is_learner: true, ..<_>::default() };
+        all.extend([learner(), learner()]);
+        check_majority(&all).expect_err("learners have no vote");
     }
 
     #[test]
