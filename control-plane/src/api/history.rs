@@ -27,7 +27,9 @@ impl Api {
             About::Phones(about) if !about.account.is_empty() => {
                 return need("read", &format!("trunks/{}", about.account));
             }
-            About::Phones(_) | About::Sources(_) => return need("read", "trunks/*"),
+            About::Facts(_) | About::Phones(_) | About::Sources(_) => {
+                return need("read", "trunks/*");
+            }
             About::Legs(_) => "calls".to_owned(),
             About::Trace(about) if about.whole => {
                 need("reveal", ALL_CALLS)?;
