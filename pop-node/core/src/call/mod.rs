@@ -175,6 +175,9 @@ impl Call {
             State::Over => State::Over,
         };
         program::follow_orders(&mut self.state, turn);
+        if matches!(self.state, State::Hunting(_) | State::Talking(_)) {
+            turn.keep_phone_flow_open();
+        }
         if let State::Talking(session) = &mut self.state {
             turn.watch_hold();
             session.compare_codecs(half, now);
@@ -192,14 +195,18 @@ impl Call {
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
         match &self.state {
-            State::Hunting(hunt) => earlier(hunt.deadline(), self.half.program_deadline()),
+            State::Hunting(hunt) => {
+                let own = earlier(hunt.deadline(), self.half.keep_alive_at());
+                earlier(own, self.half.program_deadline())
+            }
             State::Opening(opening) => Some(opening.deadline()),
             State::Resolving(resolving) => Some(resolving.deadline()),
             State::Inviting(inviting) => Some(inviting.deadline()),
             State::Talking(session) => {
                 let transfer =
                     self.half.transfer.as_ref().and_then(|transfer| transfer.deadline(session));
-                earlier(earlier(session.deadline(), transfer), self.half.program_deadline())
+                let own = earlier(session.deadline(), self.half.keep_alive_at());
+                earlier(earlier(own, transfer), self.half.program_deadline())
             }
             State::Released(released) => Some(released.until),
             State::Ending(_) | State::Over => None,

@@ -5,13 +5,14 @@
 
 use proto::call::PhoneDevice;
 use proto::id::TrunkId;
+use proto::time::Instant;
 
 use super::reinvite::Exchange;
 use super::session::Session;
-use super::{RestoredHalf, Turn};
+use super::{Half, RestoredHalf, Turn};
 use crate::resources::Resources;
-use crate::resources::phones::{NO_WAY, Reach};
-use crate::sip::{Flow, Transport, TrunkTag};
+use crate::resources::phones::{NO_WAY, Reach, is_relayed};
+use crate::sip::{Flow, Transport, TrunkTag, Uri};
 
 #[derive(Debug, Clone)]
 pub(crate) struct PhoneLeg {
@@ -21,6 +22,8 @@ pub(crate) struct PhoneLeg {
     device: u64,
     /// The leg uses the flow of this binding.
     token: Option<u64>,
+    /// This is set while no binding keeps the flow open.
+    keep_alive_at: Option<Instant>,
 }
 
 impl PhoneLeg {
@@ -30,7 +33,7 @@ impl PhoneLeg {
         let device = ways.iter().find(|way| way.flow.remote == flow.remote).map(|way| way.device);
         let token = ways.iter().find(|way| way.flow == *flow).map(|way| way.token);
         let device = device.or_else(|| only_device_at(flow, &ways)).unwrap_or(0);
-        Self { account: account.clone(), device, token }
+        Self { account: account.clone(), device, token, keep_alive_at: None }
     }
 
     pub(super) fn carry(&self) -> PhoneDevice {
@@ -39,7 +42,7 @@ impl PhoneLeg {
 
     pub(super) fn read(carried: PhoneDevice) -> Option<Box<Self>> {
         let account = TrunkId::new(&carried.account).ok()?;
-        Some(Box::new(Self { account, device: carried.device, token: None }))
+        Some(Box::new(Self { account, device: carried.device, token: None, keep_alive_at: None }))
     }
 
     /// Returns the ways to this device that are as safe as the flow so far.
@@ -91,11 +94,36 @@ impl RestoredHalf {
     }
 }
 
+impl Half {
+    pub(super) fn keep_alive_at(&self) -> Option<Instant> {
+        self.leg.sip.phone.as_ref()?.keep_alive_at
+    }
+}
+
 impl Turn<'_> {
+    /// Keeps the router open for a call on a flow that its phone has not registered on. The call does not turn
+    /// to a registered flow instead: its device is only a guess, and another one would end it with 481.
+    pub(super) fn keep_phone_flow_open(&mut self) {
+        let (flow, now) = (self.half.leg.sip.flow, self.now);
+        let Some(phone) = &mut self.half.leg.sip.phone else { return };
+        if phone.token.is_some() || flow.transport != Transport::Udp || is_relayed(&flow) {
+            phone.keep_alive_at = None;
+            return;
+        }
+        if phone.keep_alive_at.take_if(|at| *at <= now).is_some() {
+            self.resources.send_keep_alive(flow, &Uri::sip(None, flow.remote));
+        }
+        phone.keep_alive_at.get_or_insert(now + self.resources.keep_alive_interval(&phone.account));
+    }
+
     pub(super) fn take_way(&mut self, way: &Reach) {
         let leg = &mut self.half.leg;
-        let phone =
-            PhoneLeg { account: way.account.clone(), device: way.device, token: Some(way.token) };
+        let phone = PhoneLeg {
+            account: way.account.clone(),
+            device: way.device,
+            token: Some(way.token),
+            keep_alive_at: None,
+        };
         leg.sip.phone = Some(Box::new(phone));
         leg.sip.flow = Flow { trunk: TrunkTag::of(&leg.trunk), ..way.flow };
         leg.sip.meet(way.flow.remote.ip(), self.resources, self.now);

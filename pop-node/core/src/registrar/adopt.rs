@@ -37,7 +37,8 @@ impl Registrar<'_> {
             account.remove(|copy| copy.token == ours.token);
             (ours.token, ours.flow.trunk) = (self.new_token(), TrunkTag::of(name));
             if ours.keep_alive_at <= self.now {
-                ours.keep_alive_at = self.now + self.spread(self.keep_alive_interval(name));
+                ours.keep_alive_at =
+                    self.now + self.spread(self.resources.keep_alive_interval(name));
             }
             self.resources.counters.phones_adopted += 1;
             account.hold(ours, DEVICES_MAX);

@@ -8,48 +8,36 @@ use std::net::{IpAddr, SocketAddr};
 
 use bytes::{BufMut, Bytes};
 use proto::id::TrunkId;
-use proto::profile::phone;
 use proto::time::Duration;
 
 use super::Registrar;
-use crate::resources::PopCommand;
-use crate::resources::phones::{Account, Binding};
+use crate::resources::phones::{Account, FOR_HOLDER};
 use crate::sip::{Flow, Response, Transport, Uri};
 
 /// The Call-ID of the second OPTIONS is this, the account, the binding's token and a random number.
 const FOR_STANDBY: &str = "standby.";
-const FOR_HOLDER: &str = "alive.";
 const STUN_COOKIE: [u8; 4] = [0x21, 0x12, 0xa4, 0x42];
 
 impl Registrar<'_> {
-    pub(super) fn keep_alive_interval(&self, name: &TrunkId) -> Duration {
-        let options = self.resources.account(name).and_then(phone::of);
-        Duration::from_secs(options.map_or(phone::EXPIRES_MAX, phone::keep_alive_seconds).into())
-    }
-
     /// Returns a random part of `range`.
     pub(super) fn spread(&mut self, range: Duration) -> Duration {
         range / 1_000 * u32::try_from(self.resources.ids.random() % 1_000).unwrap_or(0)
     }
 
     pub(super) fn send_keep_alives(&mut self, name: &TrunkId, account: &mut Account) {
-        let (interval, now) = (self.keep_alive_interval(name), self.now);
+        let (interval, now) = (self.resources.keep_alive_interval(name), self.now);
         for binding in &mut account.bindings {
             if !binding.needs_keep_alive() || binding.keep_alive_at > now {
                 continue;
             }
             // Phones that came at once drift apart.
             binding.keep_alive_at = now + (interval - self.spread(interval / 8));
-            let own = self.resources.own_uri(None, &binding.flow);
-            let via = format!("{}:{};rport", own.host, binding.flow.local.port());
-            self.send_options(binding, &via, FOR_HOLDER);
+            let to = Uri { headers: None, ..binding.contact.uri.clone() };
+            self.resources.send_keep_alive(binding.flow, &to);
             if let Some(standby) = self.standby_address(name, binding.flow.remote) {
                 let via = format!("{standby};maddr={}", Uri::sip(None, standby).host);
-                self.send_options(
-                    binding,
-                    &via,
-                    &format!("{FOR_STANDBY}{name}.{:x}.", binding.token),
-                );
+                let call_id = format!("{FOR_STANDBY}{name}.{:x}.", binding.token);
+                self.resources.send_bare_options(binding.flow, &to, &via, &call_id);
             }
         }
     }
@@ -59,18 +47,6 @@ impl Registrar<'_> {
         let standby = self.resources.view.pop(self.standby(&homes, &self.resources.config.id)?)?;
         let read = |text: &String| text.strip_prefix("udp:")?.parse::<SocketAddr>().ok();
         standby.phone_addresses.iter().filter_map(read).find(|at| at.is_ipv4() == phone.is_ipv4())
-    }
-
-    fn send_options(&mut self, binding: &Binding, via: &str, call_id: &str) {
-        let (flow, unique) = (binding.flow, self.resources.endpoint.new_token());
-        let to = Uri { headers: None, ..binding.contact.uri.clone() };
-        let from = self.resources.own_uri(Some("keep-alive"), &flow);
-        let options = format!(
-            "OPTIONS {to} SIP/2.0\r\nVia: SIP/2.0/UDP {via};branch=z9hG4bK{unique}\r\n\
-             Max-Forwards: 70\r\nFrom: <{from}>;tag={unique}\r\nTo: <{to}>\r\n\
-             Call-ID: {call_id}{unique}\r\nCSeq: 1 OPTIONS\r\nContent-Length: 0\r\n\r\n"
-        );
-        self.resources.command(PopCommand::SendSip { flow, bytes: options.into() });
     }
 
     /// Returns whether a response is to a keep-alive. Its status does not matter.
@@ -90,7 +66,7 @@ impl Registrar<'_> {
         });
         if let Some(copy) = copy.filter(|_| flow.transport == Transport::Udp) {
             (copy.standby, copy.keep_alive_at) =
-                (Some(flow), self.now + self.keep_alive_interval(&name));
+                (Some(flow), self.now + self.resources.keep_alive_interval(&name));
         }
         self.resources.phones.table.keep(&name, account);
         true

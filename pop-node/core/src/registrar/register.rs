@@ -270,7 +270,7 @@ impl Registrar<'_> {
             headers.push(HeaderName::Require, "outbound");
             headers.push(
                 HeaderName::new("Flow-Timer"),
-                self.keep_alive_interval(name).as_secs().to_string(),
+                self.resources.keep_alive_interval(name).as_secs().to_string(),
             );
         }
         response

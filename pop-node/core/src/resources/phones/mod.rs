@@ -11,14 +11,17 @@ use std::net::SocketAddr;
 use proto::control::{MediaEncryption, Trunk};
 use proto::id::{Epoch, PopId, TrunkId};
 use proto::profile::phone;
-use proto::time::{Instant, earlier};
+use proto::time::{Duration, Instant, earlier};
 
-use super::{Resources, is_lost};
+use super::{PopCommand, Resources, is_lost};
 use crate::route::homes_of;
 use crate::sip::{Flow, HeaderName, NameAddr, Request, Transport, Uri};
 
 pub(crate) use relay::{NO_WAY, POP_PARAM, is_relayed};
 pub(crate) use table::{Account, Binding, Holder, Origin};
+
+/// The Call-ID of a keep-alive whose response comes back to us begins with this.
+pub(crate) const FOR_HOLDER: &str = "alive.";
 
 #[derive(Debug, Default)]
 pub(crate) struct Phones {
@@ -136,6 +139,29 @@ impl Resources {
         let others = phone::of(account).into_iter().flat_map(|options| &options.also_ring);
         let others = others.filter_map(|other| TrunkId::new(other).ok()).filter(fits);
         std::iter::once(name.clone()).chain(others).collect()
+    }
+
+    pub(crate) fn keep_alive_interval(&self, name: &TrunkId) -> Duration {
+        let options = self.account(name).and_then(phone::of);
+        Duration::from_secs(options.map_or(phone::EXPIRES_MAX, phone::keep_alive_seconds).into())
+    }
+
+    /// Has a phone send on a flow by UDP, which keeps its router open for us.
+    pub(crate) fn send_keep_alive(&mut self, flow: Flow, to: &Uri) {
+        let via = format!("{}:{};rport", self.own_uri(None, &flow).host, flow.local.port());
+        self.send_bare_options(flow, to, &via, FOR_HOLDER);
+    }
+
+    /// Sends OPTIONS without a transaction, because the next round repeats it.
+    pub(crate) fn send_bare_options(&mut self, flow: Flow, to: &Uri, via: &str, call_id: &str) {
+        let unique = self.endpoint.new_token();
+        let from = self.own_uri(Some("keep-alive"), &flow);
+        let options = format!(
+            "OPTIONS {to} SIP/2.0\r\nVia: SIP/2.0/UDP {via};branch=z9hG4bK{unique}\r\n\
+             Max-Forwards: 70\r\nFrom: <{from}>;tag={unique}\r\nTo: <{to}>\r\n\
+             Call-ID: {call_id}{unique}\r\nCSeq: 1 OPTIONS\r\nContent-Length: 0\r\n\r\n"
+        );
+        self.command(PopCommand::SendSip { flow, bytes: options.into() });
     }
 
     /// Returns the flow by UDP from a listener of ours, which a router may not let through.

@@ -48,6 +48,18 @@ fn a_phone_dials_an_extension_of_a_pbx_on_its_connection_to_another_pop() {
 }
 
 #[test]
+fn a_call_at_a_pop_where_the_phone_has_not_registered_keeps_its_router_open() {
+    let mut office = Office::new();
+    office.set_up("desk", "desk", "sin1");
+    office.phone("desk").pop = listener("fra1");
+    office.play("desk calls +4930901820 pcmu; desk authenticates secret; bob rings; wait 40s");
+    office.play("bob answers pcmu");
+    office.assert_status("desk", 200);
+    office.play("desk acks; wait 40s");
+    office.finish("bob", "desk");
+}
+
+#[test]
 fn without_a_device_the_call_takes_the_next_way_or_gets_480() {
     let mut office = Office::new();
     office.plug_in("desk", "desk", "sin1");
