@@ -25,6 +25,7 @@ use self::letters::Letters;
 use self::subscriptions::Subscriptions;
 use crate::call::Calls;
 use crate::dialplan::{DialPlan, Dialled};
+use crate::resources::phones::{own_number, tenant_of};
 use crate::resources::{Link, Refusal, Resolved, Resources};
 use crate::route::Rule;
 use crate::sip::answers::plain;
@@ -195,17 +196,6 @@ impl Messaging {
 
 fn is_desk(trunk: &Trunk) -> bool {
     phone::of(trunk).is_some_and(|options| options.kind() == PhoneKind::Desk)
-}
-
-fn own_number(trunk: &Trunk) -> &str {
-    let identity = trunk.profile.as_ref().and_then(|profile| profile.identity.as_ref());
-    identity.map_or("", |identity| &identity.default_caller)
-}
-
-/// Returns the tenant that was granted the trunk, else the one that owns its number, else the operator.
-fn tenant_of<'a>(trunk: &Trunk, number: &str, view: &'a View) -> &'a str {
-    let owner = || view.number(number).map(|number| number.tenant.as_str());
-    view.tenant_of_trunk(&trunk.trunk_id, number).or_else(owner).unwrap_or_default()
 }
 
 /// Finds whom a request names, by a number or by the name of an account. Those of other tenants are as unknown

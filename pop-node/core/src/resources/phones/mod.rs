@@ -16,6 +16,7 @@ use proto::time::{Duration, Instant, earlier};
 use super::{PopCommand, Resources, is_lost};
 use crate::route::homes_of;
 use crate::sip::{Flow, HeaderName, NameAddr, Request, Transport, Uri};
+use crate::view::View;
 
 pub(crate) use relay::{NO_WAY, POP_PARAM, is_relayed};
 pub(crate) use table::{Account, Binding, Holder, Origin};
@@ -76,6 +77,17 @@ pub(crate) fn is_served_by(account: &Trunk, pop: &PopId) -> bool {
     account.accepted_pop_ids.is_empty() || named.any(|id| id == pop.as_str() || id == "*")
 }
 
+pub(crate) fn own_number(trunk: &Trunk) -> &str {
+    let identity = trunk.profile.as_ref().and_then(|profile| profile.identity.as_ref());
+    identity.map_or("", |identity| &identity.default_caller)
+}
+
+/// Returns the tenant that was granted the trunk, else the one that owns its number, else the operator.
+pub(crate) fn tenant_of<'a>(trunk: &Trunk, number: &str, view: &'a View) -> &'a str {
+    let owner = || view.number(number).map(|number| number.tenant.as_str());
+    view.tenant_of_trunk(&trunk.trunk_id, number).or_else(owner).unwrap_or_default()
+}
+
 impl Resources {
     /// Returns whether a flow ends at a listener for phones, ours or another POP's.
     pub(crate) fn is_phone_flow(&self, flow: &Flow) -> bool {
@@ -130,11 +142,17 @@ impl Resources {
     }
 
     /// Returns an account and those that ring with it. All get one offer, which must be safe enough for each.
+    /// Only an account of the operator rings those of other tenants.
     pub(crate) fn ring_group(&self, name: &TrunkId) -> Vec<TrunkId> {
         let Some(account) = self.account(name) else { return Vec::new() };
         let needs_srtp = |trunk: &Trunk| trunk.media_encryption() == MediaEncryption::Required;
+        let tenant = tenant_of(account, own_number(account), &self.view);
+        let may_ring = |other: &Trunk| {
+            tenant.is_empty() || tenant == tenant_of(other, own_number(other), &self.view)
+        };
         let fits = |other: &TrunkId| {
-            self.account(other).is_some_and(|other| needs_srtp(account) || !needs_srtp(other))
+            let other = self.account(other).filter(|other| may_ring(other));
+            other.is_some_and(|other| needs_srtp(account) || !needs_srtp(other))
         };
         let others = phone::of(account).into_iter().flat_map(|options| &options.also_ring);
         let others = others.filter_map(|other| TrunkId::new(other).ok()).filter(fits);

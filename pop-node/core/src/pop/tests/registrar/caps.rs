@@ -68,3 +68,25 @@ fn a_ring_group_is_one_call_of_the_called_account_and_rings_no_carrier() {
     assert_eq!(office.0.count_capped_calls(), 1);
     office.finish("alice", "colleague");
 }
+
+#[test]
+fn only_a_ring_group_of_the_operator_rings_the_phones_of_another_tenant() {
+    for (of_acme, of_rival, rings) in [
+        (vec!["desk", "colleague"], vec![], true),
+        (vec![], vec!["colleague"], true),
+        (vec!["desk"], vec!["colleague"], false),
+        (vec!["desk"], vec![], false),
+    ] {
+        let mut office = with_desk();
+        for (tenant, trunks) in [("acme", of_acme), ("rival", of_rival)] {
+            let (tenant, trunk_ids) =
+                (tenant.to_owned(), trunks.into_iter().map(str::to_owned).collect());
+            office.0.publish(Kind::Grants(TenantGrants { tenant, trunk_ids, ..<_>::default() }));
+        }
+        office.account("desk", &["phone.also_ring=colleague"]);
+        office.account("colleague", &[]);
+        office.set_up("colleague", "colleague", "sin1");
+        office.play("alice calls +4930555021 pcmu; desk rings");
+        assert_eq!(!office.phone("colleague").requests.is_empty(), rings, "{}", office.0.trace);
+    }
+}
