@@ -32,7 +32,8 @@ pub(crate) struct Inviting {
 
 impl Inviting {
     pub(in crate::call) fn deadline(&self) -> Instant {
-        self.wait.deadline()
+        let (own, phones) = (self.wait.deadline(), self.phones.as_ref());
+        phones.and_then(|phones| phones.deadline()).map_or(own, |at| at.min(own))
     }
 
     pub(super) fn start(

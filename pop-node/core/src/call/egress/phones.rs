@@ -11,6 +11,7 @@ use proto::call::call_message::Kind;
 use proto::control::PhoneKind;
 use proto::id::TrunkId;
 use proto::profile::phone;
+use proto::time::Instant;
 
 use super::inviting::{compose, offer, send};
 use super::{Inviting, Wanted, reject, servers};
@@ -28,6 +29,8 @@ struct Branch {
     request: Request,
     way: Reach,
     is_heard: bool,
+    /// If it is still silent then, another way to its device takes its place.
+    replace_at: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
@@ -86,6 +89,10 @@ impl Branch {
 }
 
 impl Phones {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.branches.iter().filter_map(|branch| branch.replace_at).min()
+    }
+
     /// Invites each device that neither rings nor has refused, on its best way that was not tried.
     fn ring_more(&mut self, wanted: &Wanted, turn: &mut Turn<'_>) {
         let ways: Vec<Reach> =
@@ -114,7 +121,8 @@ impl Phones {
             let number = self.tried.iter().map(|tried| u32::from(tried.device == way.device)).sum();
             request.headers.set(HeaderName::CSeq, &CSeq { number, method: Method::Invite });
             if let Some(tx) = send(&request, turn) {
-                self.branches.push(Branch { tx, request, way, is_heard: false });
+                let replace_at = Some(servers::wait(turn).deadline());
+                self.branches.push(Branch { tx, request, way, is_heard: false, replace_at });
             }
         }
     }
@@ -129,7 +137,7 @@ impl Phones {
         match &input {
             Input::Sip(SipInput::Response { tx, response }) if response.status < 300 => {
                 if let Some(branch) = self.branches.iter_mut().find(|branch| branch.tx == *tx) {
-                    branch.is_heard = true;
+                    (branch.is_heard, branch.replace_at) = (true, None);
                     branch.focus(&mut inviting, turn);
                 }
                 return self.pass(inviting, input, turn);
@@ -142,6 +150,9 @@ impl Phones {
             }
             Input::Timeout if !inviting.wait.is_heard() && inviting.deadline() <= turn.now => {
                 self.cancel(&|_, _| true, None, turn);
+            }
+            Input::Timeout if self.deadline().is_some_and(|at| at <= turn.now) => {
+                self.leave_silent_ways(turn);
             }
             Input::Takeover(TakeoverInput::PhoneMoved) => {
                 let is_gone = |way: &Reach, resources: &Resources| {
@@ -160,6 +171,23 @@ impl Phones {
         }
         inviting.phones = Some(self);
         State::Inviting(inviting)
+    }
+
+    /// The last way to a device is kept, because the device may yet wake up while the others ring.
+    fn leave_silent_ways(&mut self, turn: &mut Turn<'_>) {
+        let mut silent = Vec::new();
+        for branch in &mut self.branches {
+            let is_next = |way: &Reach| {
+                way.device == branch.way.device
+                    && self.tried.iter().all(|tried| tried.token != way.token)
+            };
+            if branch.replace_at.take_if(|at| *at <= turn.now).is_some()
+                && turn.resources.ways_to(&branch.way.account).iter().any(is_next)
+            {
+                silent.push(branch.way.token);
+            }
+        }
+        self.cancel(&|way, _| silent.contains(&way.token), None, turn);
     }
 
     fn note_refusal(&mut self, tx: ClientTx, response: &Response, turn: &mut Turn<'_>) {

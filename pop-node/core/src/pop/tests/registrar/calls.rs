@@ -72,6 +72,24 @@ fn without_a_device_the_call_takes_the_next_way_or_gets_480() {
     office.finish("alice", "bob");
 }
 
+#[test]
+fn rfc5626_a_silent_flow_is_replaced_while_another_device_rings() {
+    let mut office = Office::new();
+    office.plug_in("desk", "desk", "sin1").ignores_maddr = true;
+    office.register("desk");
+    office.play("wait 5s");
+    office.phone("desk").pop = listener("iad1");
+    office.register("desk");
+    office.phone("desk").pop = listener("sin1");
+    office.0.routers.get_mut("desk").unwrap().mappings.remove(&listener("iad1"));
+    office.set_up("mobile", "desk", "iad1");
+    office.play("alice calls +4930555021 pcmu; mobile rings; wait 2s");
+    assert!(office.phone("desk").requests.is_empty(), "{}", office.0.trace);
+    office.play("wait 2s; desk answers pcmu; alice acks");
+    office.got("mobile", &Method::Cancel);
+    office.finish("alice", "desk");
+}
+
 /// Two devices of `desk` and a colleague ring, each at another POP. The colleague's home is none of theirs.
 fn three_ring() -> Office {
     let mut office = Office::new();
