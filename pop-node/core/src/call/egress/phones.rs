@@ -18,7 +18,7 @@ use super::{Inviting, Wanted, reject, servers};
 use crate::call::{Input, SipInput, State, TakeoverInput, Turn, cause};
 use crate::resources::phones::Reach;
 use crate::resources::{EndCause, Handle, Resources};
-use crate::sip::{CSeq, ClientTx, HeaderName, Method, Request, Response};
+use crate::sip::{CSeq, ClientTx, HeaderName, Method, Request, Response, Text};
 
 /// One call tries at most so many ways.
 const BRANCHES_MAX: usize = 64;
@@ -29,6 +29,8 @@ struct Branch {
     request: Request,
     way: Reach,
     is_heard: bool,
+    /// This is the To tag of its early dialog.
+    tag: Option<Text>,
     /// If it is still silent then, another way to its device takes its place.
     replace_at: Option<Instant>,
 }
@@ -122,7 +124,14 @@ impl Phones {
             request.headers.set(HeaderName::CSeq, &CSeq { number, method: Method::Invite });
             if let Some(tx) = send(&request, turn) {
                 let replace_at = Some(servers::wait(turn).deadline());
-                self.branches.push(Branch { tx, request, way, is_heard: false, replace_at });
+                self.branches.push(Branch {
+                    tx,
+                    request,
+                    way,
+                    is_heard: false,
+                    tag: None,
+                    replace_at,
+                });
             }
         }
     }
@@ -138,6 +147,17 @@ impl Phones {
             Input::Sip(SipInput::Response { tx, response }) if response.status < 300 => {
                 if let Some(branch) = self.branches.iter_mut().find(|branch| branch.tx == *tx) {
                     (branch.is_heard, branch.replace_at) = (true, None);
+                    branch.tag = response.headers.to_tag().or(branch.tag.take());
+                    branch.focus(&mut inviting, turn);
+                }
+                return self.pass(inviting, input, turn);
+            }
+            Input::Sip(SipInput::Response { response, .. })
+                if response.method() == Some(Method::Prack) =>
+            {
+                // The answer to a challenge must take the way of the device that sent it.
+                let tag = response.headers.to_tag();
+                if let Some(branch) = self.branches.iter().find(|branch| branch.tag == tag) {
                     branch.focus(&mut inviting, turn);
                 }
                 return self.pass(inviting, input, turn);

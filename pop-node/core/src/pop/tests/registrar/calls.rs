@@ -90,6 +90,19 @@ fn rfc5626_a_silent_flow_is_replaced_while_another_device_rings() {
     office.finish("alice", "desk");
 }
 
+#[test]
+fn rfc3262_a_challenged_prack_is_sent_again_on_the_way_of_its_device() {
+    let mut office = Office::new();
+    office.account("desk", &["outbound_auth.username=mesh", "outbound_auth.password=word"]);
+    office.set_up("desk", "desk", "sin1");
+    office.set_up("mobile", "desk", "iad1");
+    office.phone("desk").extra =
+        vec![(HeaderName::Require, "100rel".to_owned()), (HeaderName::new("RSeq"), "1".to_owned())];
+    office.play("alice calls +4930555021 pcmu; desk rings; mobile rings; desk challenges bye");
+    let prack = office.got("desk", &Method::Prack);
+    assert!(prack.headers.get(&HeaderName::Authorization).is_some(), "{}", office.0.trace);
+}
+
 /// Two devices of `desk` and a colleague ring, each at another POP. The colleague's home is none of theirs.
 fn three_ring() -> Office {
     let mut office = Office::new();
