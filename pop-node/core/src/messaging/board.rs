@@ -11,7 +11,7 @@ use proto::time::{Duration, Instant};
 use super::Desk;
 use super::documents::Line;
 use crate::call::{Calls, Phase, Side};
-use crate::resources::Refusal;
+use crate::resources::{Refusal, Resources};
 
 const RENEWAL: Duration = Duration::from_secs(30);
 /// Interest and states outlast one renewal that is lost.
@@ -25,6 +25,11 @@ const MAILBOX: &str = "mailbox/";
 
 pub(super) fn mailbox_of(account: &TrunkId) -> String {
     format!("{MAILBOX}{account}")
+}
+
+fn is_mailbox_of_account(subject: &str, resources: &Resources) -> bool {
+    let name = subject.strip_prefix(MAILBOX).and_then(|name| TrunkId::new(name).ok());
+    name.is_some_and(|name| resources.account(&name).is_some())
 }
 
 #[derive(Debug, Default)]
@@ -62,6 +67,16 @@ impl Board {
 
     pub(super) fn state(&self, subject: &str) -> Option<&SubjectState> {
         self.heard.get(subject)?.values().map(|(state, _)| state).max_by_key(|state| state.rank)
+    }
+
+    /// Forgets the mailboxes of accounts that are gone, so that a new one of the same name inherits nothing.
+    pub(super) fn forget_mailboxes(&mut self, resources: &Resources) {
+        self.mailboxes.retain(|subject, _| is_mailbox_of_account(subject, resources));
+        for (subject, said) in &mut self.heard {
+            if subject.starts_with(MAILBOX) && !is_mailbox_of_account(subject, resources) {
+                said.clear();
+            }
+        }
     }
 
     /// Asks about new subjects; and about all that are `wanted` when that is due, or POPs have come or gone.
@@ -163,8 +178,7 @@ impl Board {
         }
         for state in bulletin.mailboxes.into_iter().filter(is_bounded) {
             let subject = state.subject.clone();
-            let name = subject.strip_prefix(MAILBOX).and_then(|name| TrunkId::new(name).ok());
-            if name.is_some_and(|name| desk.resources.account(&name).is_some()) {
+            if is_mailbox_of_account(&subject, desk.resources) {
                 // The later word wins here, whatever the clocks of POPs say.
                 let rank = state.rank.max(self.own_state(&subject).rank.saturating_add(1));
                 self.mailboxes.insert(subject.clone(), SubjectState { rank, ..state });

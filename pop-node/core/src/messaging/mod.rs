@@ -160,6 +160,10 @@ impl Messaging {
         self.finish(desk);
     }
 
+    pub(crate) fn follow_trunks(&mut self, resources: &Resources) {
+        self.board.forget_mailboxes(resources);
+    }
+
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.next_tick
     }

@@ -156,6 +156,7 @@ impl Pop {
         }
         if pops {
             self.review_phones(now);
+            self.messaging.follow_trunks(&self.resources);
             self.prober().watch_trunks(now);
             self.resources.index_addresses();
             self.guard.note_view(&self.resources.view, &self.resources.config.id);
@@ -174,6 +175,7 @@ impl Pop {
         self.guard.note_view(&self.resources.view, &self.resources.config.id);
         self.guard.renew();
         self.review_phones(now);
+        self.messaging.follow_trunks(&self.resources);
         self.settle(now);
         old
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use proto::call::LegReport;
 use proto::call::call_message::Kind;
-use proto::control::{Change, Event, Resource, change, resource};
+use proto::control::{Change, Event, Resource, ResourceKey, change, resource, resource_key};
 use proto::id::{Epoch, PopId, Revision};
 use proto::time::{Duration, Instant, earlier};
 
@@ -412,8 +412,16 @@ impl World {
     }
 
     pub(super) fn publish(&mut self, kind: resource::Kind) {
-        let put = change::Kind::Put(Resource { kind: Some(kind) });
-        let changes = vec![Change { kind: Some(put) }];
+        self.send_change(change::Kind::Put(Resource { kind: Some(kind) }));
+    }
+
+    pub(super) fn delete_trunk(&mut self, name: &str) {
+        let kind = Some(resource_key::Kind::TrunkId(name.to_owned()));
+        self.send_change(change::Kind::Delete(ResourceKey { kind }));
+    }
+
+    fn send_change(&mut self, kind: change::Kind) {
+        let changes = vec![Change { kind: Some(kind) }];
         let prev_revision = self.revision;
         self.revision += 1;
         let event = Event { prev_revision, revision: self.revision, changes };

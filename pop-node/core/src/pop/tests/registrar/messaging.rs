@@ -214,3 +214,20 @@ fn rfc3842_waiting_messages_are_relayed_and_outlive_a_home() {
     office.send("bob", &notify, SUMMARY, "Messages-Waiting: no");
     office.accept("tablet", &Method::Notify, "Messages-Waiting: no");
 }
+
+#[test]
+fn a_new_account_does_not_inherit_the_waiting_messages_of_a_deleted_one() {
+    let mut office = office();
+    office.send("bob", &format!("NOTIFY {ANN}"), SUMMARY, "Messages-Waiting: yes");
+    office.accept("ann", &Method::Notify, "Messages-Waiting: yes");
+    office.plug_in("tablet", "desk", "fra1");
+    office.send("tablet", "SUBSCRIBE desk", SUMMARY, "");
+    office.accept("tablet", &Method::Notify, "Messages-Waiting: yes");
+    office.0.delete_trunk("desk");
+    office.account("desk", &[]);
+    for (name, pop) in [("heir", "fra1"), ("laptop", "iad1")] {
+        office.plug_in(name, "desk", pop);
+        office.send(name, "SUBSCRIBE desk", SUMMARY, "");
+        office.accept(name, &Method::Notify, "Messages-Waiting: no");
+    }
+}
