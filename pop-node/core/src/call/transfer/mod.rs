@@ -71,6 +71,8 @@ enum Role {
     Joining(Box<Joining>),
     /// The peer of the transferee was passed the REFER.
     Passing,
+    /// That peer has made the new call, and ours is expected to hang up.
+    Passed,
     Consulting {
         asker: Link,
         found: Box<Consultation>,
@@ -212,6 +214,13 @@ impl Transfer {
             }
             Input::Timeout => {
                 if self.until.is_some_and(|until| until <= turn.now) {
+                    if self.role.take_if(|role| matches!(role, Role::Passed)).is_some() {
+                        // Nobody is left to talk in this call, so both peers get BYE.
+                        let reason = EndCause::Transferred.name().to_owned();
+                        turn.part_with_bye(0, &reason);
+                        let bye = CallBye { reason, ..CallBye::default() };
+                        return Some(Input::Far(Kind::Bye(bye)));
+                    }
                     self.expire(session, turn);
                 }
                 self.watch_ringing(turn);
@@ -264,6 +273,7 @@ impl Transfer {
     fn hear_other_half(&mut self, word: Word, session: &mut Session, turn: &mut Turn<'_>) {
         match word {
             Word::Order(order) => self.follow_order(*order, session, turn),
+            Word::PeerStatus(200..=299) => self.report_passed(session, turn),
             Word::Status(status) | Word::PeerStatus(status) => {
                 let status =
                     u16::try_from(status).ok().filter(|status| (100..700).contains(status));
@@ -311,7 +321,9 @@ impl Transfer {
             Some(Role::Ringing(..)) => self.fail(EndCause::RingTimeout, 480, turn),
             Some(Role::Joining(_) | Role::Passing) => self.fail(EndCause::Unreachable, 504, turn),
             Some(Role::Consulting { .. }) => self.finish_consulting(504, turn),
-            Some(Role::Target(_)) | None => self.drop_role(EndCause::Unreachable, turn),
+            Some(Role::Target(_) | Role::Passed) | None => {
+                self.drop_role(EndCause::Unreachable, turn)
+            }
         }
     }
 
@@ -329,7 +341,7 @@ impl Transfer {
             }
             Some(Role::Consulting { asker, .. }) => consulting::refuse(asker, 481, turn),
             Some(Role::Target(call_id)) => turn.resources.index.remove(&Handle::Target(call_id)),
-            Some(Role::Passing) | None => {}
+            Some(Role::Passing | Role::Passed) | None => {}
         }
     }
 }

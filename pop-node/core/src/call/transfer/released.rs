@@ -10,7 +10,7 @@ use crate::resources::EndCause;
 use crate::sip::answers::plain;
 use crate::sip::{Dialog, Method};
 
-const PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(crate) struct Released {

@@ -5,6 +5,7 @@ use proto::call::{Consultation, TransferOrder, TransferSearch};
 use proto::id::PopId;
 
 use super::outbox::Draft;
+use super::released::PATIENCE;
 use super::{REPLY_TIME, RING_TIME, Role, Transfer, approach, records, replaces, wrap};
 use crate::call::forward::read_number;
 use crate::call::session::Session;
@@ -159,6 +160,15 @@ impl Transfer {
             }
             _ => self.report(504, session, turn),
         }
+    }
+
+    /// Tells a transferor that the peer who was passed its REFER has reached the target.
+    pub(super) fn report_passed(&mut self, session: &mut Session, turn: &mut Turn<'_>) {
+        let Some(Role::Transferor(referral)) = &self.role else { return };
+        // Without a NOTIFY, only our BYE tells the peer that it is done.
+        let until = if referral.is_subscribed() { turn.now + PATIENCE } else { turn.now };
+        self.report(200, session, turn);
+        self.assume(Role::Passed, until);
     }
 
     /// Tells a transferor how its transfer stands.

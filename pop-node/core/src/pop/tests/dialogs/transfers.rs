@@ -383,6 +383,21 @@ fn a_refer_is_passed_to_a_trunk_that_wants_it() {
 }
 
 #[test]
+fn the_old_call_ends_if_nobody_hangs_up_after_a_refer_that_was_passed() {
+    let mut office = Office::new(Some(SIN1));
+    office.story.set("alice", &["transfer.pass_refer=true"]);
+    office.refer("judy", &format!("{BOB}@mesh")).sees("202 to REFER");
+    let rest =
+        "Event: refer\r\nContent-Type: message/sipfrag\r\nContent-Length: 14\r\n\r\nSIP/2.0 200 OK";
+    office.story.vary("alice says NOTIFY", &[("Content-Length: 0\r\n\r\n", rest)]);
+    office.play("wait 50ms; wait 4s");
+    office.story.lacks("BYE");
+    office.play("wait 1s");
+    office.story.sees("-> judy: BYE").sees("-> alice: BYE");
+    assert_eq!(office.finish().len(), 1);
+}
+
+#[test]
 fn rfc3891_another_device_of_the_trunk_takes_a_call_over() {
     let mut office = Office::new(Some(FRA1));
     let replaces = format!("Require: replaces\r\nReplaces: {}", office.dialog_of("judy"));
