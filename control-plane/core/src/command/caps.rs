@@ -64,6 +64,6 @@ pub(super) fn check_report(report: &CapReport) -> Check {
     let talked = report.talked.iter().map(|talk| &talk.destination);
     match talked.chain(report.changes.iter().map(|change| &change.destination)).all(is_name) {
         true => Ok(()),
-        false => Err("a destination in a report is a country, a calling code or a kind".into()),
+        false => Err("destination must be a country, a calling code or a kind".into()),
     }
 }

@@ -1,0 +1,55 @@
+//! The rows of caps and destinations.
+
+use super::*;
+
+fn put(destination: &str) -> c::PutCapRequest {
+    let (cap_id, destination) = ("all".into(), destination.into());
+    let cap = Some(c::Cap { cap_id, destination, calls: Some(1), ..<_>::default() });
+    c::PutCapRequest { cap, ..<_>::default() }
+}
+
+fn edit(subject: &str) -> c::EditDestinationsRequest {
+    let edit = Some(c::DestinationEdit { subject: subject.into(), ..<_>::default() });
+    c::EditDestinationsRequest { edit, ..<_>::default() }
+}
+
+/// It has talk, because a report that changes nothing is answered without the log.
+fn report(destination: &str) -> c::CapReport {
+    let talk = c::CallingHabit { destination: destination.into(), ..<_>::default() };
+    c::CapReport { pop_id: "fra1".into(), talked: vec![talk], ..<_>::default() }
+}
+
+pub(super) fn rows() -> Vec<Row> {
+    vec![
+        write!("Caps/Put", Ok(()), "destination", put("satellite"), put("Atlantis")),
+        write!(
+            "Caps/Delete",
+            GONE,
+            "cap_id",
+            c::DeleteCapRequest { cap_id: "none".into(), ..<_>::default() },
+            c::DeleteCapRequest { cap_id: "a b".into(), ..<_>::default() }
+        ),
+        read!(
+            "Caps/List",
+            Ok(()),
+            "read.min_revision",
+            c::ListRequest::default(),
+            c::ListRequest { read: unfresh(), ..<_>::default() }
+        ),
+        read!(
+            "Caps/Lease",
+            Err((Code::FailedPrecondition, "FENCED")),
+            "destination",
+            report("DE"),
+            report("Atlantis")
+        ),
+        write!("Caps/EditDestinations", GONE, "subject", edit("tenant/none"), edit("none")),
+        read!(
+            "Caps/ListDestinations",
+            Ok(()),
+            "page_size",
+            c::ListRequest::default(),
+            c::ListRequest { page_size: u32::MAX, ..<_>::default() }
+        ),
+    ]
+}
