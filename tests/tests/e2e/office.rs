@@ -7,7 +7,7 @@
 //! | `$ COMMAND` | The shell runs it in the directory of the mesh, with `meshctl` at hand. |
 //! | `until COMMAND` | The same, until it succeeds. |
 //! | `settle` | The POPs learn of all changes. |
-//! | `kill POP` | kill -9. |
+//! | `kill POP`, `start POP` | kill -9; it starts again, and all POPs reach each other. |
 //! | `NAME is PROGRAM ADDRESS …` | A party starts; see `Party::start`. |
 //! | `NAME types …` | It gets a command; Asterisk an action, and its fields after `, `. |
 //! | `NAME logs TEXT` | Its log has the text, after what was last found there. |
@@ -91,6 +91,11 @@ impl Stage {
                 self.scene.mesh.in_view(header.revision, PATIENCE).await
             }
             ("kill", pop) => self.scene.mesh.kill(&Node::pop(pop)),
+            ("start", pop) => {
+                self.scene.mesh.restart(&Node::pop(pop))?;
+                self.scene.mesh.ready(PATIENCE).await?;
+                self.scene.mesh.linked(PATIENCE).await
+            }
             (name, rest) => self.direct(name, rest).await,
         }
     }
