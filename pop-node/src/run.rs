@@ -102,12 +102,10 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
     let view = control::Copy::new(&config.data_dir).load();
     let pop = pop(&config, &credentials, view.clone(), clock);
 
-    let (media_events, media_in) = mpsc::channel(EVENTS_MAX);
-    let (media, media_threads) = start_media(&config, &credentials, clock, &drops, media_events)?;
+    let (media, media_threads, media_in) = start_media(&config, &credentials, clock, &drops)?;
 
     let (peers, peers_in) = watch::channel(Vec::new());
-    let (link_events, link_in) = mpsc::channel(EVENTS_MAX);
-    let settings = link_settings(&config, &link_events, &media, &drops, clock);
+    let (settings, link_in) = link_settings(&config, &media, &drops, clock);
     let links = link::Links::start(credentials.clone(), bound.overlay, settings, peers_in)?;
     let bgp = station(&config, bound.bmp, links.clone(), peers.subscribe(), clock)?;
 
@@ -156,9 +154,8 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
         drops,
         socket_drops,
     };
-    tokio::spawn(
-        Gatherer::new(serve(bound.admin, page)?, config.clone(), certificates).run(facts_in),
-    );
+    let page = serve(bound.admin, page)?;
+    tokio::spawn(Gatherer::new(page, config.clone(), certificates).run(facts_in));
 
     let inputs = Inputs {
         stop: stop_signal(config.drain_seconds)?,
@@ -173,18 +170,21 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
     };
     // Everything a call needs ends with the loop; call records are on disk when it is dropped.
     Signaling::new(pop, clock, inputs, outputs).shedding(config.shed).run().await;
-    leave_mesh(&links, control).await;
-    stop_media(&media, media_threads).await;
-    finish(&outbox, child).await;
+    take_apart(&links, control, &media, media_threads, &outbox, child).await;
     Ok(())
 }
 
-async fn leave_mesh(links: &link::Links, control: control::Client) {
+async fn take_apart(
+    links: &link::Links,
+    control: control::Client,
+    media: &media::Handle,
+    threads: media::Threads,
+    outbox: &Outbox,
+    child: Option<Supervisor>,
+) {
     links.shutdown().await;
     control.shutdown().await;
-}
-
-async fn finish(outbox: &Outbox, child: Option<Supervisor>) {
+    stop_media(media, threads).await;
     tokio::join!(outbox.flush(), OptionFuture::from(child.map(Supervisor::shutdown)));
     tracing::info!("stopped");
 }
@@ -285,15 +285,11 @@ fn start_media(
     credentials: &Credentials,
     clock: Clock,
     drops: &Drops,
-    events: mpsc::Sender<MediaEvent>,
-) -> std::io::Result<(media::Handle, media::Threads)> {
-    media::start_facing(
-        faces(config),
-        media_config(config, credentials),
-        clock,
-        drops.clone(),
-        events,
-    )
+) -> std::io::Result<(media::Handle, media::Threads, mpsc::Receiver<MediaEvent>)> {
+    let (events, events_in) = mpsc::channel(EVENTS_MAX);
+    let (faces, config) = (faces(config), media_config(config, credentials));
+    let (media, threads) = media::start_facing(faces, config, clock, drops.clone(), events)?;
+    Ok((media, threads, events_in))
 }
 
 fn faces(config: &Config) -> media::Faces {
@@ -324,20 +320,21 @@ pub(crate) fn media_config(config: &Config, credentials: &Credentials) -> MediaC
 
 pub(crate) fn link_settings(
     config: &Config,
-    events: &mpsc::Sender<link::Event>,
     media: &media::Handle,
     drops: &Drops,
     clock: Clock,
-) -> link::Settings {
-    link::Settings {
+) -> (link::Settings, mpsc::Receiver<link::Event>) {
+    let (events, events_in) = mpsc::channel(EVENTS_MAX);
+    let settings = link::Settings {
         own: config.id.clone(),
         max_calls: config.max_calls,
         data_dir: config.data_dir.clone(),
-        events: events.clone(),
+        events,
         media: media.clone(),
         drops: drops.clone(),
         clock,
-    }
+    };
+    (settings, events_in)
 }
 
 pub(crate) fn control_settings(config: &Config, links: &link::Links) -> control::Settings {

@@ -269,6 +269,7 @@ fn pop_node(entry: Entry) -> Node {
         host: host_of(&pop.overlay_address),
         version: pop.version,
         is_up: entry.alive,
+        is_learner: false,
         is_cordoned: pop.cordoned,
         is_draining: pop.draining,
         epoch: pop.epoch,

@@ -70,8 +70,7 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
 
     let (media, handle) = Portless::new(drops.clone());
     let (peers, peers_in) = watch::channel(Vec::new());
-    let (link_events, link) = mpsc::channel(EVENTS_MAX);
-    let settings = link_settings(config, &link_events, &handle, &drops, clock);
+    let (settings, link) = link_settings(config, &handle, &drops, clock);
     let links = Links::start(credentials.clone(), overlay, settings, peers_in)?;
 
     let mut settings = control_settings(config, &links);

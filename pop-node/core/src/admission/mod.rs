@@ -160,10 +160,7 @@ fn check(
         return Err((plain(request, 403), why.unwrap_or(Refusal::NotACaller)));
     };
     // A carrier at which we register knows no other POP to turn to, and few phones look for one.
-    let has_choice = || {
-        proto::profile::register::Account::of(trunk).is_none()
-            && !proto::profile::phone::is_phone(trunk)
-    };
+    let has_choice = || proto::profile::register::Account::of(trunk).is_none() && !is_phone(trunk);
     if let Some(refusal) = resources.closed().or(resources.unwilling().filter(|_| has_choice())) {
         return Err((busy(request), refusal));
     }

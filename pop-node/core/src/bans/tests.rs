@@ -13,7 +13,7 @@ struct Door {
 impl Door {
     /// Takes a second, and returns whether the password was looked at.
     fn knock(&mut self, source: &str, user: &str, outcome: Outcome) -> bool {
-        self.now = self.now + Duration::from_secs(1);
+        self.now += Duration::from_secs(1);
         let (source, is_emergency) = (source.parse().unwrap(), self.is_emergency);
         let login = Login { source, user, is_emergency };
         let is_heard = self.bans.bars(&login, self.now).is_none();
@@ -38,7 +38,7 @@ fn a_phone_with_an_old_password_locks_out_nobody_else_behind_its_nat() {
         door.knock("192.0.2.1:1", "201", Accepted) && door.knock("192.0.2.1:3", "202", Accepted)
     );
     assert_eq!(door.offences(), [Offence::Guessing]);
-    door.now = door.now + Duration::from_secs(600);
+    door.now += Duration::from_secs(600);
     assert!(door.knock("192.0.2.1:2", "201", Accepted));
 }
 

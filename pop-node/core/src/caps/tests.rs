@@ -123,8 +123,9 @@ fn find_mistakes(seed: u64) -> Vec<&'static str> {
 
 #[test]
 fn patterns_of_abuse_are_stopped_and_honest_days_are_not() {
-    let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap());
-    assert_eq!(find_mistakes(seed), [""; 0]);
+    for seed in 1..=13 {
+        assert_eq!(find_mistakes(seed), [""; 0], "seed {seed}");
+    }
 }
 
 #[test]

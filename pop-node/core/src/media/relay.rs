@@ -296,11 +296,10 @@ impl Media {
             feed: Feed::Overlay(leg.connection),
             kind: match frame.kind {
                 FrameKind::Audio => Kind::Audio,
-                FrameKind::TelephoneEvent => {
-                    let event =
-                        Event::decode(frame.payload).ok_or(DropReason::MalformedDatagram)?;
-                    Kind::Event(event, codec.clock_rate())
-                }
+                FrameKind::TelephoneEvent => Kind::Event(
+                    Event::decode(frame.payload).ok_or(DropReason::MalformedDatagram)?,
+                    codec.clock_rate(),
+                ),
                 FrameKind::ComfortNoise => Kind::Noise,
                 FrameKind::Fax => return self.send_fax(id, frame.payload),
             },

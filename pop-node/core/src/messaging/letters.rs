@@ -130,10 +130,8 @@ impl Letters {
         if self.accepted.get(&receipt.id).is_some_and(|letter| letter.courier == *from)
             && let Some(Accepted { tx, request, .. }) = self.accepted.remove(&receipt.id)
         {
-            let status = match u16::try_from(receipt.status) {
-                Ok(status @ (200..=299 | 403 | 404 | 413 | 415 | 486 | 488 | 600..=699)) => status,
-                _ => 480,
-            };
+            let is_passed_on = |status: &u16| matches!(status, 200..=299 | 403 | 404 | 413 | 415 | 486 | 488 | 600..=699);
+            let status = u16::try_from(receipt.status).ok().filter(is_passed_on).unwrap_or(480);
             desk.resources.respond(tx, Response::to_request(&request, status), desk.now);
         }
     }

@@ -12,7 +12,7 @@ fn judge_of(signs: &[Sign]) -> Judge {
 
 fn measure(judge: &mut Judge, signs: Signs, times: u32) -> Option<Sign> {
     for _ in 0..times {
-        judge.handle_signs(signs, judge.measured.unwrap() + INTERVAL);
+        judge.handle_signs(signs, judge.measured.unwrap_or_default() + INTERVAL);
     }
     judge.complaint()
 }

@@ -122,7 +122,7 @@ fn a_cold_pop_finds_the_rate_that_it_can_carry() {
     let (mut story, mut taken) = (Story::new(), vec![0; 20]);
     for _ in 0..400 {
         for _ in 0..10 {
-            story.world.now = story.world.now + Duration::from_millis(5);
+            story.world.now += Duration::from_millis(5);
             story.crowd(ERIN).rest();
         }
         let (total, now) =
