@@ -30,8 +30,21 @@ pub struct Gauges {
 
 #[derive(Debug, Default)]
 struct Disk {
-    took: Duration,
+    /// These are the times of the last two writes.
+    took: [Duration; 2],
     writing_since: Option<Instant>,
+}
+
+impl Disk {
+    /// One slow write, such as behind a backup, counts only while it goes on.
+    fn time(&self, now: Instant) -> Duration {
+        let [before, last] = self.took;
+        before.min(last).max(self.writing_since.map_or(Duration::ZERO, |since| now - since))
+    }
+
+    fn note_write(&mut self, took: Duration) {
+        *self = Self { took: [self.took[1], took], writing_since: None };
+    }
 }
 
 impl Gauges {
@@ -55,10 +68,9 @@ impl Gauges {
         Ok(gauges)
     }
 
-    /// Returns how long the last write took, or the one under way if that is longer.
+    /// Returns how long the quicker of the last two writes took, or the one under way if that is longer.
     pub fn disk_time(&self) -> Duration {
-        let disk = self.disk();
-        disk.took.max(disk.writing_since.map_or(Duration::ZERO, |since| since.elapsed()))
+        self.disk().time(Instant::now())
     }
 
     pub fn drops_per_second(&self) -> u64 {
@@ -74,7 +86,7 @@ impl Gauges {
             let began = Instant::now();
             self.disk().writing_since = Some(began);
             let took = write(path).map_or(FAILED, |()| began.elapsed());
-            *self.disk() = Disk { took, writing_since: None };
+            self.disk().note_write(took);
             sleep(INTERVAL);
         }
     }
@@ -122,6 +134,17 @@ mod tests {
     use std::net::UdpSocket;
 
     use super::*;
+
+    #[test]
+    fn a_slow_write_that_is_over_counts_only_after_another() {
+        let (mut disk, now, slow) = (Disk::default(), Instant::now(), Duration::from_secs(3));
+        disk.writing_since = Some(now);
+        assert_eq!(disk.time(now + slow), slow);
+        disk.note_write(slow);
+        assert_eq!(disk.time(now + slow), Duration::ZERO);
+        disk.note_write(2 * slow);
+        assert_eq!(disk.time(now + slow), slow);
+    }
 
     #[test]
     fn a_full_socket_shows_in_the_errors_of_the_host() {

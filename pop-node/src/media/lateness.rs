@@ -5,6 +5,8 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 
 use proto::time::{Duration, Instant};
 
+use super::watch::PULSE_BUSY;
+
 /// A jitter buffer hides less than this.
 const AUDIBLE: Duration = Duration::from_millis(40);
 
@@ -16,16 +18,20 @@ pub(super) struct Lateness {
     /// This adds up the audible delays.
     stalled: AtomicU64,
     longest: AtomicU64,
+    /// The delay of the turn that was due then has been reported while it went on.
+    reported: AtomicU64,
 }
 
 impl Lateness {
     /// The thread has turned, and sleeps for so long at most.
     pub(super) fn note_turn(&self, now: Instant, sleep: Duration) {
         let late = self.overdue(now);
-        self.due.store((now + sleep).as_nanos(), Relaxed);
+        let due = self.due.swap((now + sleep).as_nanos(), Relaxed);
         if !late.is_zero() {
             let nanos = u64::try_from(late.as_nanos()).unwrap_or(0);
-            self.longest.fetch_max(nanos, Relaxed);
+            if self.reported.load(Relaxed) != due {
+                self.longest.fetch_max(nanos, Relaxed);
+            }
             self.stalled.fetch_add(if late >= AUDIBLE { nanos } else { 0 }, Release);
         }
     }
@@ -37,8 +43,14 @@ impl Lateness {
         past + Some(self.overdue(now)).filter(|late| *late >= AUDIBLE).unwrap_or_default()
     }
 
+    /// Returns the longest delay since the last look. A hiccup must not seem to be two, so one that
+    /// is seen while it goes on is not reported again when it ends.
     pub(super) fn take_longest(&self, now: Instant) -> Duration {
-        Duration::from_nanos(self.longest.swap(0, Relaxed)).max(self.overdue(now))
+        let (due, ongoing) = (self.due.load(Relaxed), self.overdue(now));
+        if ongoing > PULSE_BUSY {
+            self.reported.store(due, Relaxed);
+        }
+        Duration::from_nanos(self.longest.swap(0, Relaxed)).max(ongoing)
     }
 
     fn overdue(&self, now: Instant) -> Duration {
@@ -65,5 +77,14 @@ mod tests {
         assert_eq!(lateness.stalled(at(1_500)), ms(430));
         lateness.note_turn(at(1_500), ms(20));
         assert_eq!(lateness.stalled(at(1_500)), ms(430));
+    }
+
+    #[test]
+    fn one_hiccup_is_seen_by_one_look() {
+        let (lateness, at, ms) = (Lateness::default(), Instant::from_millis, Duration::from_millis);
+        lateness.note_turn(at(1_000), ms(20));
+        assert_eq!(lateness.take_longest(at(1_100)), ms(80));
+        lateness.note_turn(at(1_101), ms(20));
+        assert_eq!(lateness.take_longest(at(1_110)), ms(0));
     }
 }
