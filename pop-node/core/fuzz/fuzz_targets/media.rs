@@ -48,7 +48,7 @@ fuzz_target!(|input: (u64, Vec<(u8, u8, &[u8])>)| {
 
 fn step(media: &mut Media, peer: &PopId, what: u8, which: u8, bytes: &[u8], now: Instant) {
     let leg = LegId(u64::from(which) % LEGS);
-    let codec = Codec::carried().chain(Codec::ALL).nth(usize::from(which >> 4));
+    let codec = Codec::carried().chain(Codec::ALL).chain([Codec::T38]).nth(usize::from(which >> 4));
     let codec = codec.unwrap_or(Codec::Opus);
     let source = SocketAddr::from(([127, 0, 0, 1], 4_000 + u16::from(which & 1)));
     match what & 7 {

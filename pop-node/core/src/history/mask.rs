@@ -125,8 +125,11 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn any_text_keeps_its_length(
-            text in "A( |:|,|=|@|ü|\r\n|sip:|key|Digest |nc|v=0|inline:|CSeq|SIP/){0,40}",
+            // Line ends before the first line are left out, so the text begins with something else.
+            start in "A|SIP/2\\.0 (200|20|ü)?",
+            rest in "( |:|,|=|@|ü|1|\r\n|sip:|key|Digest |nc|v=0|inline:|\r\nCSeq:|SIP/2\\.0 ){0,40}",
         ) {
+            let text = format!("{start}{rest}");
             super::super::Step::read(&text, false, proto::time::Instant::ZERO);
             assert_eq!(mask(&text, &BTreeSet::new()).len(), text.len());
         }

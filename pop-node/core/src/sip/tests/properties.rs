@@ -5,9 +5,11 @@ use proptest::prelude::*;
 use proto::time::{Duration, Instant};
 
 use super::{request, udp};
+use crate::sip::echo::Echoes;
+use crate::sip::glance::{Glance, may_be_emergency};
 use crate::sip::{
-    Config, Endpoint, HeaderName, Message, Method, NameAddr, Request, Response, Text, Transport,
-    Uri, Via, parse,
+    Advertised, Config, Endpoint, HeaderName, Message, Method, NameAddr, Request, Response, Text,
+    Transport, Uri, Via, parse,
 };
 
 const INVITE: &str = "INVITE sip:+4930123@192.0.2.9 SIP/2.0
@@ -26,6 +28,18 @@ Content-Length: 5
 
 v=0
 ";
+
+const ANSWER: &str = "SIP/2.0 200 OK
+Via: SIP/2.0/UDP [2001:db8::9]:5060;received=::ffff:192.0.2.7;rport=9;branch=z9hG4bKprop
+f: <sip:a@b>;tag=1
+t: <sip:c@d>;tag=shed-2
+i: prop
+CSeq: 1 OPTIONS
+
+";
+
+/// A value is made of the pieces at which its readers split it.
+const PIECES: &str = "(SIP/2\\.0/UDP |sip:|tag=|shed-|received=|192\\.0\\.2\\.7|99999|%2B|[ a1ü\"<>;:,=@%+\\[\\]\\\\]){0,12}";
 
 fn arb_method() -> impl Strategy<Value = Method> {
     prop_oneof![
@@ -143,7 +157,76 @@ fn poke(message: Message) {
     let _ = message.serialize();
 }
 
+/// Asks all that a POP under load asks of a message that it has not parsed.
+fn glance_at(bytes: &[u8]) {
+    let Some(glance) = Glance::at(bytes) else { return };
+    let _ = (glance.to_tag(), glance.has_tag_of_refusal(), glance.fingerprint(), glance.ticket());
+    let values = ["To", "subject", "m", ""].map(|name| glance.header(name));
+    for called in values.into_iter().flatten().chain([glance.uri]) {
+        let _ = (may_be_emergency(called, ""), may_be_emergency(called, "+49"));
+    }
+    for is_hidden in [false, true] {
+        if let Some((_, refusal)) = glance.refuse(udp(), &|| is_hidden) {
+            assert!(refusal.starts_with(b"SIP/2.0 503 "));
+        }
+    }
+}
+
+fn hear_echo(via: &Via) {
+    let mut echoes = Echoes::default();
+    for ms in [0, 1, 2_000] {
+        echoes.note(udp(), via, &Advertised::default(), Instant::from_millis(ms));
+    }
+    let heard: Vec<_> = echoes.all().map(|echo| echo.at).collect();
+    assert_eq!(heard, [Instant::from_millis(2_000)]);
+}
+
+fn glance_and_echo(bytes: &[u8]) {
+    glance_at(bytes);
+    let bytes = Bytes::copy_from_slice(bytes);
+    let top = parse(&bytes, Transport::Udp).ok().and_then(|message| message.headers().via());
+    if let Some(via) = top.or_else(|| Via::parse(&bytes).ok()) {
+        hear_echo(&via);
+    }
+}
+
+#[test]
+fn the_messages_to_be_damaged_reach_glance_and_echo() {
+    for text in [INVITE.replace("\n value", ""), ANSWER.to_owned()] {
+        let bytes = super::wire(&text);
+        assert!(Glance::at(&bytes).and_then(|it| it.refuse(udp(), &|| false)).is_some());
+        assert!(parse(&bytes, Transport::Udp).is_ok_and(|it| it.headers().via().is_some()));
+    }
+}
+
 proptest! {
+    #[test]
+    fn any_bytes_bear_a_glance(bytes in prop::collection::vec(any::<u8>(), 0..600)) {
+        glance_and_echo(&bytes);
+    }
+
+    #[test]
+    fn any_values_bear_a_glance_and_an_echo(
+        uri in PIECES, via in PIECES, to in PIECES, other in PIECES,
+    ) {
+        let via = format!("SIP/2.0/UDP 192.0.2.1{via}");
+        glance_and_echo(via.as_bytes());
+        let text = format!(
+            "INVITE {uri} SIP/2.0\nv: {via}\nf: a{other}\nt: {to}\ni: a{other}\nCSeq: 1{other}\n\n"
+        );
+        glance_and_echo(&super::wire(&text));
+    }
+
+    #[test]
+    fn damaged_messages_bear_a_glance_and_an_echo(
+        edits in prop::collection::vec(any::<(usize, u8, u8)>(), 1..6)
+    ) {
+        // A glance gives up at a folded line, so one INVITE has none.
+        for text in [INVITE, INVITE.replace("\n value", "").as_str(), ANSWER] {
+            glance_and_echo(&mutated(text, &edits));
+        }
+    }
+
     #[test]
     fn any_bytes_parse_or_not(bytes in prop::collection::vec(any::<u8>(), 0..600)) {
         for transport in [Transport::Udp, Transport::Tcp] {

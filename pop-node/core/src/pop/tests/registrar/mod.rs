@@ -4,6 +4,7 @@ mod calls;
 mod caps;
 mod losses;
 mod messaging;
+mod noise;
 mod register;
 
 use std::collections::BTreeMap;
