@@ -4,14 +4,16 @@ use anyhow::Result;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use proto::control::caps_client::CapsClient;
 use proto::control::{
-    DestinationEdit, DestinationRules, EditDestinationsRequest, ListRequest, OnChange, SuddenChange,
+    DestinationEdit, DestinationRules, EditDestinationsRequest, ListRequest, OnChange,
+    SuddenChange, Warning,
 };
 use serde_json::{Value, json};
 
 use crate::cli::{Read, Write};
-use crate::connect::{Mesh, options};
+use crate::connect::{LIST_BYTES_MAX, Mesh, options};
 use crate::table::{Layout, Printer, or_dash};
 use crate::values::{Pages, moment};
+use crate::{review, tenants};
 
 #[derive(Subcommand)]
 pub(crate) enum Destinations {
@@ -39,7 +41,9 @@ pub(crate) enum Destinations {
         #[command(flatten)]
         read: Read,
     },
-    /// Delete the rules and all that was learnt, which opens everything
+    /// Delete the rules and all that was learnt; a trunk stays under those of its tenant
+    ///
+    /// An account whose tenant has no rules gets the default ones again with its next call outside.
     Delete(Subject),
 }
 
@@ -97,7 +101,8 @@ pub(crate) async fn run(command: Destinations, mesh: &Mesh, printer: &Printer) -
         }
         Destinations::List { pages, read } => return list(pages, read, mesh, printer).await,
     };
-    let subject = match tenant {
+    let opened = edit.open.clone();
+    let subject = match &tenant {
         Some(tenant) => format!("tenant/{tenant}"),
         None => format!("trunk/{}", trunk.unwrap_or_default()),
     };
@@ -106,7 +111,47 @@ pub(crate) async fn run(command: Destinations, mesh: &Mesh, printer: &Printer) -
     let ask = async |channel, request| CapsClient::new(channel).edit_destinations(request).await;
     let revision = mesh.call(request, ask).await?.header.unwrap_or_default().revision;
     let sentence = format!("destinations of {subject} changed at revision {revision}");
-    printer.done(&json!({ "subject": subject, "revision": revision }), &sentence)
+    let warnings = match tenant.filter(|_| !opened.is_empty()) {
+        // The write is done, and who may write these rules need not be allowed to read others.
+        Some(tenant) => obstacles(tenant, &opened, mesh).await.unwrap_or_default(),
+        None => Vec::new(),
+    };
+    let warnings = review::tell(warnings, printer);
+    let document = json!({ "subject": subject, "revision": revision, "warnings": warnings });
+    printer.done(&document, &sentence)
+}
+
+/// Warns of the tenant's trunks that have rules of their own, because a call must pass those too.
+async fn obstacles(tenant: String, opened: &[String], mesh: &Mesh) -> Result<Vec<Warning>> {
+    let stored = tenants::get(tenant, Read::default(), mesh).await?;
+    let trunks = stored.and_then(|tenant| tenant.grants).unwrap_or_default().trunk_ids;
+    let mut found = Vec::new();
+    let mut next = (!trunks.is_empty()).then(String::new);
+    while let Some(page_token) = next {
+        let request = ListRequest { page_size: 1_000, page_token, ..ListRequest::default() };
+        let ask = async |channel, request| {
+            let client = CapsClient::new(channel);
+            client.max_decoding_message_size(LIST_BYTES_MAX).list_destinations(request).await
+        };
+        let page = mesh.call(request, ask).await?;
+        found.extend(page.rules.iter().filter_map(|rules| obstacle(rules, &trunks, opened)));
+        next = Some(page.next_page_token).filter(|token| !token.is_empty());
+    }
+    Ok(found)
+}
+
+/// Names overlap in ways that only a whole number decides, so this says what may be.
+fn obstacle(rules: &DestinationRules, trunks: &[String], opened: &[String]) -> Option<Warning> {
+    let id = rules.subject.strip_prefix("trunk/")?;
+    let can_refuse = !rules.closed.is_empty() || rules.on_change() == OnChange::Hold;
+    let names: Vec<&str> =
+        opened.iter().filter(|name| !rules.open.contains(name)).map(String::as_str).collect();
+    let names = names.join(" ");
+    (can_refuse && !names.is_empty() && trunks.iter().any(|trunk| trunk == id)).then(|| Warning {
+        field: "open".into(),
+        message: format!("trunk {id} has rules of its own, which may keep {names} closed to it"),
+        fix: format!("`meshctl destinations delete --trunk {id}` leaves it only the tenant's"),
+    })
 }
 
 async fn list(pages: Pages, read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
@@ -161,4 +206,26 @@ fn document(rules: &DestinationRules) -> Value {
         "on_change": reaction(rules), "learns_until": learns_until(rules),
         "waiting": waiting(rules).map(change).collect::<Vec<_>>(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_trunk_of_the_tenant_whose_rules_can_refuse_is_named() {
+        let words = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
+        let warn = |subject: &str, closed: &str, open: &str| {
+            let (subject, closed, open) = (subject.to_owned(), words(closed), words(open));
+            let rules = DestinationRules { subject, closed, open, ..DestinationRules::default() };
+            obstacle(&rules, &words("desk"), &words("CU +8816"))
+        };
+        let warning = warn("trunk/desk", "satellite", "CU").unwrap();
+        assert!(warning.message.contains("keep +8816 closed"), "{warning:?}");
+        assert!(warning.fix.contains("delete --trunk desk"), "{warning:?}");
+        assert_eq!(warn("trunk/desk", "satellite", "+8816 CU"), None);
+        assert_eq!(warn("trunk/desk", "", ""), None);
+        assert_eq!(warn("trunk/other", "satellite", ""), None);
+        assert_eq!(warn("tenant/desk", "satellite", ""), None);
+    }
 }

@@ -114,7 +114,7 @@ pub(crate) async fn run(command: Tenants, mesh: &Mesh, printer: &Printer) -> Res
     printer.list(&document(&tenant), &HEAD, &[row(&tenant)])
 }
 
-async fn get(tenant: String, read: Read, mesh: &Mesh) -> Result<Option<Tenant>> {
+pub(crate) async fn get(tenant: String, read: Read, mesh: &Mesh) -> Result<Option<Tenant>> {
     let request = GetTenantRequest { read: read.options(), tenant, consistency: 0 };
     let ask = async |channel, request| TenantsClient::new(channel).get(request).await;
     Ok(mesh.call(request, ask).await?.tenant)
