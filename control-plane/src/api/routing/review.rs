@@ -184,15 +184,23 @@ pub(super) fn of_trunk<S: Store>(trunk: &Trunk, state: &State<S>) -> Vec<Warning
         }
     }
     found.extend(super::options::review(trunk, state));
-    if trunk.inbound_auth.is_some() && trunk.sources.is_empty() {
-        let message = "without sources no call comes in, whatever its credentials";
-        found.push(warning("inbound_auth", message, "add --source, or use --outbound-auth"));
-    }
-    let Trunk { outbound_auth, inbound_auth, .. } =
-        state.trunk(&trunk.trunk_id).unwrap_or_default();
+    let stored = state.trunk(&trunk.trunk_id).unwrap_or_default();
+    found.extend(of_missing_sources(trunk, &stored));
+    let Trunk { outbound_auth, inbound_auth, .. } = stored;
     found.extend(of_credentials("outbound_auth", trunk.outbound_auth.as_ref(), outbound_auth));
     found.extend(of_credentials("inbound_auth", trunk.inbound_auth.as_ref(), inbound_auth));
     found
+}
+
+/// An account calls from any address, and a carrier at which we register from those of its host.
+fn of_missing_sources(trunk: &Trunk, stored: &Trunk) -> Option<Warning> {
+    // A write without a profile keeps the stored one.
+    let profiled = if trunk.profile.is_some() { trunk } else { stored };
+    let needs_none = proto::profile::phone::is_phone(profiled)
+        || proto::profile::register::Account::of(profiled).is_some();
+    let message = "without sources no call comes in, whatever its credentials";
+    (trunk.inbound_auth.is_some() && trunk.sources.is_empty() && !needs_none)
+        .then(|| warning("inbound_auth", message, "add --source, or use --outbound-auth"))
 }
 
 fn of_source(source: &str, trunk: &Trunk) -> Option<Warning> {
@@ -222,7 +230,21 @@ fn of_credentials(
 
 #[cfg(test)]
 mod tests {
+    use proto::control::PhoneKind;
+
     use super::*;
+
+    #[test]
+    fn accounts_and_trunks_that_register_need_no_sources() {
+        let desk = proto::profile::phone::account("desk", PhoneKind::Desk, "secret", Vec::new());
+        let plain = Trunk { profile: None, ..desk.clone() };
+        assert_eq!(of_missing_sources(&desk, &Trunk::default()), None);
+        assert_eq!(of_missing_sources(&plain, &desk), None);
+        assert!(of_missing_sources(&plain, &Trunk::default()).is_some());
+        let mut carrier = plain;
+        carrier.profile.get_or_insert_default().register.get_or_insert_default().on = true;
+        assert_eq!(of_missing_sources(&carrier, &Trunk::default()), None);
+    }
 
     #[test]
     fn ordinary_prefixes_and_hosts_pass_without_a_word() {
