@@ -3,17 +3,27 @@
 use std::collections::BTreeMap;
 
 use enroll::diagnosis::facts::{Case, Counted, PopFacts, Reflection, Seen, TrunkFacts};
+use pop_core::bans::Ban;
 use pop_core::health::TrunkState;
 use pop_core::history::{Direction, LegHistory, Outcome};
 use pop_core::pop::{Pop, RegistrationState};
 use pop_core::symptoms;
 use proto::id::{CallId, TrunkId};
+use proto::profile::phone::is_phone;
 use proto::time::{Duration, Instant};
 
 /// Callers begin to give up when they hear nothing for so long.
 const SLOW: Duration = Duration::from_secs(8);
 /// Of a trunk so many statuses, and so many bans, are told.
 const LISTED_MAX: usize = 10;
+
+/// An account has no address of its own, so only the user ties a ban to it.
+fn banned_trunk(pop: &Pop, ban: &Ban) -> Option<TrunkId> {
+    let user = ban.user.as_deref().and_then(|user| user.strip_suffix("@phones"));
+    user.and_then(|user| TrunkId::new(user).ok())
+        .filter(|id| pop.view().trunk(id).is_some_and(is_phone))
+        .or_else(|| pop.view().acl().trunk(ban.source.address()).cloned())
+}
 
 /// Returns the facts since `from`, of one call or of all.
 pub(super) fn gather(pop: &Pop, from: Instant, only: Option<CallId>, now: Instant) -> PopFacts {
@@ -114,10 +124,11 @@ fn add_standing(
             trunks.entry(id).or_default().unregistered = Some(registration.finding);
         }
     }
-    // Scanners are banned and unknown all day. Only what is at or near a trunk's address is told.
+    // Scanners are banned and unknown all day. Only what is at or near a trunk's address is told,
+    // and what bars the user of an account.
     for ban in pop.bans(now) {
-        let Some(id) = pop.view().acl().trunk(ban.source.address()) else { continue };
-        let (bans, left) = (&mut trunks.entry(id.clone()).or_default().bans, ban.until.since(now));
+        let Some(id) = banned_trunk(pop, &ban) else { continue };
+        let (bans, left) = (&mut trunks.entry(id).or_default().bans, ban.until.since(now));
         if bans.len() < LISTED_MAX {
             bans.push(format!(
                 "{} for {} s more: {}",

@@ -1,7 +1,7 @@
 //! Asking everybody for their facts. One control node that answers is enough, with or without a leader.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Result;
@@ -32,6 +32,8 @@ pub(super) struct Facts {
     pub(super) pops: Vec<Site>,
     /// Each trunk has its POPs.
     pub(super) trunks: BTreeMap<String, Vec<String>>,
+    /// These of the trunks are accounts of phones.
+    pub(super) accounts: BTreeSet<String>,
     pub(super) changes: Vec<Change>,
     /// This says who told nothing, and why.
     pub(super) missing: BTreeMap<String, String>,
@@ -225,6 +227,8 @@ async fn ask_for_lists(mesh: &Mesh, facts: &mut Facts) -> Result<()> {
             .await
     };
     let trunks = mesh.call(request.clone(), list).await?.trunks;
+    let accounts = trunks.iter().filter(|trunk| proto::profile::phone::is_phone(trunk));
+    facts.accounts = accounts.map(|trunk| trunk.trunk_id.clone()).collect();
     facts.trunks = trunks.into_iter().map(|trunk| (trunk.trunk_id, trunk.pop_ids)).collect();
     let mut request = ListRequest { page_size: 1_000, ..request };
     loop {

@@ -19,6 +19,7 @@ const NAMED_MAX: usize = 3;
 pub(super) struct Calls<'a> {
     pub(super) id: &'a str,
     pub(super) trunk: &'a TrunkFacts,
+    pub(super) is_account: bool,
     /// Only this call is asked about, so a single case is enough.
     pub(super) only: Option<&'a str>,
 }
@@ -40,9 +41,15 @@ impl Calls<'_> {
 
         let source = self.seen(Symptom::Stranger).and_then(|seen| seen.evidence.first());
         let source = source.map_or("", |(_, address)| address.as_str());
-        let fix = format!(
-            "If the carrier confirms the address: meshctl trunks set {id} sources+={source}"
-        );
+        let fix = if self.is_account {
+            "A phone must send media from the address of its SIP or its SDP. Look for a second \
+             interface, a VPN, or a NAT with several addresses."
+                .to_owned()
+        } else {
+            format!(
+                "If the carrier confirms the address: meshctl trunks set {id} sources+={source}"
+            )
+        };
         let sentence = "Its media comes from an address that may not send, and is dropped.";
         found.extend(self.often(
             Symptom::Stranger,

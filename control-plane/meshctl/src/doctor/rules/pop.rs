@@ -30,7 +30,8 @@ pub(super) fn judge(site: &Site, facts: &Facts) -> Vec<Finding> {
     }
     let Some(told) = &site.facts else { return found };
     for (id, of) in &told.trunks {
-        let mut own = Calls { id, trunk: of, only: facts.call.as_deref() }.judge(site.is_cordoned);
+        let (is_account, only) = (facts.accounts.contains(id), facts.call.as_deref());
+        let mut own = Calls { id, trunk: of, is_account, only }.judge(site.is_cordoned);
         trunk::judge(id, of, &mut own);
         found.extend(own.into_iter().map(|one| one.of_trunk(id)));
     }

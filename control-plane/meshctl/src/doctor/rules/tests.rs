@@ -60,6 +60,15 @@ fn a_trunk_needs_a_pattern_and_is_mended_by_good_calls() {
 }
 
 #[test]
+fn an_account_is_not_told_to_add_sources() {
+    let symptoms = json!({ proto::symptom::Symptom::Stranger.name(): { "count": 1 } });
+    let mut facts = mesh(json!({}), json!({ "trunks": { "t": { "symptoms": symptoms } } }));
+    assert!(judge(&facts)[0].fix.contains("sources+="));
+    facts.accounts.insert("t".into());
+    assert!(judge(&facts)[0].fix.starts_with("A phone must send media"));
+}
+
+#[test]
 fn timers_are_told_from_people() {
     let ended = |symptom: &str, hung_up: bool, ages: &[u64]| {
         let cases: Vec<_> =
