@@ -28,13 +28,24 @@ const UNHEARD: Duration = Duration::from_secs(1);
 
 /// No control node was reached, or none could answer; a write may be tried again.
 #[derive(Debug, thiserror::Error)]
-#[error("no control node could do it: {0}: start one, or correct --endpoint")]
-pub(crate) struct Unreached(String);
+pub(crate) enum Unreached {
+    #[error("no control node could do it: {0}: start one, or correct --endpoint")]
+    Nodes(String),
+    /// Control nodes answer, so the advice to start one would mislead.
+    #[error("no control node hears {0}: see `meshctl pop list`")]
+    Pop(String),
+}
 
 impl Unreached {
     /// What each node said.
     pub(crate) const fn new(said: String) -> Self {
-        Self(said)
+        Self::Nodes(said)
+    }
+
+    /// The refusal says that a node does not hear a POP.
+    fn unheard(refusal: &Refusal) -> Self {
+        let pop = refusal.subject().and_then(|subject| subject.strip_prefix("pops/"));
+        Self::Pop(pop.map_or_else(|| "that POP".to_owned(), |pop| format!("POP {pop:?}")))
     }
 }
 
@@ -111,7 +122,7 @@ impl Mesh {
         let began = Instant::now();
         let deadline = began + self.patience;
         loop {
-            let (mut failures, mut unheard, mut heard) = (Vec::new(), false, false);
+            let (mut failures, mut unheard, mut heard) = (Vec::new(), None, false);
             for (address, channel) in self.nodes() {
                 let mut request = Request::new(message.clone());
                 let left = deadline.saturating_duration_since(Instant::now());
@@ -121,17 +132,19 @@ impl Mesh {
                 {
                     Ok(answer) => return Ok(answer.into_inner()),
                     Err(status) if worth_another_node(&status) => {
-                        unheard |= reason(&status) == Some("POP_NOT_HEARD");
+                        if reason(&status) == Some("POP_NOT_HEARD") {
+                            unheard = Some(Unreached::unheard(&Refusal::of(&status)));
+                        }
                         heard |= matches!(reason(&status), Some("POP_BUSY" | "POP_SILENT"));
                         failures.push(format!("{address} ({})", describe(&status)));
                     }
                     Err(status) => return Err(Refusal::of(&status).into()),
                 }
             }
-            let is_lost = unheard && !heard && began.elapsed() >= UNHEARD;
+            let unheard = unheard.filter(|_| !heard);
+            let is_lost = unheard.is_some() && began.elapsed() >= UNHEARD;
             if is_lost || Instant::now() + PAUSE >= deadline {
-                let said = failures.join(", ");
-                return Err(Unreached(said).into());
+                return Err(unheard.unwrap_or_else(|| Unreached::new(failures.join(", "))).into());
             }
             tokio::time::sleep(PAUSE).await;
         }
@@ -260,6 +273,16 @@ mod tests {
         assert_eq!(file.cert, Some("/x/anna.pem".into()));
         std::fs::write(&path, "endpoint = 'a:1'").unwrap();
         assert!(format!("{:#}", read(&path).err().unwrap()).contains("unknown field"));
+    }
+
+    #[test]
+    fn a_pop_that_nobody_hears_is_not_blamed_on_the_control_nodes() {
+        use tonic_types::{ErrorDetails, StatusExt as _};
+        let facts = [("subject".to_owned(), "pops/ams1".to_owned())];
+        let details = ErrorDetails::with_error_info("POP_NOT_HEARD", "voxmesh", facts);
+        let status = Status::with_error_details(Code::Unavailable, "unheard", details);
+        let said = Unreached::unheard(&Refusal::of(&status)).to_string();
+        assert_eq!(said, "no control node hears POP \"ams1\": see `meshctl pop list`");
     }
 
     #[test]

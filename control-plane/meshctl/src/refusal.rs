@@ -41,6 +41,11 @@ impl Refusal {
         self.reason == reason
     }
 
+    /// What it is about, such as `pops/fra1`.
+    pub(crate) fn subject(&self) -> Option<&str> {
+        self.metadata.get("subject").map(String::as_str)
+    }
+
     pub(crate) fn of(status: &Status) -> Self {
         let details = status.get_error_details();
         let info = details.error_info();
