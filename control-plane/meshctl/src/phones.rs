@@ -185,6 +185,11 @@ async fn list(account: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
             Err(error) => return Err(error.context(pop)),
         }
     }
+    if devices.is_empty() && !account.is_empty() {
+        printer.aside(&format!(
+            "{account} is not registered; after wrong passwords, see `meshctl bans list`"
+        ));
+    }
     devices.sort_by(|one, other| one.account.cmp(&other.account));
     let row = |device: &Device| {
         let adopted = device.adopted_from.as_ref().map(|lost| format!(" (for {lost})"));

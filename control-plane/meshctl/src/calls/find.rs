@@ -14,6 +14,7 @@ use serde_json::json;
 
 use super::ladder::Step;
 use crate::connect::Mesh;
+use crate::refusal::Refusal;
 use crate::survey::{self, Answers};
 use crate::table::{Printer, note, or_dash};
 use crate::values::duration_ms;
@@ -157,7 +158,7 @@ pub(super) async fn run(find: Find, mesh: &Mesh, printer: &Printer) -> Result<()
         (Timestamp::now(), |at: Timestamp| at.as_millisecond().max(0).unsigned_abs());
     let mut about = LegsQuestion {
         text: find.what.unwrap_or_default().trim().to_owned(),
-        trunk_id: find.trunk.unwrap_or_default(),
+        trunk_id: find.trunk.clone().unwrap_or_default(),
         from_ms: find.since.map_or(0, |since| unix_ms(now).saturating_sub(since)),
         only_failed: find.failed,
         limit: find.limit,
@@ -173,6 +174,14 @@ pub(super) async fn run(find: Find, mesh: &Mesh, printer: &Printer) -> Result<()
         note(&format!("call records from before {time} were not searched"));
     }
     if calls.is_empty() {
+        // This is asked last, because a deleted trunk may still have calls. Who may not read
+        // trunks gets the general answer.
+        if let Some(trunk) = find.trunk.as_deref().filter(|trunk| !trunk.is_empty())
+            && let Err(error) = crate::trunks::fetch(trunk, mesh).await
+            && error.downcast_ref().is_some_and(|why: &Refusal| why.has_reason("NOT_FOUND"))
+        {
+            return Err(error);
+        }
         bail!("no such call is known; if it got no answer at all, see `meshctl trunks unknown`");
     }
     if let Some(more) = calls.len().checked_sub(find.limit as usize) {

@@ -73,10 +73,22 @@ fn choose(calls: &[Vec<Leg>], wanted: &str) -> Option<String> {
     parse_id(wanted).filter(is_found).or_else(|| Some(calls.last()?.first()?.call().to_owned()))
 }
 
+/// Digits alone are more likely a number than the start of an id.
+fn unknown(wanted: &str) -> &'static str {
+    let digits = wanted.strip_prefix("CA").unwrap_or(wanted);
+    let is_part = digits.len() < 32
+        && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
+        && digits.bytes().any(|digit| digit.is_ascii_alphabetic());
+    if is_part {
+        "no such call is known: an id has 32 digits, and `meshctl call find` shows them all"
+    } else {
+        "no such call is known: see `meshctl call find`"
+    }
+}
+
 pub(super) async fn run(wanted: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let mut found = ask(mesh, wanted).await?;
-    let id =
-        choose(&found.calls, wanted).context("no such call is known: see `meshctl call find`")?;
+    let id = choose(&found.calls, wanted).with_context(|| unknown(wanted))?;
     // Only one POP knows a SIP Call-ID.
     if id != wanted {
         found = ask(mesh, &id).await?;
@@ -95,7 +107,7 @@ pub(super) async fn run(wanted: &str, mesh: &Mesh, printer: &Printer) -> Result<
     if let Some(Leg { from, to, started, .. }) = legs.first() {
         text += &format!(" from {} to {to}, {started}\n", from.as_deref().unwrap_or("anonymous"));
     }
-    text.extend(legs.iter().map(describe));
+    text.extend(legs.iter().map(|leg| describe(leg, &legs)));
     text += "\n";
     text += &crate::table::table(
         &["SECONDS", "CALLER", "", "POP", "", "CALLEE"],
@@ -106,9 +118,22 @@ pub(super) async fn run(wanted: &str, mesh: &Mesh, printer: &Printer) -> Result<
     printer.done(&document, text.trim_end())
 }
 
-fn describe(leg: &Leg) -> String {
+/// A POP that handed a call over still tells its messages; one that died does not.
+fn has_lost_its_start(leg: &Leg, legs: &[Leg]) -> bool {
+    let tells = |pop: &String| legs.iter().any(|one| one.pop == *pop && !one.steps.is_empty());
+    leg.moved_from.as_ref().is_some_and(|pop| !tells(pop))
+}
+
+fn started_ns(leg: &Leg) -> Option<u64> {
+    leg.started.parse::<jiff::Timestamp>().ok()?.as_nanosecond().try_into().ok()
+}
+
+fn describe(leg: &Leg, legs: &[Leg]) -> String {
     let mut parts = vec![leg.state(), format!("Call-ID {}", leg.sip_call_id.escape_debug())];
     parts.extend(leg.moved_from.iter().map(|pop| format!("moved here from {pop}")));
+    if has_lost_its_start(leg, legs) {
+        parts.push("earlier messages were lost with that POP".into());
+    }
     if leg.omitted > 0 {
         parts.push(format!("{} messages in the middle are left out", leg.omitted));
     }
@@ -147,7 +172,8 @@ fn to_rows(legs: &[Leg], sounds: &[Sound]) -> Vec<Vec<String>> {
         }
     }
     rungs.sort_by_key(|rung| rung.unix_ns);
-    let first = rungs.first().map_or(0, |rung| rung.unix_ns);
+    let starts = legs.iter().filter(|leg| has_lost_its_start(leg, legs)).filter_map(started_ns);
+    let first = starts.chain(rungs.first().map(|rung| rung.unix_ns)).min().unwrap_or(0);
     let to_row = |rung: Rung| {
         let seconds = format!("{:7.3}", (rung.unix_ns - first) as f64 / 1e9);
         [seconds].into_iter().chain(rung.cells).collect()
@@ -168,6 +194,27 @@ mod tests {
         assert_eq!(choose(&calls, &format!("CA{first}")).as_ref(), Some(&first));
         assert_eq!(choose(&calls, "+4930123456").as_ref(), Some(&second));
         assert_eq!(choose(&[], &first), None);
+    }
+
+    #[test]
+    fn the_start_of_an_id_is_told_from_a_number() {
+        assert!(unknown("aa030b87").contains("32 digits"));
+        for text in ["30123456", "a84b4c76@pbx", "a".repeat(32).as_str()] {
+            assert!(!unknown(text).contains("32 digits"), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_call_that_was_taken_over_counts_from_its_start() {
+        let step = json!({ "unix_ns": 14_000_000_000_u64, "sent": true, "method": "INVITE", "sequence": 2, "sdp": true });
+        let legs = json!([
+            { "pop": "b", "moved_from": "a", "started": "1970-01-01T00:00:01Z", "steps": [step] },
+            { "pop": "a", "steps": [step] },
+        ]);
+        let legs: Vec<Leg> = serde_json::from_value(legs).unwrap();
+        assert_eq!(to_rows(&legs[..1], &[])[0][0].trim(), "13.000");
+        assert!(describe(&legs[0], &legs[..1]).contains("lost with that POP"));
+        assert!(!describe(&legs[0], &legs).contains("lost with that POP"));
     }
 
     #[test]
