@@ -173,6 +173,10 @@ impl Noise {
         self.office.0.phone_sends(name, bytes);
         let has_passed = self.turned_away() == before && parse(bytes, Transport::Udp).is_ok();
         self.office.play("wait 100ms");
+        // A MESSAGE is answered only when its addressee has answered.
+        if reply.contains("MESSAGE") {
+            self.attempt("desk oks; pbx oks; bob oks");
+        }
         let to_sender = format!("-> {name}: ");
         // A NOTIFY gets 481 where no transfer waits for it, and then its body is not read.
         let is_reply = |line: &str| {
