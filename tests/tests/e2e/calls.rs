@@ -12,8 +12,9 @@ use crate::run;
 const CALLS: u32 = 1_000;
 /// 1,000 calls at 50/s take 20 s; the callee lingers 4 s.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Growth from one thousand calls to the next that is no leak.
-const GROWTH_BYTES: u64 = 1 << 20;
+/// Growth from one thousand calls to the next that is no leak. The history of ended calls takes most of
+/// it, and is full only after 20,000; `tests/bench edge load` shows that nothing grows beyond that.
+const GROWTH_BYTES: u64 = 7 << 20;
 
 /// Calls from the carrier of `fra1` to a number; both sides' figures.
 async fn thousand(scene: &Scene, number: &str, to: &str) -> Result<(Outcome, Outcome)> {
