@@ -117,9 +117,7 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
     let ask = admin::ask::start(links.clone(), status.clone(), eraser, facts, clock);
     let control = control::Client::start(settings, &credentials, view, control_events, ask, peers)?;
 
-    tokio::spawn(rotation::run(config.clone(), credentials, links.clone(), control.shared.clone()));
-    let child = config.apps.as_ref().map(|_| Supervisor::start(&file)).transpose()?;
-    reload::start(file, control.shared.clone())?;
+    let child = start_housekeeping(&config, file, credentials, &links, &control)?;
 
     let (sip_events, sip_in) = mpsc::channel(EVENTS_MAX);
     let (answers, resolved_in) = mpsc::channel(EVENTS_MAX);
@@ -172,6 +170,20 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
     Signaling::new(pop, clock, inputs, outputs).shedding(config.shed).run().await;
     take_apart(&links, control, &media, media_threads, &outbox, child).await;
     Ok(())
+}
+
+/// Follows the certificate and the configuration file, and returns what keeps the node for programs running.
+fn start_housekeeping(
+    config: &Config,
+    file: PathBuf,
+    credentials: Credentials,
+    links: &link::Links,
+    control: &control::Client,
+) -> Result<Option<Supervisor>, RunError> {
+    tokio::spawn(rotation::run(config.clone(), credentials, links.clone(), control.shared.clone()));
+    let child = config.apps.as_ref().map(|_| Supervisor::start(&file)).transpose()?;
+    reload::start(file, control.shared.clone())?;
+    Ok(child)
 }
 
 async fn take_apart(
