@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::net::IpAddr;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use chaos::lab::web::WebServer;
 use chaos::lab::{Node, SIP_PORT, admin};
 use serde_json::{Value, json};
@@ -78,8 +78,9 @@ async fn place_calls(scene: &Scene) -> Result<()> {
 }
 
 async fn find_and_draw(scene: &Scene, record: &Value) -> Result<()> {
-    let far_id = record["sip_out"]["call_id"].as_str().unwrap();
-    let by_time = format!("{} --trunk carrier-iad1", record["started"].as_str().unwrap());
+    let far_id = record["sip_out"]["call_id"].as_str().context("no Call-ID")?;
+    let by_time =
+        format!("{} --trunk carrier-iad1", record["started"].as_str().context("no start")?);
     for what in [IAD, "555-0123", far_id, &by_time] {
         let calls = &ask(scene, &format!("call find {what}")).await?["calls"];
         ensure!(calls[0]["call_id"] == record["call_id"] && calls[1].is_null(), "{what}: {calls}");
@@ -124,7 +125,11 @@ async fn knock_from_next_door(scene: &Scene) -> Result<()> {
     let next_door = std::net::Ipv4Addr::from_bits(pbx.to_bits() ^ 1);
     let socket = UdpSocket::bind((next_door, 0)).await?;
     socket.send_to(b"INVITE sip:1@a SIP/2.0\r\n\r\n", scene.sip("fra1")?).await?;
-    logged(scene.mesh.process(&Node::pop("fra1")).unwrap().log(), "nearest_trunk=pbx").await?;
+    logged(
+        scene.mesh.process(&Node::pop("fra1")).context("fra1 does not run")?.log(),
+        "nearest_trunk=pbx",
+    )
+    .await?;
     socket.send_to(b"INVITE sip:2@a SIP/2.0\r\n\r\n", scene.sip("fra1")?).await?;
     eventually("both are counted", PATIENCE, async || {
         let source = &ask(scene, "trunks unknown").await?["sources"][0];
@@ -141,14 +146,15 @@ async fn check_exports(homer: &UdpSocket, collector: &WebServer, records: &[Valu
         packet[..6],
         [b"HEP3".as_slice(), &u16::try_from(packet.len())?.to_be_bytes()].concat()
     );
-    let (text, call) = (String::from_utf8_lossy(&packet), records[0]["call_id"].as_str().unwrap());
+    let (text, call) =
+        (String::from_utf8_lossy(&packet), records[0]["call_id"].as_str().context("no id")?);
     ensure!(
         text.contains(&format!("\0\0\0\x11\0\x26{call}\0\0\0\x0f")) && text.contains("INVITE sip:")
     );
     let span = eventually("the failed call is a span", PATIENCE, async || {
         let posts = collector.posts();
-        let posts = posts.iter().map(|post| serde_json::from_slice::<Value>(&post.body).unwrap());
-        let spans = posts.filter_map(|post| {
+        let posts = posts.iter().map(|post| serde_json::from_slice::<Value>(&post.body));
+        let spans = posts.collect::<Result<Vec<_>, _>>()?.into_iter().filter_map(|post| {
             post["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().cloned()
         });
         Ok(spans.flatten().find(|span| span["traceId"] == records[1]["call_id"]))
