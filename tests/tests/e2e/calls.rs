@@ -14,7 +14,7 @@ const CALLS: u32 = 1_000;
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Growth from one thousand calls to the next that is no leak. The history of ended calls takes most of
 /// it, and is full only after 20,000; `tests/bench edge load` shows that nothing grows beyond that.
-const GROWTH_BYTES: u64 = 7 << 20;
+const GROWTH_BYTES: u64 = 5 << 19;
 
 /// Calls from the carrier of `fra1` to a number; both sides' figures.
 async fn thousand(scene: &Scene, number: &str, to: &str) -> Result<(Outcome, Outcome)> {
@@ -40,7 +40,13 @@ fn rss(scene: &Scene, pop: &str) -> Result<u64> {
 #[test]
 fn a_thousand_calls_inside_one_region() {
     run(async {
-        let scene = Scene::start().await?;
+        let (mut scene, fra1) = (Scene::start().await?, Node::pop("fra1"));
+        // With huge pages memory comes in steps of 2 MiB, which are larger than what is looked for.
+        scene.mesh.recipe_mut(&fra1)?.env.push(("MIMALLOC_ALLOW_THP".into(), "0".into()));
+        scene.mesh.kill(&fra1)?;
+        scene.mesh.restart(&fra1)?;
+        scene.mesh.ready(PATIENCE).await?;
+        scene.mesh.linked(PATIENCE).await?;
         let (caller, callee) = thousand(&scene, FRA, "fra1").await?;
         assert_clean("caller", &caller);
         assert_clean("callee", &callee);
