@@ -1,4 +1,4 @@
-# Puts Voxmesh on a machine; docs/install.md goes on from there.
+# Puts Voxmesh on a machine; docs/guides/install.md goes on from there.
 #
 #   make                       builds the programs
 #   make install               builds them, then installs programs, units, user and directories

@@ -11,7 +11,7 @@ groups:
         labels: { severity: page, doctor: few_answers }
         annotations:
           summary: "most calls of trunk {{ $labels.trunk }} fail"
-          runbook: docs/runbook.md#voxmeshfewanswers
+          runbook: docs/guides/troubleshooting.md#voxmeshfewanswers
 
       # Prometheus 3 stores the bound 8 as 8.0.
       - alert: VoxmeshSlowSetup
@@ -22,7 +22,7 @@ groups:
         labels: { severity: ticket, doctor: slow_setup }
         annotations:
           summary: "trunk {{ $labels.trunk }} is slow to ring"
-          runbook: docs/runbook.md#voxmeshslowsetup
+          runbook: docs/guides/troubleshooting.md#voxmeshslowsetup
 
       - alert: VoxmeshTrunkDown
         expr: max by (trunk) (pop_trunk_up) == 0 or max by (trunk) (pop_trunk_registered) == 0
@@ -30,7 +30,7 @@ groups:
         labels: { severity: page, doctor: trunk_down }
         annotations:
           summary: "trunk {{ $labels.trunk }} is down or not registered"
-          runbook: docs/runbook.md#voxmeshtrunkdown
+          runbook: docs/guides/troubleshooting.md#voxmeshtrunkdown
 
       - alert: VoxmeshSilentLegs
         expr: >-
@@ -40,7 +40,7 @@ groups:
         labels: { severity: page, doctor: no_audio }
         annotations:
           summary: "callers at {{ $labels.pop }} hear nothing"
-          runbook: docs/runbook.md#voxmeshsilentlegs
+          runbook: docs/guides/troubleshooting.md#voxmeshsilentlegs
 
       - alert: VoxmeshPoorAudio
         expr: >-
@@ -50,7 +50,7 @@ groups:
         labels: { severity: page, doctor: poor_audio }
         annotations:
           summary: "calls at {{ $labels.pop }} sound poor"
-          runbook: docs/runbook.md#voxmeshpooraudio
+          runbook: docs/guides/troubleshooting.md#voxmeshpooraudio
 
       - alert: VoxmeshCallsUnguarded
         expr: pop_unguarded_halves > 0.05 * pop_calls_active unless on () count(up{job="voxmesh-pop"}) == 1
@@ -58,7 +58,7 @@ groups:
         labels: { severity: ticket, doctor: calls_unguarded }
         annotations:
           summary: "calls would die with {{ $labels.pop }}"
-          runbook: docs/runbook.md#voxmeshcallsunguarded
+          runbook: docs/guides/troubleshooting.md#voxmeshcallsunguarded
 
       - alert: VoxmeshNearCapacity
         expr: >-
@@ -68,14 +68,14 @@ groups:
         labels: { severity: ticket, doctor: near_capacity }
         annotations:
           summary: "{{ $labels.pop }} is nearly full"
-          runbook: docs/runbook.md#voxmeshnearcapacity
+          runbook: docs/guides/troubleshooting.md#voxmeshnearcapacity
 
       - alert: VoxmeshPopSick
         expr: max by (pop) (pop_sick{stage=~"held|leaving"} > 0 or increase(pop_media_stalls_total[5m]) > 0)
         labels: { severity: page, doctor: pop_sick }
         annotations:
           summary: "the host of {{ $labels.pop }} cannot keep up"
-          runbook: docs/runbook.md#voxmeshpopsick
+          runbook: docs/guides/troubleshooting.md#voxmeshpopsick
 
       - alert: VoxmeshViewStale
         expr: pop_view_live == 0
@@ -83,14 +83,14 @@ groups:
         labels: { severity: ticket, doctor: view_stale }
         annotations:
           summary: "{{ $labels.pop }} routes by old data"
-          runbook: docs/runbook.md#voxmeshviewstale
+          runbook: docs/guides/troubleshooting.md#voxmeshviewstale
 
       - alert: VoxmeshPopFenced
         expr: pop_fenced == 1 or increase(control_pops_found_total{finding="fenced"}[5m]) > 0
         labels: { severity: page, doctor: pop_lost }
         annotations:
           summary: "a POP was given up"
-          runbook: docs/runbook.md#voxmeshpopfenced
+          runbook: docs/guides/troubleshooting.md#voxmeshpopfenced
 
       - alert: VoxmeshNodeDown
         expr: up{job=~"voxmesh-.*"} == 0
@@ -98,7 +98,7 @@ groups:
         labels: { severity: page, doctor: pop_lost }
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          runbook: docs/runbook.md#voxmeshnodedown
+          runbook: docs/guides/troubleshooting.md#voxmeshnodedown
 
       - alert: VoxmeshNoQuorum
         expr: absent(control_raft_is_leader == 1)
@@ -106,7 +106,7 @@ groups:
         labels: { severity: page, doctor: no_quorum }
         annotations:
           summary: "no control node leads"
-          runbook: docs/runbook.md#voxmeshnoquorum
+          runbook: docs/guides/troubleshooting.md#voxmeshnoquorum
 
       - alert: VoxmeshSlowDisk
         expr: >-
@@ -116,7 +116,7 @@ groups:
         labels: { severity: ticket, doctor: control_disk_slow }
         annotations:
           summary: "the disk of control node {{ $labels.node }} is slow"
-          runbook: docs/runbook.md#voxmeshslowdisk
+          runbook: docs/guides/troubleshooting.md#voxmeshslowdisk
 
       - alert: VoxmeshDiskLow
         expr: control_disk_low == 1
@@ -124,7 +124,7 @@ groups:
         labels: { severity: page, doctor: disk_low }
         annotations:
           summary: "the disk of control node {{ $labels.node }} is nearly full"
-          runbook: docs/runbook.md#voxmeshdisklow
+          runbook: docs/guides/troubleshooting.md#voxmeshdisklow
 
       - alert: VoxmeshCertificateEnding
         expr: >-
@@ -134,7 +134,7 @@ groups:
         labels: { severity: ticket, doctor: certificate_ending }
         annotations:
           summary: "a certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
-          runbook: docs/runbook.md#voxmeshcertificateending
+          runbook: docs/guides/troubleshooting.md#voxmeshcertificateending
 
       - alert: VoxmeshBackupLate
         expr: min(control_backup_lag_seconds) > 60
@@ -142,7 +142,7 @@ groups:
         labels: { severity: ticket, doctor: backup_late }
         annotations:
           summary: "a restore would lose {{ $value | humanizeDuration }} of changes"
-          runbook: docs/runbook.md#voxmeshbackuplate
+          runbook: docs/guides/troubleshooting.md#voxmeshbackuplate
 
       - alert: VoxmeshBgpFeedDown
         expr: pop_bgp_feed_up == 0
@@ -150,11 +150,11 @@ groups:
         labels: { severity: ticket, doctor: bgp_feed_down }
         annotations:
           summary: "{{ $labels.pop }} hears nothing of router {{ $labels.router }}"
-          runbook: docs/runbook.md#voxmeshbgpfeeddown
+          runbook: docs/guides/troubleshooting.md#voxmeshbgpfeeddown
 
       - alert: VoxmeshFraud
         expr: sum by (kind) (increase(pop_fraud_alarms_total[5m])) > 0
         labels: { severity: page, doctor: sudden_change }
         annotations:
           summary: "calls look like fraud: {{ $labels.kind }}"
-          runbook: docs/runbook.md#voxmeshfraud
+          runbook: docs/guides/troubleshooting.md#voxmeshfraud

@@ -1,4 +1,4 @@
-//! Proves the floors of docs/architecture.md: who may depend on whom, and that the cores are pure.
+//! Proves the floors of docs/internals/architecture.md: who may depend on whom, and that the cores are pure.
 //!
 //! A missing dependency is the wall: a core that has no tokio cannot call it. So the whole tree of
 //! each pure crate is compared with a list, and a new crate in it needs a line and a reason here.

@@ -41,11 +41,11 @@ fn each_has_a_case_that_fires_and_one_that_does_not() -> Result<()> {
 
 #[test]
 fn each_names_real_metrics_and_paragraphs() -> Result<()> {
-    let (rules, runbook) = (read("deploy/alerts.yml")?, read("docs/runbook.md")?);
+    let (rules, runbook) = (read("deploy/alerts.yml")?, read("docs/guides/troubleshooting.md")?);
     for heading in words_after(&rules, "- alert: ").chain(words_after(&rules, "doctor: ")) {
         assert!(runbook.contains(&format!("### {heading}\n")), "the runbook lacks {heading}");
     }
-    let known = read("docs/metrics.md")?.replace("_bucket`", "`");
+    let known = read("docs/reference/metrics.md")?.replace("_bucket`", "`");
     let lines = rules.lines().filter(|line| !line.contains("labels:"));
     let words = lines.flat_map(|line| line.split(|c: char| !c.is_ascii_lowercase() && c != '_'));
     for name in words.filter(|word| word.starts_with("pop_") || word.starts_with("control_")) {

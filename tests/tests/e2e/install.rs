@@ -1,4 +1,4 @@
-//! docs/install.md, followed command by command on hosts that are namespaces.
+//! docs/guides/install.md, followed command by command on hosts that are namespaces.
 //!
 //! Two things stand in: `ssh` enters the other host's namespaces, and what `systemctl` is asked to
 //! start is started by [`Unit`].
@@ -12,7 +12,7 @@ use tests::unit::Unit;
 
 use crate::units::until;
 
-const PAGE: &str = include_str!("../../../docs/install.md");
+const PAGE: &str = include_str!("../../../docs/guides/install.md");
 
 /// The real one finds and enables the unit; starting it is left to the test.
 const SYSTEMCTL: &str = r#"#!/bin/sh -e

@@ -203,7 +203,7 @@ fn three_hosts_come_from_the_release_under_calls() {
         // Who overlooks that note is stopped at the first node.
         let said = site.run("! meshctl upgrade --wait-at-most 60s")?;
         ensure!(said.contains("runs 0.1.0, not") && !said.contains("[2/6]"), "{said}");
-        let page = include_str!("../../../docs/install.md");
+        let page = include_str!("../../../docs/guides/install.md");
         let steps =
             page.split("```").find(|block| block.starts_with("sh\n") && block.contains("reenable"));
         let steps = steps.context("the page does not say how to change to packages")?;

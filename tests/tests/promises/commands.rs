@@ -141,5 +141,5 @@ fn the_page_is_up_to_date() {
          below their program's table. `--help` after a verb says which are required,\nand has \
          examples.\n"
     );
-    hold_page("docs/commands.md", &(head + &PROGRAMS.map(section).concat()));
+    hold_page("docs/reference/commands.md", &(head + &PROGRAMS.map(section).concat()));
 }

@@ -48,8 +48,8 @@ fn the_page_is_up_to_date() {
     let mut text = String::from(
         "# Metrics\n\nBoth programs serve these at `/metrics` of their `[admin]` address; some appear \
          only once there is something to count.\nWords in braces are labels. A histogram has \
-         `_bucket`, `_sum` and `_count`. See also [what to alert on](operate.md#alerts)\nand [how to \
-         add one](architecture.md#adding-a-metric).\n",
+         `_bucket`, `_sum` and `_count`. See also [what to alert on](../guides/operate.md#alerts)\nand [how to \
+         add one](../internals/architecture.md#adding-a-metric).\n",
     );
     for (program, title) in PROGRAMS {
         text += &format!("\n## {title}\n\nFrom `{program}/src/telemetry.rs`.\n\n");
@@ -58,5 +58,5 @@ fn the_page_is_up_to_date() {
             text += &format!("| `{name}` | {kind} | {} |\n", cell(&help));
         }
     }
-    hold_page("docs/metrics.md", &text);
+    hold_page("docs/reference/metrics.md", &text);
 }

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     fn example() -> &'static str {
-        let manual = include_str!("../../../../docs/menus.md");
+        let manual = include_str!("../../../../docs/guides/ivr.md");
         manual.split("```").find_map(|block| block.strip_prefix("toml")).unwrap()
     }
 

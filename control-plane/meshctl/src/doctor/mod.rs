@@ -75,7 +75,7 @@ pub(crate) async fn run(wanted: Doctor, mesh: &Mesh, printer: &Printer) -> Resul
             format!("Nothing found. `meshctl call ladder {id}` shows its messages.")
         }
         (true, None) => format!("Nothing found in the last {}.", span(facts.seconds.into())),
-        (false, _) => "Each code has a heading in the runbook (runbook.md).".to_owned(),
+        (false, _) => "Each code has a heading in docs/guides/troubleshooting.md.".to_owned(),
     };
     printer.done(&json!({ "findings": findings, "missing": facts.missing }), &text)?;
     Ok(if findings.is_empty() && is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -68,7 +68,7 @@ mod tests {
 <!-- Generated: REWRITE=1 cargo test -p meshctl manual -->
 # Trunk options
 
-Every key of `meshctl trunks put --set` and `meshctl trunks set`; [carriers](carriers.md#changing-a-trunk) says how they
+Every key of `meshctl trunks put --set` and `meshctl trunks set`; [carriers](../guides/carriers.md#changing-a-trunk) says how they
 are written. Of several values the first is the default; a number that is 0 has its default.
 ";
 
@@ -94,14 +94,14 @@ are written. Of several values the first is the default; a number that is 0 has 
             page +=
                 &table(section.name, section.help, section.settings.iter().map(Entry::of_setting));
         }
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/trunk-options.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/trunk-options.md");
         if std::env::var_os("REWRITE").is_some() {
             std::fs::write(path, &page).unwrap();
         }
         let is_current = std::fs::read_to_string(path).unwrap() == page;
         assert!(
             is_current,
-            "docs/trunk-options.md is out of date: run the command in its first line"
+            "docs/reference/trunk-options.md is out of date: run the command in its first line"
         );
     }
 }

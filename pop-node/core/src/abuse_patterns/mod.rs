@@ -1,7 +1,7 @@
 //! Traffic of thieves and of honest people, varied by seed, on which the defences are judged.
 //!
 //! The patterns are made up by a model, and know nothing of the rules. Do not bend one to fit a rule:
-//! a pattern that gets through is a limit, and docs/guard.md names it.
+//! a pattern that gets through is a limit, and docs/guides/overload-and-fraud.md names it.
 
 pub(crate) mod calls;
 pub(crate) mod logins;

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// Each code has a heading in docs/runbook.md.
+    /// Each code has a heading in docs/guides/troubleshooting.md.
     pub code: &'static str,
     /// This is a POP, or `control-ID`; empty for the mesh as a whole.
     pub node: String,

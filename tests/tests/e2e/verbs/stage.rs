@@ -1,4 +1,4 @@
-//! One POP with a child, set up by the commands of docs/programs.md, and Anna's phone.
+//! One POP with a child, set up by the commands of docs/guides/voice-apps.md, and Anna's phone.
 
 use std::net::IpAddr;
 use std::process::Command;
@@ -31,7 +31,7 @@ pub(super) struct Stage {
 
 /// The first block of the page in this language.
 pub(super) fn page(language: &str, host: IpAddr) -> Result<String> {
-    let page = std::fs::read_to_string(tests::root().join("docs/programs.md"))?;
+    let page = std::fs::read_to_string(tests::root().join("docs/guides/voice-apps.md"))?;
     let block = page.split("```").find_map(|block| block.strip_prefix(&format!("{language}\n")));
     Ok(block.context("the page has no such block")?.replace("127.0.0.1", &host.to_string()))
 }

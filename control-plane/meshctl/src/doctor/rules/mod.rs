@@ -1,4 +1,4 @@
-//! Facts in, findings out. No rule asks anybody or reads a clock. docs/runbook.md states each one in words.
+//! Facts in, findings out. No rule asks anybody or reads a clock. docs/guides/troubleshooting.md states each one in words.
 
 mod calls;
 mod mesh;

@@ -147,9 +147,11 @@ fn the_runbook_has_a_heading_for_each_code_and_no_other() {
     let made = rules
         .split("Finding::new(")
         .filter_map(|rest| rest.trim_start().strip_prefix('"')?.split('"').next());
-    let runbook =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/runbook.md"))
-            .unwrap();
+    let runbook = std::fs::read_to_string(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../docs/guides/troubleshooting.md"
+    ))
+    .unwrap();
     let headings = runbook.lines().filter_map(|line| line.strip_prefix("### "));
     let headings: BTreeSet<_> =
         headings.filter(|heading| !heading.contains(char::is_uppercase)).collect();

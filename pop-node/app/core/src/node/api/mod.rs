@@ -105,7 +105,7 @@ impl Node {
             _ => {
                 return Err(Reply::error(
                     404,
-                    "the calls API has no such request; see docs/calls-api.md",
+                    "the calls API has no such request; see docs/reference/calls-api.md",
                 ));
             }
         };
