@@ -29,7 +29,7 @@ enum Command {
 
 fn main() -> ExitCode {
     let Cli { command } = Cli::parse();
-    enroll::panics::abort_after(lab::abandon);
+    mesh_host::panics::abort_after(lab::abandon);
     tracing_subscriber::fmt()
         .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
         .with_writer(std::io::stderr)

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use pop_core::codec::Codec;
-use pop_core::quality::PathQuality;
+use pop_media::codec::Codec;
+use pop_media::quality::PathQuality;
 
 use crate::wan::Profile;
 

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use enroll::cut::Cut;
-use enroll::revocation::{Holder, Revocations};
+use mesh_identity::cut::Cut;
+use mesh_identity::revocation::{Holder, Revocations};
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};

@@ -8,9 +8,9 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use enroll::running::Running;
-use enroll::seal::PublicKey;
-use enroll::service::without_trace;
+use mesh_host::running::Running;
+use mesh_host::service::without_trace;
+use mesh_storage::seal::PublicKey;
 
 use crate::config::{CaKey, Config};
 use crate::dns::signer::Signer;
@@ -83,7 +83,7 @@ pub fn sealing(config: &Config) -> Result<Option<Sealing>, Problem> {
 /// fault of the configuration: a node that holds data begins all the same, and heals by itself.
 pub fn data_dir(dir: &Path) -> Result<(), Problem> {
     let probe = dir.join("writable.probe");
-    let written = enroll::durable::create_dir(dir, 0o777).and_then(|()| fs::write(&probe, b"x"));
+    let written = mesh_host::durable::create_dir(dir, 0o777).and_then(|()| fs::write(&probe, b"x"));
     // What was made of it goes away whatever came of it.
     let removed = fs::remove_file(&probe);
     let written = match written {

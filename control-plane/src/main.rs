@@ -12,8 +12,8 @@ use std::time::SystemTime;
 use clap::{Args, Parser, Subcommand};
 use control_plane::config::Config;
 use control_plane::{check, run, telemetry};
-use enroll::place::{self, Layout};
-use enroll::service::{Paths, Service};
+use mesh_host::service::{Paths, Service};
+use mesh_identity::place::{self, Layout};
 
 /// The C library's allocator gives pages back to the kernel after each write and takes them again
 /// for the next: a tenth of all CPU under load.
@@ -71,7 +71,7 @@ struct File {
 }
 
 fn main() -> ExitCode {
-    enroll::panics::abort_after(|| {});
+    mesh_host::panics::abort_after(|| {});
     let cli = Cli::parse();
     if cli.example_config {
         let written =

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use control_core::group::GroupId;
 use control_core::level::LEVELS;
 use control_core::replica::{Limits, Replica, ReplicaConfig, RestoreError, check_start};
-use enroll::revocation::Revocations;
+use mesh_identity::revocation::Revocations;
 use metrics_exporter_prometheus::{BuildError, PrometheusHandle};
 use proto::control::{ClusterMember, MemberRole};
 use proto::id::NodeId;
@@ -212,7 +212,7 @@ impl Ready {
         let own = channel(node, &self.config.api.to_string(), &rotation.client())?;
         tokio::spawn(rotation.run(own, peers));
         tracing::info!(%node, api = %self.config.api, admin = %self.config.admin, "control node");
-        enroll::notify::report_alive();
+        mesh_host::notify::report_alive();
         tokio::select! {
             () = signals => {}
             ended = &mut end => return Err(failed(ended)),

@@ -239,7 +239,7 @@ pub fn install() -> Result<PrometheusHandle, BuildError> {
 /// Records what the process takes of its host. Its CPU time is returned as text, because the recorder's
 /// counters have no fractions.
 pub fn usage() -> String {
-    let Some(usage) = enroll::usage::Usage::read() else { return String::new() };
+    let Some(usage) = mesh_host::usage::Usage::read() else { return String::new() };
     gauge!(MEMORY).set(usage.resident_bytes as f64);
     gauge!(OPEN_FDS).set(usage.open_fds as f64);
     gauge!(FDS_LIMIT).set(usage.fds_limit as f64);
@@ -578,7 +578,7 @@ static LOG_QUEUE: OnceLock<ErrorCounter> = OnceLock::new();
 /// queue: whoever reads it, or the disk behind it, may be slow, and no election waits for that. What still
 /// waits is written when the guard is dropped. hickory-proto warns of each odd record that a stranger sends.
 pub fn log() -> WorkerGuard {
-    let filter = enroll::log::filter("RUST_LOG")
+    let filter = mesh_host::log::filter("RUST_LOG")
         .and_then(|text| tracing_subscriber::EnvFilter::try_new(text).ok())
         .unwrap_or_else(|| "info,h2=warn,tonic=warn,hyper=warn,hickory_proto=error".into());
     let queue = NonBlockingBuilder::default().lossy(true).buffered_lines_limit(LOG_LINES_MAX);
@@ -587,7 +587,7 @@ pub fn log() -> WorkerGuard {
     tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(writer)
-        .with_ansi(enroll::log::has_colours())
+        .with_ansi(mesh_host::log::has_colours())
         .init();
     guard
 }

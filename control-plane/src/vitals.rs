@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use enroll::diagnosis::facts::ControlFacts;
+use mesh_host::diagnosis::facts::ControlFacts;
 
 use crate::driver::wall_ms;
 use crate::wal::Health;
@@ -46,7 +46,7 @@ pub(crate) fn note_backup(lag: Duration, is_late: bool) {
 }
 
 pub(crate) fn facts(disk: &Health, issues_certificates: bool) -> ControlFacts {
-    let certificate = enroll::renew::facts();
+    let certificate = mesh_identity::renew::facts();
     let vitals = vitals();
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let recent = vitals.syncs.iter().filter(|(at, _)| at.elapsed() < SYNCS_AGE_MAX);

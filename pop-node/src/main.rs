@@ -7,12 +7,12 @@ use std::process::ExitCode;
 use std::time::SystemTime;
 
 use clap::{Args, Parser, Subcommand};
-use enroll::place::{self, Layout};
-use enroll::service::{Paths, Service};
-use pop_core::bgp::Prefix;
-use pop_node::announce::{self, Router};
-use pop_node::check;
-use pop_node::config::Config;
+use mesh_host::service::{Paths, Service};
+use mesh_identity::place::{self, Layout};
+use pop_media::bgp::Prefix;
+use pop_shell::announce::{self, Router};
+use pop_shell::check;
+use pop_shell::config::Config;
 use proto::id::PopId;
 
 /// With the C library's allocator a call needs less memory, but its set-up a third more CPU.
@@ -118,7 +118,7 @@ struct File {
 }
 
 fn main() -> ExitCode {
-    enroll::panics::abort_after(|| {});
+    mesh_host::panics::abort_after(|| {});
     let cli = Cli::parse();
     if cli.example_config {
         let written = std::io::stdout().write_all(include_bytes!("../../deploy/pop-node.toml"));
@@ -132,7 +132,7 @@ fn main() -> ExitCode {
         (Some(Command::Announce(options)), _) => announce(options),
         (Some(Command::App { file, supervised }), _) => {
             if supervised {
-                pop_node::app::child::follow_parent();
+                pop_shell::app_child::follow_parent();
             }
             run_file(&file, true)
         }
@@ -192,7 +192,7 @@ fn join(token: &str, dir: Option<PathBuf>, address: Option<IpAddr>, start: bool)
 }
 
 fn announce(options: Announce) -> ExitCode {
-    let _log = pop_node::log::start();
+    let _log = pop_shell::log::start();
     let Announce { file, prefixes, inherited, to, next_hop, asn, vtysh } = options;
     let vtysh = vtysh.split_whitespace().map(str::to_owned).collect();
     let router = match to {
@@ -223,14 +223,14 @@ fn run_programs(config: &Config, file: &File) -> anyhow::Result<()> {
         .max_blocking_threads(32)
         .enable_all()
         .build()?;
-    let ended = runtime.block_on(runtime.spawn(pop_node::app::run(node, file.config.clone())));
+    let ended = runtime.block_on(runtime.spawn(app_shell::run(node, file.config.clone())));
     // A name server that is silent must not hold the next process up.
     runtime.shutdown_background();
     ended?
 }
 
 fn run_file(file: &File, programs_only: bool) -> ExitCode {
-    let _log = pop_node::log::start();
+    let _log = pop_shell::log::start();
     let outcome = Config::load(&file.config).map_err(anyhow::Error::from).and_then(|config| {
         if programs_only || !config.is_pop {
             return run_programs(&config, file);
@@ -242,7 +242,7 @@ fn run_file(file: &File, programs_only: bool) -> ExitCode {
             .max_blocking_threads(4)
             .enable_all()
             .build()?;
-        let pop = pop_node::run::run(config, file.config.clone());
+        let pop = pop_shell::run::run(config, file.config.clone());
         if one_core {
             // On a thread of its own the loop would be interrupted for each message, some thirty
             // times a call. As a task it takes turns with the sockets.

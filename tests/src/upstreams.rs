@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use chaos::endpoint::{Agent, Config, Dial, End, Report};
 use chaos::lab::{Node, SIP_PORT, admin};
 use chaos::wan::{Profile, Wan};
-use pop_core::codec::Codec;
+use pop_media::codec::Codec;
 use serde_json::Value;
 
 use crate::peers::eventually;

@@ -2,8 +2,8 @@
 //! `SCHEDULES=1000 cargo sim pops_` loses and drains POPs under calls so many times.
 #![allow(clippy::indexing_slicing, clippy::print_stdout, reason = "a test may panic and speak")]
 
-use pop_core::media::DropReason;
 use pop_core::pop::Refusal;
+use pop_media::media::DropReason;
 use tests::sim::caps::{self, Meter};
 use tests::sim::{Mutation, Plan, World, check};
 

@@ -146,9 +146,10 @@ fn no_assertion_on_wall_time_in_cores() {
 /// Every metric stands once in its shell's table, with its unit, and carries the shell's prefix.
 #[test]
 fn metrics_are_unique_and_carry_their_prefix() {
-    for (file, prefix) in
-        [("pop-node/src/telemetry.rs", "pop_"), ("control-plane/src/telemetry.rs", "control_")]
-    {
+    for (file, prefix) in [
+        ("pop-node/shell/src/telemetry.rs", "pop_"),
+        ("control-plane/src/telemetry.rs", "control_"),
+    ] {
         let text =
             fs::read_to_string(tests::root().join(file)).unwrap_or_else(|e| panic!("{file}: {e}"));
         let mut names: Vec<&str> = text

@@ -1,6 +1,6 @@
 //! What to type next.
 
-use pop_core::codec::Codec;
+use pop_media::codec::Codec;
 
 use super::plan;
 use crate::lab::{Mesh, Node};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use pop_core::codec::Codec;
+use pop_media::codec::Codec;
 use proto::control::{Route, RouteCandidate, Transport, Trunk};
 
 use crate::endpoint::{Dial, Reply};

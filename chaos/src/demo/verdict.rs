@@ -262,7 +262,7 @@ fn percentile(times: &[Duration], percent: usize) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
-    use pop_core::codec::Codec;
+    use pop_media::codec::Codec;
 
     use super::*;
     use crate::endpoint::Heard;

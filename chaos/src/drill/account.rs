@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
-use pop_core::codec::Codec;
+use pop_media::codec::Codec;
 use proto::time::Instant;
 
 use super::briefs::{Placed, since};

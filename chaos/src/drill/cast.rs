@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use pop_core::codec::Codec;
+use pop_media::codec::Codec;
 use proto::control::{Route, RouteCandidate, Trunk};
 
 use super::carriers::Carriers;

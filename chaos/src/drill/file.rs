@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use pop_core::codec::Codec;
+use pop_media::codec::Codec;
 use serde::Deserialize;
 
 use super::carriers::{Carriers, RawCarrier};

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use pop_core::codec::Codec;
+use pop_media::codec::Codec;
 use proto::control::{Route, RouteCandidate, Transport, Trunk};
 use proto::time::Instant;
 

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::Result;
-use pop_core::sip::digest::Credentials;
+use pop_sip::sip::digest::Credentials;
 use proto::control::{PhoneKind, Route, RouteCandidate};
 use proto::profile;
 

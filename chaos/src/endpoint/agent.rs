@@ -10,8 +10,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use mio::net::UdpSocket;
 use mio::{Events, Interest, Poll, Token, Waker};
-use pop_core::sip::{self, ClientTx, DialogId, Flow, ServerTx};
-use pop_core::srtp::{KeySource, MasterKey, Profile};
+use pop_media::srtp::{KeySource, MasterKey, Profile};
+use pop_sip::sip::{self, ClientTx, DialogId, Flow, ServerTx};
 use proto::time::{Instant, earlier};
 
 use super::call::{Call, Media, State};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mio::net::UdpSocket;
-use pop_core::codec::Codec;
-use pop_core::sip::{ClientTx, Dialog, HeaderName, Request, Response, ServerTx};
+use pop_media::codec::Codec;
+use pop_sip::sip::{ClientTx, Dialog, HeaderName, Request, Response, ServerTx};
 use proto::time::Instant;
 
 use super::listener::{Listener, Statistics};

@@ -89,7 +89,7 @@ impl Diary {
 
 #[cfg(test)]
 mod tests {
-    use pop_core::codec::Codec;
+    use pop_media::codec::Codec;
 
     use super::*;
     use crate::endpoint::tape;

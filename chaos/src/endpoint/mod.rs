@@ -34,16 +34,15 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use agent::Order;
 use anyhow::{Context, Result};
 use mio::Waker;
-use pop_core::codec::Codec;
-use pop_core::sip::{Flow, Transport};
-
+use pop_media::codec::Codec;
+use pop_sip::sip::{Flow, Transport};
+use report::Finished;
 pub use report::{Bye, End, Heard, Hold, Live, MOVES_MAX, Move, Report, Side, Stale};
 
 use crate::speech::Voice;
-use agent::Order;
-use report::Finished;
 
 /// How an agent answers a number.
 #[derive(Debug, Clone, PartialEq, Eq)]

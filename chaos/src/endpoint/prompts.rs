@@ -4,7 +4,7 @@
 use std::io::Cursor;
 
 use anyhow::{Result, ensure};
-use pop_core::codec::{Codec, alaw_decode};
+use pop_media::codec::{Codec, alaw_decode};
 
 use super::diary::{Diary, Entry};
 use super::tape;

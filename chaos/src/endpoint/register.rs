@@ -6,8 +6,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use pop_core::sip::digest::{self, Credentials};
-use pop_core::sip::{CSeq, ClientTx, Event, HeaderName, Method, NameAddr, Request, Response, Uri};
+use pop_sip::sip::digest::{self, Credentials};
+use pop_sip::sip::{CSeq, ClientTx, Event, HeaderName, Method, NameAddr, Request, Response, Uri};
 use proto::time::Instant;
 
 use super::agent::Shell;

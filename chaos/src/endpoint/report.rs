@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use bytes::Bytes;
-use pop_core::codec::Codec;
+use pop_media::codec::Codec;
 use proto::time::Instant;
 
 use super::diary::Diary;

@@ -1,6 +1,6 @@
 //! SRTP (RFC 3711) of one call of an agent.
 
-use pop_core::srtp::{Inbound, MasterKey, Outbound, TRAILER_BYTES_MAX};
+use pop_media::srtp::{Inbound, MasterKey, Outbound, TRAILER_BYTES_MAX};
 
 /// Both directions.
 #[derive(Debug)]

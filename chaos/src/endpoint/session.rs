@@ -7,8 +7,8 @@
 use std::fmt::Write;
 use std::net::{IpAddr, SocketAddr};
 
-use pop_core::codec::Codec;
-use pop_core::srtp::{Crypto, MasterKey};
+use pop_media::codec::Codec;
+use pop_media::srtp::{Crypto, MasterKey};
 
 /// Payload type of telephone events in our offers (RFC 4733 §2.4).
 const EVENT_TYPE: u8 = 101;
@@ -212,7 +212,7 @@ fn read(sdp: &[u8]) -> Result<Remote, String> {
 
 #[cfg(test)]
 mod tests {
-    use pop_core::srtp::Profile;
+    use pop_media::srtp::Profile;
 
     use super::*;
 

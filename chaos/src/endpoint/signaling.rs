@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use anyhow::Result;
 use bytes::Bytes;
-use pop_core::sip::{
+use pop_sip::sip::{
     CSeq, ClientTx, Dialog, DialogId, DialogState, Event, FailReason, Flow, HeaderName, Method,
     NameAddr, Request, Response, ServerTx, Uri,
 };

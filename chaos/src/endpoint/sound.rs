@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
-use pop_core::codec::{Codec, alaw_decode, ulaw_decode};
+use pop_media::codec::{Codec, alaw_decode, ulaw_decode};
 use proto::time::Instant;
 
 use super::diary::{Diary, Spoke};
@@ -159,7 +159,7 @@ fn rms(sound: &[f32]) -> f32 {
 mod tests {
     use std::time::Duration;
 
-    use pop_core::codec::alaw_encode;
+    use pop_media::codec::alaw_encode;
 
     use super::*;
     use crate::endpoint::tape;

@@ -165,7 +165,7 @@ impl Talker {
 
 #[cfg(test)]
 mod tests {
-    use pop_core::codec::Codec;
+    use pop_media::codec::Codec;
 
     use super::*;
     use crate::endpoint::listener::{Listener, Packet};

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Result;
 use bytes::Bytes;
-use pop_core::codec::resample::Down;
-use pop_core::codec::{Codec, Decoder, Encoder, EncoderConfig};
+use pop_media::codec::resample::Down;
+use pop_media::codec::{Codec, Decoder, Encoder, EncoderConfig};
 
 use crate::speech::{self, Voice};
 

@@ -207,7 +207,7 @@ async fn export(path: &Path, mesh: &Mesh, printer: &Printer) -> Result<()> {
     .await?;
     out.write_all(&lines)?;
     out.sync_all()?;
-    enroll::durable::sync_name(path)?;
+    mesh_host::durable::sync_name(path)?;
     let last =
         verifier.last().map_or_else(|| "0:".into(), |(n, hash)| format!("{n}:{}", hex(hash)));
     let document = json!({ "exported": count, "last": last, "file": path });

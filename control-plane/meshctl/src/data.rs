@@ -11,7 +11,7 @@ use control_plane::config::{Config, TlsFiles};
 use control_plane::rescue::{self, Opening, Sealing};
 use control_plane::signature::Trust;
 use control_plane::wal::Owner;
-use enroll::seal::{PrivateKey, PublicKey};
+use mesh_storage::seal::{PrivateKey, PublicKey};
 use proto::id::NodeId;
 use serde_json::json;
 

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 use control_plane::config::TlsFiles;
 use control_plane::pki::{self, Request};
 use control_plane::tls::Credentials;
-use enroll::files;
+use mesh_host::files;
 use proto::identity::Kind;
 use serde_json::json;
 
@@ -19,7 +19,7 @@ pub(crate) async fn renew(mesh: &Mesh, printer: &Printer) -> Result<()> {
     let days_before = days_of(mesh.files())?;
     let mut failures = Vec::new();
     for (address, channel) in mesh.nodes() {
-        let joined = match enroll::renew::renew(channel).await {
+        let joined = match mesh_identity::renew::renew(channel).await {
             Ok(joined) => joined,
             Err(error) => {
                 failures.push(format!("{address} ({error})"));

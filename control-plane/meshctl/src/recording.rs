@@ -9,8 +9,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, Subcommand};
-use enroll::recordings::{Listed, Opened, Store};
-use enroll::seal::{Broken, PrivateKey};
+use mesh_storage::recordings::{Listed, Opened, Store};
+use mesh_storage::seal::{Broken, PrivateKey};
 use proto::control::apps_client::AppsClient;
 use proto::control::{Domain, ListRequest};
 use proto::id::CallId;

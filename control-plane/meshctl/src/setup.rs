@@ -9,8 +9,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use enroll::place::{Layout, check_address, give_to_signer};
-use enroll::service::{SIGNER_UNIT, Service, start_unit};
+use mesh_host::service::{SIGNER_UNIT, Service, start_unit};
+use mesh_identity::place::{Layout, check_address, give_to_signer};
 use proto::identity::Identity;
 use serde::{Deserialize, Serialize};
 use serde_json::json;

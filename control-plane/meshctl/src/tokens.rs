@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
-use enroll::token::Token;
+use mesh_identity::token::Token;
 use proto::control::tokens_client::TokensClient;
 use proto::control::{
     CreateTokenRequest, CreateTokenResponse, ListTokensRequest, RevokeTokenRequest,

@@ -1,7 +1,7 @@
 //! `Apps`: apps and menus, their tokens, and the domains of their recordings.
 
 use control_core::replica::Replica;
-use enroll::seal::PublicKey;
+use mesh_storage::seal::PublicKey;
 use proto::control::apps_server::Apps;
 use proto::control::{
     App, AppToken, CreateAppTokenRequest, DeleteAppRequest, DeleteDomainRequest, GetAppRequest,

@@ -39,9 +39,12 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use enroll::revocation::Holder;
+pub use cluster::Cluster;
+use failure::Failure;
+use mesh_identity::revocation::Holder;
 use proto::id::NodeId;
 use proto::identity::Identity;
+pub use shelves::checked_shelf;
 use tokio::sync::{Semaphore, mpsc, watch as signal};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Extensions, Request, Response, Status};
@@ -54,10 +57,6 @@ use crate::liveness::Liveness;
 use crate::pki::signer::Signer;
 use crate::snapshot::inbox::Inbox;
 use crate::telemetry;
-
-pub use cluster::Cluster;
-use failure::Failure;
-pub use shelves::checked_shelf;
 
 /// Leadership may take this long to move, by when an election would be over.
 const TRANSFER: Duration = Duration::from_secs(2);

@@ -50,7 +50,7 @@ impl Place {
     pub(super) async fn contents(&self) -> Result<(Contents, Option<SystemTime>)> {
         match &self.site {
             Site::Directory(dir) => {
-                let made = enroll::durable::create_dir(dir, 0o700);
+                let made = mesh_host::durable::create_dir(dir, 0o700);
                 made.with_context(|| dir.display().to_string())?;
                 let contents = Contents::of(dir)?;
                 let Some((_, path)) = contents.tables.last() else { return Ok((contents, None)) };

@@ -53,8 +53,8 @@ impl Store {
         let target = Target::Bucket { bucket: bucket.to_owned(), prefix: prefix.to_owned() };
         let said = target.to_string();
         let retry = RetryConfig { max_retries: RETRIES, retry_timeout: RETRY, ..<_>::default() };
-        let store =
-            enroll::bucket::open(bucket, retry).map_err(|error| anyhow!("{said}: {error:#}"))?;
+        let store = mesh_storage::bucket::open(bucket, retry)
+            .map_err(|error| anyhow!("{said}: {error:#}"))?;
         Ok(Self { store, prefix: prefix.to_owned(), said })
     }
 

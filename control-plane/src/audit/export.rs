@@ -38,7 +38,7 @@ pub struct Files {
 impl Files {
     /// Opens the directory, made if need be, and verifies its last file.
     pub fn open(config: Export) -> Result<Self, ExportError> {
-        enroll::durable::create_dir(&config.dir, config.mode)
+        mesh_host::durable::create_dir(&config.dir, config.mode)
             .map_err(ExportError::io(&config.dir))?;
         let mut verifier = Verifier::default();
         let mut open = None;

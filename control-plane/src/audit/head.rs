@@ -41,7 +41,7 @@ pub(super) fn write(dir: &Path, row: &AuditRow, signer: &TlsFiles) -> Result<()>
     let (sequence, hash) = (row.sequence, hex(&row.hash));
     let signature = Signature::new(signer, &statement(sequence, &hash))?;
     let (path, text) = (dir.join(FILE), serde_json::to_vec(&Head { sequence, hash, signature })?);
-    enroll::files::write(&path, &text, 0o644).with_context(|| path.display().to_string())
+    mesh_host::files::write(&path, &text, 0o644).with_context(|| path.display().to_string())
 }
 
 /// Verifies the export in `dir` against its head.

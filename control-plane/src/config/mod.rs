@@ -204,7 +204,7 @@ impl Config {
     }
 
     fn examine_text(text: &str, name: &str) -> (Option<Self>, Vec<Problem>) {
-        let (file, mistakes) = enroll::mistakes::read::<raw::File>(text);
+        let (file, mistakes) = mesh_host::mistakes::read::<raw::File>(text);
         let mut problems: Vec<_> = mistakes.iter().map(|e| raw::explain(e, text, name)).collect();
         (file.and_then(|file| file.validate(&mut problems)), problems)
     }

@@ -130,7 +130,7 @@ pub fn create(field: &str, path: &Path) -> Result<(), Problem> {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256);
     let written = key
         .map_err(std::io::Error::other)
-        .and_then(|key| enroll::files::write(path, key.serialize_pem().as_bytes(), 0o600));
+        .and_then(|key| mesh_host::files::write(path, key.serialize_pem().as_bytes(), 0o600));
     written.map_err(|error| {
         let what = format!("{} cannot be written ({error})", path.display());
         problem(what, "choose a directory you may write")

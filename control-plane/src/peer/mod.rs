@@ -13,7 +13,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use control_core::group::GroupId;
-use enroll::dial::{self, Tls};
+use link::Link;
+use mesh_identity::dial::{self, Tls};
+pub use outbox::{Outbox, Outboxes, Parcel};
 use proto::control::{ClusterMember, MemberRole};
 use proto::id::NodeId;
 use proto::identity::CONTROL_DNS_NAME;
@@ -23,10 +25,6 @@ use rustls_pki_types::ServerName;
 use tokio::task::AbortHandle;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
-
-pub use outbox::{Outbox, Outboxes, Parcel};
-
-use link::Link;
 
 use crate::driver::Driver;
 use crate::liveness::Liveness;

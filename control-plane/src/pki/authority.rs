@@ -96,8 +96,10 @@ impl Authority {
         days: u32,
         first_issued_ms: u64,
     ) -> Result<String, SignError> {
-        let serial =
-            enroll::revocation::serial_number(first_issued_ms, request.0.public_key.der_bytes());
+        let serial = mesh_identity::revocation::serial_number(
+            first_issued_ms,
+            request.0.public_key.der_bytes(),
+        );
         let params = leaf_params(identity, &[], days, serial).map_err(SignError::Authority)?;
         let signed = params.signed_by(&request.0.public_key, &self.issuer);
         Ok(signed.map_err(SignError::Authority)?.pem())
@@ -145,7 +147,7 @@ mod tests {
         let pem = authority.sign(&identity, &Requested::read(&request).unwrap(), 90, 7).unwrap();
         let leaf = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
         assert_eq!(crate::tls::identity_of(&leaf).unwrap(), identity);
-        assert_eq!(enroll::revocation::Holder::of(&leaf).unwrap().first_issued_ms, 7);
+        assert_eq!(mesh_identity::revocation::Holder::of(&leaf).unwrap().first_issued_ms, 7);
         let last = request.len() - 1;
         request[last] ^= 1;
         assert!(matches!(Requested::read(&request), Err(SignError::Request(_))));

@@ -11,8 +11,9 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use enroll::files;
-use enroll::revocation::serial_number;
+pub use authority::{Authority, Requested, SignError};
+use mesh_host::files;
+use mesh_identity::revocation::serial_number;
 use proto::identity::{Identity, Kind};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -23,8 +24,6 @@ use rustls_pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::problem::Problem;
-
-pub use authority::{Authority, Requested, SignError};
 
 const CA_VALIDITY: Duration = Duration::from_secs(10 * 365 * 86_400);
 /// Validity begins this much before now: clocks of a fleet differ.
@@ -213,7 +212,7 @@ fn mesh_of(der: &CertificateDer<'_>) -> Result<String, Problem> {
 }
 
 fn create_dir(dir: &Path) -> Result<(), Problem> {
-    enroll::durable::create_dir(dir, 0o777).map_err(|error| {
+    mesh_host::durable::create_dir(dir, 0o777).map_err(|error| {
         let what = format!("{} cannot be made ({error})", dir.display());
         Problem::new("--out", what, "choose a directory you may write")
     })

@@ -16,12 +16,11 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use control_core::replica::{Examined, HardState, Position, Restored, examine};
 use control_core::state::State;
-use enroll::durable;
+use mesh_host::durable;
 use proto::id::NodeId;
-use serde::{Deserialize, Serialize};
-
 pub use recover::{Plan, Uncertain, apply_plan, end_of, plan, save_plan};
 pub use sealed::{Opening, Sealing};
+use serde::{Deserialize, Serialize};
 pub use voters::{Voters, check_members, id_list};
 
 use crate::hex::hex;

@@ -1,4 +1,4 @@
-//! Sealed files of backups and archives (`enroll::seal`).
+//! Sealed files of backups and archives (`mesh_storage::seal`).
 //!
 //! Anybody who has the public key can seal, so the content follows a line with a signature. That
 //! covers the content and a label: the manifest for tables, cluster and range for a part of the log.
@@ -8,7 +8,7 @@ use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use enroll::seal::{self, Opener, PrivateKey, PublicKey, Sealer};
+use mesh_storage::seal::{self, Opener, PrivateKey, PublicKey, Sealer};
 use proto::identity::Kind;
 use sha2::{Digest as _, Sha256};
 

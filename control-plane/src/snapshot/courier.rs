@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use enroll::dial::Tls;
+use mesh_identity::dial::Tls;
 use proto::id::NodeId;
 use proto::raft::peer_client::PeerClient;
 use proto::raft::snapshot_part::Part;

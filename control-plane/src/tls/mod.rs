@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use enroll::renew::Validity;
+use mesh_identity::renew::Validity;
 use proto::identity::{CONTROL_DNS_NAME, Identity, Kind};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;

@@ -8,9 +8,9 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use enroll::files::{self, Seen};
-use enroll::renew::{Validity, keep_fresh};
-use enroll::revocation::Revocations;
+use mesh_host::files::{self, Seen};
+use mesh_identity::renew::{Validity, keep_fresh};
+use mesh_identity::revocation::Revocations;
 use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::CertificateDer;
 use tokio::sync::watch;
@@ -64,8 +64,11 @@ impl Rotation {
         self.join.as_ref().map(watch::Sender::subscribe)
     }
 
-    pub fn client(&self) -> enroll::dial::Tls {
-        enroll::dial::Tls { config: self.client.subscribe(), revocations: self.revocations.clone() }
+    pub fn client(&self) -> mesh_identity::dial::Tls {
+        mesh_identity::dial::Tls {
+            config: self.client.subscribe(),
+            revocations: self.revocations.clone(),
+        }
     }
 
     /// Follows the files and the clock, for ever. This node and its peers are asked for renewals.

@@ -32,23 +32,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use assess::{Evidence, Image, Verdict, assess};
 use control_core::replica::{
     HardState, InstallSnapshot, Persist, Position, Repair, RestoreError, Restored,
 };
 use control_core::state::TableChange;
-use proto::id::NodeId;
-
-pub use error::WalError;
-pub use flusher::Tables;
-pub use health::{Health, Marks};
-pub use owner::Owner;
-
-use assess::{Evidence, Image, Verdict, assess};
 pub(crate) use error::Named;
+pub use error::WalError;
 use error::damaged;
+pub use flusher::Tables;
 use flusher::{Flusher, Job, Turn};
+pub use health::{Health, Marks};
 use log::{Append, Log, acked_path, log_dir, vote_path};
 use owner::Deed;
+pub use owner::Owner;
+use proto::id::NodeId;
 use runs::{Merge, state_dir};
 use scan::Scanned;
 
@@ -456,7 +454,7 @@ fn found(dir: &Path, owner: &Owner, incarnation: &str) -> Result<Deed, WalError>
         return Err(WalError::Unowned { dir: dir.to_owned(), what: what.join(", ") });
     }
     for part in [log_dir(dir), state_dir(dir)] {
-        enroll::durable::create_dir(&part, 0o777).named(&part, "made")?;
+        mesh_host::durable::create_dir(&part, 0o777).named(&part, "made")?;
     }
     let deed = Deed { owner: owner.clone(), incarnation: incarnation.to_owned() };
     owner::write(dir, &deed)?;

@@ -49,7 +49,7 @@ impl Slots {
         let file = File::options().create(true).write(true).truncate(false).open(&path);
         let file = file.named(&path, "opened")?;
         // It may be new, and a vote in a file without a name is lost.
-        enroll::durable::sync_name(&path).named(&path, "synced")?;
+        mesh_host::durable::sync_name(&path).named(&path, "synced")?;
         Ok(Self { file, path, generation: found.generation })
     }
 

@@ -1,6 +1,6 @@
 //! Apps, their nodes, and how far the service of a tenant reaches.
 
-use enroll::seal::PrivateKey;
+use mesh_storage::seal::PrivateKey;
 use proto::control::pops_client::PopsClient;
 use proto::control::{HeartbeatRequest, Pop, RegisterPopRequest, WriteOptions};
 

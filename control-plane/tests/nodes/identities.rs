@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use enroll::join::{join, new_key};
+use mesh_identity::join::{join, new_key};
 use proto::control::admin_client::AdminClient;
 use proto::control::pops_client::PopsClient;
 use proto::control::watch_client::WatchClient;
@@ -144,7 +144,11 @@ async fn a_living_pop_is_replaced_only_on_purpose(cluster: &Cluster) {
 
 async fn a_revocation_ends_renewals_and_open_connections(cluster: &Cluster) {
     cluster.issue("ca", Kind::Operator, "bob", "eu");
-    keep(cluster, "thief", &enroll::renew::renew(channel(cluster, 1, "bob")).await.unwrap().pem);
+    keep(
+        cluster,
+        "thief",
+        &mesh_identity::renew::renew(channel(cluster, 1, "bob")).await.unwrap().pem,
+    );
     let mut open = watch(channel(cluster, 2, "thief")).await;
     refused(cluster, "anna", "pki revoke operator/anna", "--myself");
     let began = Instant::now();

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use enroll::files;
+use mesh_host::files;
 use proto::control::WatchRequest;
 use proto::control::watch_client::WatchClient;
 use proto::control::watch_response::Kind as Item;

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::Command;
 
 use control_plane::pki;
-use enroll::files;
-use enroll::token::Token;
+use mesh_host::files;
+use mesh_identity::token::Token;
 use proto::control::admin_client::AdminClient;
 use proto::control::numbers_client::NumbersClient;
 use proto::control::watch_client::WatchClient;

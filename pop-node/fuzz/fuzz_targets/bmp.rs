@@ -3,9 +3,9 @@
 //! The parser is compiled in here, so that the rest of the shell need not be built.
 #![no_main]
 
-#[path = "../../src/bgp/decode.rs"]
+#[path = "../../shell/src/bgp/decode.rs"]
 mod decode;
-#[path = "../../src/bgp/nlri.rs"]
+#[path = "../../shell/src/bgp/nlri.rs"]
 mod nlri;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use decode::Decoder;
 use libfuzzer_sys::fuzz_target;
-use pop_core::bgp::{Bgp, BgpConfig, Drain, Event, Hint, Neighbor, Prefix, Reassembly};
+use pop_media::bgp::{Bgp, BgpConfig, Drain, Event, Hint, Neighbor, Prefix, Reassembly};
 use proto::time::{Duration, Instant};
 
 const ROUTER: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 9, 1));

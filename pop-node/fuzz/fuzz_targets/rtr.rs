@@ -3,7 +3,7 @@
 #![no_main]
 #![allow(dead_code, reason = "what the client sends is not fuzzed")]
 
-#[path = "../../src/bgp/rtr.rs"]
+#[path = "../../shell/src/bgp/rtr.rs"]
 mod rtr;
 
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
-use pop_core::bgp::{Pdu, Rtr};
+use pop_media::bgp::{Pdu, Rtr};
 use proto::time::{Duration, Instant};
 
 const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 7));

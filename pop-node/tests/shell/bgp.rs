@@ -8,10 +8,10 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use pop_core::bgp::{
+use pop_media::bgp::{
     Bgp, BgpConfig, Drain, Event, Hangup, Message, Neighbor, Prefix, Reason, Reassembly, Session,
 };
-use pop_node::bgp::Decoder;
+use pop_shell::bgp::Decoder;
 use proto::time::{Duration, Instant};
 
 use crate::mutate::Random;

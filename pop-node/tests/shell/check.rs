@@ -4,8 +4,8 @@ use std::net::{TcpListener, UdpSocket};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use pop_node::check::check;
-use pop_node::config::Config;
+use pop_shell::check::check;
+use pop_shell::config::Config;
 use proto::identity::{Identity, Kind};
 
 use crate::common::Authority;

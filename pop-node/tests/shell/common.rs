@@ -5,8 +5,8 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use pop_node::config::Config;
-use pop_node::tls::Credentials;
+use pop_shell::config::Config;
+use pop_shell::tls::Credentials;
 use proto::identity::{Identity, Kind};
 use rcgen::{
     BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType,

@@ -9,8 +9,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use pop_core::view::{View, ViewUpdate};
-use pop_node::control::{Client, Copy, Event, Settings};
-use pop_node::link::Peer;
+use pop_shell::control::{Client, Copy, Event, Settings};
+use pop_shell::link::Peer;
 use proto::control::pops_server::{Pops, PopsServer};
 use proto::control::watch_response::Kind;
 use proto::control::watch_server::{Watch, WatchServer};

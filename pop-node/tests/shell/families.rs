@@ -5,9 +5,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use pop_core::sdp::SessionDescription;
-use pop_core::sip::{HeaderName, Message, NameAddr, Response, Text, Transport, Uri, parse};
 use pop_core::view::{View, ViewUpdate};
+use pop_sip::sdp::SessionDescription;
+use pop_sip::sip::{HeaderName, Message, NameAddr, Response, Text, Transport, Uri, parse};
 use proto::control::{Resource, Route, RouteCandidate, Trunk, resource::Kind};
 use proto::id::Revision;
 

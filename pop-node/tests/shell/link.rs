@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use pop_core::media::MediaConfig;
 use pop_core::pop::{CallStream, Initiator, StreamEvent};
-use pop_node::clock::Clock;
-use pop_node::drops::{Drops, Reason};
-use pop_node::link::{Event, Links, Peer, Settings};
-use pop_node::media;
+use pop_media::media::MediaConfig;
+use pop_shell::clock::Clock;
+use pop_shell::drops::{Drops, Reason};
+use pop_shell::link::{Event, Links, Peer, Settings};
+use pop_shell::media;
 use prost::Message as _;
 use proto::call::{CallBye, CallMessage, CallProgress, StreamHello, call_message::Kind};
 use proto::id::PopId;
@@ -476,7 +476,7 @@ async fn primary(pop: &Pop) -> Option<proto::overlay::PathId> {
 async fn all_good(pop: &Pop) -> bool {
     let report = pop.links.paths().await.unwrap();
     let mut paths = report.iter().flat_map(|peer| &peer.paths);
-    paths.all(|path| path.sending.health == pop_core::overlay::Health::Good)
+    paths.all(|path| path.sending.health == pop_media::overlay::Health::Good)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -494,7 +494,7 @@ async fn what_a_third_pop_passes_on_must_be_signed_by_its_sender() {
         pop.peers.send_replace(others.map(peer).into());
     }
     let (path, deadline) = (PathId::via(&iad.id), tokio::time::Instant::now() + PATIENCE);
-    let is_heard = |one: &pop_core::overlay::PathReport| {
+    let is_heard = |one: &pop_media::overlay::PathReport| {
         one.sending.hop.path == path && one.receiving.received > 0
     };
     while !sin.links.paths().await.unwrap().iter().flat_map(|peer| &peer.paths).any(is_heard) {
@@ -514,7 +514,7 @@ async fn what_a_third_pop_passes_on_must_be_signed_by_its_sender() {
     let probe = Probe { interval_ms: 25, echo: None, heard: Vec::new() }
         .encode(&Header { probe: true, ..header });
     let (forged, before) =
-        (pop_core::media::DropReason::ForgedSender, sin.drops.get(Reason::ProbeUnknown));
+        (pop_media::media::DropReason::ForgedSender, sin.drops.get(Reason::ProbeUnknown));
     while sin.media.status().await.unwrap().counters.dropped(forged) == 0
         || sin.drops.get(Reason::ProbeUnknown) == before
     {
@@ -527,7 +527,7 @@ async fn what_a_third_pop_passes_on_must_be_signed_by_its_sender() {
 #[tokio::test(flavor = "multi_thread")]
 async fn records_are_copied_to_another_pop_but_not_out_of_a_region_of_residency() {
     use pop_core::view::{View, ViewUpdate};
-    use pop_node::cdr::Copies;
+    use pop_shell::cdr::Copies;
     use proto::control::{self, Resource, resource};
     let (mesh, dir) = (Authority::new("demo"), tempfile::tempdir().unwrap());
     let (fra, sin, connection) = pair(&mesh).await;

@@ -3,13 +3,13 @@
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use pop_core::codec::Codec;
-use pop_core::media::{
+use pop_media::codec::Codec;
+use pop_media::media::{
     Direction, Far, Format, Lane, LegParams, MediaCommand, MediaConfig, MediaEvent,
 };
-use pop_node::clock::Clock;
-use pop_node::drops::{Drops, Reason};
-use pop_node::media::{self, Faces, Handle, Order, ThreadFigures};
+use pop_shell::clock::Clock;
+use pop_shell::drops::{Drops, Reason};
+use pop_shell::media::{self, Faces, Handle, Order, ThreadFigures};
 use proto::id::LegId;
 use tokio::sync::mpsc;
 
@@ -276,7 +276,7 @@ async fn garbage_is_counted_and_a_taken_port_is_too() {
     loop {
         let counters = media.status().await.unwrap().counters;
         let dropped: u64 =
-            pop_core::media::DropReason::ALL.iter().map(|r| counters.dropped(*r)).sum();
+            pop_media::media::DropReason::ALL.iter().map(|r| counters.dropped(*r)).sum();
         if dropped >= 6 {
             break;
         }

@@ -15,7 +15,7 @@ use base64::engine::general_purpose::STANDARD;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::{Request, Response};
-use pop_node::config::Config;
+use pop_shell::config::Config;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
@@ -68,7 +68,7 @@ impl Site {
         command
             .current_dir(self.mesh.path(""))
             .env_clear()
-            .env("VOXMESH_LOG", "error,pop_node::outbox=info");
+            .env("VOXMESH_LOG", "error,pop_shell::outbox=info");
         command.env("SSL_CERT_FILE", "trusted.pem").env("AWS_ALLOW_HTTP", "true");
         command.env("AWS_ENDPOINT_URL", format!("http://{}:9000", self.ip));
         command.env("AWS_ACCESS_KEY_ID", "anna").env("AWS_SECRET_ACCESS_KEY", "secret");

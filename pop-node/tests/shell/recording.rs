@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use app_core::recording::{Piece, Subject};
-use enroll::recordings::{Listed, Opened, SOUND, Store};
-use enroll::seal::{Broken, PrivateKey};
-use pop_node::app::recording::Spool;
+use app_shell::recording::Spool;
+use mesh_storage::recordings::{Listed, Opened, SOUND, Store};
+use mesh_storage::seal::{Broken, PrivateKey};
 use proto::id::CallId;
 use proto::recording::{Cause, Encoding, Format, Gap, Mark, RecordingId};
 

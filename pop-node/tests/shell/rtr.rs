@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use pop_core::bgp::{Leave, Pdu, Query, Rtr, State, Validity};
-use pop_node::bgp::next_pdu;
+use pop_media::bgp::{Leave, Pdu, Query, Rtr, State, Validity};
+use pop_shell::bgp::next_pdu;
 use proto::time::{Duration, Instant};
 
 use crate::mutate::Random;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use chaos::lab::{Node, SIP_PORT, admin};
 use chaos::speech::{Voice, samples};
-use pop_core::codec::ulaw_encode;
+use pop_media::codec::ulaw_encode;
 use serde_json::Value;
 
 use super::{Figure, Table, percentile};

@@ -7,13 +7,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use chaos::endpoint::tape;
 use chaos::speech::Voice;
-use pop_core::codec::{Codec, Decoder, Encoder, EncoderConfig, NoiseSuppressor, ulaw_decode};
-use pop_core::media::{
+use pop_media::codec::{Codec, Decoder, Encoder, EncoderConfig, NoiseSuppressor, ulaw_decode};
+use pop_media::media::{
     Age, Direction, Far, Format, Lane, LegParams, Media, MediaCommand, MediaConfig, Received,
     Stream, Tap, Verdict,
 };
-use pop_core::rtp::Header;
-use pop_core::srtp::{Inbound, KeySource, Outbound, Profile, SrtpKeys, TRAILER_BYTES_MAX};
+use pop_media::rtp::Header;
+use pop_media::srtp::{Inbound, KeySource, Outbound, Profile, SrtpKeys, TRAILER_BYTES_MAX};
 use proto::id::{LegId, PopId, StreamId};
 use proto::overlay::PopTag;
 use proto::time::Instant;

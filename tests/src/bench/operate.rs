@@ -7,8 +7,8 @@ use chaos::lab::{Mesh, Node, SIP_PORT, Topology, admin, bin_dir};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use nix::time::ClockId;
 use pop_core::history::{Direction, End, History, LegHistory, TraceOrder};
-use pop_core::sip::Flow;
 use pop_core::view::View;
+use pop_sip::sip::Flow;
 use proto::control::{HealthOptions, Transport, Trunk, TrunkProfile};
 use proto::id::{CallId, TrunkId};
 

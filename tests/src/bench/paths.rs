@@ -9,7 +9,7 @@ use chaos::endpoint::{self, Side};
 use chaos::lab::Node;
 use chaos::speech::{self, Voice};
 use chaos::wan::Profile;
-use pop_core::codec::Codec;
+use pop_media::codec::Codec;
 use serde_json::Value;
 
 use super::{Figure, Table, Target, percentile};

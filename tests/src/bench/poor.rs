@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use chaos::rng::Rng;
-use pop_core::overlay::{PathCommand, Paths, PathsConfig, Route};
+use pop_media::overlay::{PathCommand, Paths, PathsConfig, Route};
 use proto::id::PopId;
 use proto::overlay::{Datagram, PathId};
 use proto::time::Instant;
@@ -214,7 +214,7 @@ impl Mesh {
     /// What calls from `a` to `b` get by the route in use.
     fn felt(&self, a: usize, b: usize) -> Option<Way> {
         let route = self.routes.get(&(a, b))?;
-        let of = |hop: &pop_core::overlay::Hop| match &hop.via {
+        let of = |hop: &pop_media::overlay::Hop| match &hop.via {
             Some(relay) => self.through(a, self.index(relay)?, b),
             None => self.way(a, b),
         };

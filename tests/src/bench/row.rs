@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use pop_core::bgp::Hint;
-use pop_core::overlay::{PathCommand, Paths, PathsConfig};
+use pop_media::bgp::Hint;
+use pop_media::overlay::{PathCommand, Paths, PathsConfig};
 use proto::id::PopId;
 use proto::overlay::{Datagram, PathId};
 use proto::time::Instant;

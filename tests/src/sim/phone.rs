@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use pop_core::sip::{ClientTx, Dialog, Request, ServerTx};
+use pop_sip::sip::{ClientTx, Dialog, Request, ServerTx};
 use proto::time::{Duration, Instant, earlier};
 
 use super::net::carrier_sip;

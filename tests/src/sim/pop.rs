@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use pop_core::media::{Media, MediaCommand, MediaConfig};
-use pop_core::overlay::{KeyShare, RelayKeys};
 use pop_core::pop::{CallStream, Initiator, Pop, PopConfig, StreamEvent};
-use pop_core::sip::Transport;
+use pop_media::media::{Media, MediaCommand, MediaConfig};
+use pop_media::overlay::{KeyShare, RelayKeys};
+use pop_sip::sip::Transport;
 use proto::id::{Epoch, LegId, PopId};
 use proto::time::{Duration, Instant, earlier};
 
@@ -68,7 +68,7 @@ impl PopNode {
             inherit: Vec::new(),
             limits: pop_core::pop::Limits::default(),
             timing: pop_core::pop::Timing::default(),
-            sip_timers: pop_core::sip::TimerValues::default(),
+            sip_timers: pop_sip::sip::TimerValues::default(),
             seed,
             secret: pop_core::pop::Secret([seed.to_be_bytes()[7]; 32]),
         };

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use chaos::endpoint::{Agent, Config, Dial, End, Reinvite, Reply};
 use chaos::lab::{Mesh, Node, SIP_PORT, Topology, bin_dir};
-use pop_core::codec::Codec;
+use pop_media::codec::Codec;
 use proto::control::pop_question::About;
 use proto::control::pops_client::PopsClient;
 use proto::control::{AskPopRequest, CallsQuestion, PopQuestion};

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use chaos::endpoint::{Agent, Config, Dial};
 use chaos::lab::process::start_in;
 use chaos::lab::{Node, SIP_PORT, admin};
-use pop_core::codec::Codec;
+use pop_media::codec::Codec;
 use serde_json::{Map, Value, json};
 use tests::peers::eventually;
 use tests::scene::{FRA, IAD, Scene};

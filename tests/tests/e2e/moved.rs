@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use chaos::endpoint::{Agent, Bye, Config, Dial, End, Reinvite, Report, tape};
 use chaos::lab::{Node, SIP_PORT};
 use chaos::speech::{Voice, likeness, samples};
-use pop_core::codec::Codec;
+use pop_media::codec::Codec;
 use proto::control::{MediaEncryption, Trunk};
 use serde_json::Value;
 use tests::peers::baresip::Phone;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use chaos::endpoint::{Agent, Config, Dial};
-use pop_core::codec::Codec;
+use pop_media::codec::Codec;
 use tempfile::TempDir;
 use tests::container::{Container, SSH};
 use tests::peers::eventually;

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use chaos::endpoint::{Agent, Config, Dial};
 use chaos::lab::{Node, SIP_PORT, Topology, admin};
 use chaos::speech::{self, Voice};
-use pop_core::codec::Codec;
+use pop_media::codec::Codec;
 use serde_json::Value;
 use tests::peers::eventually;
 use tests::scene::{FRA, IAD, SIN, SOON, Scene, sum};

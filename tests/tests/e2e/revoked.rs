@@ -6,7 +6,7 @@ use std::time::Instant;
 use anyhow::Result;
 use chaos::endpoint::{Agent, Config, Dial};
 use chaos::lab::{Node, SIP_PORT};
-use pop_core::codec::Codec;
+use pop_media::codec::Codec;
 use tests::peers::eventually;
 use tests::scene::{FRA, IAD, Scene};
 

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use chaos::endpoint::{Agent, Bye, Config, Dial, Reinvite};
 use chaos::lab::process::Signal;
 use chaos::lab::{Node, SIP_PORT, admin};
-use pop_core::codec::Codec;
+use pop_media::codec::Codec;
 use tests::host::Host;
 use tests::peers::baresip::Phone;
 use tests::peers::eventually;

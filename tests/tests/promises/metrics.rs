@@ -19,7 +19,7 @@ const KINDS: [(&str, &str); 4] = [
 ];
 
 fn table(program: &str) -> Vec<Metric> {
-    let source = read(&tests::root().join(program).join("src/telemetry.rs"));
+    let source = read(&tests::root().join(table_path(program)));
     let (_, rows) = source.split_once("\ntable! {").unwrap();
     let (rows, _) = rows.split_once("\";\n}").unwrap();
     let metrics = rows.split("\";\n").map(|row| {
@@ -52,11 +52,16 @@ fn the_page_is_up_to_date() {
          add one](../internals/architecture.md#adding-a-metric).\n",
     );
     for (program, title) in PROGRAMS {
-        text += &format!("\n## {title}\n\nFrom `{program}/src/telemetry.rs`.\n\n");
+        text += &format!("\n## {title}\n\nFrom `{}`.\n\n", table_path(program));
         text += "| name | kind | meaning |\n|---|---|---|\n";
         for Metric { name, kind, help } in table(program) {
             text += &format!("| `{name}` | {kind} | {} |\n", cell(&help));
         }
     }
     hold_page("docs/reference/metrics.md", &text);
+}
+
+fn table_path(program: &str) -> String {
+    let package = if program == "pop-node" { "pop-node/shell" } else { program };
+    format!("{package}/src/telemetry.rs")
 }

@@ -8,8 +8,8 @@ use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
-use enroll::recordings::{Listed, Store};
-use enroll::seal::PrivateKey;
+use mesh_storage::recordings::{Listed, Store};
+use mesh_storage::seal::PrivateKey;
 use proto::control::{App, Domain, Route, RouteCandidate};
 use proto::time::Instant;
 use serde_json::Value;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Subcommand;
-use enroll::seal::PublicKey;
+use mesh_storage::seal::PublicKey;
 use proto::control::apps_client::AppsClient;
 use proto::control::{DeleteDomainRequest, Domain, ListRequest, PutDomainRequest};
 use serde_json::{Value, json};

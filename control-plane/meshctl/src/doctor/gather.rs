@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Result;
-use enroll::diagnosis::facts::{ControlFacts, PopFacts};
 use futures_util::future::join_all;
+use mesh_host::diagnosis::facts::{ControlFacts, PopFacts};
 use proto::control::caps_client::CapsClient;
 use proto::control::list_pops_response::Entry;
 use proto::control::pop_question::About;

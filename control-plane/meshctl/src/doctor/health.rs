@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use enroll::diagnosis::Finding;
-use enroll::diagnosis::facts::Certificate;
+use mesh_host::diagnosis::Finding;
+use mesh_host::diagnosis::facts::Certificate;
 use serde_json::json;
 
 use super::gather::{Facts, Member, Site, gather};

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use enroll::diagnosis::Finding;
+use mesh_host::diagnosis::Finding;
 use proto::id::CallId;
 use proto::symptom::MEMORY;
 use serde_json::json;

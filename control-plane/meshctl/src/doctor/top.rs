@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
-use enroll::diagnosis::facts::{RATED, RATED_BAD, TrunkFacts};
+use mesh_host::diagnosis::facts::{RATED, RATED_BAD, TrunkFacts};
 use serde_json::json;
 
 use super::gather::{Facts, Site, ask_nodes};

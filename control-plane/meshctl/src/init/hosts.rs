@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::str::FromStr;
 
 use anyhow::{Context, Error, Result, anyhow, bail, ensure};
-use enroll::service::Service;
+use mesh_host::service::Service;
 use proto::id::PopId;
 
 #[derive(Clone, Debug)]

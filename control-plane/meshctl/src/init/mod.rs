@@ -10,9 +10,12 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use control_plane::config::CA_DAYS;
 use control_plane::pki::{self, LEAF_DAYS};
-use enroll::place::Layout;
-use enroll::service::Service;
-use enroll::{durable, files, first};
+use hosts::{Host, label};
+use mesh_host::durable;
+use mesh_host::files;
+use mesh_host::service::Service;
+use mesh_identity::first;
+use mesh_identity::place::Layout;
 use proto::control::Member;
 use proto::identity::{Identity, Kind};
 use serde_json::json;
@@ -20,7 +23,6 @@ use serde_json::json;
 use crate::connect::default_config;
 use crate::setup::{HostFile, Node};
 use crate::table::Printer;
-use hosts::{Host, label};
 
 /// Hosts whose signer gets the authority's key: with two, renewals go on when one is lost.
 const ISSUERS: usize = 2;

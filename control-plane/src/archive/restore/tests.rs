@@ -5,7 +5,7 @@ use std::fs;
 use control_core::group::GroupId;
 use control_core::level::LEVELS;
 use control_core::replica::{Replica, ReplicaCommand, ReplicaConfig, Restored};
-use enroll::seal::{self, PrivateKey};
+use mesh_storage::seal::{self, PrivateKey};
 use proto::control::Trunk;
 use proto::id::NodeId;
 use proto::raft::Command;

@@ -5,13 +5,13 @@
 use std::net::SocketAddr;
 
 use libfuzzer_sys::fuzz_target;
-use pop_core::codec::Codec;
-use pop_core::media::{
+use pop_media::codec::Codec;
+use pop_media::media::{
     Direction, Far, Format, Lane, LegParams, Media, MediaCommand, MediaConfig, Stream,
     TelephoneEvent,
 };
-use pop_core::rtp::telephone_event::Key;
-use pop_core::srtp::{KeySource, Profile, SrtpKeys};
+use pop_media::rtp::telephone_event::Key;
+use pop_media::srtp::{KeySource, Profile, SrtpKeys};
 use proto::id::{LegId, PopId, StreamId};
 use proto::time::{Duration, Instant};
 

@@ -2,8 +2,8 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use pop_core::rtp::rtcp::{self, Rtcp};
-use pop_core::rtp::xr;
+use pop_media::rtp::rtcp::{self, Rtcp};
+use pop_media::rtp::xr;
 
 fuzz_target!(|bytes: &[u8]| {
     let Ok(packets) = rtcp::parse(bytes) else { return };

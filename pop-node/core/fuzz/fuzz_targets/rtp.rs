@@ -2,10 +2,10 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use pop_core::codec::{Codec, ComfortNoise, Decoder, PACKET_MS_MAX, opus_has_fec, opus_is_pause};
-use pop_core::rtp::red::{self, Blocks};
-use pop_core::rtp::telephone_event::Event;
-use pop_core::rtp::{Header, Packet};
+use pop_media::codec::{Codec, ComfortNoise, Decoder, PACKET_MS_MAX, opus_has_fec, opus_is_pause};
+use pop_media::rtp::red::{self, Blocks};
+use pop_media::rtp::telephone_event::Event;
+use pop_media::rtp::{Header, Packet};
 
 fuzz_target!(|bytes: &[u8]| {
     if let Ok(packet) = Packet::parse(bytes) {

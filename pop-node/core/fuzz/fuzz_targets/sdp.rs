@@ -3,11 +3,11 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use pop_core::codec::EncoderConfig;
-use pop_core::media::Direction;
-use pop_core::sdp::SessionDescription;
-use pop_core::sdp::offer_answer::{Description, LocalSession, Policy, RemoteMedia, Security};
-use pop_core::srtp::KeySource;
+use pop_media::codec::EncoderConfig;
+use pop_media::media::Direction;
+use pop_media::srtp::KeySource;
+use pop_sip::sdp::SessionDescription;
+use pop_sip::sdp::offer_answer::{Description, LocalSession, Policy, RemoteMedia, Security};
 
 fuzz_target!(|data: &[u8]| {
     let Ok(first) = SessionDescription::parse(data) else { return };

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use pop_core::caller::{Introduction, identify};
-use pop_core::sip::{
+use pop_sip::sip::{
     Config, Endpoint, Event, Flow, MAX_MESSAGE_BYTES, Message, Request, Response, Transport, parse,
 };
 use proto::control::{HeaderOptions, Trunk, Trust};

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use pop_core::sip::framing::{FramingError, Stream};
+use pop_sip::sip::framing::{FramingError, Stream};
 
 fuzz_target!(|input: (u8, &[u8])| {
     let (piece, bytes) = input;

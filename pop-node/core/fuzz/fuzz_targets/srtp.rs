@@ -3,8 +3,8 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use pop_core::rtp::Header;
-use pop_core::srtp::{Crypto, Inbound, KeySource, Outbound, Profile, TRAILER_BYTES_MAX};
+use pop_media::rtp::Header;
+use pop_media::srtp::{Crypto, Inbound, KeySource, Outbound, Profile, TRAILER_BYTES_MAX};
 
 fuzz_target!(|input: (u8, &str, Vec<&[u8]>)| {
     let (which, line, packets) = input;

@@ -2,11 +2,11 @@
 
 use std::net::IpAddr;
 
+use pop_sip::sip::{Flow, TrunkTag};
 use proto::control::Trunk;
 use proto::id::TrunkId;
 
 use crate::resources::Resources;
-use crate::sip::{Flow, TrunkTag};
 use crate::view::View;
 
 /// So many answered set-ups of a trunk may owe their ACK. Each is ended after 32 s.

@@ -6,10 +6,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use pop_sip::sip::Flow;
 use proto::id::TrunkId;
 use proto::time::{Duration, Instant, earlier};
-
-use crate::sip::Flow;
 
 /// A call is taken or refused well before its INVITE is sent again (T1 is 500 ms).
 const WAIT_MAX: Duration = Duration::from_millis(250);

@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use pop_sip::sip::{Flow, NameAddr, Request, Transport, digest};
 use proto::control::{Nat, Trunk};
 use proto::id::TrunkId;
 use proto::profile::register::Account;
@@ -16,7 +17,6 @@ use proto::profile::{matching, tls};
 
 use crate::resources::registrars::{line_mark, mark_of};
 use crate::resources::{Refusal, Resources, TlsPeer};
-use crate::sip::{Flow, NameAddr, Request, Transport, digest};
 use crate::view::View;
 
 /// This is an INVITE and how it came.

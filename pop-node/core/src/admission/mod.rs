@@ -13,12 +13,22 @@ mod symptoms;
 
 use std::collections::VecDeque;
 
+pub(crate) use forgery::speaks_for;
+pub(crate) use matching::is_behind_nat;
+use pop_media::media::Lane;
+use pop_sip::sdp::offer_answer::Policy;
+use pop_sip::sip::answers::{busy, other_request, plain};
+use pop_sip::sip::digest::Algorithm;
+use pop_sip::sip::{Dialog, Flow, HeaderName, Method, Request, Response, ServerTx};
 use proto::call::CallSetup;
 use proto::control::Trunk;
 use proto::e164::E164;
 use proto::id::TrunkId;
 use proto::profile::phone::is_phone;
 use proto::time::Instant;
+pub(crate) use routing::explain_route;
+pub use routing::{Prospect, RouteAnswer, RouteQuestion};
+pub(crate) use sick::turn_ping_away;
 
 use self::matching::Caller;
 use self::routing::{hindrance, needs_transcoding, why_unread};
@@ -29,21 +39,10 @@ use crate::call::{
 use crate::caller::{Identified, emergency, identify};
 use crate::dialplan::DialPlan;
 use crate::history::{Direction, End, LegHistory};
-use crate::media::Lane;
 use crate::resources::{
     Applicant, Called, Cdr, CdrRole, Demand, Details, EndCause, Handle, Record, Refusal, Resources,
 };
 use crate::route::{Candidate, Query};
-use crate::sdp::offer_answer::Policy;
-use crate::sip::answers::{busy, other_request, plain};
-use crate::sip::digest::Algorithm;
-use crate::sip::{Dialog, Flow, HeaderName, Method, Request, Response, ServerTx};
-
-pub(crate) use forgery::speaks_for;
-pub(crate) use matching::is_behind_nat;
-pub(crate) use routing::explain_route;
-pub use routing::{Prospect, RouteAnswer, RouteQuestion};
-pub(crate) use sick::turn_ping_away;
 
 struct Arrival {
     tx: ServerTx,
@@ -78,7 +77,7 @@ pub(crate) fn admit(
 ) -> Option<Call> {
     let trunk_id = find_trunk(resources, &flow, &request).ok();
     let flow =
-        Flow { trunk: trunk_id.as_ref().map_or(flow.trunk, crate::sip::TrunkTag::of), ..flow };
+        Flow { trunk: trunk_id.as_ref().map_or(flow.trunk, pop_sip::sip::TrunkTag::of), ..flow };
     let trunk =
         trunk_id.as_ref().and_then(|id| resources.view.trunk(id)).cloned().unwrap_or_default();
     let Identified { number: from, caller, needs_unknown_part } = identify(&mut request, &trunk);

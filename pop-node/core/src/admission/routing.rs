@@ -1,5 +1,6 @@
 //! Whether a call has a way out, and which: for admission, and for operators who ask.
 
+use pop_sip::sip::Uri;
 use proto::control::{Route, Trunk};
 use proto::id::{PopId, Revision, TrunkId};
 use proto::time::Instant;
@@ -11,7 +12,6 @@ use crate::health::{TrunkHealth, TrunkState};
 use crate::random::splitmix;
 use crate::resources::{Called, Demand, Refusal, Resources};
 use crate::route::{Candidate, LeftOut, Plan, Query, Rule};
-use crate::sip::Uri;
 
 /// This is a call that is not placed.
 #[derive(Debug, Default)]

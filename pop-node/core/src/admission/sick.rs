@@ -1,14 +1,14 @@
 //! A sick POP sends callers elsewhere, but only those who are known to have somewhere to go: a poor call is
 //! better than none, and the sickness may be a mistake.
 
+use pop_sip::sip::answers::busy;
+use pop_sip::sip::{Flow, Method, Request, Response};
 use proto::control::{Pop, Trunk};
 use proto::id::PopId;
 use proto::profile::register::Account;
 
 use super::find_trunk;
 use crate::resources::Resources;
-use crate::sip::answers::busy;
-use crate::sip::{Flow, Method, Request, Response};
 
 pub(super) fn turns_call_away(resources: &mut Resources, trunk: &Trunk) -> bool {
     let open = u64::from(open_percent(resources));

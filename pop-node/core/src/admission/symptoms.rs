@@ -1,11 +1,11 @@
 //! What a refusal shows to `meshctl doctor`.
 
+use pop_sip::sdp::offer_answer::Policy;
 use proto::symptom::Symptom;
 
 use super::Arrival;
 use crate::call::security;
 use crate::resources::{Cdr, EndCause, Refusal, Resources};
-use crate::sdp::offer_answer::Policy;
 use crate::symptoms::{Case, describe_media};
 
 pub(super) fn note_refusal(resources: &mut Resources, arrival: &Arrival, cdr: &Cdr) {

@@ -1,8 +1,7 @@
 //! Why a peer ended a call: its Reason header (RFC 3326), passed on to the other peer.
 
+use pop_sip::sip::{HeaderName, Headers, Response};
 use proto::call::{CallReject, Cause};
-
-use crate::sip::{HeaderName, Headers, Response};
 
 /// At most this many values of one message are passed on.
 const CAUSES_MAX: usize = 4;

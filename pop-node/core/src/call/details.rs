@@ -1,12 +1,12 @@
 //! Notes each attempt in the record of its call, and tells routing how it went.
 
+use pop_sip::sip::Request;
 use proto::call::CallProgress;
 use proto::call::call_message::Kind;
 
 use super::Turn;
 use crate::resources::{Record, Resources, sip_side};
 use crate::route::{Sample, Target};
-use crate::sip::Request;
 
 impl Turn<'_> {
     /// The call tries this trunk; if it tried one before, that has failed.

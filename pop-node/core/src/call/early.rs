@@ -4,15 +4,15 @@
 //! yet, or not take UPDATE.
 
 use bytes::Bytes;
+use pop_media::media::Direction;
+use pop_sip::sip::answers::{other_request, plain};
+use pop_sip::sip::{HeaderName, Method, Request, Response};
 use proto::call::Media;
 
 use super::leg::FarMedia;
 use super::reinvite::answer_description;
 use super::{Offer, Turn, info, media};
-use crate::media::Direction;
 use crate::resources::Refusal;
-use crate::sip::answers::{other_request, plain};
-use crate::sip::{HeaderName, Method, Request, Response};
 
 /// An offer that came too soon may be made again after this many seconds (RFC 3311 §5.2).
 const RETRY_AFTER_S: u32 = 2;

@@ -3,11 +3,12 @@
 //! A UAS may not send BYE before its 2xx is acknowledged or given up (RFC 3261 §15), so a call that
 //! ends in between waits for that first. Trunks may challenge a BYE like any request.
 
+use pop_sip::sip::answers::plain;
+use pop_sip::sip::digest::RETRIES_MAX;
+use pop_sip::sip::{ClientTx, Dialog, FailReason, HeaderName, Method, Request, Response, ServerTx};
+
 use super::{Input, SipInput, State, Turn, is_of};
 use crate::resources::Handle;
-use crate::sip::answers::plain;
-use crate::sip::digest::RETRIES_MAX;
-use crate::sip::{ClientTx, Dialog, FailReason, HeaderName, Method, Request, Response, ServerTx};
 
 #[derive(Debug)]
 pub(crate) struct Ending {

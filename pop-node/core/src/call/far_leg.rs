@@ -3,15 +3,15 @@
 //! That record is written as soon as the caller's own leg is closed: a POP that waited for the other one
 //! might die with it. So the leg is told of while the call lives, and with a BYE from there.
 
+use pop_media::codec::Codec;
+use pop_media::media::{HeardReport, Level, Point, QualityReport, SilenceCause, Summary};
+use pop_media::quality::Band;
 use prost::Message as _;
 use proto::call::call_message::Kind;
 use proto::call::{self, LegHeard, LegLevel, LegPoint, LegReport};
 use proto::time::{Duration, Instant};
 
 use super::{Half, Side, media};
-use crate::codec::Codec;
-use crate::media::{HeardReport, Level, Point, QualityReport, SilenceCause, Summary};
-use crate::quality::Band;
 use crate::resources::Resources;
 
 /// A leg that did not become worse is told of again after this.
@@ -241,7 +241,7 @@ fn read_cause(number: i32) -> Option<SilenceCause> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::media::tests::point;
+    use crate::fixtures::point;
 
     #[test]
     fn a_report_is_read_as_it_was_written() {

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use pop_sip::sip::digest::RETRIES_MAX;
+use pop_sip::sip::{
+    ClientTx, Dialog, Flow, HeaderName, Invited, Method, NameAddr, Request, Response,
+};
 use proto::id::{PopId, TrunkId};
 use proto::time::Instant;
 
 use super::moving::{jump, rank};
 use super::{RestoredHalf, Side, leg};
 use crate::resources::{CdrRole, EndCause, Farewell, Resources};
-use crate::sip::digest::RETRIES_MAX;
-use crate::sip::{
-    ClientTx, Dialog, Flow, HeaderName, Invited, Method, NameAddr, Request, Response,
-};
 
 /// Ends a half that cannot go on, here or anywhere: BYE to its peer, and its record.
 pub(crate) fn farewell(

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 
+use pop_sip::sip::Uri;
 use proto::call::{CallReject, CallSetup, Forwarding};
 use proto::e164::E164;
 use proto::id::TrunkId;
@@ -14,7 +15,6 @@ use super::{Side, Turn};
 use crate::dialplan::{DialPlan, Dialled};
 use crate::resources::Record;
 use crate::route::{Candidate, Query};
-use crate::sip::Uri;
 use crate::view::View;
 
 /// One call is forwarded to so many numbers in all.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use pop_media::codec::Codec;
+use pop_media::media::Direction;
 use proto::call::call_message::Kind;
 use proto::call::{CallBye, Media};
 use proto::id::{CallId, LegId, PopId, StreamId};
@@ -11,8 +13,6 @@ use super::far_leg::Told;
 use super::leg::{Agreed, FarMedia, Leg, Measurements};
 use super::program::Program;
 use super::{Name, Side, Turn, media};
-use crate::codec::Codec;
-use crate::media::Direction;
 use crate::resources::{
     CallKey, Cdr, CdrRole, EndCause, LegTimeline, Link, Record, Resources, Which,
 };
@@ -285,7 +285,7 @@ impl Turn<'_> {
     }
 
     /// Ends the other half because our peer hung up, with the causes that it gave.
-    pub(crate) fn pass_bye(&mut self, bye: &crate::sip::Request) {
+    pub(crate) fn pass_bye(&mut self, bye: &pop_sip::sip::Request) {
         let (causes, leg) = (super::cause::read(&bye.headers), self.half.latest_report(self.now));
         self.half.record.details.q850 = super::cause::q850(&causes);
         self.part(Kind::Bye(CallBye { causes, leg, ..CallBye::default() }));

@@ -6,6 +6,11 @@
 
 use std::collections::VecDeque;
 
+use pop_media::media::MediaCommand;
+use pop_media::rtp::telephone_event::{Event, Key};
+use pop_sip::sip::answers::plain;
+use pop_sip::sip::digest::RETRIES_MAX;
+use pop_sip::sip::{ClientTx, HeaderName, Method, Request, Response};
 use proto::call::CallInfo;
 use proto::call::call_message::Kind;
 use proto::control::DtmfMode;
@@ -13,11 +18,6 @@ use proto::time::{Duration, Instant};
 
 use super::Turn;
 use super::session::Session;
-use crate::media::MediaCommand;
-use crate::rtp::telephone_event::{Event, Key};
-use crate::sip::answers::plain;
-use crate::sip::digest::RETRIES_MAX;
-use crate::sip::{ClientTx, HeaderName, Method, Request, Response};
 
 const DTMF_RELAY: &str = "application/dtmf-relay";
 /// A key lasts so long if its INFO does not say.

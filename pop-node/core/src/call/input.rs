@@ -1,12 +1,12 @@
 //! All that can happen to a half, grouped by where it comes from.
 
+use pop_media::rtp::telephone_event::Key;
+use pop_sip::sip::{ClientTx, FailReason, Flow, Request, Response, ServerTx};
 use proto::call::Cause;
 use proto::call::call_message::Kind;
 use proto::time::Instant;
 
 use crate::resources::{Link, Resolved};
-use crate::rtp::telephone_event::Key;
-use crate::sip::{ClientTx, FailReason, Flow, Request, Response, ServerTx};
 
 #[derive(Debug)]
 #[allow(clippy::large_enum_variant, reason = "a box would cost each SIP message an allocation")]

@@ -7,16 +7,16 @@
 //! (`moving/rescue.rs`). While its RTP arrives, it need not answer OPTIONS at all. One question is asked at a
 //! time, with [`PROBE_GAP`] between; moments are spread by the seed.
 
+use pop_sip::sip::digest::RETRIES_MAX;
+use pop_sip::sip::{
+    ClientTx, FailReason, HeaderName, Headers, Method, Refresher, Request, Response, SessionExpires,
+};
 use proto::time::{Duration, Instant, earlier};
 
 use super::moving::rescue::RescueAttempt;
 use super::timer::{Terms, Wish};
 use super::{Half, State, Turn};
 use crate::resources::EndCause;
-use crate::sip::digest::RETRIES_MAX;
-use crate::sip::{
-    ClientTx, FailReason, HeaderName, Headers, Method, Refresher, Request, Response, SessionExpires,
-};
 
 /// Two questions of one leg are at least so far apart, however often its media falls silent.
 const PROBE_GAP: Duration = Duration::from_secs(30);

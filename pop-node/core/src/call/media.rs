@@ -3,14 +3,13 @@
 //! They exchange capabilities, never descriptions: each writes its own, so a leg can be anchored anew by a POP that
 //! does not know what the other side wrote.
 
+use pop_media::codec::{Codec, EncoderConfig, Relayed};
+use pop_media::media::{Direction, Format};
+use pop_sip::sdp::offer_answer::{Description, Negotiated, Policy, RemoteMedia};
 use proto::call::call_message::Kind;
 use proto::call::{self, Fmtp, Media, OpusWish};
 use proto::control::{DtmfMode, MediaEncryption, Trunk};
 use proto::id::StreamId;
-
-use crate::codec::{Codec, EncoderConfig, Relayed};
-use crate::media::{Direction, Format};
-use crate::sdp::offer_answer::{Description, Negotiated, Policy, RemoteMedia};
 
 /// A packet holds this many milliseconds when nobody says otherwise (RFC 3551 §4.2).
 pub(crate) const PTIME_MS: u32 = 20;
@@ -310,8 +309,9 @@ pub(crate) fn direction_to_proto(direction: Direction) -> call::Direction {
 
 #[cfg(test)]
 mod tests {
+    use pop_sip::sdp::SessionDescription;
+
     use super::*;
-    use crate::sdp::SessionDescription;
 
     #[test]
     fn a_peer_may_speak_what_both_descriptions_have() {

@@ -47,19 +47,6 @@ pub(crate) mod timer;
 mod transfer;
 mod turn;
 
-use proto::call::call_message::Kind;
-use proto::call::{Capsule, MediaLoss};
-use proto::time::{Instant, earlier};
-
-use crate::media::MediaCommand;
-use crate::resources::{Begin, Refusal, Resources, Timing};
-use crate::sip::answers::plain;
-use crate::sip::{HeaderName, Request, Response, Text};
-
-pub use self::failover::is_failure_of_way;
-pub use self::info::read as read_key;
-pub use self::program::ProgramSummary;
-pub use crate::resources::{Called, Cdr, CdrRole, Details, EndCause};
 pub(crate) use farewell::{farewell, handle_farewell_response, stray_answer};
 pub(crate) use half::{Begun, Half};
 pub(crate) use ingress::{Early, Hunt, Offer};
@@ -69,10 +56,22 @@ pub(crate) use media::{security, trunk_codecs};
 pub(crate) use moving::capsule::{Name, Place, RestoredHalf};
 pub(crate) use moving::rescue::LAST_CHANCE;
 pub(crate) use moving::{Arrival, Taking};
+use pop_media::media::MediaCommand;
+use pop_sip::sip::answers::plain;
+use pop_sip::sip::{HeaderName, Request, Response, Text};
+use proto::call::call_message::Kind;
+use proto::call::{Capsule, MediaLoss};
+use proto::time::{Instant, earlier};
 pub(crate) use reliable::Reliable;
 pub(crate) use table::Calls;
 pub(crate) use transfer::{find_addressee, find_replaced};
 pub(crate) use turn::{Custody, Turn};
+
+pub use self::failover::is_failure_of_way;
+pub use self::info::read as read_key;
+pub use self::program::ProgramSummary;
+use crate::resources::{Begin, Refusal, Resources, Timing};
+pub use crate::resources::{Called, Cdr, CdrRole, Details, EndCause};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Side {
@@ -248,7 +247,7 @@ pub(crate) fn reason(status: u16, text: &str) -> String {
 }
 
 /// Returns whether a request in a dialog is of its peer.
-fn is_of(dialog: &crate::sip::Dialog, request: &Request) -> bool {
+fn is_of(dialog: &pop_sip::sip::Dialog, request: &Request) -> bool {
     dialog.remote.tag().unwrap_or_default() == request.headers.from_tag().unwrap_or_default()
 }
 

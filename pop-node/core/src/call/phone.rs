@@ -3,6 +3,7 @@
 //! Nobody can dial a phone behind a router. So when its flow ends, with its POP or by itself, the half waits
 //! until some POP has a new one, and re-INVITEs the phone there. The half itself stays where it is.
 
+use pop_sip::sip::{Flow, Transport, TrunkTag, Uri};
 use proto::call::PhoneDevice;
 use proto::id::TrunkId;
 use proto::time::Instant;
@@ -12,7 +13,6 @@ use super::session::Session;
 use super::{Half, RestoredHalf, Turn};
 use crate::resources::Resources;
 use crate::resources::phones::{NO_WAY, Reach, is_relayed};
-use crate::sip::{Flow, Transport, TrunkTag, Uri};
 
 #[derive(Debug, Clone)]
 pub(crate) struct PhoneLeg {

@@ -2,11 +2,11 @@
 //!
 //! One is sent at a time, and what comes meanwhile, the answer too, waits for the PRACK.
 
+use pop_sip::sip::{HeaderName, Request, Response, ServerTx};
 use proto::call::{CallAnswer, CallProgress};
 use proto::time::Instant;
 
 use crate::resources::Resources;
-use crate::sip::{HeaderName, Request, Response, ServerTx};
 
 #[derive(Debug)]
 pub(crate) struct Reliable {

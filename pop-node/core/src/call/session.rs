@@ -1,6 +1,9 @@
 //! An answered call, the same on both halves: BYE from either side, re-INVITE, UPDATE and INFO
 //! through to the other.
 
+use pop_media::media::Direction;
+use pop_sip::sip::answers::{other_request, plain};
+use pop_sip::sip::{Dialog, Flow, Method, Request, ServerTx, Transport};
 use proto::call::call_message::Kind;
 use proto::id::StreamId;
 use proto::time::{Duration, Instant, earlier};
@@ -14,10 +17,7 @@ use super::{
     Input, LinkInput, MediaInput, SipInput, State, TakeoverInput, Turn, cause, ending, is_of,
     reason, status,
 };
-use crate::media::Direction;
 use crate::resources::{EndCause, Refusal};
-use crate::sip::answers::{other_request, plain};
-use crate::sip::{Dialog, Flow, Method, Request, ServerTx, Transport};
 
 #[derive(Debug)]
 pub(crate) struct Session {

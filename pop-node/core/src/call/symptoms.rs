@@ -1,13 +1,13 @@
 //! What a half notices for `meshctl doctor`.
 
+use pop_media::codec::Codec;
+use pop_media::media::{Direction, Trouble};
+use pop_sip::sip::{ClientTx, Request, Response, Transport};
 use proto::symptom::Symptom;
 use proto::time::{Duration, Instant};
 
 use super::{Half, Turn};
-use crate::codec::Codec;
-use crate::media::{Direction, Trouble};
 use crate::resources::EndCause;
-use crate::sip::{ClientTx, Request, Response, Transport};
 use crate::symptoms::{Case, Evidence, describe_media};
 
 /// A peer that has sent nothing so long after the answer is not just slow.

@@ -2,11 +2,11 @@
 //!
 //! A peer that does not know them gets none: `liveness` asks it with OPTIONS instead.
 
+use pop_sip::sip::answers::SUPPORTED;
+use pop_sip::sip::{HeaderName, Headers, Refresher, SessionExpires};
 use proto::time::Duration;
 
 use crate::resources::Timing;
-use crate::sip::answers::SUPPORTED;
-use crate::sip::{HeaderName, Headers, Refresher, SessionExpires};
 
 /// No session interval is shorter (RFC 4028 §5).
 pub(crate) const MIN_SE_S: u32 = 90;

@@ -1,12 +1,12 @@
 //! What a half has at hand while it handles one input.
 
+use pop_sip::sip::{ClientTx, Dialog, Flow, Request, Response, ServerTx};
 use proto::call::call_message::Kind;
 use proto::id::{CallId, TrunkId};
 use proto::time::{Duration, Instant};
 
 use super::{Arrival, Half, Name};
 use crate::resources::{CallKey, EndCause, Limits, Resources};
-use crate::sip::{ClientTx, Dialog, Flow, Request, Response, ServerTx};
 
 /// This is all that a half asks of, or tells to, whoever lets it outlive its POP.
 pub(crate) trait Custody {

@@ -1,5 +1,7 @@
 //! Emergency calls: urn:service:sos (RFC 5031) and the caller's location (RFC 6442).
 
+use pop_sip::sip::multipart::{self, PIDF, Part};
+use pop_sip::sip::{CSeq, HeaderName, Headers, Request, Scheme, Uri};
 use proto::call::{Caller, LocationDocument};
 use proto::control::{SendLocation, Trunk};
 use proto::e164::E164;
@@ -7,8 +9,6 @@ use proto::id::TrunkId;
 
 use super::{Introduction, addresses, append, carry, options};
 use crate::route;
-use crate::sip::multipart::{self, PIDF, Part};
-use crate::sip::{CSeq, HeaderName, Headers, Request, Scheme, Uri};
 use crate::view::View;
 
 const GEOLOCATION: &str = "Geolocation";

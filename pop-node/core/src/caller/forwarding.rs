@@ -1,11 +1,11 @@
 //! Who forwarded a call: Diversion (RFC 5806), History-Info (RFC 7044), and either from the other
 //! (RFC 7544). Only public numbers are kept, so no extension or host of a peer gets out.
 
+use pop_sip::sip::{HeaderName, Headers, NameAddr, Scheme, Text, Uri};
 use proto::call::Forwarding;
 
 use super::{addresses, is_private};
 use crate::dialplan::DialPlan;
-use crate::sip::{HeaderName, Headers, NameAddr, Scheme, Text, Uri};
 
 const DIVERSION: &str = "Diversion";
 const HISTORY_INFO: &str = "History-Info";

@@ -14,12 +14,12 @@ mod write;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
+use pop_sip::sip::{Header, HeaderName, Headers, NameAddr};
 use proto::call::SipHeader;
 use proto::control::{HeaderOptions, IdentityOptions, Trunk};
 
 pub use self::read::{Identified, identify};
 pub use self::write::Introduction;
-use crate::sip::{Header, HeaderName, Headers, NameAddr};
 
 const REMOTE_PARTY_ID: &str = "Remote-Party-ID";
 /// This many characters of a display name are passed on.

@@ -1,5 +1,7 @@
 //! What an INVITE says about its caller, as far as its trunk is believed.
 
+use pop_sip::sip::multipart::{self, Part};
+use pop_sip::sip::{Headers, NameAddr, Request};
 use proto::call::Caller;
 use proto::control::{IdentityOptions, Trunk, Trust};
 use proto::e164::E164;
@@ -10,8 +12,6 @@ use super::{
     header_rules, is_private, options,
 };
 use crate::dialplan::DialPlan;
-use crate::sip::multipart::{self, Part};
-use crate::sip::{Headers, NameAddr, Request};
 
 /// This many addresses of one header are tried. RFC 3325 §9.1 allows two.
 const ADDRESSES_MAX: usize = 4;

@@ -1,6 +1,7 @@
 //! What a trunk is told about a caller.
 
 use bytes::Bytes;
+use pop_sip::sip::{HeaderName, Headers, NameAddr, Request, Text, Uri};
 use proto::call::Caller;
 use proto::control::{CallerHeader, ForwardHeader, Trunk, Trust};
 use proto::e164::E164;
@@ -10,7 +11,6 @@ use super::{
     NAME_MAX, REMOTE_PARTY_ID, append, edit, emergency, forwarding, header_rules, options,
 };
 use crate::dialplan::DialPlan;
-use crate::sip::{HeaderName, Headers, NameAddr, Request, Text, Uri};
 
 pub struct Introduction<'a> {
     pub caller: &'a Caller,

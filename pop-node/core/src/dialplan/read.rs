@@ -1,5 +1,6 @@
 //! From what a peer writes to E.164.
 
+use pop_sip::sip::{HeaderName, NameAddr, Request, Scheme, Uri};
 use proto::control::NumberFormat;
 use proto::dialling::{dial_from, is_in_use, split_country};
 use proto::e164::E164;
@@ -8,7 +9,6 @@ use proto::numbering::EMERGENCY_CODES;
 
 use super::DialPlan;
 use crate::route;
-use crate::sip::{HeaderName, NameAddr, Request, Scheme, Uri};
 use crate::view::View;
 
 /// Short codes (112) have so many digits at most.

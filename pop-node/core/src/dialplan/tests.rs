@@ -1,7 +1,7 @@
+use pop_sip::sip::{HeaderName, Method, Request, Uri};
 use proto::e164::E164;
 
 use super::*;
-use crate::sip::{HeaderName, Method, Request, Uri};
 
 /// Builds a trunk from a country and options of `numbers`: "DE format=digits".
 fn trunk(words: &str) -> Trunk {

@@ -1,12 +1,12 @@
 //! From E.164 to what a peer wants to read.
 
+use pop_sip::sip::{HeaderName, NameAddr, Request, Scheme, Text, Uri};
 use proto::control::{NumberFormat, NumberUri};
 use proto::dialling::dial_from;
 use proto::e164::E164;
 use proto::numbering::EMERGENCY_CODES;
 
 use super::DialPlan;
-use crate::sip::{HeaderName, NameAddr, Request, Scheme, Text, Uri};
 
 impl DialPlan<'_> {
     /// Returns the address of a caller at `host`.

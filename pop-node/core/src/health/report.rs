@@ -3,9 +3,8 @@
 use std::fmt;
 use std::net::SocketAddr;
 
+use pop_sip::sip::FailReason;
 use proto::id::TrunkId;
-
-use crate::sip::FailReason;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {

@@ -2,12 +2,12 @@
 
 use std::net::SocketAddr;
 
+use pop_sip::sip::Flow;
 use proto::id::{CallId, PopId, TrunkId};
 use proto::time::{Duration, Instant};
 
 use super::figures::{Outcome, Tallies, Tally};
 use super::step::{Step, cut};
-use crate::sip::Flow;
 
 /// A leg with more messages keeps its first and its last ones.
 const STEPS_MAX: usize = 64;

@@ -14,21 +14,20 @@ mod trace;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
+pub use figures::{Histogram, Outcome, Tally, TrunkTally};
+pub use leg::{Direction, End, LegHistory, Search};
+use pop_sip::sip::Flow;
 use proto::e164::E164;
 use proto::id::{CallId, TrunkId};
 use proto::time::{Duration, Instant};
+pub use sources::{Nearest, UnknownSource};
+pub use step::Step;
+pub use trace::{TraceOrder, TracePage, Traced};
 
 use self::figures::Tallies;
 use self::sources::Sources;
 use self::trace::{Passing, Traces};
-use crate::sip::Flow;
 use crate::view::View;
-
-pub use figures::{Histogram, Outcome, Tally, TrunkTally};
-pub use leg::{Direction, End, LegHistory, Search};
-pub use sources::{Nearest, UnknownSource};
-pub use step::Step;
-pub use trace::{TraceOrder, TracePage, Traced};
 
 /// This makes 20,000 calls if both their legs are here.
 const ENDED_MAX: usize = 40_000;

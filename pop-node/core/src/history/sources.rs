@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use pop_sip::sip::{Flow, Transport};
 use proto::id::TrunkId;
 use proto::time::Instant;
 
-use crate::sip::{Flow, Transport};
 use crate::view::View;
 
 /// An address is remembered until at least so many others have come.

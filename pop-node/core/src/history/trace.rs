@@ -3,12 +3,12 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
 
+use pop_sip::sip::{Flow, TrunkTag};
 use proto::id::{CallId, Revision, TrunkId};
 use proto::time::{Duration, Instant};
 
 use super::mask::{mask, secret_headers};
 use super::{LegHistory, Step};
-use crate::sip::{Flow, TrunkTag};
 use crate::view::View;
 
 const TRACES_MAX: usize = 8;

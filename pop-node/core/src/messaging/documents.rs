@@ -1,8 +1,7 @@
 //! The bodies of NOTIFY. They say that a line is in use, and never with whom.
 
+use pop_sip::sip::{Request, Uri};
 use proto::call::SubjectState;
-
-use crate::sip::{Request, Uri};
 
 pub(super) const PACKAGES: &str = "dialog, presence, message-summary";
 pub(super) const SUMMARY: &str = "application/simple-message-summary";

@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use pop_sip::sip::answers::plain;
+use pop_sip::sip::{
+    CSeq, ClientTx, Flow, HeaderName, Method, NameAddr, Request, Response, ServerTx, Transport, Uri,
+};
 use proto::call::{Bulletin, Letter, LetterReceipt, SubjectState};
 use proto::control::Trunk;
 use proto::e164::E164;
@@ -19,10 +23,6 @@ use crate::caller::identify;
 use crate::dialplan::DialPlan;
 use crate::resources::{Resolved, Resources};
 use crate::route::pops_of;
-use crate::sip::answers::plain;
-use crate::sip::{
-    CSeq, ClientTx, Flow, HeaderName, Method, NameAddr, Request, Response, ServerTx, Transport, Uri,
-};
 
 const BODY_BYTES_MAX: usize = 8_192;
 const UNDER_WAY_MAX: usize = 1_024;

@@ -11,6 +11,8 @@ mod subscriptions;
 
 use std::collections::VecDeque;
 
+use pop_sip::sip::answers::plain;
+use pop_sip::sip::{Event, Flow, HeaderName, Method, Request, ServerTx, Uri};
 use proto::call::Bulletin;
 use proto::call::call_message::Kind;
 use proto::control::{PhoneKind, Trunk};
@@ -28,8 +30,6 @@ use crate::dialplan::{DialPlan, Dialled};
 use crate::resources::phones::{own_number, tenant_of};
 use crate::resources::{Link, Refusal, Resolved, Resources};
 use crate::route::Rule;
-use crate::sip::answers::plain;
-use crate::sip::{Event, Flow, HeaderName, Method, Request, ServerTx, Uri};
 use crate::view::View;
 
 /// Calls are looked at so often while anybody watches, which costs their set-up nothing and paces NOTIFY.

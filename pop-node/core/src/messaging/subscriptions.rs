@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use pop_sip::sip::{ClientTx, Dialog, Flow, HeaderName, Method, Response, Text};
 use proto::id::TrunkId;
 use proto::time::{Duration, Instant};
 
 use super::board::{Board, mailbox_of};
 use super::documents::Package;
 use super::{Asked, Desk, TICK, find_addressee};
-use crate::sip::{ClientTx, Dialog, Flow, HeaderName, Method, Response, Text};
 
 /// A phone whose POP is lost notices that at its next refresh, so this is how long its lamps can be wrong.
 const EXPIRES_MAX_S: u32 = 120;

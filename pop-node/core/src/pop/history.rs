@@ -1,11 +1,11 @@
 //! What operators may ask about the past of this POP.
 
+use pop_sip::sip::Flow;
 use proto::e164::E164;
 use proto::time::Instant;
 
 use super::Pop;
 use crate::history::{History, TraceOrder, TracePage, UnknownSource};
-use crate::sip::Flow;
 
 impl Pop {
     pub fn history(&self) -> &History {

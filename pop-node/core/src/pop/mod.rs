@@ -25,36 +25,35 @@ mod tests;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
+pub use examination::Reflection;
+pub use phones::{PhonesPage, PhonesQuestion, RegisteredPhone};
+use pop_media::media::{MediaEvent, SilenceCause};
+use pop_sip::sip::{self, Event, Flow, Method, Request, ServerTx};
 use proto::control::{Change, Resource, ResourceKey, change, resource, resource_key};
 use proto::id::{PopId, Revision, TrunkId};
 use proto::time::{Instant, earlier};
+pub use summary::{CallGuard, CallSummary, GuardFigures};
 
 use crate::admission;
+pub use crate::admission::{Prospect, RouteAnswer, RouteQuestion};
 use crate::call::{
     Call, Calls, Input, LinkInput, MediaInput, SipInput, handle_farewell_response, stray_answer,
 };
-use crate::media::{MediaEvent, SilenceCause};
-use crate::probe::{Pings, Prober, Registrations, Tests};
-use crate::resources::{CallKey, Handle, Link, Mail, Resources};
-use crate::sip::{self, Event, Flow, Method, Request, ServerTx};
-use crate::takeover::Guard;
-use crate::view::{Gap, View, ViewUpdate};
-
-pub use crate::admission::{Prospect, RouteAnswer, RouteQuestion};
 pub use crate::call::{Phase, ProgramSummary};
 pub use crate::probe::{
     Check, Grade, Registration, RegistrationState, TestOrder, TestRefusal, TestReport, TestState,
     TestVerdict,
 };
+use crate::probe::{Pings, Prober, Registrations, Tests};
 pub use crate::resources::{
     Advertise, CallStream, CallTimeline, Heritage, Initiator, LegTimeline, Limits, LinkState,
     MediaAddresses, Notice, PopCommand, PopConfig, PopCounters, Refusal, ResolveError, Secret,
     StreamEvent, Timing, TlsPeer, Which,
 };
+use crate::resources::{CallKey, Handle, Link, Mail, Resources};
+use crate::takeover::Guard;
 pub use crate::takeover::{Accepted, Backlog, Guardian, Obstacle};
-pub use examination::Reflection;
-pub use phones::{PhonesPage, PhonesQuestion, RegisteredPhone};
-pub use summary::{CallGuard, CallSummary, GuardFigures};
+use crate::view::{Gap, View, ViewUpdate};
 
 /// This is a POP: SIP, routing, calls and their records, without IO.
 #[derive(Debug)]

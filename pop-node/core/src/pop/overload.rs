@@ -7,6 +7,8 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
+use pop_sip::sip::Flow;
+use pop_sip::sip::glance::{Glance, may_be_emergency};
 use proto::control::Sign;
 use proto::time::{Duration, Instant};
 
@@ -14,8 +16,6 @@ use super::{Pop, PopCommand, Refusal};
 use crate::admission::is_behind_nat;
 use crate::admission::lobby::Waiting;
 use crate::bans::Ban;
-use crate::sip::Flow;
-use crate::sip::glance::{Glance, may_be_emergency};
 
 /// This is the length of a packet: callers hear more than that.
 const LATE: Duration = Duration::from_millis(20);

@@ -3,13 +3,13 @@
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
+use pop_sip::sip::{Flow, Transport};
 use proto::id::{Epoch, PopId, TrunkId};
 use proto::time::{Duration, Instant};
 
 use super::Pop;
 use crate::call::{Input, TakeoverInput};
 use crate::registrar::Registrar;
-use crate::sip::{Flow, Transport};
 
 /// Changes of trunks come in bursts, and one look at all accounts serves a whole burst. It waits so long for
 /// each thousand accounts.

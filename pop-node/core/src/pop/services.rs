@@ -1,5 +1,7 @@
 //! Requests that neither begin a call nor come in the dialog of one: Replaces, MESSAGE, SUBSCRIBE and NOTIFY.
 
+use pop_sip::sip::answers::plain;
+use pop_sip::sip::{Flow, HeaderName, Method, Request, ServerTx};
 use proto::call::TransferMessage;
 use proto::call::call_message::Kind;
 use proto::profile::transfer::{may_refer, takes_messages};
@@ -10,8 +12,6 @@ use crate::admission;
 use crate::call::{Input, LinkInput, SipInput, find_addressee, find_replaced};
 use crate::messaging::Asked;
 use crate::resources::{CallStream, Handle, Link};
-use crate::sip::answers::plain;
-use crate::sip::{Flow, HeaderName, Method, Request, ServerTx};
 
 impl Pop {
     /// Handles the request if it is one of these and its trunk may send it, and says whether it did.

@@ -1,5 +1,6 @@
 //! Call signaling with other POPs.
 
+use pop_media::media::Lane;
 use proto::call::GuardMessage;
 use proto::call::call_message::Kind;
 use proto::call::guard_message::Kind as Guarding;
@@ -8,7 +9,6 @@ use proto::time::Instant;
 
 use super::Pop;
 use crate::call::Call;
-use crate::media::Lane;
 use crate::resources::{Begin, CallStream, Handle, Initiator, Link, Refusal, StreamEvent};
 
 impl Pop {

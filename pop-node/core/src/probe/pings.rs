@@ -6,6 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use pop_sip::sip::{
+    CSeq, ClientTx, Event, Flow, HeaderName, Method, NameAddr, Request, Transport, Uri,
+};
 use proto::id::TrunkId;
 use proto::profile::failover::first_response_time;
 use proto::time::Instant;
@@ -14,9 +17,6 @@ use super::Prober;
 use crate::call::{SDP, failover};
 use crate::health::{Fault, Sign};
 use crate::resources::{CallKey, Notice, ResolveError, Resolved, Resources};
-use crate::sip::{
-    CSeq, ClientTx, Event, Flow, HeaderName, Method, NameAddr, Request, Transport, Uri,
-};
 
 /// This limits the pings under way, and names that are looked up for them: calls need transactions, too.
 const PINGS_MAX: usize = 4_096;

@@ -3,13 +3,13 @@
 //! No verdict is needed, since adopting too early does no harm. A POP that comes back takes its bindings
 //! again, because the phones' routers are still open for its address.
 
+use pop_sip::sip::{Flow, Transport, TrunkTag};
 use proto::id::{PopId, TrunkId};
 use proto::profile::phone::DEVICES_MAX;
 use proto::time::Duration;
 
 use super::Registrar;
 use crate::resources::phones::{Account, Binding, Origin};
-use crate::sip::{Flow, Transport, TrunkTag};
 
 /// An adopted binding lasts at least so long: the phone's next REGISTER goes to the lost POP first.
 const GRACE: Duration = Duration::from_secs(120);

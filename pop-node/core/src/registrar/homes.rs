@@ -1,6 +1,7 @@
 //! What holders tell homes and watchers, and what those make of it.
 
 use bytes::Bytes;
+use pop_sip::sip::{Flow, NameAddr, TrunkTag};
 use prost::Message as _;
 use proto::call::{PhoneAccount, PhoneBinding, PhoneMessage};
 use proto::id::{Epoch, PopId, TrunkId};
@@ -11,7 +12,6 @@ use super::Registrar;
 use super::register::CONTACT_BYTES_MAX;
 use crate::resources::phones::{Account, Binding, Holder, Origin, is_served_by};
 use crate::resources::{PopCommand, Refusal};
-use crate::sip::{Flow, NameAddr, TrunkTag};
 
 /// News waits so long for company.
 const BATCHING: Duration = Duration::from_millis(20);

@@ -7,12 +7,12 @@
 use std::net::{IpAddr, SocketAddr};
 
 use bytes::{BufMut, Bytes};
+use pop_sip::sip::{Flow, Response, Transport, Uri};
 use proto::id::TrunkId;
 use proto::time::Duration;
 
 use super::Registrar;
 use crate::resources::phones::{Account, FOR_HOLDER};
-use crate::sip::{Flow, Response, Transport, Uri};
 
 /// The Call-ID of the second OPTIONS is this, the account, the binding's token and a random number.
 const FOR_STANDBY: &str = "standby.";

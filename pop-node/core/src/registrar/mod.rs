@@ -16,6 +16,7 @@ mod keep_alive;
 mod register;
 mod screen;
 
+use pop_sip::sip::{Flow, Transport};
 use proto::control::Trunk;
 use proto::id::TrunkId;
 use proto::profile::phone;
@@ -24,7 +25,6 @@ use proto::time::Instant;
 use crate::random::splitmix;
 use crate::resources::Resources;
 use crate::resources::phones::Account;
-use crate::sip::{Flow, Transport};
 
 /// So many accounts are served in one turn, so that keep-alives hold up no call.
 const DUE_MAX: usize = 128;

@@ -6,6 +6,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use pop_sip::sip::answers::{busy, plain};
+use pop_sip::sip::{Flow, HeaderName, NameAddr, Request, Response, Scheme, Text};
 use proto::call::PhoneEnd;
 use proto::control::PhoneOptions;
 use proto::id::TrunkId;
@@ -15,8 +17,6 @@ use proto::time::Duration;
 use super::{Registrar, hash};
 use crate::resources::Refusal;
 use crate::resources::phones::{Account, Binding, is_relayed};
-use crate::sip::answers::{busy, plain};
-use crate::sip::{Flow, HeaderName, NameAddr, Request, Response, Scheme, Text};
 
 /// This limits a Contact with its Path.
 pub(super) const CONTACT_BYTES_MAX: usize = 1_536;

@@ -4,6 +4,11 @@
 //! other gets one response, which is never repeated and leaves nothing behind.
 
 use bytes::Bytes;
+use pop_sip::sip::answers::{busy, other_request, plain};
+use pop_sip::sip::digest::{self, Algorithm};
+use pop_sip::sip::{
+    Flow, HeaderName, Message, Method, Params, Request, Response, Transport, TrunkTag, parse,
+};
 use proto::id::{PopId, TrunkId};
 use proto::numbering::EMERGENCY_CODES;
 
@@ -11,11 +16,6 @@ use super::Registrar;
 use super::keep_alive::answer_stun;
 use crate::resources::phones::{POP_PARAM, is_relayed, is_served_by};
 use crate::resources::{Applicant, Handle, PopCommand, Refusal};
-use crate::sip::answers::{busy, other_request, plain};
-use crate::sip::digest::{self, Algorithm};
-use crate::sip::{
-    Flow, HeaderName, Message, Method, Params, Request, Response, Transport, TrunkTag, parse,
-};
 
 impl Registrar<'_> {
     pub(crate) fn handle_sip(&mut self, flow: Flow, bytes: &[u8]) {

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
+use pop_sip::sip::{
+    Advertised, Dialog, Flow, HeaderName, NameAddr, Request, Scheme, Transport, TrunkTag, Uri,
+};
 use proto::id::TrunkId;
 use proto::profile::advertise::{Host, hosts_at};
 use proto::profile::{matching, tls};
 
 use super::Resources;
-use crate::sip::{
-    Advertised, Dialog, Flow, HeaderName, NameAddr, Request, Scheme, Transport, TrunkTag, Uri,
-};
 
 impl Resources {
     /// Reads what trunks say of our addresses, once for all their calls.

@@ -4,13 +4,13 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use pop_media::media::MediaCommand;
+use pop_sip::sip::{Flow, Transport};
 use proto::call::CallMessage;
 use proto::call::call_message::Kind;
 use proto::id::PopId;
 
 use super::{Cdr, Heritage};
-use crate::media::MediaCommand;
-use crate::sip::{Flow, Transport};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Initiator {

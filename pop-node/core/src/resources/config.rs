@@ -3,11 +3,10 @@
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 
+use pop_sip::sip::{Flow, TimerValues, Transport};
 use proto::id::{Epoch, PopId};
 use proto::profile::advertise::Host;
 use proto::time::Duration;
-
-use crate::sip::{Flow, TimerValues, Transport};
 
 #[derive(Debug, Clone)]
 pub struct PopConfig {

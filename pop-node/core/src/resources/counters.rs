@@ -1,6 +1,6 @@
 //! Totals since start, for the shell's metrics.
 
-use crate::sdp::offer_answer::NegotiationError;
+use pop_sip::sdp::offer_answer::NegotiationError;
 
 macro_rules! refusals {
     ($($(#[$doc:meta])* $name:ident = $label:literal),* $(,)?) => {

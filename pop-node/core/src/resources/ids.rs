@@ -1,12 +1,12 @@
 //! Numbers, keys and random values. All of them follow from the seed and the secret.
 
+use pop_media::media::Lane;
+use pop_media::srtp::KeySource;
 use proto::id::{CallId, LegId, StreamId};
 use proto::time::{Duration, Instant};
 
 use super::PopConfig;
-use crate::media::Lane;
 use crate::random::splitmix;
-use crate::srtp::KeySource;
 
 /// This is a half of a call at this POP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pop_sip::sip::{ClientTx, ServerTx, Text};
 use proto::id::{LegId, PopId, TrunkId};
 
 use super::{CallKey, CallStream};
-use crate::sip::{ClientTx, ServerTx, Text};
 
 /// This is something of the outside that belongs to one call.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,13 +2,13 @@
 
 use std::net::SocketAddr;
 
+use pop_sip::sip::answers::plain;
+use pop_sip::sip::digest::{Algorithm, Claim, Verdict, Verifier};
+use pop_sip::sip::{Flow, HeaderName, Request, Response};
 use proto::time::{Duration, Instant};
 
 use super::{Notice, Refusal, Resources};
 use crate::bans::{Ban, Login, Outcome};
-use crate::sip::answers::plain;
-use crate::sip::digest::{Algorithm, Claim, Verdict, Verifier};
-use crate::sip::{Flow, HeaderName, Request, Response};
 
 /// This is a request that has to show a password.
 pub(crate) struct Applicant<'a> {

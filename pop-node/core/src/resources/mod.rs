@@ -24,9 +24,26 @@ mod tls;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
+pub(crate) use capacity::Demand;
+pub(crate) use commands::Resolved;
+pub use commands::{
+    CallStream, Initiator, LinkState, Notice, PopCommand, ResolveError, StreamEvent,
+};
+pub use config::{Advertise, Heritage, Limits, MediaAddresses, PopConfig, Secret, Timing};
+pub use counters::{PopCounters, Refusal};
+pub(crate) use ids::CallKey;
+pub(crate) use index::Handle;
+pub(crate) use links::{Begin, Link, Mail, is_lost};
+pub(crate) use login::Applicant;
+use pop_media::media::MediaCommand;
+use pop_sip::sip::digest::{Credentials, Nonces};
+use pop_sip::sip::{self, ClientTx, Endpoint, Flow, Request, Response, ServerTx, Text, Transport};
 use proto::e164::E164;
 use proto::id::{PopId, TrunkId};
 use proto::time::Instant;
+pub use records::{CallTimeline, Called, Cdr, CdrRole, Details, EndCause, LegTimeline, Which};
+pub(crate) use records::{Record, sip_side};
+pub use tls::TlsPeer;
 
 use self::ids::Ids;
 use self::index::Index;
@@ -40,29 +57,11 @@ use crate::bans::Bans;
 use crate::caps::{Caps, Moment};
 use crate::health::Health;
 use crate::history::History;
-use crate::media::MediaCommand;
 use crate::random::splitmix;
 use crate::route::{Router, Sample};
 use crate::sickness::Judge;
-use crate::sip::digest::{Credentials, Nonces};
-use crate::sip::{self, ClientTx, Endpoint, Flow, Request, Response, ServerTx, Text, Transport};
 use crate::symptoms::Symptoms;
 use crate::view::View;
-
-pub(crate) use capacity::Demand;
-pub(crate) use commands::Resolved;
-pub use commands::{
-    CallStream, Initiator, LinkState, Notice, PopCommand, ResolveError, StreamEvent,
-};
-pub use config::{Advertise, Heritage, Limits, MediaAddresses, PopConfig, Secret, Timing};
-pub use counters::{PopCounters, Refusal};
-pub(crate) use ids::CallKey;
-pub(crate) use index::Handle;
-pub(crate) use links::{Begin, Link, Mail, is_lost};
-pub(crate) use login::Applicant;
-pub use records::{CallTimeline, Called, Cdr, CdrRole, Details, EndCause, LegTimeline, Which};
-pub(crate) use records::{Record, sip_side};
-pub use tls::TlsPeer;
 
 /// Their trunks may challenge these BYEs. There are never more of them than transactions.
 pub(crate) type Farewells = BTreeMap<ClientTx, Farewell>;

@@ -8,10 +8,9 @@
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
+use pop_media::media::Lane;
 use proto::id::Epoch;
 use proto::time::{Duration, Instant};
-
-use crate::media::Lane;
 
 /// No packet is under way for longer, and a lost BYE has been repeated twice by then.
 const REST_MIN: Duration = Duration::from_secs(2);

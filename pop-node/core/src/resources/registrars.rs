@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use pop_sip::sip::Uri;
 use proto::id::TrunkId;
 use sha2::{Digest, Sha256};
-
-use crate::sip::Uri;
 
 /// This parameter of a registered Contact names the trunk and the POP, as `MARK-POP`.
 pub(crate) const LINE: &str = "line";

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use pop_media::media::{Age, Lane, MediaCommand, Tap};
 use proto::call::call_message::Kind;
 use proto::call::program_message::Kind as Word;
 use proto::call::{CallBye, CallTap, ProgramMessage, TapOpen, TapState};
@@ -12,7 +13,6 @@ use proto::id::{CallId, LegId, PopId, StreamId};
 use proto::time::{Duration, Instant};
 
 use super::{CallStream, Initiator, Link, PopCommand, Refusal, Resources, StreamEvent};
-use crate::media::{Age, Lane, MediaCommand, Tap};
 
 /// One leg has at most this many taps.
 const TAPS_MAX: usize = 8;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use pop_sip::sip::{Flow, TrunkTag};
 use proto::id::TrunkId;
 
-use crate::sip::{Flow, TrunkTag};
 use crate::view::View;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -3,11 +3,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use pop_media::overlay::{LinkStats, Reception};
 use proto::id::PopId;
 use proto::overlay::PathId;
 use proto::time::{Duration, Instant};
-
-use crate::overlay::{LinkStats, Reception};
 
 /// A path that loses this many percent is lossy.
 pub(super) const LOSSY: u32 = 4;

@@ -1,8 +1,8 @@
+use pop_media::overlay::{LinkStats, Reception};
 use proto::id::PopId;
 use proto::overlay::PathId;
 
 use super::*;
-use crate::overlay::{LinkStats, Reception};
 
 fn judge_of(signs: &[Sign]) -> Judge {
     let mut judge = Judge::new(Defences { signs: signs.to_vec(), ..Defences::default() });

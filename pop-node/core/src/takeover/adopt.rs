@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use pop_media::media::Lane;
 use prost::Message as _;
 use proto::call::Capsule;
 use proto::id::{CallId, Epoch, LegId, PopId};
@@ -12,7 +13,6 @@ use crate::call::{
     Arrival, Call, Custody as _, Input, LinkInput, Name, Place, RestoredHalf, TakeoverInput,
     Taking, farewell,
 };
-use crate::media::Lane;
 use crate::resources::{CallKey, EndCause, Record, Refusal, is_lost};
 
 /// A lost POP's half that another guardian should have taken is forgotten after this, and after what it

@@ -1,5 +1,6 @@
 //! A living POP asks this one to take halves, because it is drained or does not reach their peers.
 
+use pop_media::media::Lane;
 use prost::Message as _;
 use proto::call::call_message::Kind;
 use proto::call::guard_message::Kind as Guarding;
@@ -12,7 +13,6 @@ use super::drain::AGAIN;
 use super::feed::say;
 use super::{Owner, Takeover};
 use crate::call::{Arrival, Input, Name, RestoredHalf, TakeoverInput};
-use crate::media::Lane;
 use crate::resources::Refusal;
 
 impl Takeover<'_> {

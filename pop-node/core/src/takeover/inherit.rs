@@ -8,13 +8,13 @@
 
 use std::collections::BTreeMap;
 
+use pop_sip::sip::Flow;
 use proto::id::PopId;
 use proto::time::Instant;
 
 use super::Takeover;
 use crate::call::{Call, Custody as _, Input, Place, RestoredHalf, TakeoverInput};
 use crate::resources::{CallKey, PopCommand};
-use crate::sip::Flow;
 
 /// This says what there is of the addresses of a POP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use pop_media::cidr::{Block, Network};
 use proto::control::Trunk;
 use proto::id::TrunkId;
 
@@ -19,24 +20,12 @@ pub struct Acl {
     hosts: BTreeMap<IpAddr, u32>,
 }
 
-/// This holds the family and the leading bits of an address.
-type Network = (bool, u128);
-
-/// This is an address block (CIDR, RFC 4632), IPv4 or IPv6.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Block {
-    address: u128,
-    v6: bool,
-    /// The length is counted in the IPv6 space: 96 more for IPv4.
-    length: u32,
-}
-
 impl Acl {
     /// Adds what a trunk lists; sources that do not parse match nothing.
     pub(super) fn insert(&mut self, id: &TrunkId, trunk: &Trunk) {
         for block in trunk.sources.iter().filter_map(|source| Block::parse(source)) {
-            let networks = self.blocks.entry(Reverse(block.length)).or_default();
-            networks.entry(block.network(block.address)).or_default().insert(id.clone());
+            let networks = self.blocks.entry(Reverse(block.length())).or_default();
+            networks.entry(block.network()).or_default().insert(id.clone());
         }
         if let Some(host) = host(trunk) {
             *self.hosts.entry(host).or_default() += 1;
@@ -45,8 +34,8 @@ impl Acl {
 
     pub(super) fn remove(&mut self, id: &TrunkId, trunk: &Trunk) {
         for block in trunk.sources.iter().filter_map(|source| Block::parse(source)) {
-            let network = block.network(block.address);
-            let Some(networks) = self.blocks.get_mut(&Reverse(block.length)) else { continue };
+            let network = block.network();
+            let Some(networks) = self.blocks.get_mut(&Reverse(block.length())) else { continue };
             if let Some(trunks) = networks.get_mut(&network) {
                 trunks.remove(id);
                 if trunks.is_empty() {
@@ -54,7 +43,7 @@ impl Acl {
                 }
             }
             if networks.is_empty() {
-                self.blocks.remove(&Reverse(block.length));
+                self.blocks.remove(&Reverse(block.length()));
             }
         }
         if let Some(host) = host(trunk)
@@ -74,9 +63,8 @@ impl Acl {
 
     /// Returns the trunks of each block that has `source`, the longest block first.
     pub fn trunks(&self, source: IpAddr) -> impl Iterator<Item = &BTreeSet<TrunkId>> {
-        let (address, v6) = bits(source);
         self.blocks.iter().filter_map(move |(Reverse(length), networks)| {
-            networks.get(&Block { address, v6, length: *length }.network(address))
+            networks.get(&Block::network_of(source, *length))
         })
     }
 
@@ -88,43 +76,6 @@ impl Acl {
 
 fn host(trunk: &Trunk) -> Option<IpAddr> {
     trunk.host.parse().ok()
-}
-
-fn bits(address: IpAddr) -> (u128, bool) {
-    match address.to_canonical() {
-        IpAddr::V4(v4) => (u128::from(u32::from(v4)), false),
-        IpAddr::V6(v6) => (u128::from(v6), true),
-    }
-}
-
-impl Block {
-    /// Reads an address, or an address and a prefix length; `None` if it is neither.
-    pub fn parse(text: &str) -> Option<Self> {
-        let (address, length) = match text.trim().split_once('/') {
-            Some((address, length)) => (address, Some(length.parse::<u32>().ok()?)),
-            None => (text.trim(), None),
-        };
-        let (address, v6) = bits(address.parse().ok()?);
-        let width = if v6 { 128 } else { 32 };
-        let length = length.unwrap_or(width);
-        (length <= width).then_some(Self { address, v6, length: length + 128 - width })
-    }
-
-    pub fn host(address: IpAddr) -> Self {
-        let (address, v6) = bits(address);
-        Self { address, v6, length: 128 }
-    }
-
-    /// Returns whether the address lies in it; IPv4 in IPv6 counts as IPv4.
-    pub fn contains(&self, source: IpAddr) -> bool {
-        let (source, v6) = bits(source);
-        v6 == self.v6 && self.network(source) == self.network(self.address)
-    }
-
-    /// Returns the bits that count of an address of its family.
-    fn network(&self, address: u128) -> Network {
-        (self.v6, address.checked_shr(128 - self.length).unwrap_or(0))
-    }
 }
 
 #[cfg(test)]
@@ -196,7 +147,7 @@ mod tests {
             for source in [IpAddr::from([10, b % 4, c % 4, d % 3]), "2001:db8:1::5".parse().unwrap()] {
                 let all = held.iter().flat_map(|(id, trunk)| {
                     let blocks = trunk.sources.iter().filter_map(|text| Block::parse(text));
-                    blocks.filter(|block| block.contains(source)).map(move |block| (Reverse(block.length), id))
+                    blocks.filter(|block| block.contains(source)).map(move |block| (Reverse(block.length()), id))
                 });
                 prop_assert_eq!(acl.trunk(source), all.min().map(|(_, id)| id));
                 let called = held.values().any(|trunk| host(trunk) == Some(source));

@@ -16,19 +16,17 @@ mod programs;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use acl::Acl;
+pub use disk::DiskError;
+pub(crate) use policy::Policy;
+use pop_sip::sip::TrunkTag;
+pub use prices::{Prices, Quote};
 use proto::control::change::Kind as ChangeKind;
 use proto::control::resource::Kind as ResourceKind;
 use proto::control::resource_key::Kind as KeyKind;
 use proto::control::{Event, Number, Pop, Resource, Route, Trunk};
 use proto::id::{PopId, Revision, RouteId, TrunkId};
 use proto::revoked::Revoked;
-
-use crate::sip::TrunkTag;
-
-pub use acl::{Acl, Block};
-pub use disk::DiskError;
-pub(crate) use policy::Policy;
-pub use prices::{Prices, Quote};
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum ViewUpdate {

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use app_core::job::{Fault, Job, JobId, Report};
-use pop_node::app::jobs::{Access, Jobs, Reported, Settings};
+use app_shell::jobs::{Access, Jobs, Reported, Settings};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;

@@ -14,7 +14,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, ensure};
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, SockaddrIn, recvmsg, setsockopt, sockopt};
 use nix::sys::time::TimeSpec;
-use pop_core::srtp::{Inbound, Outbound, SrtpKeys, TRAILER_BYTES_MAX};
+use pop_media::srtp::{Inbound, Outbound, SrtpKeys, TRAILER_BYTES_MAX};
 
 use super::cpu::{self, Usage};
 

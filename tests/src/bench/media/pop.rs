@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use chaos::lab::{Node, SIP_PORT};
-use pop_core::srtp::{Crypto, SrtpKeys};
+use pop_media::srtp::{Crypto, SrtpKeys};
 
 use super::cpu;
 use super::generator::{Sockets, Target, ssrc};

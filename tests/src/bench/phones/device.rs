@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use chaos::endpoint::register::{refresh_after, register};
-use pop_core::sip::digest::{self, Credentials};
-use pop_core::sip::framing::Stream;
-use pop_core::sip::{
+use pop_sip::sip::digest::{self, Credentials};
+use pop_sip::sip::framing::Stream;
+use pop_sip::sip::{
     CSeq, HeaderName, Message, Method, NameAddr, Request, Response, Transport, Uri, parse,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -14,7 +14,7 @@ use chaos::endpoint::{Agent, Config, Dial};
 use chaos::lab::{Mesh, Node, SIP_PORT, Site, Topology, bin_dir};
 use chaos::screen::Screen;
 use futures_util::future::try_join_all;
-use pop_core::codec::Codec;
+use pop_media::codec::Codec;
 use proto::control::{PhoneKind, Route, RouteCandidate, Transport, Trunk};
 use proto::profile::phone::account;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use nix::sys::socket::{setsockopt, sockopt};
-use pop_core::rtp::{HEADER_BYTES, Header};
+use pop_media::rtp::{HEADER_BYTES, Header};
 
 pub(super) fn micros() -> u64 {
     chaos::endpoint::now().as_micros()

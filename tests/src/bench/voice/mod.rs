@@ -11,15 +11,15 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
+use calls::{Outcome, Pair, Settings, Times, through_pop, through_rtpengine};
 use chaos::endpoint::tape;
 use chaos::speech::Voice;
-use pop_core::codec::{Codec, EncoderConfig};
+use pop_media::codec::{Codec, EncoderConfig};
+use speakers::Speaker;
 
 use super::sip::{Format, PCMU};
 use super::{Figure, Table, Target};
 use crate::peers::quality::{pesq, write_wav};
-use calls::{Outcome, Pair, Settings, Times, through_pop, through_rtpengine};
-use speakers::Speaker;
 
 const PCMA: Format = Format(8, "a=rtpmap:8 PCMA/8000\r\n");
 const OPUS: Format = Format(

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use chaos::endpoint::tape;
 use chaos::rng::Rng;
-use pop_core::codec::Codec;
+use pop_media::codec::Codec;
 
 use crate::bench::media::cpu::{self, Usage};
 

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use pop_core::overlay::RelayKeys;
 use pop_core::pop::{CallStream, Initiator, Limits, StreamEvent};
+use pop_media::overlay::RelayKeys;
 use prost::Message as _;
 use proto::call::call_message::Kind;
 use proto::call::guard_message::Kind as Guarding;

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use pop_core::call::{Cdr, CdrRole};
-use pop_core::media::{MediaCommand, MediaTransmit, Received, Verdict};
 use pop_core::pop::{PopCommand, StreamEvent};
-use pop_core::sip::Flow;
-use pop_core::srtp::TRAILER_BYTES_MAX;
+use pop_media::media::{MediaCommand, MediaTransmit, Received, Verdict};
+use pop_media::srtp::TRAILER_BYTES_MAX;
+use pop_sip::sip::Flow;
 
 use super::super::carrier::Carrier;
 use super::super::net::{REGIONS, carrier_sip, pair, pop_sip};

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use chaos::peers::tone;
-use pop_core::codec::ulaw_encode;
+use pop_media::codec::ulaw_encode;
 use tests::peers::baresip::Phone;
 use tests::peers::sipp::{Scenario, Sipp};
 use tests::scene::{FRA, IAD, SIN};

@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use chaos::endpoint::{Agent, Config, Dial, End};
 use chaos::lab::pki::{Authority, Files};
 use chaos::lab::{Mesh, Node, SIP_TLS_PORT, Topology, bin_dir};
-use pop_core::codec::Codec;
+use pop_media::codec::Codec;
 use proto::control::Trunk;
 use tests::peers::eventually;
 use tests::scene::{FRA, IAD, Scene};

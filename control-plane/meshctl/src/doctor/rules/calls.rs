@@ -2,8 +2,8 @@
 
 use std::ops::RangeInclusive;
 
-use enroll::diagnosis::Finding;
-use enroll::diagnosis::facts::{Case, Seen, TrunkFacts};
+use mesh_host::diagnosis::Finding;
+use mesh_host::diagnosis::facts::{Case, Seen, TrunkFacts};
 use proto::symptom::Symptom;
 
 /// One call in so many makes a pattern.

@@ -1,7 +1,7 @@
 //! Rules about control nodes, and those that compare nodes with each other.
 
-use enroll::diagnosis::facts::{Certificate, ControlFacts};
-use enroll::diagnosis::{Finding, host};
+use mesh_host::diagnosis::facts::{Certificate, ControlFacts};
+use mesh_host::diagnosis::{Finding, host};
 
 use crate::doctor::gather::{Facts, Offset};
 use crate::doctor::{bytes, span};

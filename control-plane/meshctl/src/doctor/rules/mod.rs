@@ -9,7 +9,7 @@ mod trunk;
 
 use std::cmp::Reverse;
 
-use enroll::diagnosis::Finding;
+use mesh_host::diagnosis::Finding;
 
 use super::gather::Facts;
 

@@ -1,7 +1,7 @@
 //! Rules about a POP as a whole.
 
-use enroll::diagnosis::facts::{CONNTRACK_DROPS, PopFacts, RATED, RATED_BAD};
-use enroll::diagnosis::{Finding, host};
+use mesh_host::diagnosis::facts::{CONNTRACK_DROPS, PopFacts, RATED, RATED_BAD};
+use mesh_host::diagnosis::{Finding, host};
 
 use super::calls::Calls;
 use super::{mesh, trunk};

@@ -141,7 +141,7 @@ fn the_runbook_has_a_heading_for_each_code_and_no_other() {
         include_str!("mesh.rs"),
         include_str!("pop.rs"),
         include_str!("trunk.rs"),
-        include_str!("../../../../../proto/enroll/src/diagnosis/host.rs"),
+        include_str!("../../../../../proto/host/src/diagnosis/host.rs"),
     ];
     let rules = rules.concat().replace(" add(", "Finding::new(");
     let made = rules

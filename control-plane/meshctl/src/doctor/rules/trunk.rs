@@ -1,7 +1,7 @@
 //! Rules about how a trunk stands with one POP.
 
-use enroll::diagnosis::Finding;
-use enroll::diagnosis::facts::{Reflection, TrunkFacts, is_private};
+use mesh_host::diagnosis::Finding;
+use mesh_host::diagnosis::facts::{Reflection, TrunkFacts, is_private};
 
 /// Fewer attempts say nothing of a trunk.
 const ATTEMPTS_MIN: u64 = 10;

@@ -4,12 +4,12 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use pop_core::codec::{Codec, alaw_decode, alaw_encode, ulaw_decode, ulaw_encode};
-use pop_core::media::{
+use pop_media::codec::{Codec, alaw_decode, alaw_encode, ulaw_decode, ulaw_encode};
+use pop_media::media::{
     Direction, Far, Format, Lane, LegParams, Media, MediaCommand, Received, Stream,
 };
-use pop_core::rtp::telephone_event::{Event, Key};
-use pop_core::rtp::{HEADER_BYTES, Header};
+use pop_media::rtp::telephone_event::{Event, Key};
+use pop_media::rtp::{HEADER_BYTES, Header};
 use proto::call;
 use proto::id::{LegId, PopId, StreamId};
 use proto::time::{Duration, Instant};

@@ -20,10 +20,10 @@ mod words;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use pop_core::media::{Media, MediaEvent, MediaTransmit};
 use pop_core::pop::{CallStream, Initiator, LinkState, StreamEvent};
-use pop_core::rtp::Packet;
 use pop_core::view::View;
+use pop_media::media::{Media, MediaEvent, MediaTransmit};
+use pop_media::rtp::Packet;
 use proto::call::call_message::Kind;
 use proto::call::program_message::Kind as Word;
 use proto::id::{CallId, Epoch, PopId, StreamId};

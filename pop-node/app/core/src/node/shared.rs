@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use pop_core::media::Media;
 use pop_core::pop::{CallStream, Initiator};
 use pop_core::view::View;
+use pop_media::media::Media;
 use proto::call::call_message::Kind;
 use proto::call::program_message::Kind as Word;
 use proto::call::{CallMessage, ProgramMessage};

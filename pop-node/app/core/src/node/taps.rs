@@ -1,7 +1,7 @@
 //! Taps that end at this node: for its recorders, or for the streams of one of its programs.
 
-use pop_core::media::{self, Tapped};
 use pop_core::pop::CallStream;
+use pop_media::media::{self, Tapped};
 use proto::call::call_message::Kind;
 use proto::call::program_message::Kind as Word;
 use proto::call::{TapOpen, TapReady};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use pop_core::media::MediaConfig;
 use pop_core::pop::CallStream;
+use pop_media::media::MediaConfig;
 use proto::call::CallMessage;
 use proto::control::App;
 use proto::id::{CallId, PopId};

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use pop_core::codec::{ulaw_decode, ulaw_encode};
+use pop_media::codec::{ulaw_decode, ulaw_encode};
 use serde_json::{Value, json};
 
 use crate::document::Stream;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use pop_core::codec::{Codec, alaw_encode, ulaw_encode};
-use pop_core::media::{Tapped, Track};
+use pop_media::codec::{Codec, alaw_encode, ulaw_encode};
+use pop_media::media::{Tapped, Track};
 use proto::recording::{Cause, Encoding};
 
 use super::Decoding;

@@ -1,7 +1,7 @@
 //! Sound at one rate from packets of any codec.
 
-use pop_core::codec::resample::{Down, Up};
-use pop_core::codec::{Codec, Decoder};
+use pop_media::codec::resample::{Down, Up};
+use pop_media::codec::{Codec, Decoder};
 
 /// Decodes one track, whose codec may change with any packet.
 #[derive(Debug)]

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use pop_core::media::Tapped;
 use pop_core::view::View;
+use pop_media::media::Tapped;
 use proto::call::{TapOpen, TapState};
 use proto::id::{CallId, StreamId};
 use proto::recording::{Format, LENGTH_MS_MAX, Mark, RecordingId};

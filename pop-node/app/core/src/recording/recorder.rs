@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use pop_core::codec::Codec;
-use pop_core::media::{Age, Tapped, Track};
+use pop_media::codec::Codec;
+use pop_media::media::{Age, Tapped, Track};
 use proto::call::CallTap;
 use proto::recording::{Cause, Encoding, Format, Gap, LENGTH_MS_MAX, Mark};
 use proto::time::{Duration, Instant};

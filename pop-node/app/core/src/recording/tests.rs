@@ -2,13 +2,13 @@
 
 use std::net::SocketAddr;
 
-use pop_core::codec::{Codec, Encoder, EncoderConfig, Relayed, alaw_decode};
-use pop_core::media::{
+use pop_core::view::ViewUpdate;
+use pop_media::codec::{Codec, Encoder, EncoderConfig, Relayed, alaw_decode};
+use pop_media::media::{
     Age, Direction, Far, Format as Payload, LegParams, Media, MediaCommand, MediaConfig,
     MediaTransmit, Tap, TelephoneEvent, Verdict,
 };
-use pop_core::rtp::{Header, red};
-use pop_core::view::ViewUpdate;
+use pop_media::rtp::{Header, red};
 use proto::call::CallTap;
 use proto::control::resource::Kind;
 use proto::control::{Domain, Resource};
@@ -501,7 +501,7 @@ fn sides_stay_aligned_when_their_clocks_drift_or_jump() {
 fn a_time_that_cannot_be_right_writes_no_hours_of_silence() {
     let mut world = World::new(1);
     world.talk_until(1_000);
-    let (stream, now, track) = (world.stream(0), world.now(), pop_core::media::Track::Inbound);
+    let (stream, now, track) = (world.stream(0), world.now(), pop_media::media::Track::Inbound);
     let (codec, payload) = (Codec::Pcma, Bytes::from_static(&[1; 160]));
     let recorders = &mut world.nodes[0].recorders;
     recorders.handle_packet(

@@ -5,7 +5,7 @@
 
 use std::f32::consts::PI;
 
-use pop_core::codec::{alaw_decode, ulaw_decode};
+use pop_media::codec::{alaw_decode, ulaw_decode};
 
 use super::{RATE, Sound};
 

@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use pop_media::media::Direction;
+use pop_sip::sip::answers::plain;
+use pop_sip::sip::digest::RETRIES_MAX;
+use pop_sip::sip::{ClientTx, Dialog, HeaderName, Method, RAck, Request, Response, Text};
 
 use crate::call::early::{self, Exchanged};
 use crate::call::leg::{Agreed, Negotiation, SDP};
 use crate::call::{Offer, Turn, fork};
-use crate::media::Direction;
-use crate::sip::answers::plain;
-use crate::sip::digest::RETRIES_MAX;
-use crate::sip::{ClientTx, Dialog, HeaderName, Method, RAck, Request, Response, Text};
 
 /// This limits the forks with media or reliable responses. Further ones may answer, but get no PRACK.
 const FORKS_MAX: usize = 8;

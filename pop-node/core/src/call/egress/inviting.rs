@@ -1,6 +1,8 @@
 //! The INVITE to the trunk: address by address, challenge, session interval, forks.
 
 use bytes::Bytes;
+use pop_sip::sip::answers::ALLOW;
+use pop_sip::sip::digest::RETRIES_MAX;
 
 use super::forks::Forks;
 use super::servers::Failure;
@@ -10,8 +12,6 @@ use crate::call::leg::SipPeer;
 use crate::call::stray_answer;
 use crate::caller::{Introduction, emergency};
 use crate::dialplan::DialPlan;
-use crate::sip::answers::ALLOW;
-use crate::sip::digest::RETRIES_MAX;
 
 #[derive(Debug)]
 pub(crate) struct Inviting {
@@ -192,7 +192,7 @@ impl Inviting {
         self.forks.carry_on(&mut dialog);
         let Some(agreed) = self.forks.follow(response, turn) else {
             turn.note_mismatch(&self.request, response);
-            let reason = crate::sip::reason_phrase(488).to_owned();
+            let reason = pop_sip::sip::reason_phrase(488).to_owned();
             turn.part(Kind::Reject(CallReject { status: 488, reason, ..CallReject::default() }));
             turn.finish(EndCause::NoMedia, 488);
             return crate::call::ending::end(dialog, None, None, turn);

@@ -15,6 +15,14 @@ mod servers;
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 
+pub(crate) use inviting::Inviting;
+use pop_media::codec::Codec;
+use pop_sip::sdp::offer_answer::Description;
+use pop_sip::sip::answers::plain;
+use pop_sip::sip::{
+    CSeq, ClientTx, Dialog, FailReason, Flow, HeaderName, Method, NameAddr, Request, Response,
+    Text, Transport, Uri,
+};
 use proto::call::call_message::Kind;
 use proto::call::{CallAnswer, CallProgress, CallReject, CallSetup, Media};
 use proto::control;
@@ -33,19 +41,10 @@ use super::timer::{Terms, Wish};
 use super::{
     Begun, Half, Input, Leg, LinkInput, MediaInput, Opening, Side, SipInput, State, Turn, media,
 };
-use crate::codec::Codec;
 use crate::resources::{
     Begin, Demand, Details, EndCause, Handle, Link, Record, Refusal, Resources, is_lost,
 };
 use crate::route::may_leave;
-use crate::sdp::offer_answer::Description;
-use crate::sip::answers::plain;
-use crate::sip::{
-    CSeq, ClientTx, Dialog, FailReason, Flow, HeaderName, Method, NameAddr, Request, Response,
-    Text, Transport, Uri,
-};
-
-pub(crate) use inviting::Inviting;
 
 /// This limits the INVITEs to one address, not counting those that answer a challenge.
 const INVITES_MAX: u32 = 4;
@@ -256,7 +255,7 @@ fn reject(cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
     let reason = match cause {
         EndCause::Overload | EndCause::Unreachable | EndCause::Unresolved => cause.name(),
         EndCause::Shutdown => Refusal::ShuttingDown.name(),
-        _ => crate::sip::reason_phrase(status),
+        _ => pop_sip::sip::reason_phrase(status),
     };
     let reason = reason.to_owned();
     let reject = CallReject { status: u32::from(status), reason, ..CallReject::default() };

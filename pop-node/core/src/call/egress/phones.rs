@@ -7,6 +7,7 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
+use pop_sip::sip::{CSeq, ClientTx, HeaderName, Method, Request, Response, Text};
 use proto::call::call_message::Kind;
 use proto::control::PhoneKind;
 use proto::id::TrunkId;
@@ -18,7 +19,6 @@ use super::{Inviting, Wanted, reject, servers};
 use crate::call::{Input, SipInput, State, TakeoverInput, Turn, cause};
 use crate::resources::phones::Reach;
 use crate::resources::{EndCause, Handle, Resources};
-use crate::sip::{CSeq, ClientTx, HeaderName, Method, Request, Response, Text};
 
 /// One call tries at most so many ways.
 const BRANCHES_MAX: usize = 64;

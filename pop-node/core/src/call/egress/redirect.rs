@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::net::{IpAddr, SocketAddr};
 
+use pop_sip::sip::{CSeq, HeaderName, Method, NameAddr, Request, Response, Uri};
 use proto::profile::transfer;
 
 use super::Wanted;
 use crate::call::forward::{FORWARDS_MAX, read_number};
 use crate::call::{Turn, failover};
-use crate::sip::{CSeq, HeaderName, Method, NameAddr, Request, Response, Uri};
 
 /// These are the servers that a 3xx has named, best first.
 #[derive(Debug)]

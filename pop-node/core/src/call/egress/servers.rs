@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
+use pop_sip::sip::{ClientTx, Response, reason_phrase};
 use proto::call::call_message::Kind;
 use proto::call::{CallReject, CallSetup};
 use proto::id::TrunkId;
@@ -14,7 +15,6 @@ use crate::call::failover::{self, Circumstances, Ringing, Wait};
 use crate::call::{Input, SipInput, State, Turn, cause};
 use crate::health::{Fault, Sign};
 use crate::resources::{EndCause, Resources};
-use crate::sip::{ClientTx, Response, reason_phrase};
 
 /// More addresses of one trunk are not tried for one call.
 const ADDRESSES_MAX: usize = 3;

@@ -1,5 +1,6 @@
 //! What a hunt does when its callee forwards the call.
 
+use pop_sip::sip::{HeaderName, NameAddr, Text};
 use proto::call::CallProgress;
 
 use super::Hunt;
@@ -7,7 +8,6 @@ use crate::call::forward::find_ways;
 use crate::call::{State, Turn};
 use crate::dialplan::DialPlan;
 use crate::resources::EndCause;
-use crate::sip::{HeaderName, NameAddr, Text};
 
 impl Hunt {
     /// Follows the numbers that were just noted, or passes them on to the caller.

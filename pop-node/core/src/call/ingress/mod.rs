@@ -10,10 +10,17 @@ mod ringing;
 
 use std::collections::VecDeque;
 
+use pop_media::codec::Codec;
+use pop_media::media::Lane;
+use pop_sip::sdp::SessionDescription;
+use pop_sip::sdp::offer_answer::RemoteMedia;
+use pop_sip::sip::answers::{ALLOW, plain};
+use pop_sip::sip::{Dialog, HeaderName, Method, Request, Response, ServerTx};
 use proto::call::call_message::Kind;
 use proto::call::{CallAnswer, CallCancel, CallProgress, CallSetup, Media};
 use proto::time::Instant;
 
+pub(crate) use self::ringing::Early;
 use super::failover::{self, Attempt, Ways};
 use super::info::Infos;
 use super::leg::{FarMedia, SDP};
@@ -25,16 +32,8 @@ use super::timer::{self, Terms, Wish};
 use super::{
     Half, Input, LinkInput, MediaInput, SipInput, State, Turn, cause, early, is_of, media, status,
 };
-use crate::codec::Codec;
-use crate::media::Lane;
 use crate::resources::{Begin, EndCause, Handle, Link, Refusal};
 use crate::route::{Candidate, Sample, Target};
-use crate::sdp::SessionDescription;
-use crate::sdp::offer_answer::RemoteMedia;
-use crate::sip::answers::{ALLOW, plain};
-use crate::sip::{Dialog, HeaderName, Method, Request, Response, ServerTx};
-
-pub(crate) use self::ringing::Early;
 
 #[derive(Debug)]
 pub(crate) struct Offer {
@@ -362,7 +361,7 @@ impl Hunt {
         let liveness = Liveness::new(terms, Wish::new(&timing), peer, turn);
         let infos = Infos::default();
         // An answer only mirrors what the caller wanted: the far party's own wish is not known.
-        let wish = crate::media::Direction::SendRecv;
+        let wish = pop_media::media::Direction::SendRecv;
         let (dialog, moving, orphaned) = (self.dialog, None, None);
         let session =
             Session { dialog, mismatch: None, wish, exchange, liveness, infos, moving, orphaned };

@@ -4,6 +4,9 @@
 //! `100rel` it cannot hear early media, and is told 180 instead.
 
 use bytes::Bytes;
+use pop_media::media::Direction;
+use pop_sip::sip::answers::{ALLOW, plain};
+use pop_sip::sip::{HeaderName, Request, Response, ServerTx};
 use proto::call::Media;
 
 use super::{Hunt, Offer};
@@ -11,9 +14,6 @@ use crate::call::leg::{FarMedia, SDP};
 use crate::call::reinvite::{answer_description, full_offer};
 use crate::call::reliable::{Held, Reliable};
 use crate::call::{State, Turn, early, media};
-use crate::media::Direction;
-use crate::sip::answers::{ALLOW, plain};
-use crate::sip::{HeaderName, Request, Response, ServerTx};
 
 /// This says how far offer and answer with the caller have come.
 #[derive(Debug, Clone, PartialEq, Eq)]

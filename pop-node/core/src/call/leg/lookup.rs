@@ -6,12 +6,13 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use pop_media::cidr::Block;
+use pop_media::media::{LegParams, MediaCommand};
+use pop_sip::sdp::offer_answer::NamedHost;
+use pop_sip::sip::Transport;
+
 use super::Leg;
-use crate::media::{LegParams, MediaCommand};
 use crate::resources::{Handle, Resolved, Resources};
-use crate::sdp::offer_answer::NamedHost;
-use crate::sip::Transport;
-use crate::view::Block;
 
 /// This limits the addresses of a name that media is taken from.
 const ADDRESSES_MAX: usize = 8;

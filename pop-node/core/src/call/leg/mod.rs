@@ -8,23 +8,22 @@ mod session;
 use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
-use proto::call::Media;
-use proto::id::{LegId, StreamId, TrunkId};
-use proto::time::Instant;
-
-use super::media::{self, Treatment};
-use super::phone::PhoneLeg;
-use crate::codec::{Codec, EncoderConfig};
-use crate::media::{Direction, Far, Lane, MediaCommand, QualityReport, Stream, Timeline};
-use crate::resources::{CallKey, Handle, Link, Resources};
-use crate::sdp::offer_answer::{Description, LocalSession, RemoteMedia, Security};
-use crate::sip::{Dialog, Flow, Text, TrunkTag};
-use crate::view::Block;
-
 pub(crate) use peer::SipPeer;
 pub(super) use peer::sip_options;
 pub(crate) use peer::{authorize, credentials};
+use pop_media::cidr::Block;
+use pop_media::codec::{Codec, EncoderConfig};
+use pop_media::media::{Direction, Far, Lane, MediaCommand, QualityReport, Stream, Timeline};
+use pop_sip::sdp::offer_answer::{Description, LocalSession, RemoteMedia, Security};
+use pop_sip::sip::{Dialog, Flow, Text, TrunkTag};
+use proto::call::Media;
+use proto::id::{LegId, StreamId, TrunkId};
+use proto::time::Instant;
 pub(crate) use session::MediaSession;
+
+use super::media::{self, Treatment};
+use super::phone::PhoneLeg;
+use crate::resources::{CallKey, Handle, Link, Resources};
 
 pub(crate) const SDP: &str = "application/sdp";
 

@@ -1,14 +1,14 @@
 //! Offers and answers of a leg, and what they mean for the media plane.
 
 use bytes::Bytes;
+use pop_media::cidr::Block;
+use pop_media::codec::Codec;
+use pop_media::media::LegParams;
+use pop_sip::sdp::SessionDescription;
+use pop_sip::sdp::offer_answer::{Description, RemoteMedia, both, reversed};
 
 use super::{Agreed, Leg};
-use crate::codec::Codec;
-use crate::media::LegParams;
 use crate::resources::Resources;
-use crate::sdp::SessionDescription;
-use crate::sdp::offer_answer::{Description, RemoteMedia, both, reversed};
-use crate::view::Block;
 
 impl Leg {
     /// Makes our answer to `offer` with one codec, and applies it to the media plane.

@@ -2,15 +2,15 @@
 
 use std::net::IpAddr;
 
+use pop_sip::sip::digest::Credentials;
+use pop_sip::sip::{
+    CSeq, Dialog, Flow, HeaderName, Headers, Request, Response, Text, Transport, digest,
+};
 use proto::control::{SipOptions, Trunk};
 use proto::time::Instant;
 
 use crate::call::phone::PhoneLeg;
 use crate::resources::{CallKey, Handle, Resources};
-use crate::sip::digest::Credentials;
-use crate::sip::{
-    CSeq, Dialog, Flow, HeaderName, Headers, Request, Response, Text, Transport, digest,
-};
 
 #[derive(Debug)]
 pub(crate) struct SipPeer {

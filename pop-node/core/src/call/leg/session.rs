@@ -1,6 +1,13 @@
 //! The media side of a leg: its port, and what offers and answers have come to.
 
 use bytes::Bytes;
+use pop_media::cidr::Block;
+use pop_media::codec::Codec;
+use pop_media::media::Far;
+use pop_sip::sdp::SessionDescription;
+use pop_sip::sdp::offer_answer::{
+    Carried, Description, LocalSession, NegotiationError, RemoteMedia,
+};
 use proto::call::Media;
 use proto::id::StreamId;
 
@@ -8,12 +15,7 @@ use super::lookup::Lookup;
 use super::{Agreed, Negotiation};
 use crate::call::media;
 use crate::call::media::Treatment;
-use crate::codec::Codec;
-use crate::media::Far;
 use crate::resources::Resources;
-use crate::sdp::SessionDescription;
-use crate::sdp::offer_answer::{Carried, Description, LocalSession, NegotiationError, RemoteMedia};
-use crate::view::Block;
 
 /// A longer description of a peer is not kept for an heir: capsules have a bound.
 const THEIRS_BYTES_MAX: usize = 1_500;

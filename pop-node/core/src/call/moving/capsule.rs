@@ -8,6 +8,12 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use pop_media::codec::Codec;
+use pop_media::media::{Direction, Lane};
+use pop_media::srtp::Profile;
+use pop_sip::sdp::SessionDescription;
+use pop_sip::sdp::offer_answer::{Carried, Description, RemoteMedia};
+use pop_sip::sip::{Dialog, DialogState, NameAddr, Text, Transport, Uri};
 use proto::call::{
     Capsule, DialogState as WireDialog, Guardian, HalfName, Media, RecordState, SessionState,
     TimerState,
@@ -24,13 +30,7 @@ use crate::call::session::Session;
 use crate::call::timer::Terms;
 use crate::call::transfer::KeptLeg;
 use crate::call::{Half, Side, media};
-use crate::codec::Codec;
-use crate::media::{Direction, Lane};
 use crate::resources::{Details, Record};
-use crate::sdp::SessionDescription;
-use crate::sdp::offer_answer::{Carried, Description, RemoteMedia};
-use crate::sip::{Dialog, DialogState, NameAddr, Text, Transport, Uri};
-use crate::srtp::Profile;
 
 /// A peer that was never heard of sends one with more.
 const GUARDIANS_MAX: usize = 8;

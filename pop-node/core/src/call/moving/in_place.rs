@@ -5,13 +5,13 @@
 //! says that it does. If none comes in time, if the port is taken or if the lost POP is back, the peer is
 //! re-INVITEd to our own addresses, as any other.
 
+use pop_media::codec::Codec;
+use pop_sip::sdp::offer_answer::RemoteMedia;
 use proto::time::{Duration, Instant};
 
 use super::Move;
 use crate::call::session::Session;
 use crate::call::{State, Turn};
-use crate::codec::Codec;
-use crate::sdp::offer_answer::RemoteMedia;
 
 /// BGP gets so long to bring the peer's packets here, which is more than it takes between neighbouring
 /// routers.

@@ -11,6 +11,9 @@ pub(super) mod capsule;
 mod in_place;
 pub(super) mod rescue;
 
+use pop_media::media::Direction;
+use pop_sip::sip::answers::ALLOW;
+use pop_sip::sip::{Dialog, FailReason, Flow, HeaderName, Method, Response};
 use proto::call::CallMoved;
 use proto::call::call_message::Kind;
 use proto::id::{Epoch, LegId, PopId};
@@ -24,10 +27,7 @@ use super::liveness::{Liveness, RestoredTimer};
 use super::reinvite::{Draft, Exchange, full_offer};
 use super::session::Session;
 use super::{Begun, Call, Custody, Half, Leg, Opening, Side, State, Turn};
-use crate::media::Direction;
 use crate::resources::{CallKey, EndCause, Link, Resources};
-use crate::sip::answers::ALLOW;
-use crate::sip::{Dialog, FailReason, Flow, HeaderName, Method, Response};
 
 /// The POP before may have sent requests its capsule knows nothing of, and may send some yet: ours
 /// must be above those (RFC 3261 §12.2.2), and those of a POP that takes over from us above ours.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use pop_media::media::Lane;
 use proto::call::call_message::Kind;
 use proto::call::{CallCancel, CallProgress, CallReject, CallSetup};
 use proto::id::{CallId, LegId, StreamId};
@@ -12,7 +13,6 @@ use crate::call::details::note_target;
 use crate::call::failover::{self, TRUNK_DOWN};
 use crate::call::forward::{Forwards, find_ways};
 use crate::call::{Turn, cause, status};
-use crate::media::Lane;
 use crate::resources::{Begin, CallKey, EndCause, Handle, Link, Record, Refusal, Resources};
 use crate::route::Candidate;
 

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use pop_media::media::Lane;
 use proto::call::call_message::Kind;
 use proto::call::{
     CallAnswer, CallConnect, CallOutcome, CallSetup, Caller, ConnectStage, ConnectTarget, Media,
@@ -14,7 +15,6 @@ use super::Program;
 use super::branch::Branch;
 use crate::call::leg::FarMedia;
 use crate::call::{Input, State, Turn};
-use crate::media::Lane;
 use crate::resources::{Details, EndCause, Link, Record, Refusal};
 use crate::route::{Candidate, Query, Sample, Target, pops_of};
 use crate::view::View;

@@ -1,5 +1,7 @@
 //! The application half as its owner sees it, and the search for another one.
 
+use pop_media::codec::Codec;
+use pop_media::media::Lane;
 use proto::call::call_message::Kind;
 use proto::call::program_message::Kind as Word;
 use proto::call::{CallMoved, CallOutcome, CallSetup, Direction, Media, ProgramMessage};
@@ -10,8 +12,6 @@ use super::{Program, RETRY, age_ms};
 use crate::call::leg::FarMedia;
 use crate::call::session::Session;
 use crate::call::{Half, Input, Turn};
-use crate::codec::Codec;
-use crate::media::Lane;
 use crate::resources::{Link, Refusal};
 use crate::route::rank_nodes;
 

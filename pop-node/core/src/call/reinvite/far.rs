@@ -15,7 +15,7 @@ impl Session {
             return reject_update(491, turn);
         }
         let codecs = media::preferred(&codecs, &turn.half.leg.media.allowed);
-        let is_fax = codecs.contains(&crate::codec::Codec::T38);
+        let is_fax = codecs.contains(&pop_media::codec::Codec::T38);
         // A peer that has agreed on encryption is never asked to give it up.
         if codecs.is_empty() || is_fax && turn.half.leg.media.is_encrypted() {
             return reject_update(488, turn);

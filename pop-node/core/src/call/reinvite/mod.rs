@@ -11,23 +11,22 @@ mod far;
 mod near;
 mod realign;
 
+use pop_media::media::Direction;
+use pop_sip::sdp::SessionDescription;
+use pop_sip::sdp::offer_answer::{Description, RemoteMedia, both, reversed};
+use pop_sip::sip::answers::plain;
+use pop_sip::sip::digest::RETRIES_MAX;
+use pop_sip::sip::{ClientTx, FailReason, HeaderName, Method, Request, Response, ServerTx};
 use proto::call::call_message::Kind;
 use proto::call::{Media, MediaUpdate, MediaUpdateAnswer, MediaUpdateReject};
 use proto::time::{Duration, Instant};
 
+pub(super) use self::realign::Mismatch;
 use super::leg::{FarMedia, Leg, SDP};
 use super::session::Session;
 use super::timer::{self, Terms};
 use super::{Half, Offer, Side, State, Turn, media, too_short};
-use crate::media::Direction;
 use crate::resources::{EndCause, Handle, Refusal, Resources};
-use crate::sdp::SessionDescription;
-use crate::sdp::offer_answer::{Description, RemoteMedia, both, reversed};
-use crate::sip::answers::plain;
-use crate::sip::digest::RETRIES_MAX;
-use crate::sip::{ClientTx, FailReason, HeaderName, Method, Request, Response, ServerTx};
-
-pub(super) use self::realign::Mismatch;
 
 /// An UPDATE must be answered before its client gives up (Timer F, RFC 3261 §17.1.2.2).
 const UPDATE_LIMIT: Duration = Duration::from_secs(25);
@@ -193,7 +192,7 @@ fn refuse(asked: &Asked, status: u16, resources: &mut Resources, now: Instant) {
 }
 
 fn reject_update(status: u16, turn: &mut Turn<'_>) {
-    let reason = crate::sip::reason_phrase(status).to_owned();
+    let reason = pop_sip::sip::reason_phrase(status).to_owned();
     let reject = MediaUpdateReject { status: u32::from(status), reason };
     turn.tell(Kind::UpdateReject(reject));
 }

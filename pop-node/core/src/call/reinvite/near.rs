@@ -1,7 +1,8 @@
 //! The near peer asks: INVITE and UPDATE with an offer, and what the other half says to it.
 
+use pop_sip::sip::answers::ALLOW;
+
 use super::*;
-use crate::sip::answers::ALLOW;
 
 impl Session {
     /// Handles a re-INVITE of the near peer.

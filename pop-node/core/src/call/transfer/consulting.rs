@@ -1,5 +1,7 @@
 //! The two halves of the call in which the transferor has consulted the target.
 
+use pop_media::media::Lane;
+use pop_sip::sip::Dialog;
 use proto::call::call_message::Kind;
 use proto::call::transfer_message::Kind as Word;
 use proto::call::{CallBye, Consultation, TransferJoin, TransferSearch};
@@ -13,10 +15,8 @@ use crate::call::leg::FarMedia;
 use crate::call::moving::capsule::record;
 use crate::call::session::Session;
 use crate::call::{Input, LinkInput, Name, Side, SipInput, State, Turn, cause, program};
-use crate::media::Lane;
 use crate::resources::phones::is_served_by;
 use crate::resources::{EndCause, Handle, Link, Refusal};
-use crate::sip::Dialog;
 
 fn reply(asker: Link, found: Consultation, turn: &mut Turn<'_>) {
     turn.resources.send_aside(&asker, turn.half.key, wrap(Word::Found(Box::new(found))));

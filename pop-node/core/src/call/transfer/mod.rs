@@ -19,6 +19,8 @@ mod switch;
 mod transferee;
 mod transferor;
 
+use pop_sip::sip::answers::{ALLOW, plain};
+use pop_sip::sip::{HeaderName, Headers, Method, Text};
 use proto::call::call_message::Kind;
 use proto::call::transfer_message::Kind as Word;
 use proto::call::{CallBye, Consultation, TransferMessage};
@@ -27,6 +29,9 @@ use proto::profile::transfer::may_refer;
 use proto::time::{Duration, Instant, earlier};
 
 use self::outbox::Outbox;
+pub(crate) use self::records::KeptLeg;
+pub(super) use self::released::Released;
+pub(crate) use self::replaces::find_replaced;
 use self::switch::Resume;
 use self::transferee::Joining;
 use self::transferor::Referral;
@@ -34,12 +39,6 @@ use super::program::Branch;
 use super::session::Session;
 use super::{Half, Input, LinkInput, Name, SipInput, State, Turn, is_of};
 use crate::resources::{CallKey, EndCause, Handle, Link, Refusal, Resources};
-use crate::sip::answers::{ALLOW, plain};
-use crate::sip::{HeaderName, Headers, Method, Text};
-
-pub(crate) use self::records::KeptLeg;
-pub(super) use self::released::Released;
-pub(crate) use self::replaces::find_replaced;
 
 /// Another half replies within this. One at a POP that knows no transfers never does.
 const REPLY_TIME: Duration = Duration::from_secs(3);

@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use pop_sip::sip::digest::RETRIES_MAX;
+use pop_sip::sip::{ClientTx, Dialog, HeaderName, Headers, Method, Request};
 
 use crate::call::{SipInput, Turn};
-use crate::sip::digest::RETRIES_MAX;
-use crate::sip::{ClientTx, Dialog, HeaderName, Headers, Method, Request};
 
 /// Beyond this the oldest is dropped: each NOTIFY outdates those before it.
 const WAITING_MAX: usize = 4;

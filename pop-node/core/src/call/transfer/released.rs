@@ -1,14 +1,14 @@
 //! The dialog of a transferor whose call has gone on without it. It gets its last NOTIFY and is expected to
 //! hang up (RFC 5589 §6); if it does not, we do.
 
+use pop_sip::sip::answers::plain;
+use pop_sip::sip::{Dialog, Method};
 use proto::time::{Duration, Instant};
 
 use super::outbox::Outbox;
 use crate::call::session::Session;
 use crate::call::{Input, SipInput, State, Turn, ending, is_of};
 use crate::resources::EndCause;
-use crate::sip::answers::plain;
-use crate::sip::{Dialog, Method};
 
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 

@@ -1,6 +1,8 @@
 //! An INVITE with Replaces (RFC 3891): another device of the trunk takes the place of a peer. The half only
 //! changes its dialog, so the call keeps its id and its record.
 
+use pop_sip::sip::answers::plain;
+use pop_sip::sip::{Dialog, Flow, HeaderName, Method, Request, Response, ServerTx, Text};
 use proto::call::TransferSearch;
 use proto::id::TrunkId;
 
@@ -12,8 +14,6 @@ use crate::call::session::Session;
 use crate::call::timer::{self, Wish};
 use crate::call::{Calls, State, Turn, early, farewell, too_short};
 use crate::resources::{CallKey, Handle, Resources};
-use crate::sip::answers::plain;
-use crate::sip::{Dialog, Flow, HeaderName, Method, Request, Response, ServerTx, Text};
 
 /// Reads the value of Replaces.
 pub(super) fn read(value: &str, trunk: &TrunkId) -> Option<TransferSearch> {

@@ -1,5 +1,6 @@
 //! A half leaves its call and becomes a half of another one, while its peer keeps its dialog.
 
+use pop_media::media::{Direction, Lane};
 use proto::id::{LegId, StreamId};
 use proto::time::{Duration, Instant};
 
@@ -8,7 +9,6 @@ use crate::call::moving::Move;
 use crate::call::reinvite::{Exchange, full_offer};
 use crate::call::session::Session;
 use crate::call::{Name, Turn};
-use crate::media::{Direction, Lane};
 use crate::resources::{EndCause, Link, Record};
 
 const RESUMES_MAX: u8 = 3;

@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use pop_media::media::Lane;
+use pop_sip::sip::{HeaderName, Headers, Method, NameAddr, Request, Uri};
 use proto::call::call_message::Kind;
 use proto::call::transfer_message::Kind as Word;
 use proto::call::{
@@ -21,10 +23,8 @@ use crate::call::program::{self, Branch};
 use crate::call::session::Session;
 use crate::call::{Name, Side, Turn};
 use crate::dialplan::DialPlan;
-use crate::media::Lane;
 use crate::resources::{EndCause, Link, Record, Refusal};
 use crate::route::{Candidate, Sample, Target};
-use crate::sip::{HeaderName, Headers, Method, NameAddr, Request, Uri};
 
 #[derive(Debug)]
 pub(super) struct Joining {

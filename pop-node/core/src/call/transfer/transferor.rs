@@ -1,5 +1,7 @@
 //! The half that gets a REFER: it finds out who is meant, gives the order, and tells its peer how it goes.
 
+use pop_sip::sip::answers::plain;
+use pop_sip::sip::{HeaderName, Headers, Method, NameAddr, Request, ServerTx, reason_phrase};
 use proto::call::transfer_message::Kind as Word;
 use proto::call::{Consultation, TransferOrder, TransferSearch};
 use proto::id::PopId;
@@ -11,8 +13,6 @@ use crate::call::forward::read_number;
 use crate::call::session::Session;
 use crate::call::{Turn, status};
 use crate::resources::Link;
-use crate::sip::answers::plain;
-use crate::sip::{HeaderName, Headers, Method, NameAddr, Request, ServerTx, reason_phrase};
 
 /// So many POPs are asked for the dialog of a Replaces.
 const SEARCHED_MAX: usize = 8;

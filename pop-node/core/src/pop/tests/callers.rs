@@ -1,6 +1,7 @@
 //! Who calls, as the trunk at another POP sees it: Alice calls at fra1, Carol is called from sin1.
 
 use bytes::Bytes;
+use pop_sip::sip::{HeaderName, Message, Request, Transport, parse};
 use proptest::prelude::*;
 use proto::call::call_message::Kind as Said;
 use proto::control::resource::Kind;
@@ -9,7 +10,6 @@ use proto::id::{PopId, Revision};
 use super::world::World;
 use super::{numbers, script};
 use crate::resources::PopCommand;
-use crate::sip::{HeaderName, Message, Request, Transport, parse};
 use crate::view::ViewUpdate;
 
 const CAROL: &str = "sip:+6561234567@fra1";

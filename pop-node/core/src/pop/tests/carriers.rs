@@ -1,5 +1,6 @@
 //! Carriers that do not take calls from every POP.
 
+use pop_media::media::Lane;
 use proto::control::resource::Kind;
 use proto::control::{Change, Event, Resource, change};
 use proto::id::{PopId, Revision};
@@ -7,7 +8,6 @@ use proto::id::{PopId, Revision};
 use super::numbers;
 use super::script::act;
 use super::world::World;
-use crate::media::Lane;
 use crate::pop::CallGuard;
 use crate::takeover::{Accepted, Obstacle};
 use crate::view::ViewUpdate;

@@ -1,12 +1,12 @@
 //! Which failures lead on, how long a way has, and what each peer is told of the other's reasons.
 
+use pop_sip::sip::Method;
 use proto::control::resource::Kind;
 use proto::control::{Resource, RouteCandidate};
 use proto::id::Revision;
 
 use super::world::World;
 use super::{numbers, script};
-use crate::sip::Method;
 use crate::view::ViewUpdate;
 
 /// This call goes by Bob at the caller's POP, then by Carol at another.
@@ -188,7 +188,7 @@ fn rfc3326_a_bye_keeps_its_cause_also_after_a_takeover() {
 fn rfc6432_a_refusal_keeps_its_cause_and_only_its_own() {
     let reason = |story: &Story| {
         let response = story.0.phones["alice"].response.as_ref().unwrap();
-        response.headers.get_str(&crate::sip::HeaderName::Reason).map(str::to_owned)
+        response.headers.get_str(&pop_sip::sip::HeaderName::Reason).map(str::to_owned)
     };
     let mut story = Story::new("", "");
     story

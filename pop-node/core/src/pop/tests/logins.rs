@@ -1,12 +1,12 @@
 //! The patterns of logins, played with real challenges and digests.
 
+use pop_sip::sip::digest::{Credentials, authorize};
+use pop_sip::sip::{Flow, Method, Request, Transport, Uri};
 use proto::time::Instant;
 
 use super::world::config;
 use crate::abuse_patterns::logins::{Answer, Login, patterns};
 use crate::resources::{Applicant, Refusal, Resources};
-use crate::sip::digest::{Credentials, authorize};
-use crate::sip::{Flow, Method, Request, Transport, Uri};
 
 fn play(resources: &mut Resources, login: &Login, transport: Transport) -> Result<(), Refusal> {
     let flow = Flow::new(transport, resources.config.sip[0].1, (login.source, 5060).into());

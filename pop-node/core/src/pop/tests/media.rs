@@ -1,6 +1,8 @@
 //! Codecs that are only relayed, keys that change their way, media at a name. Alice is at fra1, Carol at
 //! sin1.
 
+use pop_media::media::{LegParams, MediaEvent, TelephoneEvent};
+use pop_media::rtp::telephone_event::Key;
 use proto::control::Trunk;
 use proto::control::resource::Kind;
 use proto::id::{PopId, Revision};
@@ -8,8 +10,6 @@ use proto::id::{PopId, Revision};
 use super::carriers::tell;
 use super::numbers;
 use super::world::World;
-use crate::media::{LegParams, MediaEvent, TelephoneEvent};
-use crate::rtp::telephone_event::Key;
 use crate::view::ViewUpdate;
 
 fn world_with(trunk_id: &str, change: &dyn Fn(&mut Trunk)) -> World {

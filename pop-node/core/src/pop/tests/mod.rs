@@ -36,12 +36,12 @@ mod world;
 
 use std::path::Path;
 
+use pop_media::media::{MediaEvent, QualityReport};
 use proto::id::{CallId, LegId};
 use proto::time::Instant;
 
 use self::script::play;
-use crate::media::tests::point;
-use crate::media::{MediaEvent, QualityReport};
+use crate::fixtures::point;
 use crate::resources::{LegTimeline, Which};
 
 #[test]
@@ -126,7 +126,7 @@ fn a_call_keeps_its_timeline_also_when_it_is_over() {
 /// Each answer that is of no use is counted once, by why.
 #[test]
 fn refused_answers_are_counted_by_reason() {
-    use crate::sdp::offer_answer::NegotiationError as E;
+    use pop_sip::sdp::offer_answer::NegotiationError as E;
     let mut world = world::World::new();
     let call = ["alice calls +4930901820 pcmu,srtp1", "bob answers pcmu", "alice acks"];
     let over = ["bob oks", "alice oks"];

@@ -4,16 +4,15 @@
 use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
-
-use crate::codec::Codec;
-use crate::sdp::SessionDescription;
-use crate::sdp::offer_answer::{Negotiated, RemoteMedia};
-use crate::sip::digest::{self, Credentials};
-use crate::sip::{
+use pop_media::codec::Codec;
+use pop_media::srtp::{Crypto, MasterKey};
+use pop_sip::sdp::SessionDescription;
+use pop_sip::sdp::offer_answer::{Negotiated, RemoteMedia};
+use pop_sip::sip::digest::{self, Credentials};
+use pop_sip::sip::{
     CSeq, Dialog, Flow, HeaderName, Headers, Message, Method, NameAddr, RAck, Request, Response,
     Text, Transport, Uri, Via, parse,
 };
-use crate::srtp::{Crypto, MasterKey};
 
 const SDP: &str = "application/sdp";
 const CHALLENGE: &str = "Digest realm=\"r\", nonce=\"n\", qop=\"auth\", algorithm=SHA-256";

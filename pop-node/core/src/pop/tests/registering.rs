@@ -1,12 +1,12 @@
 //! Grace is a carrier that wants REGISTER. Nobody is at the first address of her name.
 
+use pop_sip::sip::{HeaderName, Request, Response};
 use proto::control::resource::Kind;
 use proto::control::{DigestCredentials, Trunk};
 use proto::id::{PopId, TrunkId};
 
 use super::failover::Story;
 use super::script;
-use crate::sip::{HeaderName, Request, Response};
 
 const CHALLENGE: &str = "WWW-Authenticate: Digest realm=\"r\", nonce=\"n\"";
 

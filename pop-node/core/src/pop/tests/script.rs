@@ -1,13 +1,13 @@
 //! The language of the stories.
 
+use pop_media::media::{MediaEvent, Point, QualityReport, SilenceCause, Summary};
+use pop_sip::sip::{HeaderName, Method};
 use proto::id::{LegId, PopId};
 use proto::time::Duration;
 
 use super::world::{World, known};
-use crate::media::tests::point;
-use crate::media::{MediaEvent, Point, QualityReport, SilenceCause, Summary};
+use crate::fixtures::point;
 use crate::resources::LinkState;
-use crate::sip::{HeaderName, Method};
 
 /// This is longer than any timer of ours but the ring limit.
 const LONG: Duration = Duration::from_secs(60);

@@ -1,5 +1,6 @@
 //! What POPs do when the view says that one of them is sick.
 
+use pop_media::media::{MediaEvent, QualityReport};
 use proto::control::resource::Kind;
 use proto::control::sickness::Stage;
 use proto::control::{RegisterOptions, Sickness, Sign};
@@ -8,8 +9,7 @@ use proto::id::{PopId, TrunkId};
 use super::guarding::{after, talking};
 use super::script::act;
 use super::world::World;
-use crate::media::tests::point;
-use crate::media::{MediaEvent, QualityReport};
+use crate::fixtures::point;
 use crate::pop::{Obstacle, Pop};
 use crate::sickness::Defences;
 

@@ -1,5 +1,6 @@
 //! What a POP says to recorders and to its media plane when a program orders taps.
 
+use pop_media::media::MediaCommand;
 use proto::call::call_message::Kind;
 use proto::call::program_message::Kind as Word;
 use proto::call::{CallMessage, CallTap, ProgramMessage, TapReady};
@@ -8,7 +9,6 @@ use proto::id::{CallId, LegId, Revision};
 use proto::time::Instant;
 
 use super::world::config;
-use crate::media::MediaCommand;
 use crate::pop::{CallStream, LinkState, Pop, PopCommand, StreamEvent};
 use crate::view::ViewUpdate;
 

@@ -2,6 +2,8 @@
 
 use std::net::SocketAddr;
 
+use pop_media::media::{MediaCommand, MediaEvent};
+use pop_sip::sip::{Flow, HeaderName, Message, Method, Response, Transport, TrunkTag, parse};
 use proto::control::resource::Kind;
 use proto::id::{PopId, Revision, TrunkId};
 use proto::profile::advertise::Host;
@@ -10,10 +12,8 @@ use proto::time::Duration;
 use super::numbers;
 use super::script::act;
 use super::world::World;
-use crate::media::{MediaCommand, MediaEvent};
 use crate::pop::Pop;
 use crate::resources::{Advertise, PopCommand, Refusal, TlsPeer};
-use crate::sip::{Flow, HeaderName, Message, Method, Response, Transport, TrunkTag, parse};
 use crate::view::ViewUpdate;
 
 /// Alice calls Bob.

@@ -1,5 +1,6 @@
 //! Test calls: the verdict on each kind of carrier, and their bounds.
 
+use pop_media::media::{Heard, QualityReport};
 use proto::control::resource::Kind;
 use proto::e164::E164;
 use proto::id::{PopId, Revision, TrunkId};
@@ -7,7 +8,6 @@ use proto::id::{PopId, Revision, TrunkId};
 use super::numbers;
 use super::script::act;
 use super::world::World;
-use crate::media::{Heard, QualityReport};
 use crate::pop::{TestOrder, TestRefusal, TestReport, TestState, TestVerdict};
 use crate::resources::CdrRole;
 use crate::view::ViewUpdate;
@@ -149,7 +149,9 @@ fn routers_on_both_sides_are_told_with_their_fixes() {
     world.phone_sends("bob", &answer.into());
     let (leg, remote) = (proto::id::LegId(3), "10.0.0.2:61000".parse().unwrap());
     let now = world.now;
-    world.pop(&fra1()).handle_media_event(crate::media::MediaEvent::Latched { leg, remote }, now);
+    world
+        .pop(&fra1())
+        .handle_media_event(pop_media::media::MediaEvent::Latched { leg, remote }, now);
     let expected = [
         "options warning: 10.0.0.2:5060 ignores OPTIONS",
         "no telephone events",

@@ -5,6 +5,8 @@ use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
+use pop_media::media::{Far, MediaCommand, MediaEvent, QualityReport};
+use pop_sip::sip::{Flow, TimerValues, Transport};
 use prost::Message as _;
 use proto::call::LegReport;
 use proto::call::call_message::Kind;
@@ -15,13 +17,11 @@ use proto::time::{Duration, Instant, earlier};
 use super::numbers::{self, NAMES, POPS};
 use super::phone::{Phone, describe, key};
 use super::programs::Nodes;
-use crate::media::{Far, MediaCommand, MediaEvent, QualityReport};
 use crate::pop::Pop;
 use crate::resources::{
     CallStream, Cdr, Heritage, Initiator, Limits, LinkState, PopCommand, PopConfig, Secret,
     StreamEvent, Timing,
 };
-use crate::sip::{Flow, TimerValues, Transport};
 use crate::view::ViewUpdate;
 
 /// One way between POPs takes this long.
@@ -41,7 +41,7 @@ pub(super) struct World {
     /// This says whom each open leg hears.
     pub(super) joined: BTreeMap<(PopId, proto::id::LegId), Far>,
     /// This holds the leg that was set last at each POP.
-    pub(super) legs: BTreeMap<PopId, (proto::id::LegId, crate::media::LegParams)>,
+    pub(super) legs: BTreeMap<PopId, (proto::id::LegId, pop_media::media::LegParams)>,
     /// Log lines are in the trace, too.
     pub(super) tells_log: bool,
     pub(super) trace: String,
@@ -473,7 +473,7 @@ fn pop_at(address: SocketAddr) -> PopId {
 
 pub(super) fn names(codecs: &[i32]) -> String {
     let codecs = codecs.iter().filter_map(|c| proto::call::Codec::try_from(*c).ok());
-    let codecs = codecs.filter_map(|c| crate::codec::Codec::try_from(c).ok());
+    let codecs = codecs.filter_map(|c| pop_media::codec::Codec::try_from(c).ok());
     codecs.map(|c| c.name()).collect::<Vec<_>>().join(",")
 }
 
@@ -514,7 +514,7 @@ fn describe_call(kind: &Kind) -> String {
 }
 
 fn describe_cdr(cdr: &Cdr) -> String {
-    let name = |codec: Option<crate::codec::Codec>| codec.map_or("-", |codec| codec.name());
+    let name = |codec: Option<pop_media::codec::Codec>| codec.map_or("-", |codec| codec.name());
     let trunk =
         |id: &Option<proto::id::TrunkId>| id.as_ref().map_or("-".to_owned(), |id| id.to_string());
     let quality =

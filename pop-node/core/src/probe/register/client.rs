@@ -7,6 +7,11 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
+use pop_sip::sip::digest::{self, Credentials, RETRIES_MAX};
+use pop_sip::sip::{
+    CSeq, ClientTx, Event, FailReason, Flow, HeaderName, Method, Request, Response, Text,
+    Transport, Uri, reason_phrase,
+};
 use proto::control::Trunk;
 use proto::id::{PopId, TrunkId};
 use proto::profile::failover::first_response_time;
@@ -18,11 +23,6 @@ use super::{PACE, Registration, RegistrationState};
 use crate::call::failover;
 use crate::resources::{Notice, Resources};
 use crate::route::registrant;
-use crate::sip::digest::{self, Credentials, RETRIES_MAX};
-use crate::sip::{
-    CSeq, ClientTx, Event, FailReason, Flow, HeaderName, Method, Request, Response, Text,
-    Transport, Uri, reason_phrase,
-};
 
 const ADDRESSES_MAX: usize = 16;
 /// One round removes at most so many bindings.

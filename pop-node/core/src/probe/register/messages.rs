@@ -2,12 +2,12 @@
 
 use std::net::SocketAddr;
 
+use pop_sip::sip::{Flow, HeaderName, Method, NameAddr, Request, Response, Uri};
 use proto::id::TrunkId;
 use proto::profile::register::{Account, EXPIRES_MAX};
 
 use crate::resources::Resources;
 use crate::resources::registrars::{LINE, line_mark, mark_of};
-use crate::sip::{Flow, HeaderName, Method, NameAddr, Request, Response, Uri};
 
 /// This is what one REGISTER asks for.
 #[derive(Debug, Clone)]

@@ -12,6 +12,7 @@ mod messages;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use pop_sip::sip::{Event, Flow};
 use proto::control::Trunk;
 use proto::id::TrunkId;
 use proto::profile::register::Account;
@@ -19,7 +20,6 @@ use proto::time::{Duration, Instant};
 
 use self::client::{Awaited, Client};
 use crate::resources::{Resolved, Resources};
-use crate::sip::{Event, Flow};
 
 /// Trunks that come to this POP together begin so far apart.
 const PACE: Duration = Duration::from_millis(2);

@@ -5,12 +5,13 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
+use pop_media::codec::Codec;
+use pop_sip::sip::{Method, Response};
+
 use super::{TestReport, TestVerdict};
 use crate::call::{Input, Leg, SipInput};
-use crate::codec::Codec;
 use crate::health::Fault;
 use crate::resources::ResolveError;
-use crate::sip::{Method, Response};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Grade {

@@ -12,6 +12,10 @@ mod report;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+pub use checks::{Check, Grade};
+use pop_media::codec::Codec;
+use pop_media::media::{MediaCommand, MediaEvent};
+use pop_sip::sip::Transport;
 use proto::call::call_message::Kind;
 use proto::call::{self, CallBye, CallCancel, CallSetup, Media, MediaUpdateAnswer};
 use proto::control::Trunk;
@@ -19,17 +23,12 @@ use proto::e164::E164;
 use proto::id::{LegId, TrunkId};
 use proto::numbering::may_be_emergency;
 use proto::time::{Duration, Instant};
+pub use report::{TestReport, TestVerdict};
 
 use super::Prober;
 use crate::call::{Call, Input, trunk_codecs};
-use crate::codec::Codec;
 use crate::health::Fault;
-use crate::media::{MediaCommand, MediaEvent};
 use crate::resources::{Begin, CallKey, EndCause, Link, Refusal, Resources};
-use crate::sip::Transport;
-
-pub use checks::{Check, Grade};
-pub use report::{TestReport, TestVerdict};
 
 /// A test call rings so long at most.
 const RING: Duration = Duration::from_secs(30);

@@ -1,15 +1,15 @@
 //! What a test call saw, and the verdict that follows from it.
 
+use pop_media::media::{Heard, QualityReport};
+use pop_sip::sdp::offer_answer::NegotiationError;
+use pop_sip::sip::{FailReason, Flow, HeaderName, Method, Response};
 use proto::id::{CallId, PopId};
 use proto::time::Duration;
 
 use super::TestOrder;
 use super::checks::Seen;
 use crate::call::{Input, Leg, MediaInput, SipInput};
-use crate::media::{Heard, QualityReport};
 use crate::resources::ResolveError;
-use crate::sdp::offer_answer::NegotiationError;
-use crate::sip::{FailReason, Flow, HeaderName, Method, Response};
 
 /// Less sound is a click.
 const SOUND_MIN: Duration = Duration::from_millis(100);

@@ -8,18 +8,17 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use pop_sip::sip::{Flow, HeaderName, NameAddr, Request, Transport, Uri};
 use proto::control::{MediaEncryption, Trunk};
 use proto::id::{Epoch, PopId, TrunkId};
 use proto::profile::phone;
 use proto::time::{Duration, Instant, earlier};
+pub(crate) use relay::{NO_WAY, POP_PARAM, is_relayed};
+pub(crate) use table::{Account, Binding, Holder, Origin};
 
 use super::{PopCommand, Resources, is_lost};
 use crate::route::homes_of;
-use crate::sip::{Flow, HeaderName, NameAddr, Request, Transport, Uri};
 use crate::view::View;
-
-pub(crate) use relay::{NO_WAY, POP_PARAM, is_relayed};
-pub(crate) use table::{Account, Binding, Holder, Origin};
 
 /// The Call-ID of a keep-alive whose response comes back to us begins with this.
 pub(crate) const FOR_HOLDER: &str = "alive.";

@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use pop_sip::sip::{Flow, HeaderName, Message, Text, Transport, parse};
 use proto::call::call_message::Kind;
 use proto::call::{PhoneFlow, PhoneMessage, PhoneSip};
 use proto::id::{PopId, TrunkId};
 use proto::time::{Duration, Instant};
 
 use crate::resources::{CallStream, Link, Refusal, Resources};
-use crate::sip::{Flow, HeaderName, Message, Text, Transport, parse};
 
 /// This parameter of our Via and Contact names the POP that has the transaction or the dialog.
 pub(crate) const POP_PARAM: &str = "pop";
@@ -79,7 +79,7 @@ fn read_flow(flow: &PhoneFlow) -> Option<Flow> {
 
 impl Resources {
     fn public_address(&self, local: SocketAddr) -> SocketAddr {
-        let host = self.endpoint.advertised.address(crate::sip::TrunkTag::NONE, local.ip());
+        let host = self.endpoint.advertised.address(pop_sip::sip::TrunkTag::NONE, local.ip());
         SocketAddr::new(host, local.port())
     }
 

@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use pop_sip::sip::{Flow, NameAddr, Transport};
 use proto::id::{Epoch, PopId, TrunkId};
 use proto::time::{Instant, earlier};
-
-use crate::sip::{Flow, NameAddr, Transport};
 
 /// Deadlines are rounded up to this many milliseconds, so that one wake-up serves many phones.
 const GRAIN_MS: u64 = 50;

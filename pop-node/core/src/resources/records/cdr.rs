@@ -5,12 +5,12 @@
 
 use std::fmt;
 
+use pop_media::codec::Codec;
+use pop_media::media::QualityReport;
 use proto::e164::{E164, redact};
 use proto::id::{CallId, PopId, TrunkId};
 use proto::time::Instant;
 
-use crate::codec::Codec;
-use crate::media::QualityReport;
 use crate::resources::{Details, Refusal};
 
 /// This says whom a call was for. Printed, it is redacted.

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use pop_sip::sip::Request;
 use proto::call::{CallRate, SipSide};
 use proto::control::Trunk;
 use proto::id::CallId;
@@ -10,7 +11,6 @@ use proto::time::Duration;
 use crate::dialplan::DialPlan;
 use crate::resources::{Called, Cdr, CdrRole, EndCause, Refusal, Resources};
 use crate::route::Sample;
-use crate::sip::Request;
 
 /// Peers choose these texts, and they must fit into a capsule.
 const CALL_ID_BYTES_MAX: usize = 256;

@@ -6,17 +6,16 @@ mod past;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::id::{LegId, TrunkId};
-use proto::time::{Duration, Instant};
-
-use self::past::Past;
-use crate::media::QualityReport;
-
 pub(crate) use cdr::Record;
 pub use cdr::{Called, Cdr, CdrRole, EndCause};
 pub use details::Details;
 pub(crate) use details::sip_side;
 pub use past::{CallTimeline, LegTimeline};
+use pop_media::media::QualityReport;
+use proto::id::{LegId, TrunkId};
+use proto::time::{Duration, Instant};
+
+use self::past::Past;
 
 /// One kind of refusal gets at most this many records in a minute. Anybody can forge a trunk's address, and
 /// must not fill the disk that way.

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use pop_media::media::{QualityReport, Timeline};
 use proto::id::CallId;
 use proto::time::Instant;
 
-use crate::media::{QualityReport, Timeline};
 use crate::resources::{EndCause, Which};
 
 /// This many answered calls are kept; the oldest goes first. They take 19 MB at most: two legs a call, each
@@ -75,9 +75,10 @@ impl Past {
 
 #[cfg(test)]
 mod tests {
+    use pop_media::media::Timeline;
+
     use super::*;
-    use crate::media::Timeline;
-    use crate::media::tests::point;
+    use crate::fixtures::point;
 
     #[test]
     fn the_oldest_call_goes_first_and_long_ones_are_kept_short() {

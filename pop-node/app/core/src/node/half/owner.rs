@@ -1,9 +1,9 @@
 //! What the owner of a program says, and what follows when it is lost.
 
 use pop_core::call::read_key;
-use pop_core::media::Lane;
 use pop_core::pop::CallStream;
-use pop_core::rtp::telephone_event::Key;
+use pop_media::media::Lane;
+use pop_media::rtp::telephone_event::Key;
 use proto::call::call_message::Kind;
 use proto::call::program_message::Kind as Word;
 use proto::call::{

@@ -3,8 +3,8 @@
 mod api;
 mod owners;
 
-use pop_core::media::MediaConfig;
 use pop_core::view::ViewUpdate;
+use pop_media::media::MediaConfig;
 use proto::call::{self, CallBye, CallInfo, CallMessage, CallProgram, CallSetup, ProgramSetup};
 use proto::control::resource::Kind as Thing;
 use proto::control::{

@@ -1,6 +1,6 @@
 //! Owners that come, change and are lost.
 
-use pop_core::rtp::telephone_event::Key;
+use pop_media::rtp::telephone_event::Key;
 use proto::call::{CallOutcome, ConnectStage};
 
 use super::*;

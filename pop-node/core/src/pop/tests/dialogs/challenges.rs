@@ -1,10 +1,10 @@
 //! Frank's trunk challenges us, from a proxy at its edge and from the exchange behind it.
 
+use pop_sip::sip::digest::{Verdict, Verifier};
+use pop_sip::sip::{HeaderName, Request};
 use proto::time::{Duration, Instant};
 
 use super::{RELIABLY, Story};
-use crate::sip::digest::{Verdict, Verifier};
-use crate::sip::{HeaderName, Request};
 
 const TO_FRANK: &str = "alice calls +33142685300 pcmu";
 const EDGE: &str = r#"Proxy-Authenticate: Digest realm="edge", qop="auth", nonce="a""#;
@@ -19,7 +19,7 @@ fn counts(request: &Request) -> [u32; 2] {
             let value = request.headers.get_str(&name).unwrap();
             let mut alone = request.clone();
             alone.headers.set(HeaderName::Authorization, value);
-            let mut nonces = crate::sip::digest::Nonces::new([0; 16], Duration::ZERO);
+            let mut nonces = pop_sip::sip::digest::Nonces::new([0; 16], Duration::ZERO);
             let mut verifier = Verifier::new(realm, &mut nonces);
             // The nonce is not of this verifier: all else is right if it is called stale.
             let verdict =

@@ -1,7 +1,8 @@
 //! Calls that change to fax by T.38.
 
+use pop_sip::sip::{Message, Transport, parse};
+
 use super::Story;
-use crate::sip::{Message, Transport, parse};
 
 const FAX: &str = "v=0\r\no=- 1 9 IN IP4 10.0.0.1\r\ns=-\r\nc=IN IP4 10.0.0.1\r\nt=0 0\r\n\
                    m=image 4002 UDPTL t38\r\na=T38MaxBitRate:14400\r\na=T38FaxMaxDatagram:1400\r\na=T38FaxFillBitRemoval\r\n";

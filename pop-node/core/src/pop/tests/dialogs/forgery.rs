@@ -1,12 +1,12 @@
 //! Somebody guesses, replays or forges what a carrier would send.
 
+use pop_sip::sip::HeaderName;
 use proto::time::Instant;
 
 use super::Story;
 use crate::admission::forgery::UNACKNOWLEDGED_MAX;
 use crate::pop::tests::world::config;
 use crate::pop::{Limits, Pop, PopConfig, Secret};
-use crate::sip::HeaderName;
 
 const CALL: &str = "alice calls +4930901820 pcmu";
 

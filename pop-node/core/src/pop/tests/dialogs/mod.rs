@@ -11,13 +11,13 @@ mod ringing;
 mod transfers;
 
 use bytes::Bytes;
+use pop_sip::sip::{Message, Request, Transport, parse};
 use proto::control::resource::Kind;
 use proto::id::Revision;
 
 use super::phone::Phone;
 use super::world::World;
 use super::{numbers, script};
-use crate::sip::{Message, Request, Transport, parse};
 use crate::view::ViewUpdate;
 
 /// Each step is a few lines of a script, and what is expected is held against the trace of that step.

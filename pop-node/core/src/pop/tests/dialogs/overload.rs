@@ -1,11 +1,11 @@
 //! More calls than a POP has time or room for, and passwords that are guessed.
 
 use bytes::Bytes;
+use pop_sip::sip::{Flow, Transport};
 use proto::time::Duration;
 
 use super::{Story, TO_BOB};
 use crate::pop::{Limits, Pop, PopCommand, Refusal};
-use crate::sip::{Flow, Transport};
 
 const SOS: &str = "alice calls 112 pcmu";
 const ERIN: &str = "erin calls +4930901820 pcmu";

@@ -1,11 +1,11 @@
 //! Peers with numbers of their own form, and peers of each named profile.
 
+use pop_sip::sip::{Flow, Transport};
 use proto::id::{PopId, TrunkId};
 use proto::profile::named;
 
 use super::{Story, TO_BOB};
 use crate::resources::TlsPeer;
-use crate::sip::{Flow, Transport};
 
 #[test]
 fn numbers_are_read_as_the_calling_trunk_says() {

@@ -1,7 +1,8 @@
 //! Bob answers with a 3xx.
 
+use pop_sip::sip::HeaderName;
+
 use super::{Story, TO_BOB};
-use crate::sip::HeaderName;
 
 const MOVED: &str = "bob rejects 302";
 const NUMBERS: &str =

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use pop_media::media::{Direction, Far, Lane};
+use pop_sip::sip::{HeaderName, Method};
 use proto::control::resource::Kind;
 use proto::time::Duration;
 
 use super::super::script::act;
 use super::Story;
-use crate::media::{Direction, Far, Lane};
 use crate::resources::{Cdr, CdrRole};
 use crate::route::tests::{list, rate};
-use crate::sip::{HeaderName, Method};
 
 const ALICE: &str = "+41441234567";
 const BOB: &str = "+4930901820";

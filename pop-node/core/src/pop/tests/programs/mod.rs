@@ -7,6 +7,8 @@ mod routing;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pop_media::media::Far;
+use pop_sip::sip::Method;
 use proto::call::call_message::Kind;
 use proto::call::program_message::Kind as Word;
 use proto::call::{
@@ -19,9 +21,7 @@ use proto::time::Duration;
 
 use super::script::act;
 use super::world::World;
-use crate::media::Far;
 use crate::resources::{CallStream, Cdr, CdrRole, Initiator, StreamEvent};
-use crate::sip::Method;
 
 const CALL: &str = "alice calls +81312345678 pcmu,dtmf; wait 50ms";
 const BOB: &str = "+4930901820";

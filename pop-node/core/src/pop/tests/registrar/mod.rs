@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use pop_sip::sip::digest::{self, Credentials};
+use pop_sip::sip::{Flow, HeaderName, Message, Method, Request, Response, Transport, parse};
 use proto::control::resource::Kind;
 use proto::control::{PhoneKind, Route, RouteCandidate};
 use proto::id::{PopId, TrunkId};
@@ -21,8 +23,6 @@ use super::phone::Phone;
 use super::script;
 use super::world::World;
 use crate::pop::Pop;
-use crate::sip::digest::{self, Credentials};
-use crate::sip::{Flow, HeaderName, Message, Method, Request, Response, Transport, parse};
 
 /// A router forgets a mapping that its phone has not used for so long.
 const MAPPING: Duration = Duration::from_secs(30);

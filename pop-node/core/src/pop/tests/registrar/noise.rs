@@ -1,10 +1,11 @@
 //! Phones and a PBX say ordinary things with damaged values. Their passwords and dialogs stay right, so the
 //! damage reaches the registrar, transfers and messaging. Nothing panics, and calls go on.
 
+use pop_sip::sip::{Headers, Uri};
+
 use super::*;
 use crate::random::splitmix;
 use crate::resources::Refusal;
-use crate::sip::{Headers, Uri};
 
 /// Each is 28 damaged messages, each of them once more without credentials, and 11 calls.
 const SEEDS: u64 = 40;

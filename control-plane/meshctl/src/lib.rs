@@ -1,0 +1,196 @@
+//! `meshctl`: the operator's command.
+//!
+//! Talks to the public API of any control node; a write keeps its request id through all tries,
+//! so that it takes effect once. Prints a table for people or JSON for programs. Exit codes: 0
+//! done, 1 refused, 2 wrong arguments, 3 not reached or not answered.
+
+mod apps;
+mod audit;
+mod backup;
+mod bans;
+mod calls;
+mod caps;
+mod cli;
+mod compliance;
+mod connect;
+mod control;
+mod data;
+mod destinations;
+mod dns;
+mod docs;
+mod doctor;
+mod erase;
+mod init;
+mod numbers;
+mod paths;
+mod phones;
+mod pki;
+mod pops;
+mod porting;
+mod prices;
+mod recording;
+mod refusal;
+mod review;
+mod revoke;
+mod roles;
+mod route_explain;
+mod route_policy;
+mod routes;
+mod rows;
+mod setup;
+mod status;
+mod survey;
+mod table;
+mod takeovers;
+mod tenants;
+mod text;
+mod tokens;
+mod trace;
+mod trunk_test;
+mod trunks;
+mod upgrade;
+mod values;
+mod voters;
+
+use std::io::{self, Write};
+use std::process::ExitCode;
+
+use audit::Audit;
+use clap::{CommandFactory, Parser};
+use cli::{Cli, Command, Output, Pki};
+use connect::{Mesh, Unreached};
+use control::Control;
+use refusal::Refusal;
+use table::Printer;
+
+/// Runs the command line of this process.
+pub fn main() -> ExitCode {
+    let cli = Cli::parse();
+    let output = cli.connection.output;
+    match run(cli) {
+        Ok(code) => code,
+        Err(error) => {
+            // A closed standard error changes nothing about the outcome.
+            let _ = writeln!(io::stderr(), "{}", said(&error, output));
+            if error.is::<Unreached>() { ExitCode::from(3) } else { ExitCode::FAILURE }
+        }
+    }
+}
+
+fn said(error: &anyhow::Error, output: Output) -> String {
+    match output {
+        Output::Table => format!("meshctl: {error:#}"),
+        Output::Json => {
+            let refusal = error.downcast_ref::<Refusal>();
+            let message = format!("{error:#}");
+            refusal
+                .map_or_else(
+                    || serde_json::json!({ "error": { "message": message } }),
+                    |refusal| serde_json::json!({ "error": refusal }),
+                )
+                .to_string()
+        }
+    }
+}
+
+fn run(cli: Cli) -> anyhow::Result<ExitCode> {
+    let printer = Printer::new(cli.connection.output);
+    match cli.command {
+        Command::Completions { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Cli::command(), "meshctl", &mut script);
+            printer.raw(&script)?;
+            Ok(ExitCode::SUCCESS)
+        }
+        Command::Control(Control::Data(command)) if command.is_offline() => {
+            data::run(&command, &cli.connection, &printer)?;
+            Ok(ExitCode::SUCCESS)
+        }
+        Command::Pki(command @ (Pki::Init { .. } | Pki::Issue { .. })) => {
+            pki::run(&command, &cli.connection, &printer)?;
+            Ok(ExitCode::SUCCESS)
+        }
+        Command::Trunks(cli::Trunks::Options { word }) => {
+            trunks::explain(word.as_deref(), &printer).map(|()| ExitCode::SUCCESS)
+        }
+        Command::Prices(prices::Prices::Check(file)) => {
+            prices::check(&file, &printer).map(|()| ExitCode::SUCCESS)
+        }
+        Command::Menus(apps::menus::Menus::Check { file }) => {
+            apps::menus::check(&file, &printer).map(|()| ExitCode::SUCCESS)
+        }
+        Command::Init(command) => init::run(command, &printer).map(|()| ExitCode::SUCCESS),
+        Command::Setup(command) => setup::run(&command, &printer).map(|()| ExitCode::SUCCESS),
+        Command::Recording(command) => {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            runtime.block_on(recording::run(command, &cli.connection, &printer))?;
+            Ok(ExitCode::SUCCESS)
+        }
+        Command::Dns(command) => {
+            dns::run(&command, &cli.connection, &printer)?;
+            Ok(ExitCode::SUCCESS)
+        }
+        Command::Audit(Audit::Verify { file: Some(dir), expect_last, signed: true }) => {
+            let ca = connect::ca_file(&cli.connection)?;
+            audit::verify_signed(&dir, &ca, expect_last.as_deref(), &printer)?;
+            Ok(ExitCode::SUCCESS)
+        }
+        Command::Audit(Audit::Verify { file: Some(file), expect_last, .. }) => {
+            audit::verify_file(&file, expect_last.as_deref(), &printer)?;
+            Ok(ExitCode::SUCCESS)
+        }
+        command => {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            // Lazy connections belong to a runtime from the start.
+            let _entered = runtime.enter();
+            let mesh = Mesh::open(&cli.connection)?;
+            runtime.block_on(ask(command, &mesh, &printer))
+        }
+    }
+}
+
+async fn ask(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow::Result<ExitCode> {
+    match command {
+        Command::Control(command) => return control::run(command, mesh, printer).await,
+        Command::Doctor(wanted) => return doctor::run(wanted, mesh, printer).await,
+        Command::Health(since) => return doctor::health::run(since, mesh, printer).await,
+        Command::Top(wanted) => doctor::top::run(wanted, mesh, printer).await?,
+        Command::Status => return status::run(mesh, printer).await,
+        Command::Upgrade(order) => upgrade::run(&order, mesh, printer).await?,
+        Command::Pops(read) => pops::list(read, mesh, printer).await?,
+        Command::Pop(command) => pops::run(command, mesh, printer).await?,
+        Command::Call(command) => calls::run(command, mesh, printer).await?,
+        Command::Bans(command) => bans::run(command, mesh, printer).await?,
+        Command::Trace(wanted) => trace::run(wanted, mesh, printer).await?,
+        Command::Phones(command) => phones::run(command, mesh, printer).await?,
+        Command::Takeover(command) => takeovers::run(command, mesh, printer).await?,
+        Command::Drill(command) => calls::drill(command, mesh, printer).await?,
+        Command::Path(command) => paths::run(command, mesh, printer).await?,
+        Command::Trunks(command) => return trunks::run(command, mesh, printer).await,
+        Command::Routes(command) => return routes::run(command, mesh, printer).await,
+        Command::Prices(command) => prices::run(command, mesh, printer).await?,
+        Command::Apps(command) => apps::run(command, mesh, printer).await?,
+        Command::Menus(command) => apps::menus::run(command, mesh, printer).await?,
+        Command::Domains(command) => apps::domains::run(command, mesh, printer).await?,
+        Command::Token(command) => tokens::run(command, mesh, printer).await?,
+        Command::Audit(command) => audit::run(command, mesh, printer).await?,
+        Command::Erase(wanted) => return erase::run(wanted, mesh, printer).await,
+        Command::Roles(command) => return roles::run(command, mesh, printer).await,
+        Command::Numbers(command) => numbers::run(command, mesh, printer).await?,
+        Command::Caps(command) => caps::run(command, mesh, printer).await?,
+        Command::Destinations(command) => destinations::run(command, mesh, printer).await?,
+        Command::Tenants(command) => tenants::run(command, mesh, printer).await?,
+        Command::Porting(command) => porting::run(command, mesh, printer).await?,
+        Command::Compliance(command) => compliance::run(command, mesh, printer).await?,
+        Command::Pki(Pki::Revoke(command)) => revoke::run(command, mesh, printer).await?,
+        Command::Pki(Pki::Revoked(read)) => revoke::list(read, mesh, printer).await?,
+        Command::Pki(_) => pki::renew(mesh, printer).await?,
+        // Done before a connection is needed.
+        Command::Completions { .. }
+        | Command::Dns(_)
+        | Command::Init(_)
+        | Command::Recording(_)
+        | Command::Setup(_) => {}
+    }
+    Ok(ExitCode::SUCCESS)
+}

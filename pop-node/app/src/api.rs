@@ -1,0 +1,115 @@
+//! The calls API as HTTP: credentials and forms in, JSON out. What a request means, the core decides.
+
+use std::sync::Arc;
+
+use anyhow::Result;
+use app_core::node::{self, Reply};
+use base64::Engine as _;
+use futures_util::future::BoxFuture;
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
+use hyper::{HeaderMap, Method};
+use pop_shell::config::Apps;
+use pop_shell::sip_tls::Certificates;
+use pop_shell::telemetry;
+use pop_shell::tls::Credentials;
+use proto::id::CallId;
+use tokio::sync::{mpsc, oneshot};
+use tokio_rustls::TlsAcceptor;
+
+use super::check;
+use super::driver::Errand;
+use super::http::{self, Handler, Request, Response};
+
+/// A document of 16 KiB fits, also if each byte is escaped.
+const BODY_BYTES_MAX: usize = 64 << 10;
+
+struct Api {
+    /// The ids of calls are drawn from these.
+    credentials: Credentials,
+    errands: mpsc::Sender<Errand>,
+}
+
+/// Listens at `[apps] api`, if that is given.
+pub(super) fn start(
+    apps: &Apps,
+    credentials: Credentials,
+    errands: mpsc::Sender<Errand>,
+) -> Result<()> {
+    let Some(address) = apps.api else { return Ok(()) };
+    let tls = (!apps.certificates.is_empty()).then(|| accept_tls(apps)).transpose()?;
+    Ok(http::serve(check::bind("api", address)?, tls, Arc::new(Api { credentials, errands }))?)
+}
+
+fn accept_tls(apps: &Apps) -> Result<TlsAcceptor> {
+    let certificates = Certificates::start(&apps.certificates).map_err(check::name_certificate)?;
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let builder = rustls::ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?;
+    Ok(Arc::new(builder.with_no_client_auth().with_cert_resolver(certificates)).into())
+}
+
+impl Handler for Api {
+    fn answer(&self, request: Request) -> BoxFuture<'_, Response> {
+        Box::pin(async move {
+            let response =
+                self.pass_on(request).await.unwrap_or_else(|refusal| http::reply(&refusal));
+            let status = response.status().as_str().to_owned();
+            metrics::counter!(telemetry::APP_API_REQUESTS.name, "status" => status).increment(1);
+            response
+        })
+    }
+}
+
+impl Api {
+    async fn pass_on(&self, request: Request) -> Result<Response, Reply> {
+        let (head, body) = request.into_parts();
+        let is_post = head.method == Method::POST;
+        if !is_post && head.method != Method::GET {
+            return Err(Reply::error(405, "only GET and POST"));
+        }
+        let no_token = || Reply::error(401, "give a token, as Bearer or as the password of Basic");
+        let token = read_token(&head.headers).ok_or_else(no_token)?;
+        let body = tokio::time::timeout(http::PATIENCE, read_body(body)).await;
+        let body = body.map_err(|_| Reply::error(408, "the body did not arrive"))??;
+        let kind = head.headers.get(CONTENT_TYPE).map(|kind| kind.as_bytes().to_ascii_lowercase());
+        if !body.is_empty()
+            && kind.is_some_and(|kind| !kind.starts_with(b"application/x-www-form-urlencoded"))
+        {
+            return Err(Reply::error(415, "send a form: application/x-www-form-urlencoded"));
+        }
+        let request = node::Request {
+            token,
+            is_post,
+            path: head.uri.path().to_owned(),
+            params: url::form_urlencoded::parse(&body).into_owned().collect(),
+            fresh: CallId(self.credentials.random()),
+        };
+        let (answer, response) = oneshot::channel();
+        let _ = self.errands.send(Errand::Request(request, answer)).await;
+        response.await.map_err(|_| Reply::error(503, "this node is stopping; try another"))
+    }
+}
+
+async fn read_body(mut body: Incoming) -> Result<Vec<u8>, Reply> {
+    let mut bytes = Vec::new();
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|_| Reply::error(400, "the body is incomplete"))?;
+        bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
+        if bytes.len() > BODY_BYTES_MAX {
+            return Err(Reply::error(413, "the body is longer than 64 KiB"));
+        }
+    }
+    Ok(bytes)
+}
+
+fn read_token(headers: &HeaderMap) -> Option<String> {
+    let (scheme, value) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    if scheme.eq_ignore_ascii_case("bearer") {
+        return Some(value.to_owned());
+    }
+    let pair = base64::engine::general_purpose::STANDARD.decode(value).ok()?;
+    let (_, password) = std::str::from_utf8(&pair).ok()?.split_once(':')?;
+    scheme.eq_ignore_ascii_case("basic").then(|| password.to_owned())
+}

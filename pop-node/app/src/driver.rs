@@ -1,0 +1,296 @@
+//! The loop that owns the programs and their sound: next event → apply → execute commands → reset the
+//! timer. Nothing inside a turn waits.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use app_core::job::Job;
+use app_core::node::{Awaited, Command, Counters, Node, Request, Summary};
+use pop_core::pop::{CallStream, LinkState, StreamEvent};
+use pop_shell::clock::{Clock, unix_ms};
+use pop_shell::control;
+use pop_shell::drops::{Drops, Reason};
+use pop_shell::link;
+use pop_shell::link::stream::Outbox;
+use pop_shell::media::{Order, Portless};
+use proto::control::App;
+use proto::id::PopId;
+use proto::overlay::PathId;
+use proto::time::Instant;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::events::Events;
+use super::http::{self, Response};
+use super::jobs::{Access, Jobs, Reported};
+use super::recording::Spool;
+use super::stores::Stores;
+
+/// This holds what other tasks bring to the loop.
+pub(super) enum Errand {
+    Request(Request, oneshot::Sender<Response>),
+    Status(oneshot::Sender<Status>),
+    Stored(Box<Awaited>, Result<u32, String>),
+}
+
+pub(super) struct Status {
+    /// This is the view's revision, or `None` before the first view.
+    pub(super) revision: Option<u64>,
+    pub(super) links: Vec<PopId>,
+    pub(super) programs: Vec<Summary>,
+    pub(super) counters: Counters,
+}
+
+pub(super) struct Inputs {
+    pub(super) stop: oneshot::Receiver<Duration>,
+    pub(super) control: mpsc::Receiver<control::Event>,
+    pub(super) link: mpsc::Receiver<link::Event>,
+    pub(super) unseen: watch::Receiver<BTreeSet<PopId>>,
+    pub(super) reports: mpsc::Receiver<Reported>,
+    pub(super) errands: mpsc::Receiver<Errand>,
+}
+
+pub(super) struct Outputs {
+    pub(super) links: link::Links,
+    pub(super) jobs: Jobs,
+    pub(super) spool: Spool,
+    pub(super) stores: Stores,
+    pub(super) events: Events,
+    pub(super) control: Arc<control::Shared>,
+    pub(super) drops: Drops,
+}
+
+/// This holds the process last linked with at a peer, and the `stable_id` of its connection on each path.
+#[derive(Default)]
+struct Peer {
+    instance: link::Instance,
+    paths: BTreeMap<PathId, usize>,
+}
+
+pub(super) struct Driver {
+    node: Node,
+    clock: Clock,
+    media: Portless,
+    inputs: Inputs,
+    outputs: Outputs,
+    peers: BTreeMap<PopId, Peer>,
+    streams: BTreeMap<CallStream, Outbox>,
+    /// These are requests of the calls API that wait for other nodes.
+    requests: BTreeMap<u64, oneshot::Sender<Response>>,
+    last_request: u64,
+    /// Jobs that connect to nothing use this.
+    no_access: Arc<Access>,
+}
+
+impl Driver {
+    pub(super) fn new(
+        node: Node,
+        clock: Clock,
+        media: Portless,
+        inputs: Inputs,
+        outputs: Outputs,
+    ) -> Self {
+        let (peers, streams, requests) = Default::default();
+        let no_access = access_of(&App::default());
+        Self {
+            node,
+            clock,
+            media,
+            inputs,
+            outputs,
+            peers,
+            streams,
+            requests,
+            last_request: 0,
+            no_access,
+        }
+    }
+
+    /// Runs until it is told to stop.
+    pub(super) async fn run(mut self) -> Outputs {
+        let mut timer = Box::pin(tokio::time::sleep(Duration::ZERO));
+        loop {
+            mesh_host::notify::report_alive();
+            self.finish_turn(self.clock.now());
+            let due = self.clock.deadline(self.node.poll_timeout()).into();
+            if timer.deadline() != due {
+                timer.as_mut().reset(due);
+            }
+            // The choice is not biased: frames that are due are made after every event, and no source may
+            // starve.
+            tokio::select! {
+                _ = &mut self.inputs.stop => break,
+                () = &mut timer => {}
+                () = self.media.wait() => self.take_datagrams(self.clock.now()),
+                Some(event) = self.inputs.control.recv() => self.follow_control(event),
+                Some(event) = self.inputs.link.recv() => self.follow_link(event, self.clock.now()),
+                Ok(()) = self.inputs.unseen.changed() => {
+                    let unseen = self.inputs.unseen.borrow().clone();
+                    self.node.handle_unseen(unseen, self.clock.now());
+                }
+                Some(Reported { program, job, report }) = self.inputs.reports.recv() => {
+                    self.node.handle_report(program, job, report, self.clock.now());
+                }
+                Some(errand) = self.inputs.errands.recv() => self.run_errand(errand, self.clock.now()),
+            }
+        }
+        self.node.stop();
+        self.finish_turn(self.clock.now());
+        self.outputs
+    }
+
+    fn finish_turn(&mut self, now: Instant) {
+        if self.node.poll_timeout() <= now {
+            self.node.set_wall_clock(unix_ms(), now);
+            self.node.handle_timeout(now);
+            let told = &self.outputs.control;
+            told.calls.store(self.node.count_calls() as u32, Ordering::Relaxed);
+            told.revision.store(self.node.view().revision().0, Ordering::Relaxed);
+        }
+        while let Some(command) = self.node.poll_command() {
+            self.execute(command, now);
+        }
+    }
+
+    fn take_datagrams(&mut self, now: Instant) {
+        self.media.deliver(self.node.media_mut(), now);
+        self.node.handle_media(now);
+    }
+
+    fn follow_control(&mut self, event: control::Event) {
+        match event {
+            control::Event::Registered(epoch) => self.node.set_epoch(epoch),
+            control::Event::Fenced => self.outputs.links.fence(),
+            control::Event::Snapshot(view) => {
+                let old = std::mem::replace(self.node.view_mut(), *view);
+                // A million numbers take their time to go.
+                drop(tokio::task::spawn_blocking(move || drop(old)));
+            }
+            control::Event::View(update) => {
+                if let Err(gap) = self.node.view_mut().apply(update) {
+                    tracing::error!(%gap, "the view did not take a checked update");
+                }
+            }
+            // Owners decide by themselves which node they listen to.
+            control::Event::Lost | control::Event::Lease(_) | control::Event::CapGrants(_) => {}
+        }
+    }
+
+    fn follow_link(&mut self, event: link::Event, now: Instant) {
+        match event {
+            // The news is late: the connection was replaced already.
+            link::Event::Up { connection, .. } if connection.close_reason().is_some() => {}
+            link::Event::Up { peer, path, connection, instance } => {
+                if self.peers.get(&peer).is_some_and(|known| known.instance != instance) {
+                    self.forget_process(&peer, now);
+                }
+                let known = self.peers.entry(peer.clone()).or_default();
+                known.instance = instance;
+                known.paths.insert(path, connection.stable_id());
+                self.media
+                    .obey(Order::LinkUp(peer.clone(), path, connection), self.node.media_mut());
+                self.node.handle_link(peer, LinkState::Up, now);
+            }
+            link::Event::Down { peer, path, connection } => {
+                // A newer connection may be up already.
+                let known = self
+                    .peers
+                    .get_mut(&peer)
+                    .filter(|known| known.paths.get(&path) == Some(&connection));
+                let Some(known) = known else { return };
+                known.paths.remove(&path);
+                self.media.obey(Order::LinkDown(peer.clone(), path), self.node.media_mut());
+                if known.paths.is_empty() {
+                    self.node.handle_link(peer, LinkState::Down, now);
+                }
+            }
+            link::Event::Accepted { stream, outbox } => drop(self.streams.insert(stream, outbox)),
+            link::Event::Call { stream, event } => {
+                if matches!(event, StreamEvent::Closed | StreamEvent::Failed) {
+                    self.streams.remove(&stream);
+                }
+                self.node.handle_stream(stream, event, now);
+            }
+        }
+    }
+
+    fn forget_process(&mut self, peer: &PopId, now: Instant) {
+        for path in self.peers.remove(peer).unwrap_or_default().paths.into_keys() {
+            self.media.obey(Order::LinkDown(peer.clone(), path), self.node.media_mut());
+        }
+        self.media.obey(Order::Restarted(peer.clone()), self.node.media_mut());
+        self.node.handle_link(peer.clone(), LinkState::Down, now);
+    }
+
+    fn run_errand(&mut self, errand: Errand, now: Instant) {
+        match errand {
+            Errand::Request(request, answer) => {
+                self.last_request += 1;
+                self.requests.insert(self.last_request, answer);
+                self.node.handle_request(self.last_request, &request, now);
+            }
+            Errand::Stored(awaited, stored) => self.node.handle_stored(&awaited, stored, now),
+            Errand::Status(answer) => {
+                let view = self.node.view();
+                let linked = self.peers.iter().filter(|(_, known)| !known.paths.is_empty());
+                let _ = answer.send(Status {
+                    revision: (!view.cluster_id().is_empty()).then_some(view.revision().0),
+                    links: linked.map(|(peer, _)| peer.clone()).collect(),
+                    programs: self.node.programs(),
+                    counters: self.node.counters().clone(),
+                });
+            }
+        }
+    }
+
+    fn execute(&mut self, command: Command, now: Instant) {
+        let outputs = &mut self.outputs;
+        match command {
+            Command::Datagram { peer, path, bytes } => self.media.send(peer, path, bytes),
+            Command::OpenStream(stream) => {
+                drop(self.streams.insert(stream.clone(), outputs.links.open(stream)))
+            }
+            Command::Send(stream, message) => {
+                if self.streams.get(&stream).is_some_and(|outbox| !outbox.send(message)) {
+                    outputs.drops.count(Reason::CallStreamFull);
+                    self.follow_link(link::Event::Call { stream, event: StreamEvent::Failed }, now);
+                }
+            }
+            Command::CloseStream(stream) => drop(self.streams.remove(&stream)),
+            Command::Job { program, app, id, job } => match *job {
+                job @ (Job::Send(_) | Job::Release(_)) => {
+                    outputs.jobs.start(program, &self.no_access, id, job)
+                }
+                job => outputs.jobs.start(program, &access_of(&app), id, job),
+            },
+            Command::Forget { program } => outputs.jobs.forget(program),
+            Command::Record(piece) => outputs.spool.write(*piece),
+            Command::AwaitRecording(awaited) => outputs.stores.wait_for(awaited),
+            Command::Fetch { request, wanted } => {
+                if let Some(answer) = self.requests.remove(&request) {
+                    outputs.stores.fetch(wanted, answer);
+                }
+            }
+            Command::Reply { request, reply } => {
+                if let Some(answer) = self.requests.remove(&request) {
+                    let _ = answer.send(http::reply(&reply));
+                }
+            }
+            Command::Event { kind, id, data } => outputs.events.send(kind, id, &data),
+            Command::Fault { call, app, fault } => {
+                tracing::warn!(%call, app, "a program failed: {fault}")
+            }
+        }
+    }
+}
+
+fn access_of(app: &App) -> Arc<Access> {
+    let App { tenant, secrets, reach, .. } = app;
+    Arc::new(Access {
+        tenant: tenant.clone(),
+        secrets: secrets.clone(),
+        reach: reach.clone(),
+        urls: app.urls(),
+    })
+}

@@ -1,0 +1,213 @@
+//! Connections and single HTTP exchanges. The pool is our own because it must know the address of
+//! each connection: what one app has opened may be out of another's reach.
+
+use std::collections::VecDeque;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
+
+use app_core::job::{Fault, Reason};
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full};
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper::{HeaderMap, StatusCode};
+use hyper_util::rt::TokioIo;
+use rustls_pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use url::{Origin, Position, Url};
+
+use super::{Access, sha256_hex};
+
+/// One address gets so long; then the next is tried.
+const CONNECT_PATIENCE: Duration = Duration::from_secs(3);
+const IDLE_MAX: usize = 256;
+/// This is less than the five seconds after which Node and Uvicorn close a connection.
+const IDLE_TIME: Duration = Duration::from_secs(4);
+/// With megabytes in the kernel, a peer that has stopped reading would be noticed minutes late.
+const UNSENT_BYTES_MAX: u32 = 32 << 10;
+
+pub(super) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
+
+#[derive(Default)]
+pub(super) struct Client {
+    idle: Mutex<VecDeque<Connection>>,
+    tls: OnceLock<Result<TlsConnector, String>>,
+}
+
+struct Connection {
+    origin: Origin,
+    address: IpAddr,
+    sender: SendRequest<Full<Bytes>>,
+    used: Instant,
+}
+
+pub(super) struct Exchange<'a> {
+    pub(super) url: &'a Url,
+    /// `None` means that the operator has written this URL into the node's configuration.
+    pub(super) access: Option<&'a Access>,
+    pub(super) headers: Vec<(&'static str, String)>,
+    /// With one it is a POST.
+    pub(super) body: Option<Body>,
+    /// Reading stops soon after so many bytes of the answer.
+    pub(super) limit: usize,
+}
+
+#[derive(Clone)]
+pub(super) struct Body {
+    pub(super) kind: String,
+    pub(super) bytes: Bytes,
+}
+
+pub(super) struct Answer {
+    pub(super) status: StatusCode,
+    pub(super) body: Vec<u8>,
+    headers: HeaderMap,
+}
+
+impl Answer {
+    pub(super) fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name)?.to_str().ok()
+    }
+}
+
+impl Body {
+    /// Builds a form with a WAV file in the field `name`.
+    pub(super) fn multipart(fields: &[(String, String)], name: &str, wav: &[u8]) -> Self {
+        // No content holds its own hash.
+        let boundary = sha256_hex(format!("{fields:?}{}", sha256_hex(wav)).as_bytes());
+        let part =
+            |name: &str| format!("--{boundary}\r\nContent-Disposition: form-data; name=\"{name}\"");
+        let fields: String =
+            fields.iter().map(|(name, value)| part(name) + "\r\n\r\n" + value + "\r\n").collect();
+        let head = format!(
+            "{fields}{}; filename=\"sound.wav\"\r\nContent-Type: audio/wav\r\n\r\n",
+            part(name)
+        );
+        let bytes = [head.as_bytes(), wav, format!("\r\n--{boundary}--\r\n").as_bytes()].concat();
+        Self { kind: format!("multipart/form-data; boundary={boundary}"), bytes: bytes.into() }
+    }
+}
+
+/// Puts the URL before a fault's detail, without password and query: both may be secret.
+pub(super) fn blame(url: &Url, fault: &Fault) -> Fault {
+    let place = &url[Position::BeforeHost..Position::AfterPath];
+    fault.reason.because(format_args!("{}://{place:.120}: {}", url.scheme(), fault.detail))
+}
+
+fn unreachable(error: impl std::fmt::Display) -> Fault {
+    Reason::Unreachable.because(error)
+}
+
+impl Client {
+    /// It has no time limit of its own.
+    pub(super) async fn exchange(&self, exchange: Exchange<'_>) -> Result<Answer, Fault> {
+        let Exchange { url, access, headers, body, limit } = exchange;
+        let mut request = hyper::Request::get(&url[Position::BeforePath..Position::AfterQuery])
+            .header("host", &url[Position::BeforeHost..Position::AfterPort])
+            .header("user-agent", "Voxmesh");
+        for (name, value) in headers {
+            request = request.header(name, value);
+        }
+        if let Some(body) = &body {
+            request = request.method("POST").header("content-type", &body.kind);
+        }
+        let request = request
+            .body(Full::new(body.map(|body| body.bytes).unwrap_or_default()))
+            .map_err(unreachable)?;
+        let mut connection = match self.take_idle(url, access) {
+            Some(connection) => connection,
+            None => self.open(url, access).await?,
+        };
+        let answer = connection.sender.send_request(request).await;
+        let (head, mut incoming) = answer.map_err(unreachable)?.into_parts();
+        let mut body = Vec::new();
+        while body.len() <= limit {
+            let Some(frame) = incoming.frame().await else {
+                self.keep(connection);
+                break;
+            };
+            body.extend_from_slice(&frame.map_err(unreachable)?.into_data().unwrap_or_default());
+        }
+        Ok(Answer { status: head.status, body, headers: head.headers })
+    }
+
+    async fn open(&self, url: &Url, access: Option<&Access>) -> Result<Connection, Fault> {
+        let (io, address) = self.connect(url, access).await?;
+        let (sender, driver) = http1::handshake(TokioIo::new(io)).await.map_err(unreachable)?;
+        tokio::spawn(driver);
+        Ok(Connection { origin: url.origin(), address, sender, used: Instant::now() })
+    }
+
+    fn take_idle(&self, url: &Url, access: Option<&Access>) -> Option<Connection> {
+        let origin = url.origin();
+        let permits =
+            |address| access.is_none_or(|access| access.check_address(url, address).is_ok());
+        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        idle.retain(|kept| kept.used.elapsed() < IDLE_TIME && !kept.sender.is_closed());
+        let at = idle.iter().position(|kept| {
+            kept.origin == origin && kept.sender.is_ready() && permits(kept.address)
+        })?;
+        idle.remove(at)
+    }
+
+    fn keep(&self, connection: Connection) {
+        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        idle.push_front(Connection { used: Instant::now(), ..connection });
+        idle.truncate(IDLE_MAX);
+    }
+
+    /// Dials exactly the addresses that were judged, so a second answer of DNS changes nothing.
+    pub(super) async fn connect(
+        &self,
+        url: &Url,
+        access: Option<&Access>,
+    ) -> Result<(Box<dyn Io>, IpAddr), Fault> {
+        let secure = match url.scheme() {
+            "http" | "ws" => false,
+            "https" | "wss" => true,
+            other => return Err(Reason::OutOfReach.because(format_args!("{other}: is not HTTP"))),
+        };
+        access.map_or(Ok(()), |access| access.check_host(url))?;
+        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        let found =
+            tokio::net::lookup_host((host, url.port_or_known_default().unwrap_or(80))).await;
+        let mut failure = None;
+        for address in found.map_err(unreachable)?.collect::<Vec<_>>() {
+            if let Some(Err(fault)) = access.map(|access| access.check_address(url, address.ip())) {
+                failure.get_or_insert(fault);
+                continue;
+            }
+            let io: Box<dyn Io> = match dial(address).await {
+                Ok(stream) if secure => self.secure(host, stream).await?,
+                Ok(stream) => Box::new(stream),
+                Err(error) => {
+                    failure = Some(unreachable(error));
+                    continue;
+                }
+            };
+            return Ok((io, address.ip()));
+        }
+        Err(failure.unwrap_or_else(|| unreachable("the name has no address")))
+    }
+
+    async fn secure(&self, host: &str, stream: TcpStream) -> Result<Box<dyn Io>, Fault> {
+        let read = || {
+            mesh_storage::http::tls()
+                .map(|config| Arc::new(config).into())
+                .map_err(|error| error.to_string())
+        };
+        let tls = self.tls.get_or_init(read).as_ref().map_err(unreachable)?;
+        let name = ServerName::try_from(host.to_owned()).map_err(unreachable)?;
+        Ok(Box::new(tls.connect(name, stream).await.map_err(unreachable)?))
+    }
+}
+
+async fn dial(address: SocketAddr) -> std::io::Result<TcpStream> {
+    let stream = tokio::time::timeout(CONNECT_PATIENCE, TcpStream::connect(address)).await??;
+    stream.set_nodelay(true)?;
+    socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
+    Ok(stream)
+}

@@ -1,0 +1,131 @@
+//! `pop-node app`: the shell around [`app_core::node::Node`].
+//!
+//! It joins the mesh with the links and the control client of a POP, and has no SIP and no RTP port.
+//! Reading order: [`run`] puts it together, `driver` is the loop, [`jobs`] reaches the apps,
+//! [`recording`] the disk, and `api` serves the calls API.
+
+mod admin;
+mod api;
+mod driver;
+mod events;
+mod http;
+pub mod jobs;
+pub mod recording;
+mod stores;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::SystemTime;
+
+use anyhow::Result;
+use app_core::node::{Node, NodeConfig};
+use pop_shell::check::apps as check;
+use pop_shell::clock::Clock;
+use pop_shell::config::{Apps, Config};
+use pop_shell::control;
+use pop_shell::drops::Drops;
+use pop_shell::erase::Eraser;
+use pop_shell::link::Links;
+use pop_shell::media::Portless;
+use pop_shell::reload;
+use pop_shell::run::{
+    EVENTS_MAX, control_settings, link_settings, media_config, start_outbox, stop_signal,
+};
+use pop_shell::sockets;
+use pop_shell::telemetry;
+use pop_shell::tls::{Credentials, rotation};
+use tokio::sync::{mpsc, watch};
+
+use self::driver::{Driver, Inputs, Outputs};
+use self::events::Events;
+use self::jobs::Jobs;
+use self::recording::Spool;
+use self::stores::Stores;
+
+/// Runs the node of [`Config::app_node`] until SIGTERM or SIGINT.
+pub async fn run(config: Config, file: PathBuf) -> Result<()> {
+    let (driver, control) = start(&config, file)?;
+    tracing::info!(node = %config.id, admin = %config.admin, "running programs");
+    let outputs = driver.run().await;
+    // The links close first, so that the owners set their programs up elsewhere.
+    outputs.links.shutdown().await;
+    tokio::join!(outputs.spool.stop(), outputs.events.flush(), control.shutdown());
+    tracing::info!(node = %config.id, "runs no more programs");
+    Ok(())
+}
+
+fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
+    let (clock, apps) = (Clock::start(), config.apps.clone().unwrap_or_default());
+    let credentials = Credentials::load(config, SystemTime::now())?;
+    // The ports come first: while a process before this one holds them, its files are not touched.
+    let overlay = config.overlay_listen.iter().copied().map(sockets::overlay);
+    let overlay = overlay.collect::<Result<Vec<_>, _>>()?;
+    let admin_listener = sockets::admin(config.admin)?;
+    pop_shell::check::data_dir(config)?;
+    // Only Dial reads numbers, and callers may be waiting for this process.
+    drop(tokio::task::spawn_blocking(proto::e164::E164::warm_up));
+    let (prometheus, drops) = (telemetry::install()?, Drops::default());
+    let mut own = config.clone();
+    own.outbox.retain(pop_shell::outbox::Settings::wants_programs);
+    let outbox = start_outbox(&own)?;
+    let node = make_node(config, &apps, &credentials, clock);
+
+    let (media, handle) = Portless::new(drops.clone());
+    let (peers, peers_in) = watch::channel(Vec::new());
+    let (settings, link) = link_settings(config, &handle, &drops, clock);
+    let links = Links::start(credentials.clone(), overlay, settings, peers_in)?;
+
+    let mut settings = control_settings(config, &links);
+    settings.pop.runs_apps = true;
+    // It testifies for nobody.
+    settings.unseen = watch::channel(BTreeSet::new()).1;
+    let (control_events, control_in) = mpsc::channel(EVENTS_MAX);
+    let asked =
+        admin::answer_operators(links.clone(), Eraser::new(&config.data_dir, &outbox), clock);
+    let view = node.view().clone();
+    let control =
+        control::Client::start(settings, &credentials, view, control_events, asked, peers)?;
+    let shared = control.shared.clone();
+    reload::start(file, shared.clone())?;
+
+    let (errands, errands_in) = mpsc::channel(EVENTS_MAX);
+    api::start(&apps, credentials.clone(), errands.clone())?;
+    tokio::spawn(rotation::run(own, credentials, links.clone(), shared.clone()));
+    let (id, region) = (config.id.clone(), config.region.clone());
+    let page = admin::Page {
+        id,
+        region,
+        clock,
+        prometheus,
+        errands: errands.clone(),
+        control: shared.clone(),
+        drops: drops.clone(),
+    };
+    page.start(admin_listener)?;
+
+    let stores = Stores::new(check::read_keys(&apps)?, errands);
+    let cache = config.data_dir.join("speech");
+    let (jobs, reports) =
+        Jobs::new(jobs::Settings { speech: apps.speech, prompts: apps.prompts, cache });
+    let (stop, unseen) = (stop_signal(0)?, links.unseen());
+    let inputs = Inputs { stop, control: control_in, link, unseen, reports, errands: errands_in };
+    let spool = Spool::start(config.data_dir.join("recordings"), config.id.clone())?;
+    let events = Events::start(outbox, drops.clone())?;
+    let outputs = Outputs { links, jobs, spool, stores, events, control: shared, drops };
+    Ok((Driver::new(node, clock, media, inputs, outputs), control))
+}
+
+/// Makes the node with the view as it was last seen, so that it serves without a control plane.
+fn make_node(config: &Config, apps: &Apps, credentials: &Credentials, clock: Clock) -> Node {
+    let settings = NodeConfig {
+        id: config.id.clone(),
+        max_calls: config.max_calls as usize,
+        api_url: apps.api_url.clone(),
+        media: media_config(config, credentials),
+    };
+    let view = control::Copy::new(&config.data_dir).load();
+    let mut node = Node::new(settings, clock.now());
+    node.set_epoch(proto::id::Epoch(view.app_node(&config.id).map_or(0, |own| own.epoch)));
+    *node.view_mut() = view;
+    node
+}

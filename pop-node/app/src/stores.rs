@@ -1,0 +1,103 @@
+//! Reading the stores of recordings: for the calls API, and to learn that a recording has arrived.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use anyhow::Result;
+use app_core::node::{Awaited, Reply, Wanted, describe_recording};
+use mesh_storage::recordings::Store;
+use mesh_storage::seal::PrivateKey;
+use tokio::sync::{Semaphore, mpsc, oneshot};
+
+use super::driver::Errand;
+use super::http::{self, Response};
+
+pub(super) struct Stores {
+    /// The stores are keyed by the place of a domain.
+    open: BTreeMap<String, Store>,
+    reader: Arc<Reader>,
+    errands: mpsc::Sender<Errand>,
+}
+
+struct Reader {
+    keys: Vec<PrivateKey>,
+    /// One recording is opened at a time, because all of it is in memory then.
+    turn: Semaphore,
+}
+
+impl Stores {
+    pub(super) fn new(keys: Vec<PrivateKey>, errands: mpsc::Sender<Errand>) -> Self {
+        Self {
+            open: BTreeMap::new(),
+            reader: Arc::new(Reader { keys, turn: Semaphore::new(1) }),
+            errands,
+        }
+    }
+
+    fn open(&mut self, place: &str) -> Result<Store> {
+        if let Some(store) = self.open.get(place) {
+            return Ok(store.clone());
+        }
+        let store = Store::open(place)?;
+        self.open.insert(place.to_owned(), store.clone());
+        Ok(store)
+    }
+
+    pub(super) fn wait_for(&mut self, awaited: Box<Awaited>) {
+        let (store, errands) = (self.open(&awaited.place), self.errands.clone());
+        tokio::spawn(async move {
+            let stored = async { store?.wait_for(&awaited.app.tenant, awaited.id).await }.await;
+            let _ = errands
+                .send(Errand::Stored(awaited, stored.map_err(|error| error.to_string())))
+                .await;
+        });
+    }
+
+    pub(super) fn fetch(&mut self, wanted: Wanted, answer: oneshot::Sender<Response>) {
+        let (store, reader) = (self.open(&wanted.place), self.reader.clone());
+        tokio::spawn(async move {
+            let response =
+                async { reader.read(store?, &wanted).await }.await.unwrap_or_else(|error| {
+                    tracing::warn!(recording = %wanted.id, "cannot be fetched: {error:#}");
+                    http::reply(&Reply::error(
+                        502,
+                        "the recording cannot be read; the node's log says why",
+                    ))
+                });
+            let _ = answer.send(response);
+        });
+    }
+}
+
+impl Reader {
+    async fn read(self: Arc<Self>, store: Store, wanted: &Wanted) -> Result<Response> {
+        let Some(listed) = store.find(&wanted.tenant, wanted.id).await? else {
+            return Ok(http::reply(&Reply::error(
+                404,
+                "there is no such recording in the app's domain, or not yet",
+            )));
+        };
+        if !wanted.as_sound {
+            let status = if listed.length_ms.is_some() { "completed" } else { "processing" };
+            let body = describe_recording(
+                wanted.id,
+                &wanted.tenant,
+                listed.call,
+                status,
+                listed.length_ms,
+            );
+            return Ok(http::reply(&Reply { status: 200, body }));
+        }
+        if self.keys.is_empty() {
+            let why = "this node cannot open recordings: it has no [apps] recording_keys";
+            return Ok(http::reply(&Reply::error(403, why)));
+        }
+        let _turn = self.turn.acquire().await?;
+        // Opening and merging an hour takes longer than a prompt may stall.
+        let (runtime, reader) = (tokio::runtime::Handle::current(), self.clone());
+        let open = move || {
+            runtime.block_on(store.read(&listed, &reader.keys)).map(|opened| opened.merged.to_wav())
+        };
+        Ok(http::respond(200, "audio/wav", tokio::task::spawn_blocking(open).await??))
+    }
+}

@@ -1,0 +1,189 @@
+//! Questions of operators that come through the control plane: the same figures as on the page.
+//!
+//! They come with the answers to heartbeats, which every control node has: any of them can ask, also without a leader,
+//! and operators need not reach the POP.
+
+use pop_core::pop::CallSummary;
+use proto::control::pop_question::About;
+use proto::control::{CallsQuestion, PathsQuestion, PopAnswer};
+use proto::id::CallId;
+use proto::time::{Duration, Instant};
+use serde_json::{Value, json};
+use tokio::sync::{mpsc, oneshot};
+
+use super::{bans, history, paths, route, takeovers, trunk_test};
+use crate::clock::Clock;
+use crate::control::Asked;
+use crate::erase::Eraser;
+use crate::link::Links;
+use crate::quality;
+use crate::signaling::StatusRequest;
+
+/// A longer answer is refused: it has to pass as one message.
+pub(crate) const DOCUMENT_BYTES_MAX: usize = 1 << 20;
+
+/// A page has at most so many calls; they fit also with the longest names.
+const PAGE_MAX: usize = 500;
+
+const QUESTIONS_MAX: usize = 32;
+
+/// Answers what comes until the process ends.
+pub fn start(
+    links: Links,
+    signaling: mpsc::Sender<StatusRequest>,
+    eraser: Eraser,
+    gatherer: mpsc::Sender<crate::facts::Request>,
+    clock: Clock,
+) -> mpsc::Sender<Asked> {
+    let (asked, questions) = mpsc::channel(QUESTIONS_MAX);
+    tokio::spawn(answer(questions, links, signaling, eraser, gatherer, clock));
+    asked
+}
+
+async fn answer(
+    mut asked: mpsc::Receiver<Asked>,
+    links: Links,
+    signaling: mpsc::Sender<StatusRequest>,
+    mut eraser: Eraser,
+    gatherer: mpsc::Sender<crate::facts::Request>,
+    clock: Clock,
+) {
+    while let Some(Asked { question, answer }) = asked.recv().await {
+        let said = match question.about {
+            Some(About::Paths(about)) => on_paths(&about, &links, clock).await,
+            Some(About::Calls(about)) => on_calls(&about, &signaling, &clock).await,
+            Some(About::Phones(about)) => super::phones::list(&about, &signaling).await,
+            Some(About::Takeovers(_)) => takeovers::left(&signaling, clock.now()).await,
+            Some(About::AbortTakeover(wanted)) => takeovers::abort(&wanted, &signaling).await,
+            Some(About::Bans(about)) => bans::list(&about, &signaling, clock.now()).await,
+            Some(About::LiftBan(wanted)) => bans::lift(&wanted, &signaling).await,
+            Some(About::Erasure(wanted)) => history::erase(&wanted, &mut eraser, &signaling).await,
+            Some(About::Trunk(about)) => history::on_trunk(about, &signaling, clock).await,
+            Some(About::Sources(_)) => history::on_sources(&signaling, clock).await,
+            Some(About::Legs(about)) => {
+                history::on_legs(about, eraser.data_dir(), &signaling, clock).await
+            }
+            Some(About::Trace(about)) => history::on_trace(about, &signaling, clock).await,
+            Some(About::Facts(about)) => crate::facts::ask(&gatherer, about).await,
+            Some(About::Route(request)) => route::explain(request, &signaling).await,
+            Some(About::TestCall(wanted)) => trunk_test::run(wanted, &signaling, &clock).await,
+            None => Err("this POP is of a version that does not know the question".to_owned()),
+        };
+        let said = said.and_then(|said| match said.document.len() > DOCUMENT_BYTES_MAX {
+            true => Err("the answer is longer than 1 MiB: ask about one peer or call".to_owned()),
+            false => Ok(said),
+        });
+        let refused = |refused| PopAnswer { refused, ..PopAnswer::default() };
+        // It is fine if nobody waits any more.
+        let _ = answer.send(said.unwrap_or_else(refused));
+    }
+}
+
+/// Asks the signaling loop.
+pub(super) async fn ask<T>(
+    signaling: &mpsc::Sender<StatusRequest>,
+    question: impl FnOnce(oneshot::Sender<T>) -> StatusRequest,
+) -> Result<T, String> {
+    let (answer, said) = oneshot::channel();
+    let ending = || "the process is ending".to_owned();
+    signaling.send(question(answer)).await.map_err(|_| ending())?;
+    said.await.map_err(|_| ending())
+}
+
+/// Runs a function in the signaling loop.
+pub(crate) async fn inspect<T: Send + 'static>(
+    signaling: &mpsc::Sender<StatusRequest>,
+    look: impl FnOnce(&mut pop_core::pop::Pop, Instant) -> T + Send + 'static,
+) -> Result<T, String> {
+    let question = |answer: oneshot::Sender<T>| {
+        StatusRequest::Inspect(Box::new(move |pop, now| drop(answer.send(look(pop, now)))))
+    };
+    ask(signaling, question).await
+}
+
+async fn on_calls(
+    about: &CallsQuestion,
+    signaling: &mpsc::Sender<StatusRequest>,
+    clock: &Clock,
+) -> Result<PopAnswer, String> {
+    let mut calls = ask(signaling, StatusRequest::Figures).await?.calls;
+    let is_meant = |id: CallId| about.call_id.is_empty() || id.to_string() == about.call_id;
+    calls.retain(|(call, _)| {
+        is_meant(call.call_id) || call.program.as_ref().is_some_and(|own| is_meant(own.call_id))
+    });
+    let next = keep_page(&mut calls, about)?.map(|id| id.to_string());
+    let calls: Vec<_> = calls.iter().map(super::call).collect();
+    let sound = match CallId::parse(&about.call_id) {
+        Some(id) => sound(id, signaling, clock).await?,
+        None => Value::Null,
+    };
+    let document = json!({ "calls": calls, "sound": sound, "next_page_token": next }).to_string();
+    Ok(PopAnswer { document, ..PopAnswer::default() })
+}
+
+/// Keeps the page that is asked for, and gives its last call if more follow. Pages go by id, so calls
+/// that begin or end in between shift no others.
+fn keep_page(
+    calls: &mut Vec<(CallSummary, Duration)>,
+    about: &CallsQuestion,
+) -> Result<Option<CallId>, String> {
+    if !about.page_token.is_empty() {
+        let after = CallId::parse(&about.page_token).ok_or("page_token is no next_page_token")?;
+        calls.retain(|(call, _)| call.call_id > after);
+    }
+    let size = (about.page_size as usize).min(PAGE_MAX);
+    if size == 0 || calls.len() <= size {
+        return Ok(None);
+    }
+    let (_, (last, _), _) = calls.select_nth_unstable_by_key(size - 1, |(call, _)| call.call_id);
+    let last = last.call_id;
+    calls.retain(|(call, _)| call.call_id <= last);
+    Ok(Some(last))
+}
+
+/// Returns how one call sounds, or sounded; null if it is not known here.
+async fn sound(
+    id: CallId,
+    signaling: &mpsc::Sender<StatusRequest>,
+    clock: &Clock,
+) -> Result<Value, String> {
+    let call = ask(signaling, |answer| StatusRequest::Call(id, answer)).await?;
+    Ok(call.map_or(Value::Null, |call| quality::call(id, &call, clock)))
+}
+
+pub async fn on_paths(
+    about: &PathsQuestion,
+    links: &Links,
+    clock: Clock,
+) -> Result<PopAnswer, String> {
+    let ending = || "the process is ending".to_owned();
+    let now = clock.now();
+    if about.seconds_ago > 0 {
+        let ago = Duration::from_secs(about.seconds_ago.into());
+        let at = Instant::ZERO + (now - Instant::ZERO).saturating_sub(ago);
+        let moment = links.past(&about.peer, at).await.ok_or_else(ending)?;
+        let moment = moment.ok_or_else(|| {
+            format!("nothing is known of {:?} from {} s ago", about.peer, about.seconds_ago)
+        })?;
+        let document = paths::moment(&about.peer, &moment, now).to_string();
+        let words = paths::moment_words(&about.peer, &moment, now);
+        return Ok(PopAnswer { document, words, ..PopAnswer::default() });
+    }
+    let mut reports = links.paths().await.ok_or_else(ending)?;
+    if !about.peer.is_empty() {
+        reports.retain(|report| report.peer.as_str() == about.peer);
+        if reports.is_empty() {
+            return Err(format!("no path to a POP {:?} was ever up", about.peer));
+        }
+    }
+    let words = match reports.as_slice() {
+        [report] if !about.peer.is_empty() => paths::words(report, now),
+        _ => String::new(),
+    };
+    // All of them go together without their past, so a mesh of 200 POPs fits.
+    let document = match about.peer.is_empty() {
+        true => paths::brief(&reports, now).to_string(),
+        false => paths::page(&reports, now).to_string(),
+    };
+    Ok(PopAnswer { document, words, ..PopAnswer::default() })
+}

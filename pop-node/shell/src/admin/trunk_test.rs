@@ -1,0 +1,226 @@
+//! Test calls, for operators: the order on its way in; the verdict in words and JSON on its way out.
+
+use pop_core::pop::{ResolveError, TestOrder, TestReport, TestState, TestVerdict};
+use pop_media::codec::Codec;
+use pop_media::media::DropReason;
+use proto::control::{PopAnswer, TestCall};
+use proto::e164::E164;
+use proto::id::TrunkId;
+use serde_json::json;
+use tokio::sync::mpsc;
+
+use super::ask::ask;
+use crate::clock::Clock;
+use crate::quality;
+use crate::signaling::StatusRequest;
+
+/// Begins a test, or says how far it is.
+pub(super) async fn run(
+    wanted: TestCall,
+    signaling: &mpsc::Sender<StatusRequest>,
+    clock: &Clock,
+) -> Result<PopAnswer, String> {
+    let TestCall { test_id, trunk_id, trunk, to, from, principal } = wanted;
+    let number = |text: &str| E164::parse(text).map_err(|error| format!("a number {error}"));
+    let order = match trunk {
+        Some(trunk) => {
+            let from = (!from.is_empty()).then(|| number(&from)).transpose()?;
+            Some(Box::new(TestOrder { trunk, to: number(&to)?, from }))
+        }
+        None => None,
+    };
+    let called = order.as_ref().map(|order| order.to.clone());
+    let trunk = TrunkId::new(&trunk_id).map_err(|error| format!("trunk_id {error}"))?;
+    let state = ask(signaling, |answer| StatusRequest::TestTrunk(trunk, test_id, order, answer));
+    let state = match state.await?.map_err(|refusal| refusal.to_string())? {
+        TestState::Done(report) => return Ok(done(&report, clock)),
+        TestState::Behind => "behind",
+        TestState::Calling => {
+            if let Some(to) = called {
+                tracing::info!(by = principal, trunk = trunk_id, %to, "a test call is placed");
+            }
+            "calling"
+        }
+    };
+    Ok(PopAnswer { document: json!({ "state": state }).to_string(), ..PopAnswer::default() })
+}
+
+fn done(report: &TestReport, clock: &Clock) -> PopAnswer {
+    let (verdict, (finding, fix)) = (report.verdict(), explain(report));
+    let (trunk, works) = (&report.order.trunk.trunk_id, verdict == TestVerdict::Works);
+    let outcome = match verdict {
+        TestVerdict::Works => "works",
+        TestVerdict::NotTested => "was not tested",
+        _ => "failed the test",
+    };
+    let (pop, to) = (&report.pop, report.order.to.as_str());
+    let lines = [
+        Some(format!("trunk {trunk} {outcome}: {finding}")),
+        fix.map(|fix| format!("fix: {fix}")),
+        audio(report),
+        report.call_id.map(|id| format!("call: {id} from POP {pop} to {to}")),
+    ];
+    let checks = report.checks();
+    let checked = checks.iter().map(|c| format!("{} {}: {}", c.topic, c.grade.name(), c.finding));
+    let words = lines.into_iter().flatten().chain(checked).collect::<Vec<_>>().join("\n  ");
+    let document = json!({
+        "state": "done",
+        "trunk": trunk,
+        "pop": pop.as_str(),
+        "to": to,
+        "works": works,
+        "verdict": verdict.name(),
+        "finding": finding,
+        "fix": fix,
+        "checks": checks.iter().map(|check| json!({
+            "topic": check.topic,
+            "grade": check.grade.name(),
+            "finding": check.finding,
+        })).collect::<Vec<_>>(),
+        "call_id": report.call_id.map(|id| id.to_string()),
+        "address": report.flow.map(|flow| flow.remote.to_string()),
+        "status": report.response.as_ref().map(|(status, _)| status),
+        "answer_ms": report.answered_after.map(|time| time.as_millis()),
+        "audio": report.heard.map(|heard| json!({
+            "packets": heard.packets,
+            "sound_ms": heard.sound.as_millis(),
+            "level_dbov": heard.level.map(|level| level.rms_dbov.round()),
+            "echo_ms": heard.echo.map(|delay| delay.as_millis()),
+        })),
+        "quality": report.quality.as_ref().map(|of| quality::report(of, clock)),
+    });
+    PopAnswer { document: document.to_string(), words, ..PopAnswer::default() }
+}
+
+fn audio(report: &TestReport) -> Option<String> {
+    let (quality, heard) = (report.quality.as_ref()?, report.heard?);
+    let codec = quality.codec.map_or("no codec", Codec::name);
+    let (sent, received, lost) = (quality.sent, heard.packets, quality.lost);
+    let sound = heard.level.map_or(String::new(), |level| {
+        let (jitter_ms, seconds) = (quality.jitter.as_secs_f64() * 1e3, heard.sound.as_secs_f64());
+        format!(", jitter {jitter_ms:.1} ms, {seconds:.1} s of sound at {:.0} dBov", level.rms_dbov)
+    });
+    Some(format!("audio: {codec}, {sent} packets sent, {received} received, {lost} lost{sound}"))
+}
+
+/// Returns what was found, and what to do about it.
+fn explain(report: &TestReport) -> (String, Option<&'static str>) {
+    let peer = report.flow.map(|flow| flow.remote.to_string()).unwrap_or_default();
+    let (status, phrase) = report.response.clone().unwrap_or_default();
+    let said = format!("{peer} said {status} {phrase}");
+    let (finding, fix) = match report.verdict() {
+        TestVerdict::Works => {
+            let heard = match report.heard.and_then(|heard| heard.echo) {
+                Some(delay) => format!("our beeps came back after {} ms", delay.as_millis()),
+                None => "its audio arrives; ours does if the callee heard beeps".into(),
+            };
+            return (format!("{peer} answered, and {heard}"), None);
+        }
+        TestVerdict::NotTested => hindered(report),
+        TestVerdict::Unresolved | TestVerdict::Unreachable | TestVerdict::NoResponse => {
+            not_reached(report)
+        }
+        TestVerdict::Tls => (
+            format!("the TLS handshake with {peer} failed"),
+            "see the tls check; the trunk's tls options say which certificates are trusted",
+        ),
+        TestVerdict::NotAnswered => (
+            format!("{said}, but nobody picked up"),
+            "pick up, or give --to a number that answers by itself",
+        ),
+        TestVerdict::Credentials if report.order.trunk.outbound_auth.is_none() => (
+            format!("{said}, and the trunk has no credentials"),
+            "put the trunk with --outbound-auth USER:PASSWORD",
+        ),
+        TestVerdict::Credentials => (
+            format!("{said} to the trunk's credentials"),
+            "correct --outbound-auth; if it is right, test with --from a number of that account",
+        ),
+        TestVerdict::Refused => (said, fix_of_status(status)),
+        TestVerdict::NoCommonMedia => (
+            match report.bad_answer {
+                Some(why) => format!("{peer} answered, but {why}"),
+                None => format!("{said} to the codecs and encryption we offered"),
+            },
+            "set the trunk's --codec and --srtp to what the carrier wants",
+        ),
+        TestVerdict::NoAudio | TestVerdict::Silence if report.hung_up => (
+            format!("{peer} answered, and hung up before any sound came"),
+            "give --to a number that speaks or echoes for five seconds",
+        ),
+        TestVerdict::NoAudio => no_audio(report, &peer),
+        TestVerdict::Silence => (
+            format!("{peer} answered and its packets arrive, but they hold only silence"),
+            "speak during the test; of an echo number this means that our audio does not get there",
+        ),
+        TestVerdict::PoorAudio => (
+            format!("{peer} answered, but too many of its packets are lost"),
+            "look at the network between carrier and POP; compare with another --pop",
+        ),
+    };
+    (finding, Some(fix))
+}
+
+fn hindered(report: &TestReport) -> (String, &'static str) {
+    let why = report.hindrance.as_deref().unwrap_or("no word of its media thread");
+    let fix = match why {
+        "trunk_full" => "wait until the trunk has fewer calls, or raise its --max-calls",
+        _ => "look at that POP's log and test again, or name another with --pop",
+    };
+    (format!("POP {} could not make the call ({why})", report.pop), fix)
+}
+
+fn not_reached(report: &TestReport) -> (String, &'static str) {
+    let (host, pop) = (&report.order.trunk.host, &report.pop);
+    match (report.unresolved, report.flow) {
+        (Some(ResolveError::NotFound), _) => {
+            (format!("the name {host} does not resolve"), "correct the trunk's --host")
+        }
+        (Some(_), _) => (
+            format!("no name server told POP {pop} the address of {host}"),
+            "look at /etc/resolv.conf of that POP, and at the name servers of that domain",
+        ),
+        (None, None) => (
+            format!("POP {pop} has no SIP address of the transport and IP version of {host}"),
+            "add one to [sip] listen of that POP, or change the trunk's --transport or --host",
+        ),
+        (None, Some(flow)) => {
+            let how = if report.unreachable { "cannot be reached" } else { "is silent to INVITEs" };
+            let transport = flow.transport.as_param();
+            (
+                format!("{} {how} over {transport} from {}", flow.remote, flow.local.ip()),
+                "check the trunk's --host, --port and --transport, and that carrier and firewalls \
+                 let the POP's address in",
+            )
+        }
+    }
+}
+
+const fn fix_of_status(status: u16) -> &'static str {
+    match status {
+        200..300 => "that answer lacks what a dialog needs, such as a Contact: tell the carrier",
+        300..400 => "redirections are not followed: set --host to the server that takes calls",
+        402 => "look at the balance of your account with the carrier",
+        403 => "have the carrier allow the POP's address; test with --from a number it gave you",
+        404 | 410 | 484 | 604 => "the carrier is reached: give --to a number that it can call",
+        433 => "it takes no anonymous calls: test with --from a number it gave you",
+        408 | 480 | 486 | 600 | 603 => "the callee takes no call now: try later, or another --to",
+        _ => "ask the carrier why, with this status and the time of the call",
+    }
+}
+
+fn no_audio(report: &TestReport, peer: &str) -> (String, &'static str) {
+    let Some((reason, source)) = report.heard.and_then(|heard| heard.dropped) else {
+        return (
+            format!("{peer} answered, but no audio arrived"),
+            "open the POP's [media] ports for UDP, see that the carrier reaches its [media] \
+             address, and name the carrier's media addresses in --source",
+        );
+    };
+    let fix = match reason {
+        DropReason::WrongSource => "if that address is the carrier's, add it to --source",
+        DropReason::SrtpTag => "it is not encrypted as agreed: compare --srtp with the carrier's",
+        _ => "it is not what was agreed on: give the trunk one --codec, or ask the carrier",
+    };
+    (format!("{peer} answered, but audio from {source} is dropped ({})", reason.name()), fix)
+}

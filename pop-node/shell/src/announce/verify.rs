@@ -1,0 +1,122 @@
+//! Asks FRR what has become of the prefixes, and says what is missing.
+//!
+//! FRR takes `network` without a word and may still announce nothing: by default it wants the very
+//! prefix in its routing table, and an outbound policy for each eBGP neighbor (RFC 8212). Both are
+//! the operator's to give. This is a task of its own, so no withdrawal waits for a question.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use pop_media::bgp::{Announcement, Prefix};
+use serde_json::Value;
+use tokio::sync::watch;
+
+use super::{family, run_vtysh};
+
+/// FRR gets so long to act before it is asked; while something is wrong it is asked so often.
+const SETTLE: Duration = Duration::from_secs(2);
+/// FRR is asked so often while all is well.
+const ASKED_AGAIN: Duration = Duration::from_secs(30);
+/// What stays wrong is said again after so long.
+const SAID_AGAIN: Duration = Duration::from_secs(60);
+
+/// This is what FRR was told of each prefix.
+pub(super) type Told = BTreeMap<Prefix, Announcement>;
+
+/// This is a sentence about a prefix: an error if it is not as FRR was told.
+type Finding = Result<String, String>;
+
+/// Runs until the sender of `told` is gone.
+pub(super) async fn run(vtysh: Vec<String>, mut told: watch::Receiver<Told>) {
+    let mut said: BTreeMap<Prefix, (Finding, Instant)> = BTreeMap::new();
+    loop {
+        let prefixes = told.borrow_and_update().clone();
+        tokio::time::sleep(SETTLE).await;
+        let mut is_well = true;
+        for (prefix, wanted) in prefixes {
+            let finding = match ask(&vtysh, prefix).await {
+                Ok(route) => judge(prefix, wanted, &route),
+                Err(error) => Err(format!("may be announced or not, FRR does not say: {error:#}")),
+            };
+            is_well &= finding.is_ok();
+            let is_outdated = told.borrow().get(&prefix) != Some(&wanted);
+            let is_said = said.get(&prefix).is_some_and(|(last, at)| {
+                *last == finding && (finding.is_ok() || at.elapsed() < SAID_AGAIN)
+            });
+            if is_outdated || is_said {
+                continue;
+            }
+            match &finding {
+                Ok(sentence) => tracing::info!("{prefix} {sentence}"),
+                Err(sentence) => tracing::error!("{prefix} {sentence}"),
+            }
+            said.insert(prefix, (finding, Instant::now()));
+        }
+        let pause = if is_well { ASKED_AGAIN } else { Duration::ZERO };
+        if let Ok(Err(_)) = tokio::time::timeout(pause, told.changed()).await {
+            return;
+        }
+    }
+}
+
+async fn ask(vtysh: &[String], prefix: Prefix) -> Result<Value> {
+    let question = format!("show bgp {} unicast {prefix} json", family(&prefix));
+    let said = run_vtysh(vtysh, &[question]).await?;
+    // Remarks of vtysh about its own files may come first.
+    let json = said.find('{').and_then(|at| said.get(at..)).unwrap_or_default();
+    serde_json::from_str(json).context("its answer is no JSON")
+}
+
+fn judge(prefix: Prefix, wanted: Announcement, route: &Value) -> Finding {
+    let is = |path: &Value, what: &str| path.get(what) == Some(&Value::Bool(true));
+    let paths = route.get("paths").and_then(Value::as_array).into_iter().flatten();
+    let own: Vec<&Value> = paths.filter(|path| is(path, "sourced")).collect();
+    let valid = own.iter().find(|path| is(path, "valid"));
+    let to = valid.and_then(|path| route.get("advertisedTo").or(path.get("advertisedTo")));
+    let to = to.and_then(Value::as_object).into_iter().flat_map(|to| to.keys().cloned());
+    let to = to.collect::<Vec<_>>().join(", ");
+    let (family, ip) = (family(&prefix), if prefix.is_ipv6() { "ipv6" } else { "ip" });
+    match (wanted, to.is_empty()) {
+        (Announcement::Withdrawn, true) => Ok("is withdrawn".into()),
+        (Announcement::Withdrawn, false) => Err(format!(
+            "is still announced to {to}: keep it out of FRR's `redistribute` and `aggregate-address`"
+        )),
+        (_, false) => Ok(format!("is announced to {to}")),
+        _ if own.is_empty() => {
+            Err("is not announced: FRR has forgotten it, and is told again".into())
+        }
+        _ if valid.is_none() => Err(format!(
+            "is not announced: FRR has no route of exactly this prefix; give it \
+             `{ip} route {prefix} blackhole 254`, or `no bgp network import-check`"
+        )),
+        _ => Err(format!(
+            "is announced to no neighbor: FRR needs a session that is up (`show bgp {family} unicast \
+             summary`) and an outbound policy that permits it (`neighbor ADDRESS prefix-list NAME out`)"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_route_of_another_router_is_not_our_announcement() {
+        let prefix = "2001:db8::/48".parse().unwrap();
+        let learnt =
+            json!({ "advertisedTo": { "2001:db8:1::1": {} }, "paths": [{ "valid": true }] });
+        assert!(judge(prefix, Announcement::Withdrawn, &learnt).is_ok());
+        assert!(judge(prefix, Announcement::Announced, &learnt).is_err());
+        let mut both = learnt;
+        both["paths"].as_array_mut().unwrap().push(json!({ "valid": false, "sourced": true }));
+        let why = judge(prefix, Announcement::Leaving, &both).unwrap_err();
+        assert!(why.contains("`ipv6 route 2001:db8::/48 blackhole 254`"), "{why}");
+        both["paths"][1]["valid"] = true.into();
+        assert!(
+            judge(prefix, Announcement::Withdrawn, &both).unwrap_err().contains("redistribute")
+        );
+    }
+}

@@ -1,0 +1,61 @@
+//! What `pop-node check` finds of `[apps]`.
+
+use std::io::ErrorKind;
+use std::net::{SocketAddr, TcpListener};
+
+use mesh_host::running::Running;
+use mesh_storage::seal::PrivateKey;
+
+use crate::check::{Findings, Problem};
+use crate::config::{Apps, Config};
+use crate::sip_tls::{CertificateError, Certificates};
+use crate::sockets::{self, BindError};
+
+/// Adds what is wrong with the node of this file, beyond what it has in common with a POP.
+pub fn examine(config: &Config, findings: &mut Findings) {
+    let (Some(node), Some(apps)) = (config.app_node(), &config.apps) else { return };
+    let running = Running::find("pop", &config.data_dir);
+    let problems = &mut findings.problems;
+    let mut note = |error: Option<BindError>, is_own: bool| {
+        let error = error.filter(|error| error.source.kind() != ErrorKind::AddrInUse || !is_own);
+        problems.extend(error.map(Problem::Bind));
+    };
+    if let Some(api) = apps.api {
+        note(bind("api", api).err(), running.holds_tcp(api));
+    }
+    if node.is_child() {
+        note(bind("admin", node.admin).err(), running.holds_tcp(node.admin));
+        for at in node.overlay_listen {
+            let error =
+                sockets::overlay(at).err().map(|error| BindError { table: "apps", ..error });
+            note(error, running.holds_udp(at));
+        }
+    }
+    problems.extend(read_keys(apps).err());
+    problems.extend(Certificates::load(&apps.certificates).err().map(name_certificate));
+    if let Some(prompts) = apps.prompts.as_ref().filter(|prompts| prompts.read_dir().is_err()) {
+        let path = prompts.display();
+        findings.notes.push(format!(
+            "[apps] prompts {path} is no readable directory, so file: prompts would fail"
+        ));
+    }
+    if apps.certificates.is_empty() && apps.api.is_some_and(|api| !api.ip().is_loopback()) {
+        let note = "[apps] api takes tokens over plain HTTP; add [[apps.certificate]], or keep it on a private network";
+        findings.notes.push(note.to_owned());
+    }
+}
+
+pub fn bind(key: &'static str, address: SocketAddr) -> Result<TcpListener, BindError> {
+    sockets::admin(address).map_err(|error| BindError { table: "apps", key, ..error })
+}
+
+pub fn read_keys(apps: &Apps) -> Result<Vec<PrivateKey>, Problem> {
+    let keys: anyhow::Result<_> =
+        apps.recording_keys.iter().map(|path| PrivateKey::read(path)).collect();
+    keys.map_err(|error| Problem::Apps(format!("[apps] recording_keys: {error:#}")))
+}
+
+/// The files are read as those for SIP are.
+pub fn name_certificate(error: CertificateError) -> Problem {
+    Problem::Apps(error.to_string().replacen("[[sip.", "[[apps.", 1))
+}

@@ -1,0 +1,98 @@
+//! `pop-node check --peer`: asks a SIP server from which address it hears us (RFC 3581), and compares.
+//!
+//! The question leaves from a port of the system's choice, so it can be asked beside the running POP.
+
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use pop_sip::sip::{
+    CSeq, Flow, HeaderName, MAX_MESSAGE_BYTES, Message, Method, NameAddr, Request, Text, Transport,
+    Uri, Via, parse,
+};
+
+use crate::config::{Config, advertised_address};
+
+const TRIES: usize = 5;
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Returns a sentence on whether `peer` sees the addresses that carriers are told.
+pub fn compare(config: &Config, peer: &str) -> Result<String, String> {
+    let found =
+        peer.to_socket_addrs().or_else(|_| (peer, Transport::Udp.default_port()).to_socket_addrs());
+    let pair = |remote: SocketAddr| {
+        let listen =
+            config.sip.iter().find(|listen| listen.address.is_ipv4() == remote.is_ipv4())?;
+        Some((listen.address.ip(), remote))
+    };
+    let (sip, remote) = found.into_iter().flatten().find_map(pair).ok_or_else(|| {
+        format!("--peer {peer} has no address of a family of [sip] listen; write HOST or HOST:PORT")
+    })?;
+    let see = |local| {
+        let fix = "name a SIP server that takes UDP from this machine";
+        ask(local, remote)
+            .ok_or_else(|| format!("{peer} does not answer OPTIONS from {local}; {fix}"))
+    };
+    let seen = see(sip)?;
+    let mut wrong = Vec::new();
+    let name = config.advertised_name();
+    if let Some(name) = name
+        && !(name, 0).to_socket_addrs().into_iter().flatten().any(|at| at.ip() == seen)
+    {
+        wrong.push(format!("{peer} sees {seen}, to which {name} of [sip] advertise does not lead; correct its DNS record"));
+    }
+    let mut judge = |table, hosts, local, seen| {
+        let told = advertised_address(hosts, local).unwrap_or(local);
+        if told != seen {
+            wrong.push(format!("{peer} sees {seen}, but [{table}] tells {told}; put \"{seen}\" into [{table}] advertise"));
+        }
+    };
+    judge("sip", &config.advertise.sip, sip, seen);
+    if let Some(media) = config.media_addresses.of_family(sip) {
+        judge(
+            "media",
+            &config.advertise.media,
+            media,
+            if media == sip { seen } else { see(media)? },
+        );
+    }
+    match wrong.is_empty() {
+        true => Ok(format!("{peer} sees {seen}, as carriers are told")),
+        false => Err(wrong.join("\n")),
+    }
+}
+
+/// Any response will do, a refusal too.
+fn ask(local: IpAddr, remote: SocketAddr) -> Option<IpAddr> {
+    let socket = UdpSocket::bind((local, 0)).ok()?;
+    socket.connect(remote).ok()?;
+    socket.set_read_timeout(Some(INTERVAL)).ok()?;
+    let request = options(&Flow::udp(socket.local_addr().ok()?, remote)).serialize();
+    let mut buffer = vec![0; MAX_MESSAGE_BYTES];
+    (0..TRIES).find_map(|_| {
+        socket.send(&request).ok()?;
+        let length = socket.recv(&mut buffer).ok()?;
+        let bytes = Bytes::copy_from_slice(buffer.get(..length)?);
+        let Ok(Message::Response(response)) = parse(&bytes, Transport::Udp) else { return None };
+        let via = response.headers.via()?;
+        // A server may leave it out if it saw the address that Via names (RFC 3261 §18.2.1).
+        via.params
+            .get("received")
+            .map_or(Some(local), |seen| seen.trim_matches(['[', ']']).parse().ok())
+    })
+}
+
+fn options(flow: &Flow) -> Request {
+    let unique = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
+    let token = Text::from(format!("z9hG4bK{unique:x}"));
+    let mut request = Request::new(Method::Options, Uri::sip(None, flow.remote));
+    let headers = &mut request.headers;
+    headers.push(HeaderName::Via, &Via::ours(flow, token.clone()));
+    headers.push(HeaderName::MaxForwards, 70);
+    headers
+        .push(HeaderName::From, &NameAddr::new(Uri::sip(None, flow.local)).with_tag(token.clone()));
+    headers.push(HeaderName::To, &NameAddr::new(Uri::sip(None, flow.remote)));
+    headers.push(HeaderName::CallId, token);
+    headers.push(HeaderName::CSeq, &CSeq { number: 1, method: Method::Options });
+    request
+}

@@ -1,0 +1,183 @@
+//! Follows the members of the control plane, and keeps one heartbeat task for each of them.
+//!
+//! Every node is asked who it is and whom it knows. Other members than ours are believed only
+//! after a linearizable read, so a node that is behind, removed or cut off leads no POP astray.
+//! What was learnt is kept in `members.json`: at the next start all endpoints may be gone.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::control::cluster_client::ClusterClient;
+use proto::control::{ListMembersRequest, ReadConsistency};
+use tokio::sync::mpsc;
+use tokio::task::AbortHandle;
+use tonic::transport::Channel;
+
+use super::roster::{Answered, Member, Roster};
+use super::{Event, Node, Nodes, REQUEST, Settings, Shared, heartbeat};
+use crate::tls::Credentials;
+
+/// So much time passes between two rounds of questions.
+const ASK_EVERY: Duration = Duration::from_secs(2);
+
+pub(super) struct Members {
+    shared: Arc<Shared>,
+    credentials: Credentials,
+    pop_id: String,
+    events: mpsc::Sender<Event>,
+    endpoints: Vec<String>,
+    roster: Roster,
+    file: PathBuf,
+    /// These are the nodes in use and their heartbeat tasks, by address.
+    open: BTreeMap<String, (Arc<Node>, AbortHandle)>,
+}
+
+impl Members {
+    /// Dials the members that are remembered, or else the endpoints, and follows them from then on.
+    pub(super) fn start(
+        shared: Arc<Shared>,
+        settings: &Settings,
+        credentials: Credentials,
+        events: mpsc::Sender<Event>,
+    ) {
+        let file = settings.data_dir.join("members.json");
+        let mut this = Self {
+            shared,
+            credentials,
+            pop_id: settings.pop.pop_id.clone(),
+            events,
+            endpoints: settings.endpoints.clone(),
+            roster: load(&file),
+            file,
+            open: BTreeMap::new(),
+        };
+        this.roster.note(&this.endpoints, &Answered::new());
+        this.connect();
+        tokio::spawn(this.run());
+    }
+
+    async fn run(mut self) {
+        let mut endpoints = self.shared.endpoints.subscribe();
+        let (mut answered, mut saved) = (Answered::new(), self.roster.clone());
+        while !self.shared.is_fenced() {
+            self.endpoints = endpoints.borrow_and_update().clone();
+            answered = self.ask_all(self.roster.to_ask(&self.endpoints, &answered)).await;
+            self.roster.note(&self.endpoints, &answered);
+            self.connect();
+            if self.roster != saved {
+                match self.save().await {
+                    Ok(()) => saved = self.roster.clone(),
+                    Err(error) => {
+                        let path = self.file.display();
+                        tracing::error!(%path, %error, "cannot write the members; trying on");
+                    }
+                }
+            }
+            if tokio::time::timeout(ASK_EVERY, endpoints.changed()).await.is_ok()
+                && *endpoints.borrow() != self.endpoints
+            {
+                // New endpoints are asked even while all members answer.
+                answered.clear();
+            }
+        }
+    }
+
+    /// Asks all at once, and takes the members from the first in their order that has news.
+    async fn ask_all(&mut self, addresses: Vec<String>) -> Answered {
+        let begin = |at: String| {
+            let channel = self.node(&at)?.channel.clone();
+            Some((at, tokio::spawn(ask(channel, self.roster.members.clone()))))
+        };
+        let asked: Vec<_> = addresses.into_iter().filter_map(begin).collect();
+        let (mut answered, mut news) = (Answered::new(), None);
+        for (at, answer) in asked {
+            if let Ok(Some((id, members))) = answer.await {
+                answered.insert(at, id);
+                news = news.or(members);
+            }
+        }
+        if let Some(members) = news {
+            let named: Vec<_> = members.iter().map(|m| format!("{}={}", m.id, m.address)).collect();
+            tracing::info!(members = named.join(" "), "the control plane has these members");
+            self.roster.members = members;
+        }
+        answered
+    }
+
+    /// Returns the node in use at this address, or a new one.
+    fn node(&self, at: &str) -> Option<Arc<Node>> {
+        if let Some((node, _)) = self.open.get(at) {
+            return Some(node.clone());
+        }
+        let node = super::node(at, &self.credentials).inspect_err(|error| {
+            tracing::warn!(at, %error, "cannot be dialed: see meshctl control members update");
+        });
+        node.ok().map(Arc::new)
+    }
+
+    /// Makes the nodes in use those of the roster. The streams of those that stay are not touched.
+    fn connect(&mut self) {
+        let dialed = self.roster.dialed(&self.endpoints);
+        self.open.retain(|at, (_, beats)| {
+            let stays = dialed.iter().any(|(wanted, _)| wanted == at);
+            if !stays {
+                beats.abort();
+            }
+            stays
+        });
+        let majority = self.roster.majority(&self.endpoints);
+        let mut nodes = Nodes { majority, ..Nodes::default() };
+        for (at, votes) in dialed {
+            let Some(node) = self.node(&at) else { continue };
+            self.open.entry(at).or_insert_with(|| {
+                let seed = u64::from_ne_bytes(self.credentials.random());
+                let (shared, events) = (self.shared.clone(), self.events.clone());
+                let beats = heartbeat::run(shared, node.clone(), self.pop_id.clone(), events, seed);
+                (node.clone(), tokio::spawn(beats).abort_handle())
+            });
+            nodes.voters.extend(votes.then(|| node.clone()));
+            nodes.all.push(node);
+        }
+        self.shared.nodes.send_replace(nodes);
+    }
+
+    async fn save(&self) -> io::Result<()> {
+        let (file, bytes) = (self.file.clone(), serde_json::to_vec(&self.roster)?);
+        tokio::task::spawn_blocking(move || mesh_host::files::write(&file, &bytes, 0o644)).await?
+    }
+}
+
+/// Returns the node's id, and the members if a majority confirms that they are other than `known`.
+async fn ask(channel: Channel, known: Vec<Member>) -> Option<(u64, Option<Vec<Member>>)> {
+    let is_news = |members: &Vec<Member>| !members.is_empty() && *members != known;
+    let (id, members) = list(channel.clone(), ReadConsistency::Local).await?;
+    if !is_news(&members) {
+        return Some((id, None));
+    }
+    let confirmed = list(channel, ReadConsistency::Linearizable).await;
+    Some((id, confirmed.map(|(_, members)| members).filter(is_news)))
+}
+
+async fn list(channel: Channel, consistency: ReadConsistency) -> Option<(u64, Vec<Member>)> {
+    let request = ListMembersRequest { consistency: consistency.into(), read: None };
+    let mut client = ClusterClient::new(channel);
+    let answer = tokio::time::timeout(REQUEST, client.list_members(request)).await.ok()?;
+    let answer = answer.inspect_err(|status| {
+        tracing::debug!(why = super::said(status), "a control node names no members");
+    });
+    let answer = answer.ok()?.into_inner();
+    Some((answer.header?.node_id, Member::present(answer.members)))
+}
+
+fn load(file: &Path) -> Roster {
+    let read = std::fs::read(file).and_then(|bytes| Ok(serde_json::from_slice::<Roster>(&bytes)?));
+    read.unwrap_or_else(|error| {
+        if error.kind() != io::ErrorKind::NotFound {
+            tracing::error!(path = %file.display(), %error, "beginning with [control] endpoints");
+        }
+        Roster::default()
+    })
+}

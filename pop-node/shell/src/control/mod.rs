@@ -1,0 +1,372 @@
+//! Client of the control plane: registration, heartbeats to every node, a gap-proof watch.
+//!
+//! The POP never waits for it. The last view lies on disk, and calls are served from that copy when no
+//! control node answers. Nodes are tried in turn with jittered waits; each takes the same requests. Which
+//! nodes there are is learnt from them (`members`). The client deliberately changes nothing but the POP's own
+//! registration.
+
+mod disk;
+mod heartbeat;
+mod members;
+mod roster;
+mod shares;
+mod watch;
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+pub use disk::Copy;
+use pop_core::view::{View, ViewUpdate};
+use proto::control::pops_client::PopsClient;
+use proto::control::{Checkup, Pop, PopAnswer, PopQuestion, RegisterPopRequest, WriteOptions};
+use proto::id::{Epoch, PopId};
+use proto::identity::CONTROL_DNS_NAME;
+use rustls_pki_types::ServerName;
+use tokio::sync::{Notify, mpsc, oneshot, watch as channel};
+use tonic::Status;
+use tonic::transport::Channel;
+
+use crate::backoff::Backoff;
+use crate::link::Peer;
+use crate::tls::Credentials;
+
+/// A node has so long to answer a TCP connect, and any unary request.
+const REQUEST: Duration = Duration::from_secs(3);
+/// A connection without life is given up after this and [`KEEP_ALIVE_TIMEOUT`].
+const KEEP_ALIVE: Duration = Duration::from_secs(5);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
+/// A node answers if it did so to a beat that is no older: the last one may be on its way yet.
+const ANSWERS: Duration = Duration::from_millis(2 * heartbeat::INTERVAL.as_millis() as u64 + 200);
+
+/// This holds what the control plane tells the signaling loop.
+#[derive(Debug)]
+pub enum Event {
+    /// Our registration has this epoch.
+    Registered(Epoch),
+    /// A newer process registered as this POP: this one must not go on.
+    Fenced,
+    /// This POP was found lost, and others have its calls; it registers anew.
+    Lost,
+    /// Until then no majority of the control nodes can have found this POP lost.
+    Lease(std::time::Instant),
+    /// This is the whole view, built already.
+    Snapshot(Box<View>),
+    /// This is a change of the view, checked to follow the one before.
+    View(ViewUpdate),
+    /// This answers a report about caps.
+    CapGrants(proto::control::CapGrants),
+}
+
+#[derive(Debug)]
+pub struct Node {
+    pub endpoint: String,
+    /// It answers heartbeats.
+    pub heard: AtomicBool,
+    /// This holds when the last beat that it answered was sent.
+    answered: Mutex<Option<std::time::Instant>>,
+    /// Its clock differed from ours by so much at least, in ms. A node that does not tell agrees.
+    skew_ms: AtomicU64,
+    channel: Channel,
+}
+
+impl Node {
+    /// It answered a beat that was sent lately, two intervals and a long way ago at most.
+    fn answers(&self) -> bool {
+        let answered = *self.answered.lock().unwrap_or_else(PoisonError::into_inner);
+        answered.is_some_and(|at| at.elapsed() < ANSWERS)
+    }
+}
+
+#[derive(Debug, Default)]
+struct Nodes {
+    /// They stand in the order in which they are tried.
+    all: Vec<Arc<Node>>,
+    voters: Vec<Arc<Node>>,
+    /// So many voters decide.
+    majority: usize,
+}
+
+/// This is a question of an operator, through a control node.
+#[derive(Debug)]
+pub struct Asked {
+    pub question: PopQuestion,
+    /// Its number is filled in.
+    pub answer: oneshot::Sender<PopAnswer>,
+}
+
+/// This holds what the tasks share, with the signaling loop and the admin page.
+#[derive(Debug)]
+pub struct Shared {
+    nodes: channel::Sender<Nodes>,
+    /// These are `[control] endpoints`, as last read.
+    endpoints: channel::Sender<Vec<String>>,
+    /// The signaling loop sets the current count of calls, and heartbeats send it.
+    pub calls: AtomicU32,
+    /// The revision of the view in use is set and sent likewise.
+    pub revision: AtomicU64,
+    /// This is the epoch of our registration, 0 before the first of this process.
+    pub epoch: AtomicU64,
+    /// A watch feeds the view now.
+    pub live: AtomicBool,
+    /// A path led to these POPs and none does now, so this POP bears witness against them.
+    unseen: channel::Receiver<BTreeSet<PopId>>,
+    /// Heartbeats send this; a change that is announced leaves at once.
+    pub checkup: channel::Sender<Option<Checkup>>,
+    /// The signaling loop puts its latest report about caps here.
+    pub cap_report: channel::Sender<proto::control::CapReport>,
+    registered: Notify,
+    revocations: mesh_identity::revocation::Revocations,
+    asked: mpsc::Sender<Asked>,
+    /// This is the latest epoch of ours that a node calls outdated.
+    fenced: AtomicU64,
+    /// This is the latest epoch of ours that was found lost, though no newer process has our name.
+    lost: AtomicU64,
+    fenced_anew: Notify,
+}
+
+impl Shared {
+    /// A newer process registered as this POP.
+    pub fn is_fenced(&self) -> bool {
+        let epoch = self.epoch.load(Ordering::Relaxed);
+        epoch != 0 && self.fenced.load(Ordering::Relaxed) >= epoch
+    }
+
+    pub fn nodes(&self) -> Vec<Arc<Node>> {
+        self.nodes.borrow().all.clone()
+    }
+
+    /// Returns how far our clock is from the nearest of the nodes that answer, in ms.
+    pub fn skew_ms(&self) -> u64 {
+        let answering = self.nodes().into_iter().filter(|node| node.answers());
+        answering.map(|node| node.skew_ms.load(Ordering::Relaxed)).min().unwrap_or(0)
+    }
+
+    /// `[control] endpoints` was read again.
+    pub fn set_endpoints(&self, endpoints: Vec<String>) {
+        self.endpoints.send_replace(endpoints);
+    }
+
+    pub fn channels(&self) -> Vec<Channel> {
+        self.nodes().iter().map(|node| node.channel.clone()).collect()
+    }
+
+    /// Others answer heartbeats and this one does not: what it has to tell will not come.
+    fn is_cut_off(&self, node: &Node) -> bool {
+        !node.answers() && self.nodes().iter().any(|other| other.answers())
+    }
+
+    /// Returns the node to turn to after this one: the next that answers, else the next.
+    fn after(&self, left: Option<&Node>) -> Option<Arc<Node>> {
+        let mut nodes = self.nodes();
+        let is_left = |node: &Arc<Node>| left.is_some_and(|left| left.endpoint == node.endpoint);
+        let next = nodes.iter().position(is_left).map_or(0, |at| at + 1);
+        nodes.rotate_left(next);
+        nodes.iter().find(|node| !is_left(node) && node.answers()).or(nodes.first()).cloned()
+    }
+
+    /// A node says that this epoch is not ours any more.
+    fn fence(&self, epoch: u64) {
+        self.fenced.fetch_max(epoch, Ordering::Relaxed);
+        self.fenced_anew.notify_one();
+    }
+
+    /// A node says that this epoch of ours was found lost.
+    fn lose(&self, epoch: u64) {
+        self.lost.fetch_max(epoch, Ordering::Relaxed);
+        self.fenced_anew.notify_one();
+    }
+
+    /// Returns when `epoch` is over; that an older one was is no news. True means that it was found lost, and
+    /// nobody else has the name.
+    async fn until_over(&self, epoch: u64) -> bool {
+        loop {
+            if self.fenced.load(Ordering::Relaxed) >= epoch {
+                return false;
+            }
+            if self.lost.load(Ordering::Relaxed) >= epoch {
+                return true;
+            }
+            self.fenced_anew.notified().await;
+        }
+    }
+}
+
+#[derive(Debug)]
+pub struct Settings {
+    /// This is our registration; its epoch is ignored.
+    pub pop: Pop,
+    /// The client begins with these control nodes.
+    pub endpoints: Vec<String>,
+    /// The disk copy is kept here.
+    pub data_dir: PathBuf,
+    /// A path led to these POPs and none does now.
+    pub unseen: channel::Receiver<BTreeSet<PopId>>,
+}
+
+pub struct Client {
+    pub shared: Arc<Shared>,
+    watch: tokio::task::JoinHandle<()>,
+    stop: Arc<Notify>,
+}
+
+impl Client {
+    /// Starts all tasks. `view` is the disk copy, or empty.
+    pub fn start(
+        settings: Settings,
+        credentials: &Credentials,
+        view: View,
+        events: mpsc::Sender<Event>,
+        asked: mpsc::Sender<Asked>,
+        peers: tokio::sync::watch::Sender<Vec<Peer>>,
+    ) -> Result<Self, tonic::transport::Error> {
+        for endpoint in &settings.endpoints {
+            mesh_identity::dial::endpoint(endpoint)?;
+        }
+        let shared = Arc::new(Shared {
+            nodes: channel::Sender::default(),
+            endpoints: channel::Sender::new(settings.endpoints.clone()),
+            calls: AtomicU32::new(0),
+            revision: AtomicU64::new(view.revision().0),
+            epoch: AtomicU64::new(0),
+            live: AtomicBool::new(false),
+            unseen: settings.unseen.clone(),
+            checkup: channel::Sender::default(),
+            cap_report: channel::Sender::default(),
+            registered: Notify::new(),
+            revocations: credentials.revocations().clone(),
+            asked,
+            fenced: AtomicU64::new(0),
+            lost: AtomicU64::new(0),
+            fenced_anew: Notify::new(),
+        });
+        let seed = || u64::from_ne_bytes(credentials.random());
+        members::Members::start(shared.clone(), &settings, credentials.clone(), events.clone());
+        let register = Register {
+            shared: shared.clone(),
+            pop: settings.pop.clone(),
+            credentials: credentials.clone(),
+            events: events.clone(),
+        };
+        tokio::spawn(register.run(seed()));
+        tokio::spawn(shares::run(shared.clone(), events.clone()));
+        let stop = Arc::new(Notify::new());
+        let copy = Copy::new(&settings.data_dir);
+        let own = settings.pop.pop_id;
+        let watch = watch::Watch::new(shared.clone(), own, view, events, peers, copy);
+        let watch = tokio::spawn(watch.run(seed(), stop.clone()));
+        Ok(Self { shared, watch, stop })
+    }
+
+    /// Ends the watch after its last view is on disk.
+    pub async fn shutdown(self) {
+        self.stop.notify_one();
+        let _ = tokio::time::timeout(REQUEST, self.watch).await;
+    }
+}
+
+fn node(endpoint: &str, credentials: &Credentials) -> Result<Node, tonic::transport::Error> {
+    let settings = mesh_identity::dial::endpoint(endpoint)?
+        .connect_timeout(REQUEST)
+        .http2_keep_alive_interval(KEEP_ALIVE)
+        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
+    let channel = mesh_identity::dial::channel(&settings, control_name(), credentials.dial());
+    Ok(Node {
+        endpoint: endpoint.to_owned(),
+        heard: AtomicBool::new(false),
+        answered: Mutex::new(None),
+        skew_ms: AtomicU64::new(0),
+        channel,
+    })
+}
+
+/// Returns what every control node's certificate carries.
+fn control_name() -> ServerName<'static> {
+    // The constant is a DNS name; nothing verifies as the other one.
+    ServerName::try_from(CONTROL_DNS_NAME)
+        .unwrap_or(ServerName::IpAddress(std::net::Ipv4Addr::UNSPECIFIED.into()))
+}
+
+/// Enters the POP in the registry, once per process, and again when it was found lost. Who registers later has the higher epoch and
+/// the name; the older process learns it by a refused heartbeat and keeps away from then on, or the
+/// two would take each other's links for ever.
+struct Register {
+    shared: Arc<Shared>,
+    pop: Pop,
+    credentials: Credentials,
+    events: mpsc::Sender<Event>,
+}
+
+impl Register {
+    async fn run(self, seed: u64) {
+        let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5), seed);
+        let epoch = loop {
+            // The id stays the same until it is answered: a lost answer does not count twice.
+            let request_id = hex(&self.credentials.random::<16>());
+            let epoch = self.until_answered(&request_id, &mut backoff).await;
+            tracing::info!(epoch, "registered with the control plane");
+            if self.events.send(Event::Registered(Epoch(epoch))).await.is_err() {
+                return;
+            }
+            self.shared.epoch.store(epoch, Ordering::Relaxed);
+            self.shared.registered.notify_waiters();
+            if !self.shared.until_over(epoch).await {
+                break epoch;
+            }
+            tracing::warn!(
+                epoch,
+                "this POP was found lost while it was out of reach, and others took its calls over: \
+                 leaving them, and registering anew"
+            );
+            self.shared.epoch.store(0, Ordering::Relaxed);
+            if self.events.send(Event::Lost).await.is_err() {
+                return;
+            }
+        };
+        tracing::error!(
+            epoch,
+            "fenced: a newer process registered as this POP. This one takes no more calls and has \
+             closed its links; stop it, or restart it to take the name back"
+        );
+        // The process is ending otherwise.
+        let _ = self.events.send(Event::Fenced).await;
+    }
+
+    async fn until_answered(&self, request_id: &str, backoff: &mut Backoff) -> u64 {
+        loop {
+            let mut why = String::new();
+            for node in self.shared.nodes() {
+                let options =
+                    Some(WriteOptions { request_id: request_id.to_owned(), ..<_>::default() });
+                let pop = Some(self.pop.clone());
+                let mut client = PopsClient::new(node.channel.clone());
+                let request = client.register(RegisterPopRequest { options, pop });
+                match tokio::time::timeout(REQUEST, request).await {
+                    Ok(Ok(response)) => {
+                        return response.into_inner().pop.map_or(0, |pop| pop.epoch);
+                    }
+                    Ok(Err(status)) => why = format!("{} {}", node.endpoint, said(&status)),
+                    Err(_) => why = format!("{} is silent", node.endpoint),
+                }
+            }
+            tracing::warn!(why, "no control node registers this POP yet; trying on");
+            tokio::time::sleep(backoff.delay()).await;
+        }
+    }
+}
+
+/// Returns what a node answered, without the nested causes.
+fn said(status: &Status) -> String {
+    format!("answered {:?}: {}", status.code(), status.message())
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut text, byte| {
+        // Writing to a String does not fail.
+        let _ = write!(text, "{byte:02x}");
+        text
+    })
+}

@@ -1,0 +1,200 @@
+//! Erases a person's number from the call records and waiting events in `data_dir`.
+//!
+//! Lines are overwritten in place and keep their length. So writers go on appending, the cursors of
+//! queues stay right, and no record is lost to billing. A second reading is the proof.
+
+mod mask;
+
+use std::collections::{BTreeSet, VecDeque};
+use std::fs::{self, File};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::io::{self, BufRead as _, BufReader};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use proto::control::{Erasure, PopAnswer};
+use proto::e164::E164;
+use serde::Serialize;
+
+use crate::outbox::Outbox;
+
+/// So many erasures may run or have their report kept.
+const JOBS_MAX: usize = 8;
+/// So many ids of calls, and names of files, fit into one answer.
+const CALLS_MAX: usize = 20_000;
+const UNREAD_MAX: usize = 100;
+
+/// This runs erasures, each on a thread of its own.
+pub struct Eraser {
+    data_dir: PathBuf,
+    outbox: Outbox,
+    jobs: VecDeque<Job>,
+}
+
+struct Job {
+    /// This is a hash of the request, so that the number is not kept.
+    key: u64,
+    report: Arc<OnceLock<String>>,
+}
+
+impl Eraser {
+    pub fn new(data_dir: &Path, outbox: &Outbox) -> Self {
+        Self { data_dir: data_dir.to_owned(), outbox: outbox.clone(), jobs: VecDeque::new() }
+    }
+
+    pub(crate) fn data_dir(&self) -> PathBuf {
+        self.data_dir.clone()
+    }
+
+    /// The document of the answer is empty until the erasure is done.
+    pub fn answer(&mut self, wanted: &Erasure) -> Result<PopAnswer, String> {
+        let hasher = BuildHasherDefault::<DefaultHasher>::new();
+        let key = hasher.hash_one((&wanted.erasure_id, &wanted.e164, wanted.validate_only));
+        if let Some(job) = self.jobs.iter().find(|job| job.key == key) {
+            let document = job.report.get().cloned().unwrap_or_default();
+            return Ok(PopAnswer { document, ..PopAnswer::default() });
+        }
+        if !wanted.begin {
+            return Err("this POP does not know the erasure any more: begin again".into());
+        }
+        if self.jobs.len() >= JOBS_MAX {
+            let done = self.jobs.iter().position(|job| job.report.get().is_some());
+            self.jobs.remove(done.ok_or("too many erasures are running: try again later")?);
+        }
+        let number = E164::parse(&wanted.e164).map_err(|error| format!("e164 {error}"))?;
+        let job = Job { key, report: Arc::default() };
+        let (dir, outbox, report) =
+            (self.data_dir.clone(), self.outbox.clone(), job.report.clone());
+        let only_finds = wanted.validate_only;
+        let started = std::thread::Builder::new().name("erase".into()).spawn(move || {
+            let found =
+                if only_finds { find(&dir, &number) } else { erase(&dir, &outbox, &number) };
+            report.get_or_init(|| serde_json::json!(found).to_string());
+        });
+        started.map_err(|error| error.to_string())?;
+        self.jobs.push_back(job);
+        Ok(PopAnswer::default())
+    }
+}
+
+#[derive(Debug, Default, Serialize)]
+struct Report {
+    files: u64,
+    /// These count the lines that had the number, and those that have it now.
+    records: u64,
+    left: u64,
+    calls: BTreeSet<String>,
+    /// This holds what may hold the number and could not be dealt with, and why.
+    unread: BTreeSet<String>,
+}
+
+fn find(dir: &Path, number: &E164) -> Report {
+    let mut pass = Pass { number, overwrites: false, report: Report::default() };
+    pass.visit(dir);
+    Report { left: pass.report.records, ..pass.report }
+}
+
+fn erase(dir: &Path, outbox: &Outbox, number: &E164) -> Report {
+    let mut pass = Pass { number, overwrites: true, report: Report::default() };
+    outbox.visit_segments(&mut |path| pass.visit(path));
+    pass.visit(dir);
+    let proof = find(dir, number);
+    pass.report.unread.extend(proof.unread);
+    Report { files: proof.files, left: proof.left, ..pass.report }
+}
+
+/// This is one reading of all files.
+struct Pass<'a> {
+    number: &'a E164,
+    overwrites: bool,
+    report: Report,
+}
+
+impl Pass<'_> {
+    fn visit(&mut self, path: &Path) {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let outcome = if path.is_dir() && name != "lost+found" {
+            self.read_directory(path)
+        } else if name.starts_with("cdr") || name.contains(".jsonl") {
+            self.read_file(path)
+        } else {
+            Ok(())
+        };
+        // A segment of a queue vanishes when it is delivered.
+        if let Err(error) = outcome
+            && error.kind() != io::ErrorKind::NotFound
+            && self.report.unread.len() < UNREAD_MAX
+        {
+            self.report.unread.insert(format!("{}: {error}", path.display()));
+        }
+    }
+
+    fn read_directory(&mut self, path: &Path) -> io::Result<()> {
+        fs::read_dir(path)?.try_for_each(|entry| entry.map(|entry| self.visit(&entry.path())))
+    }
+
+    fn read_file(&mut self, path: &Path) -> io::Result<()> {
+        let mut reader = BufReader::with_capacity(1 << 16, File::open(path)?);
+        // A loss of power may leave zeros.
+        if !matches!(reader.fill_buf()?.first(), None | Some(b'{' | b'\n' | 0)) {
+            return Err(io::Error::other("it is not JSON lines: unpack it or remove it"));
+        }
+        let (mut line, mut offset, mut writer) = (Vec::new(), 0, None);
+        while reader.read_until(b'\n', &mut line)? > 0 {
+            if let Some(found) = mask::mask(&mut line, self.number) {
+                self.count(found.call);
+                if self.overwrites {
+                    let file = writer.take().map_or_else(|| reopen(path, reader.get_ref()), Ok)?;
+                    writer.insert(file).write_all_at(&line, offset)?;
+                }
+            }
+            offset += line.len() as u64;
+            line.clear();
+        }
+        self.report.files += 1;
+        writer.map_or(Ok(()), |file: File| file.sync_data())
+    }
+
+    fn count(&mut self, call: Option<String>) {
+        self.report.records += 1;
+        if self.report.calls.len() < CALLS_MAX {
+            self.report.calls.extend(call);
+        } else {
+            self.report.unread.insert(format!("only the first {CALLS_MAX} calls are listed"));
+        }
+    }
+}
+
+/// Opens for writing the file that is being read. One without the number may be read-only.
+fn reopen(path: &Path, read: &File) -> io::Result<File> {
+    let file = File::options().write(true).open(path)?;
+    if file.metadata()?.ino() != read.metadata()?.ino() {
+        return Err(io::Error::other("it was rotated meanwhile: erase again"));
+    }
+    Ok(file)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rotated_files_and_old_queues_are_erased_and_a_packed_file_is_named() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, number) = (dir.path(), E164::parse("+4930123456").unwrap());
+        let text = "{\"to\":\"+4930999999\"}\n{\"to\":\"+4930123456\"}\n{\"from\":\"+4930123456";
+        let names = ["cdr.jsonl", "cdr.jsonl.1", "outbox/old/000000000001.jsonl"];
+        fs::create_dir_all(dir.join("outbox/old")).unwrap();
+        names.iter().for_each(|name| fs::write(dir.join(name), text).unwrap());
+        fs::write(dir.join("cdr.jsonl.2.gz"), [0x1f, 0x8b, 8]).unwrap();
+        assert_eq!(find(dir, &number).left, 6);
+        let report = erase(dir, &Outbox::default(), &number);
+        assert_eq!((report.files, report.records, report.left), (3, 6, 0));
+        assert!(report.unread.first().unwrap().contains("cdr.jsonl.2.gz"));
+        for name in names {
+            let now = fs::read_to_string(dir.join(name)).unwrap();
+            assert_eq!(now, text.replace("+4930123456", "xxxxxxxxxxx"));
+        }
+    }
+}

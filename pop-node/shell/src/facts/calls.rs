@@ -1,0 +1,154 @@
+//! The facts that the signaling loop has.
+
+use std::collections::BTreeMap;
+
+use mesh_host::diagnosis::facts::{Case, Counted, PopFacts, Reflection, Seen, TrunkFacts};
+use pop_core::bans::Ban;
+use pop_core::health::TrunkState;
+use pop_core::history::{Direction, LegHistory, Outcome};
+use pop_core::pop::{Pop, RegistrationState};
+use pop_core::symptoms;
+use proto::id::{CallId, TrunkId};
+use proto::profile::phone::is_phone;
+use proto::time::{Duration, Instant};
+
+/// Callers begin to give up when they hear nothing for so long.
+const SLOW: Duration = Duration::from_secs(8);
+/// Of a trunk so many statuses, and so many bans, are told.
+const LISTED_MAX: usize = 10;
+
+/// An account has no address of its own, so only the user ties a ban to it.
+fn banned_trunk(pop: &Pop, ban: &Ban) -> Option<TrunkId> {
+    let user = ban.user.as_deref().and_then(|user| user.strip_suffix("@phones"));
+    user.and_then(|user| TrunkId::new(user).ok())
+        .filter(|id| pop.view().trunk(id).is_some_and(is_phone))
+        .or_else(|| pop.view().acl().trunk(ban.source.address()).cloned())
+}
+
+/// Returns the facts since `from`, of one call or of all.
+pub(super) fn gather(pop: &Pop, from: Instant, only: Option<CallId>, now: Instant) -> PopFacts {
+    let mut trunks = BTreeMap::<TrunkId, TrunkFacts>::new();
+    for leg in pop.history().live().chain(pop.history().ended_after(from)) {
+        let is_meant = only.is_none_or(|id| leg.call_id == Some(id) || leg.joined.contains(&id));
+        if let Some(id) = leg.trunk.as_ref().filter(|_| is_meant) {
+            count_leg(trunks.entry(id.clone()).or_default(), leg, from, now);
+        }
+    }
+    for (id, noted) in pop.symptoms(from, only, now) {
+        let trunk = trunks.entry(id).or_default();
+        trunk.examined = noted.calls;
+        for (symptom, seen) in noted.seen {
+            trunk.symptoms.insert(symptom.name().to_owned(), describe(seen, now));
+        }
+    }
+    add_standing(&mut trunks, pop, from, now);
+    let known = trunks.into_iter().filter_map(|(id, facts)| {
+        let limit = pop.view().trunk(&id)?.max_calls;
+        let is_meant = only.is_none() || facts.calls + facts.attempts + facts.examined > 0;
+        is_meant.then(|| (id.to_string(), TrunkFacts { limit, ..facts }))
+    });
+    PopFacts {
+        calls: pop.active_calls(),
+        calls_limit: pop.calls_limit(),
+        ports_used: pop.ports_used(),
+        ports_limit: pop.ports_limit(),
+        trunks: known.collect(),
+        ..PopFacts::default()
+    }
+}
+
+fn count_leg(trunk: &mut TrunkFacts, leg: &LegHistory, from: Instant, now: Instant) {
+    trunk.calls += u64::from(leg.end.is_none());
+    let Some(outcome) = leg.outcome.filter(|_| leg.started >= from) else { return };
+    trunk.attempts += 1;
+    trunk.answered += u64::from(outcome == Outcome::Answered);
+    if leg.direction == Direction::Out {
+        trunk.sent += 1;
+        trunk.slow += u64::from(leg.post_dial_delay >= Some(SLOW));
+    }
+    let Some(end) = leg.end.filter(|_| outcome != Outcome::Answered) else { return };
+    if leg.direction == Direction::In {
+        let ago = now.since(end.at).as_secs();
+        let first = Counted { count: 0, last_seconds_ago: ago };
+        let cause = trunk.causes.entry(end.cause.to_owned()).or_insert(first);
+        *cause =
+            Counted { count: cause.count + 1, last_seconds_ago: cause.last_seconds_ago.min(ago) };
+    } else if outcome == Outcome::Failed {
+        trunk.failed += 1;
+        if trunk.statuses.len() < LISTED_MAX || trunk.statuses.contains_key(&end.status) {
+            *trunk.statuses.entry(end.status).or_default() += 1;
+        }
+    }
+}
+
+fn describe(seen: symptoms::Seen, now: Instant) -> Seen {
+    let case = |case: &symptoms::Case| Case {
+        call: case.call.to_string(),
+        seconds_ago: now.since(case.at).as_secs(),
+        lasted_seconds: case.lasted.as_secs(),
+        hung_up: case.hung_up,
+    };
+    Seen {
+        count: seen.count,
+        calls_since: seen.calls_since,
+        cases: seen.cases.iter().rev().map(case).collect(),
+        evidence: seen.evidence.into_iter().map(|(label, is)| (label.to_owned(), is)).collect(),
+    }
+}
+
+/// Adds what is known of trunks outside of their calls.
+fn add_standing(
+    trunks: &mut BTreeMap<TrunkId, TrunkFacts>,
+    pop: &Pop,
+    from: Instant,
+    now: Instant,
+) {
+    for echo in pop.reflections(from) {
+        let Ok(id) = TrunkId::new(&echo.trunk) else { continue };
+        trunks.entry(id).or_default().reflection = Some(Reflection {
+            seconds_ago: now.since(echo.at).as_secs(),
+            local: Some(echo.local.ip()),
+            told_sip: echo.told_sip,
+            told_media: echo.told_media.to_string(),
+            seen: echo.seen,
+            changed_via: echo.changed_via,
+        });
+    }
+    for (id, health) in pop.watched_trunks(now) {
+        if health.state == TrunkState::Down {
+            trunks.entry(id).or_default().down = Some(health.to_string());
+        }
+    }
+    for (id, registration) in pop.registrations(now) {
+        if matches!(registration.state, RegistrationState::Failed) {
+            trunks.entry(id).or_default().unregistered = Some(registration.finding);
+        }
+    }
+    // Scanners are banned and unknown all day. Only what is at or near a trunk's address is told,
+    // and what bars the user of an account.
+    for ban in pop.bans(now) {
+        let Some(id) = banned_trunk(pop, &ban) else { continue };
+        let (bans, left) = (&mut trunks.entry(id).or_default().bans, ban.until.since(now));
+        if bans.len() < LISTED_MAX {
+            bans.push(format!(
+                "{} for {} s more: {}",
+                ban.source,
+                left.as_secs(),
+                ban.offence.name()
+            ));
+        }
+    }
+    for source in pop.unknown_sources(from) {
+        let Some(nearest) = source.nearest else { continue };
+        // A connection is closed before it can say anything.
+        let count = if source.transport.is_reliable() { source.count } else { source.invites };
+        if count > 0 {
+            let counted = Counted { count, last_seconds_ago: now.since(source.last).as_secs() };
+            trunks
+                .entry(nearest.trunk)
+                .or_default()
+                .strangers
+                .insert(source.address.to_string(), counted);
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! The facts that `meshctl doctor`, `health` and `top` ask a POP for.
+//!
+//! One task reads the counters every few seconds, so that it knows when they grew. All else is gathered only
+//! when somebody asks. Nothing is judged here.
+
+mod calls;
+pub(crate) mod host;
+mod routes;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use mesh_host::diagnosis::facts::{CONNTRACK_DROPS, Counted, PopFacts, RATED, RATED_BAD};
+use pop_core::pop::Refusal;
+use pop_core::symptoms::Tally;
+use pop_media::bgp::FeedState;
+use pop_media::media::{Rated, Rating};
+use proto::control::{FactsQuestion, PopAnswer};
+use proto::id::CallId;
+use proto::symptom::MEMORY;
+use proto::time::{Duration, Instant};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::MissedTickBehavior;
+
+use self::host::Ticks;
+use crate::admin::Page;
+use crate::admin::ask::{DOCUMENT_BYTES_MAX, inspect};
+use crate::clock::unix_ms;
+use crate::config::Config;
+use crate::drops::Reason;
+use crate::sip_tls::Certificates;
+
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// What is amiss for a moment in the normal course of things is told once so many looks have seen it.
+const LOOKS: usize = 3;
+
+pub struct Request {
+    question: FactsQuestion,
+    answer: oneshot::Sender<Result<PopAnswer, String>>,
+}
+
+pub(crate) async fn ask(
+    gatherer: &mpsc::Sender<Request>,
+    question: FactsQuestion,
+) -> Result<PopAnswer, String> {
+    let (answer, said) = oneshot::channel();
+    // If it cannot be sent, its answer is dropped with it.
+    let _ = gatherer.send(Request { question, answer }).await;
+    said.await.map_err(|_| "the process is ending")?
+}
+
+struct Look {
+    ticks: Ticks,
+    unguarded: usize,
+    view_is_live: bool,
+    unreached: Vec<String>,
+}
+
+pub(crate) struct Gatherer {
+    page: Arc<Page>,
+    config: Config,
+    certificates: Arc<Certificates>,
+    /// Each counter has its last reading, and when it grew.
+    counters: BTreeMap<&'static str, (u64, Tally)>,
+    looks: VecDeque<Look>,
+    udp_errors: [Option<u64>; 2],
+    busy_percent: u32,
+}
+
+impl Gatherer {
+    pub(crate) fn new(page: Arc<Page>, config: Config, certificates: Arc<Certificates>) -> Self {
+        // The kernel began to count before this process did.
+        let counters =
+            BTreeMap::from([(CONNTRACK_DROPS, (host::conntrack_drops(), Tally::default()))]);
+        Self {
+            page,
+            config,
+            certificates,
+            counters,
+            looks: VecDeque::new(),
+            udp_errors: [None; 2],
+            busy_percent: 0,
+        }
+    }
+
+    pub(crate) async fn run(mut self, mut requests: mpsc::Receiver<Request>) {
+        let mut turns = tokio::time::interval(LOOK_EVERY);
+        turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                _ = turns.tick() => self.look().await,
+                Some(request) = requests.recv() => {
+                    // It is fine if nobody waits any more.
+                    let _ = request.answer.send(self.answer(&request.question).await);
+                }
+            }
+        }
+    }
+
+    async fn look(&mut self) {
+        let read = inspect(&self.page.signaling, |pop, _| {
+            (pop.counters().clone(), pop.guarding().unguarded, pop.unreached())
+        });
+        let Ok((counters, unguarded, unreached)) = read.await else { return };
+        for refusal in Refusal::ALL {
+            let capsules =
+                if *refusal == Refusal::Overload { counters.capsules_without_room } else { 0 };
+            self.note(refusal.name(), counters.refused(*refusal).saturating_sub(capsules));
+        }
+        // The table of all sockets is long, so it is read only if the kernel dropped anything.
+        if std::mem::replace(&mut self.udp_errors, crate::signs::udp_errors()) != self.udp_errors {
+            self.page.count_socket_drops().await;
+        }
+        for reason in Reason::ALL {
+            self.note(reason.name(), self.page.drops.get(*reason));
+        }
+        self.note(CONNTRACK_DROPS, host::conntrack_drops());
+        if let Some(media) = self.page.media.status().await {
+            let rated = |rating| {
+                media.counters.ratings(Rated::Leg, rating)
+                    + media.counters.ratings(Rated::Stream, rating)
+            };
+            self.note(RATED, Rating::ALL.into_iter().map(rated).sum());
+            self.note(RATED_BAD, rated(Rating::Bad) + rated(Rating::Unusable));
+            self.busy_percent = media.busy_percent;
+        }
+        let view_is_live = self.page.control.live.load(Ordering::Relaxed);
+        self.looks.truncate(LOOKS - 1);
+        self.looks.push_front(Look { ticks: Ticks::read(), unguarded, view_is_live, unreached });
+    }
+
+    fn note(&mut self, name: &'static str, total: u64) {
+        let (before, tally) = self.counters.entry(name).or_default();
+        if total > *before {
+            tally.add(total - *before, self.page.clock.now());
+        }
+        *before = total;
+    }
+
+    async fn answer(&self, question: &FactsQuestion) -> Result<PopAnswer, String> {
+        let only = match question.call_id.as_str() {
+            "" => None,
+            id => Some(CallId::parse(id).ok_or("call_id does not have 32 hexadecimal digits")?),
+        };
+        let from =
+            self.page.clock.now().before(Duration::from_secs(question.seconds.into()).min(MEMORY));
+        let mut facts =
+            inspect(&self.page.signaling, move |pop, now| calls::gather(pop, from, only, now))
+                .await?;
+        if let Some(bgp) = &self.page.bgp
+            && let Some(report) = bgp.report().await
+        {
+            let silent = report.routers.iter().filter(|router| router.state != FeedState::Up);
+            facts.silent_routers = silent
+                .map(|router| format!("{}: {}", router.address, router.state.name()))
+                .collect();
+        }
+        // The disk may hang, and writing takes its time when there are many trunks.
+        let document = tokio::task::block_in_place(|| write(self.complete(facts, from)));
+        Ok(PopAnswer { document, ..PopAnswer::default() })
+    }
+
+    fn complete(&self, mut facts: PopFacts, from: Instant) -> PopFacts {
+        let (now, looks) = (self.page.clock.now(), &self.looks);
+        for (name, (_, tally)) in &self.counters {
+            if let Some(last) = tally.last().filter(|last| *last >= from) {
+                let counted = Counted {
+                    count: tally.since(from),
+                    last_seconds_ago: now.since(last).as_secs(),
+                };
+                facts.counted.insert((*name).to_owned(), counted);
+            }
+        }
+        if let Some(oldest) = looks.get(LOOKS - 1) {
+            facts.unguarded = looks.iter().map(|look| look.unguarded).min().unwrap_or(0);
+            facts.view_is_stale = !looks.iter().any(|look| look.view_is_live);
+            facts.unreached = oldest.unreached.clone();
+            facts.unreached.retain(|pop| looks.iter().all(|look| look.unreached.contains(pop)));
+        }
+        if let (Some(oldest), Some(newest)) = (looks.back(), looks.front()) {
+            facts.host = host::look(&self.config, &oldest.ticks, &newest.ticks);
+        }
+        let ports = &self.config.media_ports;
+        PopFacts {
+            media_ports: format!("{}-{}", ports.start(), ports.end()),
+            busy_percent: self.busy_percent,
+            certificate: mesh_identity::renew::facts(),
+            sip_certificates: self.certificates.describe_expiring(),
+            unix_ms: unix_ms(),
+            ..facts
+        }
+    }
+}
+
+/// If the answer is too long, the trunks with the fewest calls are left out.
+fn write(mut facts: PopFacts) -> String {
+    loop {
+        let document = serde_json::to_string(&facts).unwrap_or_default();
+        if document.len() <= DOCUMENT_BYTES_MAX || facts.trunks.is_empty() {
+            return document;
+        }
+        let mut trunks: Vec<_> = std::mem::take(&mut facts.trunks).into_iter().collect();
+        trunks.sort_by_key(|(_, trunk)| trunk.examined.max(trunk.attempts));
+        let left_out = trunks.len().div_ceil(3);
+        facts.trunks_left_out += left_out;
+        facts.trunks = trunks.into_iter().skip(left_out).collect();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mesh_host::diagnosis::facts::TrunkFacts;
+
+    use super::*;
+
+    #[test]
+    fn an_answer_that_is_too_long_keeps_the_busiest_trunks_and_says_so() {
+        let trunk = |attempts| TrunkFacts {
+            attempts,
+            down: Some("x".repeat(100_000)),
+            ..TrunkFacts::default()
+        };
+        let trunks = (0..12).map(|n| (format!("t{n}"), trunk(n))).collect();
+        let facts: PopFacts =
+            serde_json::from_str(&write(PopFacts { trunks, ..PopFacts::default() })).unwrap();
+        assert_eq!((facts.trunks.len(), facts.trunks_left_out), (8, 4));
+        assert!(facts.trunks.contains_key("t11") && !facts.trunks.contains_key("t3"));
+    }
+}

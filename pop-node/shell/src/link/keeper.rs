@@ -1,0 +1,389 @@
+//! The task around [`pop_media::overlay::Paths`]: probes in and out, routes to the media threads.
+//!
+//! It compares with the [`registry`](super::registry) whenever something happened and is never told what, so the order in
+//! which other tasks report does not matter.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use pop_core::sickness::{self, Heard, Hearing};
+use pop_media::bgp::Hint;
+use pop_media::media::PathCounts;
+use pop_media::overlay::{Moment, PathCommand, Paths, PathsConfig, PeerReport, RelayKeys, Route};
+use proto::id::PopId;
+use proto::overlay::{Datagram, PathId, PopTag, Relayed};
+use proto::time::Instant;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::registry::{Instance, Registry};
+use crate::clock::Clock;
+use crate::drops::{Drops, Reason};
+use crate::media;
+
+/// So many inputs may wait: 40 ms of 200 peers at full rate.
+pub(super) const INPUTS_MAX: usize = 4_096;
+/// So many inputs are taken before timers get their turn.
+const INPUTS_PER_TURN: usize = 256;
+/// What media threads counted is looked at so often.
+const COUNTS: Duration = Duration::from_millis(100);
+/// So often the keeper looks which POPs are out of sight.
+const UNSEEN: Duration = Duration::from_millis(50);
+/// Nobody hears so small a change of a round trip.
+const TELL_MIN: Duration = Duration::from_millis(1);
+
+#[derive(Debug)]
+pub(super) enum Input {
+    /// The connections with a POP are not what they were: the registry has them.
+    Changed(PopId),
+    /// These are the other POPs of the view.
+    Known(Vec<PopId>),
+    /// This holds a probe for us, and the POP at the other end of the connection.
+    Probe(PopId, Bytes),
+    /// Each hint is about the way from an upstream of ours to an address.
+    Hints(Vec<(u8, IpAddr, Hint)>),
+    Report(oneshot::Sender<Vec<PeerReport>>),
+    /// This asks for the paths to a POP at a moment.
+    Past(String, Instant, oneshot::Sender<Option<Moment>>),
+}
+
+#[derive(Clone)]
+pub(super) struct Known {
+    /// These are addresses at the other ends of paths.
+    pub(super) remotes: watch::Receiver<BTreeSet<IpAddr>>,
+    /// A path led to these POPs and none does now.
+    pub(super) unseen: watch::Receiver<BTreeSet<PopId>>,
+    pub(super) heard: watch::Receiver<Heard>,
+}
+
+pub(super) struct Keeper {
+    paths: Paths,
+    own: PopTag,
+    registry: Arc<Registry>,
+    media: media::Handle,
+    clock: Clock,
+    drops: Drops,
+    inputs: mpsc::Receiver<Input>,
+    peers: BTreeMap<PopTag, PopId>,
+    /// These are the POPs of the view.
+    known: Vec<PopId>,
+    /// These are the connections the paths know of.
+    connected: BTreeMap<PopId, (Instance, BTreeMap<PathId, usize>)>,
+    own_id: PopId,
+    /// This holds our upstream and their address, of each direct path.
+    ways: BTreeMap<(PopId, PathId), (u8, IpAddr)>,
+    hints: BTreeMap<(u8, IpAddr), Hint>,
+    remotes: watch::Sender<BTreeSet<IpAddr>>,
+    unseen: watch::Sender<BTreeSet<PopId>>,
+    /// That was last looked at then.
+    looked: Instant,
+    hearing: Hearing,
+    heard: watch::Sender<Heard>,
+    listened: Instant,
+    /// These are routes the media threads had no room for.
+    held: BTreeMap<PopId, Route>,
+    keys: BTreeMap<PopTag, Option<RelayKeys>>,
+    /// The media threads have yet to get the keys of these peers.
+    rekeyed: BTreeSet<PopId>,
+    /// These are round trips the media threads know.
+    told: BTreeMap<PopId, Duration>,
+    /// This is an answer of the media threads under way.
+    counts: Option<oneshot::Receiver<Vec<PathCounts>>>,
+}
+
+impl Keeper {
+    pub(super) fn new(
+        config: PathsConfig,
+        registry: Arc<Registry>,
+        media: media::Handle,
+        clock: Clock,
+        drops: Drops,
+        inputs: mpsc::Receiver<Input>,
+    ) -> (Self, Known) {
+        let (remotes, addresses) = watch::channel(BTreeSet::new());
+        let (unseen, out_of_sight) = watch::channel(BTreeSet::new());
+        let keeper = Self {
+            own: PopTag::of(&config.own),
+            own_id: config.own.clone(),
+            ways: BTreeMap::new(),
+            hints: BTreeMap::new(),
+            remotes,
+            unseen,
+            looked: Instant::ZERO,
+            hearing: Hearing::default(),
+            heard: watch::Sender::default(),
+            listened: Instant::ZERO,
+            paths: Paths::new(config),
+            registry,
+            media,
+            clock,
+            drops,
+            inputs,
+            peers: BTreeMap::new(),
+            known: Vec::new(),
+            connected: BTreeMap::new(),
+            held: BTreeMap::new(),
+            keys: BTreeMap::new(),
+            rekeyed: BTreeSet::new(),
+            told: BTreeMap::new(),
+            counts: None,
+        };
+        let heard = keeper.heard.subscribe();
+        (keeper, Known { remotes: addresses, unseen: out_of_sight, heard })
+    }
+
+    pub(super) async fn run(mut self) {
+        let mut look = tokio::time::interval(COUNTS);
+        look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            let wake = self.paths.poll_timeout().map(|at| self.clock.deadline(at));
+            tokio::select! {
+                biased;
+                // What came is read before it is called late.
+                input = self.inputs.recv() => {
+                    let Some(input) = input else { return };
+                    self.take(input);
+                    for _ in 0..INPUTS_PER_TURN {
+                        let Ok(input) = self.inputs.try_recv() else { break };
+                        self.take(input);
+                    }
+                }
+                Some(counts) = answer(&mut self.counts) => self.count(counts),
+                () = sleep_until(wake) => {}
+                _ = look.tick(), if self.counts.is_none() => {
+                    self.counts = self.media.path_counts();
+                }
+            }
+            let now = self.clock.now();
+            if self.paths.poll_timeout().is_some_and(|at| at <= now) {
+                self.paths.handle_timeout(now);
+            }
+            if now - self.looked >= UNSEEN {
+                self.looked = now;
+                self.look_around(now);
+            }
+            if now - self.listened >= sickness::INTERVAL {
+                self.listened = now;
+                self.heard.send_replace(self.hearing.look(self.paths.receptions(now), now));
+            }
+            self.execute();
+        }
+    }
+
+    fn look_around(&self, now: Instant) {
+        let unseen: BTreeSet<PopId> = self.paths.unseen(now).cloned().collect();
+        self.unseen.send_if_modified(|known| {
+            let changed = *known != unseen;
+            if changed {
+                tracing::info!(pops = ?unseen, "POPs out of sight");
+            }
+            *known = unseen;
+            changed
+        });
+    }
+
+    fn take(&mut self, input: Input) {
+        let now = self.clock.now();
+        match input {
+            Input::Changed(peer) => self.compare(&peer, now),
+            Input::Known(known) => self.know(known, now),
+            Input::Probe(peer, bytes) => {
+                if !self.probe(&peer, &bytes) {
+                    self.drops.count(Reason::ProbeUnknown);
+                }
+            }
+            Input::Hints(hints) => {
+                for (upstream, address, hint) in hints {
+                    self.hint((upstream, address), hint);
+                }
+            }
+            // It is fine if nobody waits any more.
+            Input::Past(peer, at, answer) => drop(answer.send(self.paths.past(&peer, at))),
+            Input::Report(answer) => drop(answer.send(self.paths.report(now))),
+        }
+    }
+
+    /// Catches up with whatever happened since the last look, in whatever order it was told.
+    fn compare(&mut self, peer: &PopId, now: Instant) {
+        let (instance, ids) = self.registry.state(peer);
+        if !ids.is_empty() {
+            self.peers.insert(PopTag::of(peer), peer.clone());
+            self.keys.insert(PopTag::of(peer), self.registry.relay_keys(peer));
+            self.rekeyed.insert(peer.clone());
+        }
+        let (process, known) =
+            self.connected.entry(peer.clone()).or_insert_with(|| (instance, BTreeMap::new()));
+        if *process != instance {
+            (*process, *known) = (instance, BTreeMap::new());
+            self.paths.handle_restart(peer, now);
+        }
+        for path in known.keys().filter(|path| !ids.contains_key(path)) {
+            self.paths.handle_link(peer, *path, false, now);
+        }
+        let is_new = |(path, id): &(&PathId, &usize)| known.get(path) != Some(id);
+        let new: Vec<PathId> = ids.iter().filter(is_new).map(|(path, _)| *path).collect();
+        for path in &new {
+            self.paths.handle_link(peer, *path, true, now);
+        }
+        *known = ids;
+        for path in new {
+            self.locate(peer.clone(), path);
+        }
+    }
+
+    fn know(&mut self, known: Vec<PopId>, now: Instant) {
+        let before = std::mem::replace(&mut self.known, known);
+        for peer in before.iter().filter(|peer| !self.known.contains(peer)) {
+            tracing::info!(%peer, "no longer of this mesh: its paths are forgotten");
+            self.peers.remove(&PopTag::of(peer));
+            self.keys.remove(&PopTag::of(peer));
+            self.connected.remove(peer);
+            self.held.remove(peer);
+            self.paths.forget(peer, now);
+            self.ways.retain(|(other, _), _| other != peer);
+        }
+        self.tell_remotes();
+        // One that is back may have been connected all the time.
+        let back = self.known.iter().filter(|peer| !before.contains(peer)).cloned();
+        for peer in back.collect::<Vec<_>>() {
+            self.compare(&peer, now);
+        }
+    }
+
+    /// Notes where a path that came up leads, and what is held against that.
+    fn locate(&mut self, peer: PopId, path: PathId) {
+        let connection = self.registry.get(&peer, path);
+        let (Some((lower, higher)), Some(connection)) = (path.upstreams(), connection) else {
+            return;
+        };
+        let ours = if self.own_id < peer { lower } else { higher };
+        let way = (ours, connection.remote_address().ip().to_canonical());
+        // An empty hint is told, too: what was held against another address is no matter of this one.
+        let hint = self.hints.get(&way).cloned().unwrap_or_default();
+        self.paths.handle_hint(&peer, path, hint, self.clock.now());
+        self.ways.insert((peer, path), way);
+        self.tell_remotes();
+    }
+
+    fn tell_remotes(&self) {
+        let addresses: BTreeSet<IpAddr> = self.ways.values().map(|(_, address)| *address).collect();
+        self.remotes.send_if_modified(|known| {
+            let changed = *known != addresses;
+            *known = addresses;
+            changed
+        });
+    }
+
+    fn hint(&mut self, way: (u8, IpAddr), hint: Hint) {
+        let now = self.clock.now();
+        for ((peer, path), _) in self.ways.iter().filter(|(_, at)| **at == way) {
+            tracing::debug!(%peer, path = path.0, risk = hint.risk, drain = ?hint.drain, "BGP");
+            self.paths.handle_hint(peer, *path, hint.clone(), now);
+        }
+        if hint == Hint::default() {
+            self.hints.remove(&way);
+        } else {
+            self.hints.insert(way, hint);
+        }
+    }
+
+    /// Returns the keys with the far end of a probe, if it goes through a third POP.
+    fn find_keys(&self, probe: &[u8], far_end: fn(Relayed) -> PopTag) -> Option<&RelayKeys> {
+        let ends = Datagram::decode(probe).ok()?.header.relayed?;
+        self.keys.get(&far_end(ends))?.as_ref()
+    }
+
+    fn probe(&mut self, peer: &PopId, bytes: &Bytes) -> bool {
+        let proven = match self.find_keys(bytes, |ends| ends.from) {
+            Some(keys) => keys.verify(bytes),
+            None => Some(bytes.as_ref()),
+        };
+        let Some(Ok(datagram)) = proven.map(Datagram::decode) else { return false };
+        let (from, via) = match datagram.header.relayed {
+            None => (Some(peer), None),
+            Some(ends) if ends.to == self.own => (self.peers.get(&ends.from), Some(peer)),
+            Some(_) => (None, None),
+        };
+        let Some(from) = from.cloned() else { return false };
+        self.paths.handle_probe(&from, via, &datagram, self.clock.now())
+    }
+
+    fn count(&mut self, counts: Vec<PathCounts>) {
+        let now = self.clock.now();
+        for PathCounts { peer, sent, received } in counts {
+            self.paths.handle_media(&peer, sent, received.into_iter(), now);
+        }
+        self.tell_round_trips();
+    }
+
+    /// Tells the media threads, for their ratings, only what changed by more than a tenth.
+    fn tell_round_trips(&mut self) {
+        for (peer, now) in self.paths.round_trips() {
+            let told = self.told.get(peer);
+            let same = told.is_some_and(|told| told.abs_diff(now) <= *told / 10 + TELL_MIN);
+            let order = media::Order::RoundTrip(peer.clone(), now);
+            // If they are busy, they are told next time.
+            if !same && self.media.order(order).is_ok() {
+                self.told.insert(peer.clone(), now);
+            }
+        }
+    }
+
+    fn execute(&mut self) {
+        self.rekeyed.retain(|peer| {
+            let keys = self.registry.relay_keys(peer);
+            self.media.order(media::Order::RelayKeys(peer.clone(), keys)).is_err()
+        });
+        for (peer, route) in std::mem::take(&mut self.held) {
+            self.route(peer, route);
+        }
+        while let Some(command) = self.paths.poll_command() {
+            match command {
+                PathCommand::Probe { to, path, bytes } => {
+                    let bytes = match self.find_keys(&bytes, |ends| ends.to) {
+                        Some(keys) => keys.sign(&bytes),
+                        None => bytes,
+                    };
+                    let connection = self.registry.get(&to, path);
+                    // A connection that just broke is told of by its task.
+                    let sent = connection.map(|connection| connection.send_datagram(bytes));
+                    if !matches!(sent, Some(Ok(()))) {
+                        self.drops.count(Reason::NoLink);
+                    }
+                }
+                PathCommand::Route { peer, route } => {
+                    self.held.remove(&peer);
+                    self.route(peer, route);
+                }
+            }
+        }
+    }
+
+    fn route(&mut self, peer: PopId, route: Route) {
+        self.registry.prefer(&peer, route.direct);
+        tracing::debug!(%peer, primary = %route.primary, copy = route.copy.is_some(), "route");
+        if self.media.order(media::Order::Route(peer.clone(), route.clone())).is_err() {
+            self.held.insert(peer, route);
+        }
+    }
+}
+
+async fn answer<T>(pending: &mut Option<oneshot::Receiver<T>>) -> Option<T> {
+    match pending {
+        Some(receiver) => {
+            let answer = receiver.await;
+            *pending = None;
+            answer.ok()
+        }
+        None => std::future::pending().await,
+    }
+}
+
+async fn sleep_until(at: Option<std::time::Instant>) {
+    match at {
+        Some(at) => tokio::time::sleep_until(at.into()).await,
+        None => std::future::pending().await,
+    }
+}

@@ -1,0 +1,396 @@
+//! The loop of the media thread. A turn has five parts, each bounded, in this order:
+//!
+//! 1. orders (call set-up does not wait for media) · 2. packets of legs, one a socket ·
+//! 3. datagrams of peers · 4. timers · 5. everything to send, then events for the calls.
+
+use std::collections::VecDeque;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, TryRecvError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use pop_media::media::{
+    Media, MediaCommand, MediaConfig, MediaEvent, MediaTransmit, Received, Verdict,
+};
+use proto::id::{LegId, PopId};
+use proto::time::Instant;
+use tokio::sync::mpsc;
+use tokio::sync::mpsc::error::TrySendError;
+
+use super::links::Links;
+use super::load::Load;
+use super::poll::{Events, Poll};
+use super::shared::{self, Batch, Shared};
+use super::sockets::{PACKET_BYTES_MAX, Port, Sockets, leg_of};
+use super::watch::{PULSE, PULSE_BUSY};
+use super::{Order, Status, ThreadFigures, Wake};
+use crate::clock::Clock;
+use crate::drops::{Drops, Reason};
+
+const ORDERS_PER_TURN: usize = 256;
+const DATAGRAMS_PER_TURN: usize = 512;
+/// One turn takes so many batches of the shared port: others get theirs in between.
+const BATCHES_PER_TURN: usize = 8;
+/// When the queue of events to the calls was full, it is tried again after this.
+const EVENTS_RETRY: Duration = Duration::from_millis(5);
+
+pub(super) struct Inputs {
+    pub(super) orders: Receiver<Box<Order>>,
+    pub(super) datagrams: crossbeam_channel::Receiver<(PopId, Bytes)>,
+    pub(super) wake: Arc<Wake>,
+}
+
+pub(super) struct Output {
+    pub(super) events: mpsc::Sender<MediaEvent>,
+    pub(super) drops: Drops,
+}
+
+/// A thread gets these before it starts, so that a port in use fails the start of the POP.
+pub(super) struct Network {
+    pub(super) poll: Poll,
+    pub(super) shared: Option<Shared>,
+    pub(super) dscp: u8,
+}
+
+pub(super) struct Thread {
+    poll: Poll,
+    inputs: Inputs,
+    output: Output,
+    clock: Clock,
+    /// The clock is read twice a turn: after waiting and after the packets.
+    now: Instant,
+    media: Media,
+    sockets: Sockets,
+    /// These serve instead of sockets of legs.
+    shared: Option<(Shared, Batch)>,
+    dscp: u8,
+    /// RTP and RTCP made here waits for the others of its turn, but only on the shared ports.
+    made: Vec<(Bytes, SocketAddr)>,
+    links: Links,
+    reports: Vec<(Bytes, SocketAddr)>,
+    /// These sockets have a packet in this turn.
+    ready: Vec<u64>,
+    /// The calls had no room for this event.
+    event: Option<MediaEvent>,
+    /// Other programs have the ports of these legs. A leg has at most one entry, and its call waits for it.
+    taken: VecDeque<MediaEvent>,
+    buffer: Box<[u8; PACKET_BYTES_MAX]>,
+    load: Load,
+    /// Queues may hold more than one turn took.
+    more: bool,
+    stopped: bool,
+}
+
+impl Thread {
+    pub(super) fn new(
+        Network { poll, shared, dscp }: Network,
+        inputs: Inputs,
+        output: Output,
+        clock: Clock,
+        config: MediaConfig,
+    ) -> Self {
+        let seed = config.seed;
+        let media = Media::new(config, clock.now());
+        let media = if shared.is_some() { media.with_shared_port() } else { media };
+        Self {
+            poll,
+            media,
+            shared: shared.map(|shared| (shared, Batch::new())),
+            dscp,
+            made: Vec::new(),
+            reports: Vec::new(),
+            inputs,
+            output,
+            clock,
+            sockets: Sockets::new(seed),
+            now: clock.now(),
+            links: Links::default(),
+            ready: Vec::new(),
+            event: None,
+            taken: VecDeque::new(),
+            buffer: Box::new([0; PACKET_BYTES_MAX]),
+            load: Load::default(),
+            more: false,
+            stopped: false,
+        }
+    }
+
+    pub(super) fn run(&mut self) {
+        let mut events = Events::new();
+        while !self.stopped {
+            let sleep = self.sleep();
+            self.inputs.wake.lateness.note_turn(self.now, sleep);
+            match self.poll.wait(Some(sleep), &mut events, &mut self.ready) {
+                Ok(()) => {}
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => self.ready.clear(),
+                Err(error) => {
+                    // Without epoll there is no media; the supervisor starts a new process.
+                    crate::log::abort(&format!("epoll failed, no media without it: {error}"));
+                }
+            }
+            self.turn();
+        }
+    }
+
+    fn turn(&mut self) {
+        self.now = self.clock.now();
+        self.inputs.wake.turns.fetch_add(1, Ordering::Relaxed);
+        // The flag is cleared before the queues are read: what is queued after this wakes us again.
+        let woken = self.inputs.wake.pending.swap(false, Ordering::AcqRel);
+        let queued = std::mem::take(&mut self.more) || woken;
+        if queued {
+            self.take_orders();
+        }
+        self.links.measure(&mut self.media, self.now);
+        self.read_sockets();
+        if queued {
+            self.take_datagrams();
+        }
+        self.now = self.clock.now();
+        if self.media.poll_timeout().is_some_and(|at| at <= self.now) {
+            self.media.handle_timeout(self.now);
+        }
+        if let Some(load) = self.load.measure(self.now) {
+            self.media.handle_load(load);
+        }
+        self.transmit();
+        self.tell();
+    }
+
+    fn sleep(&self) -> Duration {
+        if self.more {
+            return Duration::ZERO;
+        }
+        let timer = self.media.poll_timeout().map(|at| at.since(self.now));
+        let retry = self.event.as_ref().map(|_| EVENTS_RETRY);
+        let pulse = if self.media.legs() > 0 { PULSE_BUSY } else { PULSE };
+        timer.into_iter().chain(retry).fold(pulse, Duration::min)
+    }
+
+    // Part 1 carries out orders.
+
+    fn take_orders(&mut self) {
+        for _ in 0..ORDERS_PER_TURN {
+            match self.inputs.orders.try_recv() {
+                Ok(order) => self.obey(*order),
+                Err(TryRecvError::Empty) => return,
+                Err(TryRecvError::Disconnected) => {
+                    self.stopped = true;
+                    return;
+                }
+            }
+        }
+        self.more = true;
+    }
+
+    fn obey(&mut self, order: Order) {
+        let now = self.now;
+        match order {
+            Order::Command(command) => self.command(&command, now),
+            Order::LinkUp(peer, path, connection) => self.links.up(peer, path, connection),
+            Order::LinkDown(peer, path) => self.links.down(peer, path),
+            Order::Restarted(peer) => self.media.handle_restart(&peer),
+            Order::RelayKeys(peer, keys) => self.media.handle_relay_keys(&peer, keys),
+            Order::RoundTrip(peer, round_trip) => {
+                self.media.handle_round_trip(&peer, round_trip);
+            }
+            Order::Route(peer, route) => self.media.handle_route(&peer, &route),
+            // It is fine if nobody waits any more.
+            Order::Paths(answer) => drop(answer.send(self.media.path_counts())),
+            Order::Status(answer) => {
+                // It is fine if nobody waits any more.
+                let _ = answer.send(self.status());
+            }
+            Order::Stop => self.stopped = true,
+        }
+    }
+
+    fn status(&self) -> Status {
+        let counters = self.media.counters().clone();
+        let legs = self.media.legs();
+        let mut status = Status::default();
+        // Lanes of a link are added up.
+        for (peer, stats) in self.media.links() {
+            status.add(Status { links: vec![(peer.clone(), stats)], ..Status::default() });
+        }
+        let threads = vec![ThreadFigures { legs, rtp_received: counters.rtp_received }];
+        let opus_complexity = Some(self.media.opus_complexity());
+        Status {
+            counters,
+            legs,
+            opus_complexity,
+            threads,
+            busy_percent: self.load.percent,
+            ..status
+        }
+    }
+
+    fn command(&mut self, command: &MediaCommand, now: Instant) {
+        if let MediaCommand::OpenLeg { leg, local } = command
+            && self.shared.is_none()
+            && let Err(error) = self.sockets.open(*leg, *local, self.dscp, &self.poll)
+        {
+            self.output.drops.count(Reason::MediaBindFailed);
+            // Without descriptors, every call would have several lines.
+            let count = self.output.drops.get(Reason::MediaBindFailed);
+            if count.is_power_of_two() {
+                tracing::warn!(%error, %local, count, "cannot open media ports: the call takes others");
+            }
+            self.taken.push_back(MediaEvent::PortTaken { leg: *leg });
+            return;
+        }
+        self.media.handle_command(command, now);
+        if let MediaCommand::CloseLeg { leg } = command {
+            // The RTCP BYE leaves before its socket closes.
+            self.transmit();
+            self.sockets.close(*leg);
+        }
+    }
+
+    // Part 2 reads packets of legs.
+
+    fn read_sockets(&mut self) {
+        let now = self.now;
+        let mut ready = std::mem::take(&mut self.ready);
+        for token in ready.drain(..) {
+            self.read_socket(token, now);
+        }
+        self.ready = ready;
+    }
+
+    /// Reads one packet; what more there is, epoll reports again.
+    fn read_socket(&mut self, token: u64, now: Instant) {
+        match shared::port_of(token) {
+            Some((place, Port::Rtp)) => return self.read_shared_rtp(place, now),
+            Some((place, Port::Rtcp)) => return self.read_shared_rtcp(place, now),
+            None => {}
+        }
+        let (leg, port) = leg_of(token);
+        // If an order of this turn has closed it meanwhile, there is nothing to read.
+        let Some(socket) = self.sockets.get(leg, port) else { return };
+        // An error is "empty after all", or an ICMP error, which is taken off the socket by this.
+        if let Ok((length, source)) = socket.recv_from(self.buffer.as_mut_slice()) {
+            self.packet(leg, port, length, source, now);
+        }
+    }
+
+    /// Reads batches: each is answered before the next is read, into the same buffers. While one is answered
+    /// the next gathers, so it is asked for without epoll between them.
+    fn read_shared_rtp(&mut self, place: usize, now: Instant) {
+        let Some((sockets, batch)) = &mut self.shared else { return };
+        let Some(socket) = sockets.socket(place, Port::Rtp) else { return };
+        for _ in 0..BATCHES_PER_TURN {
+            batch.receive(socket);
+            if batch.received.is_empty() {
+                return;
+            }
+            for &shared::Received { buffer, length, source } in &batch.received {
+                let Some(bytes) = batch.buffers.get_mut(buffer) else { continue };
+                let packet = Received::new(bytes, length);
+                let verdict = self.media.handle_shared_rtp(source, packet, now);
+                if let Verdict::Forward { dst, length, .. } = verdict {
+                    batch.forward.push((buffer, length, dst));
+                }
+            }
+            batch.flush(sockets, &self.output.drops);
+        }
+    }
+
+    fn read_shared_rtcp(&mut self, place: usize, now: Instant) {
+        let Some((sockets, batch)) = &mut self.shared else { return };
+        let Some(socket) = sockets.socket(place, Port::Rtcp) else { return };
+        batch.receive(socket);
+        for &shared::Received { buffer, length, source } in &batch.received {
+            if let Some(packet) = batch.buffers.get(buffer).and_then(|b| b.get(..length)) {
+                self.media.handle_shared_rtcp(source, packet, now);
+            }
+        }
+    }
+
+    fn packet(&mut self, leg: LegId, port: Port, length: usize, source: SocketAddr, now: Instant) {
+        let packet = Received::new(self.buffer.as_mut_slice(), length);
+        match port {
+            Port::Rtp => match self.media.handle_rtp(leg, source, packet, now) {
+                Verdict::Forward { leg, dst, length } => {
+                    let Some(packet) = self.buffer.get(..length) else { return };
+                    send(&self.sockets, &self.output.drops, leg, Port::Rtp, dst, packet);
+                }
+                Verdict::Consumed | Verdict::Drop(_) => {}
+            },
+            Port::Rtcp => {
+                let packet = self.buffer.get(..length).unwrap_or_default();
+                self.media.handle_rtcp(leg, source, packet, now);
+            }
+        }
+    }
+
+    // Part 3 takes datagrams of peers.
+
+    fn take_datagrams(&mut self) {
+        let now = self.now;
+        for _ in 0..DATAGRAMS_PER_TURN {
+            let Ok((peer, datagram)) = self.inputs.datagrams.try_recv() else { return };
+            self.media.handle_datagram(&peer, &datagram, now);
+        }
+        self.more = true;
+    }
+
+    // Part 5 sends everything, and then passes on events.
+
+    fn transmit(&mut self) {
+        while let Some(transmit) = self.media.poll_transmit() {
+            let drops = &self.output.drops;
+            match transmit {
+                MediaTransmit::Rtp { dst, bytes, .. } if self.shared.is_some() => {
+                    self.made.push((bytes, dst));
+                }
+                MediaTransmit::Rtp { leg, dst, bytes } => {
+                    send(&self.sockets, drops, leg, Port::Rtp, dst, &bytes);
+                }
+                MediaTransmit::Rtcp { dst, mux, bytes, .. } if self.shared.is_some() => {
+                    if mux { &mut self.made } else { &mut self.reports }.push((bytes, dst));
+                }
+                MediaTransmit::Rtcp { leg, dst, mux, bytes } => {
+                    let port = if mux { Port::Rtp } else { Port::Rtcp };
+                    send(&self.sockets, drops, leg, port, dst, &bytes);
+                }
+                MediaTransmit::Datagram { peer, path, bytes } => {
+                    self.links.send(&(peer, path), bytes, drops);
+                }
+            }
+        }
+        let Some((sockets, batch)) = &mut self.shared else { return };
+        for (port, packets) in [(Port::Rtp, &mut self.made), (Port::Rtcp, &mut self.reports)] {
+            if !packets.is_empty() {
+                batch.send(sockets, port, packets, &self.output.drops);
+                packets.clear();
+            }
+        }
+    }
+
+    fn tell(&mut self) {
+        loop {
+            let fresh = || self.taken.pop_front().or_else(|| self.media.poll_event());
+            let Some(event) = self.event.take().or_else(fresh) else { return };
+            match self.output.events.try_send(event) {
+                Ok(()) => {}
+                Err(TrySendError::Full(event)) => {
+                    self.event = Some(event);
+                    return;
+                }
+                // The signaling loop ended: so do we, by order.
+                Err(TrySendError::Closed(_)) => return,
+            }
+        }
+    }
+}
+
+fn send(sockets: &Sockets, drops: &Drops, leg: LegId, port: Port, dst: SocketAddr, bytes: &[u8]) {
+    let sent = sockets.get(leg, port).map(|socket| socket.send_to(bytes, dst));
+    if !matches!(sent, Some(Ok(_))) {
+        drops.count(Reason::MediaSendFailed);
+    }
+}

@@ -1,0 +1,131 @@
+//! One POST for each event, signed as Standard Webhooks says.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use aws_lc_rs::hmac;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http_body_util::{BodyExt as _, Limited};
+use hyper::{Request, StatusCode, Uri};
+use object_store::client::{HttpClient, HttpRequest, HttpRequestBody};
+use tokio::task::JoinSet;
+
+use super::Event;
+use super::sink::Refused;
+
+/// A whole request may take so long.
+const PATIENCE: Duration = Duration::from_secs(15);
+const ANSWER_BYTES_MAX: usize = 64 << 10;
+/// This is the least that the specification allows.
+const SECRET_BYTES_MIN: usize = 24;
+
+pub(super) struct Webhook {
+    url: Uri,
+    secret_file: PathBuf,
+    client: HttpClient,
+}
+
+impl Webhook {
+    pub(super) fn new(url: &Uri, secret_file: &Path) -> Self {
+        Self {
+            url: url.clone(),
+            secret_file: secret_file.to_owned(),
+            client: mesh_storage::http::client(PATIENCE),
+        }
+    }
+
+    pub(super) async fn post(&self, events: &[Event]) -> Result<Refused> {
+        // The file is read each time, so that a secret can be changed without a restart.
+        let keys = read_keys(&self.secret_file)?;
+        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_secs();
+        let mut posts = JoinSet::new();
+        for event in events {
+            let request = Request::post(&self.url)
+                .header("content-type", "application/json")
+                .header("user-agent", "Voxmesh")
+                .header("webhook-id", &event.id)
+                .header("webhook-timestamp", now)
+                .header("webhook-signature", sign(&keys, &event.id, now, &event.line))
+                .body(HttpRequestBody::from(event.line.clone()))?;
+            let (client, event) = (self.client.clone(), event.clone());
+            posts.spawn(async move { (event, send(&client, request).await) });
+        }
+        // No answer is a refusal, too: one event that crashes its handler must not hold up all behind it.
+        let mut refused = Refused::default();
+        for (event, answer) in posts.join_all().await {
+            refused.why = Some(match answer {
+                Ok(status) if status.is_success() => continue,
+                Ok(status) => anyhow!("the webhook answered {status} to event {}", event.id),
+                Err(error) => error,
+            });
+            refused.events.push(event);
+        }
+        Ok(refused)
+    }
+
+    /// Any answer will do: a receiver need not know HEAD.
+    pub(super) async fn probe(&self) -> Result<()> {
+        send(&self.client, Request::head(&self.url).body(HttpRequestBody::empty())?).await.map(drop)
+    }
+}
+
+async fn send(client: &HttpClient, request: HttpRequest) -> Result<StatusCode> {
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let answer = tokio::time::timeout_at(deadline, client.execute(request)).await;
+    let (head, body) = answer.context("the webhook does not answer")??.into_parts();
+    // The body is read only so that the connection can be used again.
+    let _ = tokio::time::timeout_at(deadline, Limited::new(body, ANSWER_BYTES_MAX).collect()).await;
+    Ok(head.status)
+}
+
+/// The file has one secret a line. An error never shows what the file holds.
+pub(super) fn read_keys(path: &Path) -> Result<Vec<hmac::Key>> {
+    let key = |line: &str| {
+        let secret = STANDARD.decode(line.strip_prefix("whsec_").unwrap_or(line)).ok()?;
+        (secret.len() >= SECRET_BYTES_MIN).then(|| hmac::Key::new(hmac::HMAC_SHA256, &secret))
+    };
+    let keys: Option<Vec<_>> =
+        super::config::read_secret(path)?.split_whitespace().map(key).collect();
+    let keys = keys.unwrap_or_default();
+    ensure!(
+        !keys.is_empty(),
+        "secret_file {} does not hold {SECRET_BYTES_MIN} bytes or more in base64 on each line; make a \
+         secret with: echo whsec_$(openssl rand -base64 32)",
+        path.display()
+    );
+    Ok(keys)
+}
+
+fn sign(keys: &[hmac::Key], id: &str, timestamp: u64, body: &[u8]) -> String {
+    let signed = [format!("{id}.{timestamp}.").as_bytes(), body].concat();
+    let signature = |key| format!("v1,{}", STANDARD.encode(hmac::sign(key, &signed)));
+    keys.iter().map(signature).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_event_on_which_the_receiver_hangs_up_makes_way() {
+        let secret = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&secret, format!("whsec_{}", STANDARD.encode([0; 24]))).unwrap();
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap()).parse().unwrap();
+        tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+        let events = [Event::new("test", "a".into(), SystemTime::UNIX_EPOCH, "1")];
+        let refused = Webhook::new(&url, secret.path()).post(&events).await.unwrap();
+        assert!(refused.events.len() == 1 && refused.why.is_some());
+    }
+
+    /// The expected value is from the Python package standardwebhooks.
+    #[test]
+    fn the_signature_is_that_of_the_reference_library_once_for_each_secret() {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &[0; 24]);
+        let expected = "v1,UxfL/YK6zaiA1JYK1viozuAT8RWlkHc4Y6LFxSzeODI=";
+        let signed = sign(&[key.clone(), key], "call-1", 1_800_000_000, b"{}\n");
+        assert_eq!(signed, format!("{expected} {expected}"));
+    }
+}

@@ -1,0 +1,402 @@
+//! Putting a POP together, running it, taking it apart.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+use futures_util::future::OptionFuture;
+use pop_core::pop::{Limits, Pop, PopConfig, Secret, Timing};
+use pop_core::view::View;
+use pop_media::media::{MediaConfig, MediaEvent};
+use pop_sip::sip::{TimerValues, Transport};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use crate::app_child::Supervisor;
+use crate::check::{self, Problem};
+use crate::clock::Clock;
+use crate::config::{Config, Liveness};
+use crate::drops::Drops;
+use crate::facts::Gatherer;
+use crate::outbox::{self, Outbox};
+use crate::signaling::{self, Inputs, Outputs, Signaling, Tcp, Udp};
+use crate::sip_tls::{Certificates, SipTls};
+use crate::sockets::{self, SipSocket};
+use crate::tls::{Credentials, rotation};
+use crate::{admin, bgp, cdr, control, link, media, reload, resolve, telemetry};
+
+/// Queues of this size lie between the tasks and the signaling loop; a full one makes its sender wait.
+pub const EVENTS_MAX: usize = 1_024;
+/// A frame waits no longer for company. Twice as long would halve what headers add (QUIC and IP: 9 % of the bytes of
+/// G.711), and every call would hear the delay.
+const FLUSH: Duration = Duration::from_millis(2);
+/// QUIC promises 1,200 bytes a packet (RFC 9000 §14); this is what is left for a datagram, until it
+/// finds that the path takes more. The tag of a datagram that is passed on fits behind it.
+const DATAGRAM_BYTES: usize = 1_150;
+/// A media thread relays about so many calls on a core of its own.
+const COST_PER_THREAD: u32 = 1_500;
+
+#[derive(Debug, thiserror::Error)]
+pub enum RunError {
+    /// `pop-node check` would have told of this.
+    #[error(transparent)]
+    Problem(#[from] Problem),
+    #[error(transparent)]
+    Link(#[from] link::StartError),
+    /// A control endpoint is no address.
+    #[error("[control] endpoints cannot be used: {0}; list control nodes as \"host:port\"")]
+    Control(#[from] tonic::transport::Error),
+    /// The system refuses a thread, a task or a signal handler.
+    #[error("the system refuses what a process needs: {0}; look at its limits (ulimit -a)")]
+    System(#[from] std::io::Error),
+    /// Two POPs run in one process.
+    #[error("metrics cannot be recorded: {0}; start one POP per process")]
+    Metrics(#[from] metrics_exporter_prometheus::BuildError),
+}
+
+impl From<sockets::BindError> for RunError {
+    fn from(error: sockets::BindError) -> Self {
+        Self::Problem(error.into())
+    }
+}
+
+struct Bound {
+    udp: Vec<std::net::UdpSocket>,
+    tcp: Vec<(Transport, std::net::TcpListener)>,
+    overlay: Vec<std::net::UdpSocket>,
+    admin: std::net::TcpListener,
+    bmp: Option<std::net::TcpListener>,
+}
+
+fn bind(config: &Config) -> Result<Bound, sockets::BindError> {
+    let (mut udp, mut tcp) = (Vec::new(), Vec::new());
+    for listen in &config.sip {
+        match sockets::sip(*listen)? {
+            SipSocket::Udp(socket) => udp.push(socket),
+            SipSocket::Tcp(listener) => tcp.push((listen.transport, listener)),
+        }
+    }
+    let overlay = config.overlay_listen.iter().copied().map(sockets::overlay);
+    let overlay = overlay.collect::<Result<_, _>>()?;
+    let admin = sockets::admin(config.admin)?;
+    let bmp = config.bgp.as_ref().map(|bgp| sockets::bmp(bgp.bmp_listen)).transpose()?;
+    Ok(Bound { udp, tcp, overlay, admin, bmp })
+}
+
+/// Does what comes before any task is started.
+fn prepare(config: &Config) -> Result<(Credentials, Bound), Problem> {
+    proto::e164::E164::warm_up();
+    let credentials = Credentials::load(config, SystemTime::now()).map_err(Problem::Tls)?;
+    check::data_dir(config)?;
+    Ok((credentials, bind(config)?))
+}
+
+/// Runs a POP until SIGTERM or SIGINT, and drains it.
+pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
+    let (clock, drops) = (Clock::start(), Drops::default());
+    let (credentials, bound) = prepare(&config)?;
+    let (prometheus, outbox) = (telemetry::install()?, start_outbox(&config)?);
+    let certificates = Certificates::start(&config.sip_certificates).map_err(Problem::from)?;
+
+    // The view, as it was last seen, must be known before the first packet.
+    let view = control::Copy::new(&config.data_dir).load();
+    let pop = pop(&config, &credentials, view.clone(), clock);
+
+    let (media, media_threads, media_in) = start_media(&config, &credentials, clock, &drops)?;
+
+    let (peers, peers_in) = watch::channel(Vec::new());
+    let (settings, link_in) = link_settings(&config, &media, &drops, clock);
+    let links = link::Links::start(credentials.clone(), bound.overlay, settings, peers_in)?;
+    let bgp = station(&config, bound.bmp, links.clone(), peers.subscribe(), clock)?;
+
+    let (status, status_in) = mpsc::channel(EVENTS_MAX);
+    let (control_events, control_in) = mpsc::channel(EVENTS_MAX);
+    let settings = control_settings(&config, &links);
+    let eraser = crate::erase::Eraser::new(&config.data_dir, &outbox);
+    let (facts, facts_in) = mpsc::channel(1);
+    let ask = admin::ask::start(links.clone(), status.clone(), eraser, facts, clock);
+    let control = control::Client::start(settings, &credentials, view, control_events, ask, peers)?;
+
+    let child = start_housekeeping(&config, file, credentials, &links, &control)?;
+
+    let (sip_events, sip_in) = mpsc::channel(EVENTS_MAX);
+    let (answers, resolved_in) = mpsc::channel(EVENTS_MAX);
+    let (copies, copied) = cdr::Copies::start(&config.data_dir, config.residency, &links, &drops);
+    let socket_drops = socket_drops(&config);
+    let outputs = Outputs {
+        phones: signaling::PhoneSockets::start(&config.phones, &drops)?,
+        gauges: crate::signs::Gauges::start(&config, &socket_drops, &drops)?,
+        copies,
+        udp: Udp::start(bound.udp, &sip_events, drops.clone())?,
+        tcp: Tcp::start(bound.tcp, config.max_tcp_connections, sip_events, drops.clone())?,
+        tls: SipTls::new(certificates.clone()),
+        media: media.clone(),
+        links: links.clone(),
+        resolver: resolve::Resolver::new(answers, drops.clone()),
+        cdr: cdr::Writer::start(&config.data_dir, clock, drops.clone(), outbox.clone())?,
+        control: control.shared.clone(),
+        drops: drops.clone(),
+    };
+    crate::export::start(&config, &status, clock);
+    let page = admin::Page {
+        pop: config.id.clone(),
+        region: config.region.clone(),
+        mesh: config.mesh.clone(),
+        clock,
+        prometheus,
+        signaling: status,
+        media: media.clone(),
+        control: control.shared.clone(),
+        links: links.clone(),
+        bgp,
+        drops,
+        socket_drops,
+    };
+    let page = serve(bound.admin, page)?;
+    tokio::spawn(Gatherer::new(page, config.clone(), certificates).run(facts_in));
+
+    let inputs = Inputs {
+        stop: stop_signal(config.drain_seconds)?,
+        control: control_in,
+        link: link_in,
+        unseen: links.unseen(),
+        media: media_in,
+        resolved: resolved_in,
+        copied,
+        status: status_in,
+        sip: sip_in,
+    };
+    // Everything a call needs ends with the loop; call records are on disk when it is dropped.
+    Signaling::new(pop, clock, inputs, outputs).shedding(config.shed).run().await;
+    take_apart(&links, control, &media, media_threads, &outbox, child).await;
+    Ok(())
+}
+
+/// Follows the certificate and the configuration file, and returns what keeps the node for programs running.
+fn start_housekeeping(
+    config: &Config,
+    file: PathBuf,
+    credentials: Credentials,
+    links: &link::Links,
+    control: &control::Client,
+) -> Result<Option<Supervisor>, RunError> {
+    tokio::spawn(rotation::run(config.clone(), credentials, links.clone(), control.shared.clone()));
+    let child = config.apps.as_ref().map(|_| Supervisor::start(&file)).transpose()?;
+    reload::start(file, control.shared.clone())?;
+    Ok(child)
+}
+
+async fn take_apart(
+    links: &link::Links,
+    control: control::Client,
+    media: &media::Handle,
+    threads: media::Threads,
+    outbox: &Outbox,
+    child: Option<Supervisor>,
+) {
+    links.shutdown().await;
+    control.shutdown().await;
+    stop_media(media, threads).await;
+    tokio::join!(outbox.flush(), OptionFuture::from(child.map(Supervisor::shutdown)));
+    tracing::info!("stopped");
+}
+
+pub fn start_outbox(config: &Config) -> Result<Outbox, Problem> {
+    if let Some(problem) = outbox::problems(&config.outbox).pop() {
+        return Err(Problem::Outbox(problem));
+    }
+    let started = Outbox::start(&config.outbox, &config.data_dir);
+    started.map_err(|source| Problem::DataDir { path: config.data_dir.clone(), source })
+}
+
+fn serve(listener: std::net::TcpListener, page: admin::Page) -> std::io::Result<Arc<admin::Page>> {
+    let listener = tokio::net::TcpListener::from_std(listener)?;
+    let page = Arc::new(page);
+    tokio::spawn(admin::serve(listener, page.clone()));
+    Ok(page)
+}
+
+fn station(
+    config: &Config,
+    listener: Option<std::net::TcpListener>,
+    links: link::Links,
+    peers: watch::Receiver<Vec<link::Peer>>,
+    clock: Clock,
+) -> std::io::Result<Option<bgp::Handle>> {
+    let (Some(listener), Some(settings)) = (listener, &config.bgp) else { return Ok(None) };
+    bgp::start(listener, settings, links, peers, clock).map(Some)
+}
+
+fn pop(config: &Config, credentials: &Credentials, view: View, clock: Clock) -> Pop {
+    let usual_cost = config.max_calls.max(COST_PER_THREAD * u32::from(config.media_threads));
+    let limits = Limits {
+        max_cost: usize::try_from(config.max_cost.unwrap_or(usual_cost)).unwrap_or(usize::MAX),
+        bans: config.bans,
+        takeover_rate: config.takeover_rate,
+        ..Limits::for_calls(usize::try_from(config.max_calls).unwrap_or(usize::MAX))
+    };
+    let settings = PopConfig {
+        id: config.id.clone(),
+        region: config.region.clone(),
+        mesh: config.mesh.clone(),
+        epoch: signaling::epoch_in(&view, &config.id),
+        sip: config.sip.iter().map(|listen| (listen.transport, listen.address)).collect(),
+        phones: config
+            .phones
+            .listen
+            .iter()
+            .map(|listen| (listen.transport, listen.address))
+            .collect(),
+        advertise: config.advertise.clone(),
+        media_addresses: config.media_addresses,
+        media_ports: config.media_ports.clone(),
+        media_shared: config.media_shared,
+        media_threads: config.media_threads,
+        heir: config.heir.clone(),
+        residency: config.residency,
+        inherit: config.inherit.clone(),
+        limits,
+        timing: timing(config.liveness),
+        sip_timers: TimerValues::default(),
+        seed: u64::from_ne_bytes(credentials.random()),
+        secret: Secret(credentials.random()),
+    };
+    announce(config, &view);
+    let mut pop = Pop::new(settings, clock.now());
+    pop.set_defences(config.defences.clone());
+    pop.restore_view(view, clock.now());
+    pop
+}
+
+fn timing(liveness: Liveness) -> Timing {
+    let seconds = |seconds: u32| Duration::from_secs(u64::from(seconds));
+    Timing {
+        session_expires: seconds(liveness.session_expires),
+        min_session_expires: seconds(liveness.min_session_expires),
+        probe_interval: seconds(liveness.probe_interval),
+        ..Timing::default()
+    }
+}
+
+fn announce(config: &Config, view: &View) {
+    let (sip, admin) = (&config.sip, config.admin);
+    let sip: Vec<String> = sip.iter().map(ToString::to_string).collect();
+    let overlay: Vec<String> = config.overlay_listen.iter().map(ToString::to_string).collect();
+    tracing::info!(
+        pop = %config.id,
+        sip = sip.join(" "),
+        overlay = overlay.join(" "),
+        %admin,
+        revision = view.revision().0,
+        "starting, with the view's copy at this revision"
+    );
+}
+
+fn start_media(
+    config: &Config,
+    credentials: &Credentials,
+    clock: Clock,
+    drops: &Drops,
+) -> std::io::Result<(media::Handle, media::Threads, mpsc::Receiver<MediaEvent>)> {
+    let (events, events_in) = mpsc::channel(EVENTS_MAX);
+    let (faces, config) = (faces(config), media_config(config, credentials));
+    let (media, threads) = media::start_facing(faces, config, clock, drops.clone(), events)?;
+    Ok((media, threads, events_in))
+}
+
+fn faces(config: &Config) -> media::Faces {
+    let shared = (config.media_addresses, *config.media_ports.start());
+    media::Faces {
+        shared: config.media_shared.then_some(shared),
+        dscp: config.media_dscp,
+        threads: config.media_threads,
+        pinned: config.media_pinned,
+    }
+}
+
+fn socket_drops(config: &Config) -> Arc<Mutex<media::SocketDrops>> {
+    let media = config.media_addresses.all().map(|at| (at, config.media_ports.clone()));
+    Arc::new(Mutex::new(media::SocketDrops::new(media, &config.overlay_listen)))
+}
+
+pub fn media_config(config: &Config, credentials: &Credentials) -> MediaConfig {
+    MediaConfig {
+        own: proto::overlay::PopTag::of(&config.id),
+        seed: u64::from_ne_bytes(credentials.random()),
+        flush_delay: FLUSH,
+        datagram_bytes: DATAGRAM_BYTES,
+        cname: format!("{}@{}", config.id, config.media_addresses.first()),
+        opus_complexity: config.opus_complexity,
+    }
+}
+
+pub fn link_settings(
+    config: &Config,
+    media: &media::Handle,
+    drops: &Drops,
+    clock: Clock,
+) -> (link::Settings, mpsc::Receiver<link::Event>) {
+    let (events, events_in) = mpsc::channel(EVENTS_MAX);
+    let settings = link::Settings {
+        own: config.id.clone(),
+        max_calls: config.max_calls,
+        data_dir: config.data_dir.clone(),
+        events,
+        media: media.clone(),
+        drops: drops.clone(),
+        clock,
+    };
+    (settings, events_in)
+}
+
+pub fn control_settings(config: &Config, links: &link::Links) -> control::Settings {
+    let pop = proto::control::Pop {
+        pop_id: config.id.to_string(),
+        region: config.region.clone(),
+        overlay_address: config.overlay_advertise.join(","),
+        sip_addresses: config.public_sip_addresses(),
+        phone_addresses: config.public_phone_addresses(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        // The rest is for the cluster to say.
+        ..<_>::default()
+    };
+    control::Settings {
+        pop,
+        endpoints: config.control.clone(),
+        data_dir: config.data_dir.clone(),
+        unseen: links.unseen(),
+    }
+}
+
+/// The receiver is told at the first SIGTERM or SIGINT; the second one ends the process at once.
+pub fn stop_signal(drain_seconds: u32) -> std::io::Result<oneshot::Receiver<Duration>> {
+    let limit = Duration::from_secs(drain_seconds.into());
+    let (stop, stopped) = oneshot::channel();
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut stop = Some(stop);
+    tokio::spawn(async move {
+        loop {
+            tokio::select! {
+                _ = terminate.recv() => {}
+                _ = interrupt.recv() => {}
+            }
+            match stop.take() {
+                // The loop may be gone already.
+                Some(stop) => drop(stop.send(limit)),
+                None => crate::log::exit("a second signal: ending at once", 1),
+            }
+        }
+    });
+    Ok(stopped)
+}
+
+async fn stop_media(media: &media::Handle, threads: media::Threads) {
+    // One that ended takes no order: the last round only finds that out.
+    while media.order(media::Order::Stop).is_err() && !threads.iter().all(|t| t.is_finished()) {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    // They end within one turn.
+    let join = move || threads.into_iter().for_each(|thread| drop(thread.join()));
+    let _ = tokio::task::spawn_blocking(join).await;
+}

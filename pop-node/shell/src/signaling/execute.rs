@@ -1,0 +1,137 @@
+//! Executing the commands of the call machine, in their order.
+
+use std::net::SocketAddr;
+
+use pop_core::pop::{CallStream, Heritage, PopCommand, StreamEvent};
+use pop_sip::sip::Transport;
+
+use super::{COMMANDS_PER_TURN, Signaling};
+use crate::config::SipListen;
+use crate::drops::Reason;
+use crate::resolve::{Query, Resolver};
+use crate::sockets::SipSocket;
+use crate::{media, sockets};
+
+impl Signaling {
+    /// Executes commands until there is none left, the turn's budget is used, or the media thread is behind.
+    pub(super) fn execute(&mut self) {
+        self.more = false;
+        while let Some(order) = self.held.pop_front() {
+            if let Err(media::Busy(order)) = self.outputs.media.order(order) {
+                self.held.push_front(*order);
+                return;
+            }
+        }
+        for _ in 0..COMMANDS_PER_TURN {
+            if !self.held.is_empty() {
+                return;
+            }
+            let Some(command) = self.pop.poll_command() else { return };
+            self.carry_out(command);
+        }
+        self.more = true;
+    }
+
+    fn carry_out(&mut self, command: PopCommand) {
+        if let PopCommand::Notice(pop_core::pop::Notice::Fraud(alarm)) = &command {
+            self.outputs.cdr.write_alarm(alarm, self.pop.id());
+        }
+        match command {
+            PopCommand::SendSip { flow, bytes } => self.send_sip(flow, bytes),
+            PopCommand::OpenStream { stream } => self.open_stream(stream),
+            PopCommand::SendCall { stream, message } => {
+                let taken = self.streams.get(&stream).is_some_and(|outbox| outbox.send(message));
+                if !taken {
+                    self.fail_stream(stream);
+                }
+            }
+            PopCommand::CloseStream { stream } => {
+                // The stream finishes after what was sent.
+                self.streams.remove(&stream);
+            }
+            PopCommand::Media(command) => self.order(media::Order::Command(command)),
+            PopCommand::Resolve { query, host, port, transport } => {
+                self.resolve(Query { number: query, host, port, transport });
+            }
+            PopCommand::Cdr(cdr) => {
+                if let Some(billed) = self.outputs.cdr.write(&cdr) {
+                    self.outputs.copies.send(cdr.call_id, billed);
+                }
+            }
+            PopCommand::Notice(notice) => super::notice::log(notice),
+            PopCommand::Inherit(heritage) => self.inherit(&heritage),
+            PopCommand::Disinherit(heritage) => {
+                tracing::info!(pop = %heritage.pop, "the POP has its addresses again");
+                self.close(&heritage.sip);
+            }
+        }
+    }
+
+    /// Listens at the addresses of a lost POP, at all of them or none.
+    fn inherit(&mut self, heritage: &Heritage) {
+        let pop = &heritage.pop;
+        let mut opened = Vec::new();
+        let all = heritage.sip.iter().try_for_each(|&(transport, address)| {
+            let listens = match sockets::sip(SipListen { transport, address })? {
+                SipSocket::Udp(socket) => self.outputs.udp.open(socket),
+                SipSocket::Tcp(listener) => self.outputs.tcp.listen(transport, listener),
+            };
+            listens?;
+            opened.push((transport, address));
+            anyhow::Ok(())
+        });
+        match all {
+            Ok(()) => tracing::info!(%pop, "the POP is lost: its addresses are ours"),
+            Err(error) => {
+                tracing::warn!(%pop, "the POP is lost, its addresses cannot be had: {error:#}");
+                self.close(&opened);
+                self.pop.handle_not_inherited(pop, self.clock.now());
+            }
+        }
+    }
+
+    fn close(&mut self, addresses: &[(Transport, SocketAddr)]) {
+        for (transport, address) in addresses {
+            match transport {
+                Transport::Udp => self.outputs.udp.close(*address),
+                Transport::Tcp | Transport::Tls => self.outputs.tcp.close(*address),
+            }
+        }
+    }
+
+    /// Gives the media thread an order, or holds it until there is room. What is held is bounded
+    /// by the links that come and go meanwhile: commands wait.
+    pub(super) fn order(&mut self, order: media::Order) {
+        if !self.held.is_empty() {
+            self.held.push_back(order);
+        } else if let Err(media::Busy(order)) = self.outputs.media.order(order) {
+            self.held.push_back(*order);
+        }
+    }
+
+    fn open_stream(&mut self, stream: CallStream) {
+        if !self.links.contains_key(&stream.peer) {
+            let now = self.clock.now();
+            self.pop.handle_call_stream(stream, StreamEvent::Failed, now);
+            return;
+        }
+        let outbox = self.outputs.links.open(stream.clone());
+        self.streams.insert(stream, outbox);
+    }
+
+    /// The peer takes nothing any more: tell the call, once.
+    fn fail_stream(&mut self, stream: CallStream) {
+        if self.streams.remove(&stream).is_some() {
+            self.outputs.drops.count(Reason::CallStreamFull);
+            let now = self.clock.now();
+            self.pop.handle_call_stream(stream, StreamEvent::Failed, now);
+        }
+    }
+
+    fn resolve(&mut self, query: Query) {
+        let answer = Resolver::literal(&query).or_else(|| self.outputs.resolver.ask(query));
+        if let Some(answer) = answer {
+            self.pop.handle_resolved(answer.number, answer.result, self.clock.now());
+        }
+    }
+}

@@ -1,0 +1,612 @@
+//! The loop that owns the calls: next event → apply → execute commands → reset the timer.
+//!
+//! One task owns one [`Pop`]; nothing else mutates it and nothing inside a turn waits. Priorities are
+//! numbered in [`Signaling::next`]. A turn executes at most [`COMMANDS_PER_TURN`] commands, so a burst of
+//! them cannot keep events from being read. What a message means is left to `pop_core::pop`, and packets to
+//! `media`.
+
+mod checkup;
+mod execute;
+mod gate;
+mod notice;
+mod overload;
+mod phones;
+mod refusals;
+mod sip;
+mod tcp;
+mod udp;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+pub use phones::PhoneSockets;
+use pop_core::pop::{
+    Backlog, CallStream, CallSummary, CallTimeline, GuardFigures, LinkState, Pop, PopCounters,
+    RouteAnswer, RouteQuestion, StreamEvent, TestOrder, TestRefusal, TestState,
+};
+use pop_media::media::MediaEvent;
+use pop_sip::sip::{Counters as SipCounters, Flow};
+use proto::id::{CallId, Epoch, PopId, Revision, TrunkId};
+use proto::overlay::PathId;
+use proto::time::Instant;
+pub use tcp::Tcp;
+use tokio::sync::{mpsc, oneshot, watch};
+pub use udp::Udp;
+
+use crate::clock::{Clock, unix_ms};
+use crate::drops::Drops;
+use crate::link::stream::Outbox;
+use crate::sip_tls::{Progress, SipTls};
+use crate::{cdr, control, link, log, media, resolve, telemetry};
+
+/// So many commands are executed before other events get their turn.
+const COMMANDS_PER_TURN: usize = 4_096;
+/// When the media thread was behind, its order is given again after this.
+const MEDIA_RETRY: Duration = Duration::from_millis(2);
+
+/// The loop runs twenty times a second at least; so late, the process stood still.
+const SLEPT: Duration = Duration::from_secs(1);
+/// The process ends with this code when a media thread hangs: its guardians take the calls, and a
+/// supervisor starts it anew.
+const MEDIA_HUNG: i32 = 3;
+/// A control node that hears this POP answers within this.
+const HUSH: Duration = Duration::from_millis(1_500);
+
+/// A SIP socket has something.
+#[derive(Debug)]
+pub enum SipEvent {
+    Message {
+        flow: Flow,
+        bytes: Bytes,
+    },
+    /// A peer connected over TCP.
+    Accepted {
+        /// The flow has no connection number yet.
+        flow: Flow,
+        socket: tokio::net::TcpStream,
+    },
+    /// A TLS connection came a step further.
+    Tls {
+        /// The flow has its connection number.
+        flow: Flow,
+        progress: Progress,
+    },
+    /// A TCP connection ended, or could not be opened.
+    Closed {
+        /// The flow has its connection number.
+        flow: Flow,
+    },
+}
+
+/// This runs in the loop, so it must be short.
+pub type Inspection = Box<dyn FnOnce(&mut Pop, Instant) + Send>;
+
+/// This is a question of the admin page.
+pub enum StatusRequest {
+    Figures(oneshot::Sender<Status>),
+    Phones(pop_core::pop::PhonesQuestion, oneshot::Sender<pop_core::pop::PhonesPage>),
+    Inspect(Inspection),
+    /// This asks what the legs of a call received; the answer is `None` if it is not here, and was not
+    /// lately.
+    Call(CallId, oneshot::Sender<Option<CallTimeline>>),
+    Bans(oneshot::Sender<Vec<pop_core::bans::Ban>>),
+    /// This ends the bans of an address. The answer is how many there were.
+    LiftBans(std::net::IpAddr, oneshot::Sender<usize>),
+    /// This asks which way a call would go.
+    Route(RouteQuestion, oneshot::Sender<RouteAnswer>),
+    /// This asks what is left to do of takeovers, by trunk.
+    Takeovers(oneshot::Sender<BTreeMap<TrunkId, Backlog>>),
+    /// This gives up what is left of them, of one trunk or of all. The answer is how many halves ended;
+    /// `None` means that this POP may have been found lost itself, and ends nobody's call.
+    AbortTakeover(Option<TrunkId>, oneshot::Sender<Option<usize>>),
+    /// This asks how far the test of a trunk with this id is; the order begins it.
+    TestTrunk(
+        TrunkId,
+        String,
+        Option<Box<TestOrder>>,
+        oneshot::Sender<Result<TestState, TestRefusal>>,
+    ),
+}
+
+#[derive(Debug)]
+pub struct Status {
+    /// This is the revision of the view in use.
+    pub revision: Revision,
+    /// This names the view's cluster, and is empty while there is no view yet.
+    pub cluster_id: String,
+    /// These count the trunks, routes and numbers in the view.
+    pub resources: (usize, usize, usize),
+    pub calls: Vec<(CallSummary, Duration)>,
+    /// So many calls are not yet over.
+    pub active_calls: usize,
+    /// They use this share of `[limits] max_cost`.
+    pub cost_ratio: f64,
+    pub bans: usize,
+    /// The operator wants it to take no new calls; wants it empty.
+    pub leaving: (bool, bool),
+    pub counters: PopCounters,
+    pub sip: SipCounters,
+    /// These figures are about calls that outlive their POP.
+    pub guard: GuardFigures,
+    /// These are lost POPs whose addresses are in use here.
+    pub inherited: Vec<PopId>,
+    /// These are the trunks that this POP watches.
+    pub trunks: Vec<(TrunkId, pop_core::health::TrunkHealth)>,
+    pub registrations: Vec<(TrunkId, pop_core::pop::Registration)>,
+    pub tcp_connections: usize,
+    pub phones: usize,
+    /// These are peers with a link up, and its round trip by QUIC.
+    pub links: Vec<(PopId, Duration)>,
+}
+
+pub struct Inputs {
+    /// This tells of SIGTERM or SIGINT, with the time that calls get to move.
+    pub stop: oneshot::Receiver<Duration>,
+    pub control: mpsc::Receiver<control::Event>,
+    pub link: mpsc::Receiver<link::Event>,
+    pub unseen: watch::Receiver<BTreeSet<PopId>>,
+    pub media: mpsc::Receiver<MediaEvent>,
+    pub resolved: mpsc::Receiver<resolve::Answer>,
+    pub copied: mpsc::Receiver<Vec<CallId>>,
+    pub status: mpsc::Receiver<StatusRequest>,
+    pub sip: mpsc::Receiver<SipEvent>,
+}
+
+pub struct Outputs {
+    pub udp: Udp,
+    pub tcp: Tcp,
+    pub phones: PhoneSockets,
+    pub tls: SipTls,
+    pub media: media::Handle,
+    /// The loop needs the links to close them all.
+    pub links: link::Links,
+    pub resolver: resolve::Resolver,
+    pub cdr: cdr::Writer,
+    pub copies: cdr::Copies,
+    pub control: Arc<control::Shared>,
+    pub gauges: Arc<crate::signs::Gauges>,
+    pub drops: Drops,
+}
+
+/// Heartbeats are told news after this, and media threads looked at as often.
+const PUBLISH_DELAY: Duration = Duration::from_millis(50);
+
+enum Event {
+    Stop(Duration),
+    Timer,
+    Control(control::Event),
+    Link(link::Event),
+    Unseen,
+    Media(MediaEvent),
+    Resolved(resolve::Answer),
+    Copied(Vec<CallId>),
+    Status(StatusRequest),
+    Sip(SipEvent),
+    Phone(SipEvent),
+    Leisure,
+}
+
+pub struct Signaling {
+    pop: Pop,
+    clock: Clock,
+    inputs: Inputs,
+    outputs: Outputs,
+    /// The connections of a POP are kept by path, and no entry is without one.
+    links: BTreeMap<PopId, BTreeMap<PathId, (quinn::Connection, link::Instance)>>,
+    /// These are the process last linked with, of each POP.
+    processes: BTreeMap<PopId, link::Instance>,
+    /// The core was told that there is no link to these POPs.
+    missing: BTreeSet<PopId>,
+    streams: BTreeMap<CallStream, Outbox>,
+    /// The media thread had no room for these orders; no command is executed before them.
+    held: VecDeque<media::Order>,
+    /// Commands were left for the next turn.
+    more: bool,
+    /// Heartbeats are told at this time what is news to them.
+    publish: Option<Instant>,
+    /// This process did not run for a while: until it knows whether its calls are its own still,
+    /// it says nothing.
+    hushed: Option<Instant>,
+    media_watch: media::Watch,
+    media_stalls: u64,
+    refusals: refusals::RefusalLog,
+    sheds: bool,
+    examined: checkup::Examined,
+}
+
+impl Signaling {
+    /// Builds the loop around a POP that has its view already, if there is one.
+    pub fn new(pop: Pop, clock: Clock, inputs: Inputs, outputs: Outputs) -> Self {
+        Self {
+            pop,
+            clock,
+            inputs,
+            outputs,
+            links: BTreeMap::new(),
+            processes: BTreeMap::new(),
+            missing: BTreeSet::new(),
+            streams: BTreeMap::new(),
+            held: VecDeque::new(),
+            more: false,
+            publish: None,
+            hushed: None,
+            media_watch: media::Watch::default(),
+            media_stalls: 0,
+            refusals: refusals::RefusalLog::default(),
+            sheds: false,
+            examined: checkup::Examined::default(),
+        }
+    }
+
+    /// Runs until told to stop and all calls have moved, ended or been left to their guardians.
+    pub async fn run(mut self) {
+        tracing::info!(pop = %self.pop.id(), "running");
+        // An alert sees no increase in a counter that begins at 1.
+        telemetry::MEDIA_STALLS.total(0);
+        self.pop.expect_record_copies();
+        self.outputs.udp.follow_trunks(self.pop.view());
+        self.follow_members(self.clock.now());
+        loop {
+            let due = self.wake();
+            let event = self.next().await;
+            self.notice_sleep(due);
+            self.apply(event);
+            if self.hushed.is_none() {
+                self.execute();
+            }
+            self.publish();
+            if self.pop.is_stopped() {
+                return;
+            }
+        }
+    }
+
+    /// The loop should have run at `due`. If it did not for long, because the process or its machine
+    /// stood still, other POPs may have taken its calls over: their peers must not hear of it before
+    /// it knows.
+    fn notice_sleep(&mut self, due: Option<std::time::Instant>) {
+        let late = due.map_or(Duration::ZERO, |due| due.elapsed());
+        if late > SLEPT {
+            tracing::warn!(?late, "this process did not run: silent until it is heard or given up");
+            self.hushed = Some(self.clock.now() + HUSH);
+        }
+    }
+
+    /// Waits for the next event, most urgent first. SIP is last: it is the one source strangers can flood.
+    async fn next(&mut self) -> Event {
+        let wake = self.wake();
+        let (stopping, speaks) = (self.pop.is_stopping(), self.hushed.is_none());
+        let leisure = self.pop.poll_leisure().map(|at| self.clock.deadline(at));
+        let inputs = &mut self.inputs;
+        tokio::select! {
+            biased;
+            // Priority 1 is the end.
+            limit = &mut inputs.stop, if !stopping => Event::Stop(limit.unwrap_or_default()),
+            // Priority 2 is timers: late ones make everything later.
+            () = sleep_until(wake) => Event::Timer,
+            // Priority 3 is routes and epochs, which come before the calls that need them.
+            Some(event) = inputs.control.recv() => Event::Control(event),
+            // Priority 4 is calls of other POPs, which are already admitted there.
+            Some(event) = inputs.link.recv(), if speaks => Event::Link(event),
+            Ok(()) = inputs.unseen.changed(), if speaks => Event::Unseen,
+            // Priority 5 is what media tells, and names that calls wait for.
+            Some(event) = inputs.media.recv(), if speaks => Event::Media(event),
+            Some(answer) = inputs.resolved.recv(), if speaks => Event::Resolved(answer),
+            Some(calls) = inputs.copied.recv(), if speaks => Event::Copied(calls),
+            // Priority 6 is people.
+            Some(request) = inputs.status.recv() => Event::Status(request),
+            // Priority 7 is carriers, and whoever else sends to our SIP ports.
+            Some(event) = inputs.sip.recv(), if speaks => Event::Sip(event),
+            // Priority 8 is phones, whose ports are open to all.
+            Some(event) = self.outputs.phones.events.recv(), if speaks => Event::Phone(event),
+            // New calls that had to wait come last.
+            () = overload::leisure(leisure), if speaks => Event::Leisure,
+        }
+    }
+
+    fn wake(&self) -> Option<std::time::Instant> {
+        let now = self.clock.now();
+        if let Some(until) = self.hushed {
+            return Some(
+                self.clock
+                    .deadline(proto::time::earlier(Some(until), self.publish).unwrap_or(until)),
+            );
+        }
+        if self.more {
+            return Some(std::time::Instant::now());
+        }
+        let retry = (!self.held.is_empty()).then(|| now + MEDIA_RETRY);
+        let core = self.pop.poll_timeout();
+        proto::time::earlier(proto::time::earlier(core, self.publish), retry)
+            .map(|at| self.clock.deadline(at))
+    }
+
+    fn apply(&mut self, event: Event) {
+        let now = self.clock.now();
+        self.pop.set_wall_clock(unix_ms(), now);
+        match event {
+            Event::Stop(limit) => {
+                tracing::info!(?limit, "stopping; a second signal ends the process at once");
+                self.pop.stop(limit, now);
+            }
+            Event::Timer => {
+                if self.hushed.is_some_and(|until| until <= now) {
+                    // No control node says anything: calls are never to wait for that.
+                    self.hushed = None;
+                }
+            }
+            Event::Control(event) => self.control(event, now),
+            Event::Link(event) => self.link(event, now),
+            Event::Unseen => {
+                let unseen = self.inputs.unseen.borrow().clone();
+                self.pop.handle_unseen(&unseen, now);
+            }
+            Event::Media(event) => self.pop.handle_media_event(event, now),
+            Event::Resolved(answer) => {
+                self.pop.handle_resolved(answer.number, answer.result, now);
+            }
+            Event::Status(StatusRequest::Inspect(inspect)) => inspect(&mut self.pop, now),
+            // It is fine if nobody waits any more.
+            Event::Status(StatusRequest::Figures(answer)) => drop(answer.send(self.status(now))),
+            Event::Status(StatusRequest::Call(call, answer)) => {
+                drop(answer.send(self.pop.timeline(call)));
+            }
+            Event::Status(StatusRequest::Route(question, answer)) => {
+                drop(answer.send(self.pop.explain_route(&question, now)));
+            }
+            Event::Status(StatusRequest::Phones(question, answer)) => {
+                drop(answer.send(self.pop.list_phones(&question, now)))
+            }
+            Event::Status(StatusRequest::Takeovers(answer)) => {
+                drop(answer.send(self.pop.takeovers()));
+            }
+            Event::Status(StatusRequest::AbortTakeover(trunk, answer)) => {
+                let speaks = self.hushed.is_none();
+                let ended = speaks.then(|| self.pop.abort_takeover(trunk.as_ref(), now));
+                let _ = answer.send(ended);
+            }
+            Event::Status(StatusRequest::TestTrunk(trunk, id, order, answer)) => {
+                drop(answer.send(self.pop.test_trunk(&trunk, &id, order.map(|o| *o), now)));
+            }
+            Event::Status(StatusRequest::Bans(answer)) => {
+                drop(answer.send(self.pop.bans(now).collect()))
+            }
+            Event::Status(StatusRequest::LiftBans(source, answer)) => {
+                let _ = answer.send(self.pop.lift_bans(source, now));
+            }
+            Event::Leisure => self.pop.handle_leisure(now),
+            Event::Copied(calls) => self.pop.handle_records_copied(&calls, now),
+            Event::Sip(event) => self.take_batch(event, now),
+            Event::Phone(event) => self.phone(event, now),
+        }
+        // Timers run also after other events: under load the timer alone could come late.
+        let speaks = self.hushed.is_none();
+        if speaks && self.pop.poll_timeout().is_some_and(|at| at <= now) {
+            self.pop.handle_timeout(now);
+        }
+    }
+
+    fn control(&mut self, event: control::Event, now: Instant) {
+        match event {
+            control::Event::Registered(epoch) => self.pop.set_epoch(epoch, now),
+            control::Event::Fenced => {
+                self.pop.fence(now);
+                self.outputs.links.fence();
+            }
+            control::Event::Lost => {
+                self.hushed = None;
+                let calls = self.pop.active_calls();
+                self.pop.retire(now);
+                tracing::warn!(calls, "calls left to the POPs that took them over");
+            }
+            control::Event::Lease(until) => {
+                let until = self.clock.instant(until);
+                // A lease that was given before the sleep says nothing of now.
+                if until > now {
+                    self.hushed = None;
+                }
+                self.pop.handle_lease(until, now);
+            }
+            control::Event::Snapshot(view) => {
+                let old = self.pop.restore_view(*view, now);
+                // A million numbers take their time to go.
+                drop(tokio::task::spawn_blocking(move || drop(old)));
+                self.outputs.udp.follow_trunks(self.pop.view());
+                self.follow_members(now);
+            }
+            control::Event::CapGrants(grants) => self.pop.handle_cap_grants(grants),
+            control::Event::View(update) => self.update_view(update, now),
+        }
+    }
+
+    fn update_view(&mut self, update: pop_core::view::ViewUpdate, now: Instant) {
+        let may_change_trunks = pop_core::pop::touches_pops(&update);
+        match self.pop.handle_view(update, now) {
+            Ok(revision) => tracing::debug!(%revision, "view"),
+            // The watch has checked the same update against the same view.
+            Err(gap) => tracing::error!(%gap, "the view did not take a checked update"),
+        }
+        self.follow_members(now);
+        if may_change_trunks {
+            self.outputs.udp.follow_trunks(self.pop.view());
+        }
+    }
+
+    /// A POP we never had a link to is not there yet: calls may wait a moment for it.
+    fn follow_members(&mut self, now: Instant) {
+        let own = self.pop.id().clone();
+        self.outputs.copies.follow(self.pop.view(), &own);
+        let is_news = |id: &&PopId| {
+            **id != own && !self.links.contains_key(*id) && !self.missing.contains(*id)
+        };
+        let news: Vec<PopId> =
+            self.pop.view().members().map(|(id, _)| id).filter(is_news).cloned().collect();
+        for peer in news {
+            self.missing.insert(peer.clone());
+            self.pop.handle_link(peer, LinkState::Down, now);
+        }
+    }
+
+    fn link(&mut self, event: link::Event, now: Instant) {
+        match event {
+            link::Event::Up { peer, path, connection, instance } => {
+                self.outputs.copies.receive(peer.clone(), connection.clone());
+                self.link_up(peer, path, connection, instance, now);
+            }
+            link::Event::Down { peer, path, connection } => {
+                // A newer connection may be up already.
+                let Some(paths) = self.links.get_mut(&peer) else { return };
+                let is_it = |held: &(quinn::Connection, _)| held.0.stable_id() == connection;
+                if !paths.get(&path).is_some_and(is_it) {
+                    return;
+                }
+                paths.remove(&path);
+                let alone = paths.is_empty();
+                self.order(media::Order::LinkDown(peer.clone(), path));
+                if alone {
+                    self.links.remove(&peer);
+                    self.pop.handle_link(peer, LinkState::Down, now);
+                }
+            }
+            link::Event::Accepted { stream, outbox } => {
+                self.streams.insert(stream, outbox);
+            }
+            link::Event::Call { stream, event } => {
+                if matches!(event, StreamEvent::Closed | StreamEvent::Failed) {
+                    self.streams.remove(&stream);
+                }
+                self.pop.handle_call_stream(stream, event, now);
+            }
+        }
+    }
+
+    fn link_up(
+        &mut self,
+        peer: PopId,
+        path: PathId,
+        connection: quinn::Connection,
+        instance: link::Instance,
+        now: Instant,
+    ) {
+        // The news is late: the connection was replaced already, for instance by one with a newer process.
+        if connection.close_reason().is_some() {
+            return;
+        }
+        let paths = self.links.entry(peer.clone()).or_default();
+        let before = paths.iter().filter(|(_, (_, process))| *process != instance);
+        let before: Vec<PathId> = before.map(|(path, _)| *path).collect();
+        let process = self.processes.insert(peer.clone(), instance);
+        before.iter().for_each(|path| drop(paths.remove(path)));
+        let first = paths.is_empty();
+        paths.insert(path, (connection.clone(), instance));
+        let replaced = !before.is_empty();
+        for path in before {
+            self.order(media::Order::LinkDown(peer.clone(), path));
+        }
+        if process.is_some_and(|process| process != instance) {
+            self.order(media::Order::Restarted(peer.clone()));
+        }
+        if replaced {
+            // Its calls are lost with the process that had them.
+            self.pop.handle_link(peer.clone(), LinkState::Down, now);
+        }
+        self.order(media::Order::LinkUp(peer.clone(), path, connection));
+        if first {
+            self.pop.handle_link(peer, LinkState::Up, now);
+            // It may be the first node that can replace an unseen one.
+            self.inputs.unseen.mark_changed();
+        }
+    }
+
+    /// Updates what heartbeats tell. Calls are counted one by one, so not after each event.
+    fn publish(&mut self) {
+        let now = self.clock.now();
+        if now < *self.publish.get_or_insert(now + PUBLISH_DELAY) {
+            return;
+        }
+        self.watch_load(now);
+        self.publish = Some(now + PUBLISH_DELAY);
+        mesh_host::notify::report_alive();
+        self.watch_media(now);
+        self.close_strangers(now);
+        if let Some(report) = self.pop.poll_cap_report(now) {
+            self.outputs.control.cap_report.send_replace(report);
+        }
+        if self.refusals.look(&self.pop, now) {
+            self.pop.expire_history(now);
+        }
+        let calls = u32::try_from(self.pop.active_calls()).unwrap_or(u32::MAX);
+        self.check_up(calls, now);
+        self.outputs.control.calls.store(calls, Ordering::Relaxed);
+        self.outputs.control.revision.store(self.pop.view().revision().0, Ordering::Relaxed);
+    }
+
+    fn watch_media(&mut self, now: Instant) {
+        match self.media_watch.look(self.outputs.media.turns(), now) {
+            None => {}
+            Some(media::Finding::Stalled(thread)) => {
+                self.media_stalls += 1;
+                telemetry::MEDIA_STALLS.total(self.media_stalls);
+                tracing::warn!(thread, "a media thread stands still");
+            }
+            Some(media::Finding::Hung(thread)) => {
+                let why = format!("media thread {thread} hangs: others take its calls over");
+                log::exit(&why, MEDIA_HUNG);
+            }
+        }
+    }
+
+    fn status(&self, now: Instant) -> Status {
+        let view = self.pop.view();
+        let calls = self.pop.calls();
+        let age = |call: CallSummary| {
+            let age = now.since(call.started);
+            (call, age)
+        };
+        Status {
+            revision: view.revision(),
+            cluster_id: view.cluster_id().to_owned(),
+            resources: (view.trunks().count(), view.routes().count(), view.numbers()),
+            calls: calls.into_iter().map(age).collect(),
+            active_calls: self.pop.active_calls(),
+            cost_ratio: self.pop.cost_ratio(),
+            bans: self.pop.bans(now).count(),
+            leaving: match view.pop(self.pop.id()) {
+                _ if self.pop.is_stopping() => (true, true),
+                own => own.map_or((false, false), |own| (own.cordoned, own.draining)),
+            },
+            counters: self.pop.counters().clone(),
+            sip: self.pop.sip_counters().clone(),
+            guard: self.pop.guarding(),
+            inherited: self.pop.inherited(),
+            trunks: self.pop.watched_trunks(self.clock.now()),
+            registrations: self.pop.registrations(self.clock.now()),
+            tcp_connections: self.outputs.tcp.connections(),
+            phones: self.pop.count_phones(),
+            links: self.links.iter().map(round_trip).collect(),
+        }
+    }
+}
+
+/// Returns the shortest round trip of a POP's paths.
+fn round_trip(
+    (peer, paths): (&PopId, &BTreeMap<PathId, (quinn::Connection, link::Instance)>),
+) -> (PopId, Duration) {
+    let shortest = paths.values().map(|(connection, _)| connection.rtt()).min();
+    (peer.clone(), shortest.unwrap_or_default())
+}
+
+async fn sleep_until(at: Option<std::time::Instant>) {
+    match at {
+        Some(at) => tokio::time::sleep_until(at.into()).await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Returns the epoch a view gives a POP; 0 if it does not name it.
+pub fn epoch_in(view: &pop_core::view::View, own: &PopId) -> Epoch {
+    Epoch(view.pop(own).map_or(0, |pop| pop.epoch))
+}

@@ -1,0 +1,95 @@
+//! The sockets of phones. Anybody may send to them, so they have a queue and connections of their own: no
+//! flood here takes the room of carriers.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use pop_sip::sip::{Flow, Transport};
+use proto::time::{Duration, Instant};
+use tokio::sync::mpsc;
+
+use super::{Signaling, SipEvent, Tcp, Udp};
+use crate::config::Phones;
+use crate::drops::{Drops, Reason};
+use crate::run::{EVENTS_MAX, RunError};
+use crate::sip_tls::Progress;
+use crate::sockets::{self, SipSocket};
+
+/// A connection is closed after this, unless its host has registered or is in a call.
+const TRIAL: Duration = Duration::from_secs(30);
+
+pub struct PhoneSockets {
+    udp: Udp,
+    tcp: Tcp,
+    pub(super) events: mpsc::Receiver<SipEvent>,
+    /// Each connection is looked at again at its time, and forgotten then if it has ended.
+    trials: VecDeque<(Instant, Flow)>,
+}
+
+impl PhoneSockets {
+    pub fn start(config: &Phones, drops: &Drops) -> Result<Self, RunError> {
+        let (sender, events) = mpsc::channel(EVENTS_MAX);
+        let mut udp = Udp::start(Vec::new(), &sender, drops.clone())?;
+        let mut tcp =
+            Tcp::start(Vec::new(), config.max_connections, sender, drops.clone())?.for_phones();
+        for listen in &config.listen {
+            match sockets::phones(*listen)? {
+                SipSocket::Udp(socket) => udp.open(socket)?,
+                SipSocket::Tcp(listener) => tcp.listen(listen.transport, listener)?,
+            }
+        }
+        Ok(Self { udp, tcp, events, trials: VecDeque::new() })
+    }
+
+    /// A phone is never dialled.
+    pub(super) fn send(&mut self, flow: Flow, bytes: Bytes) -> bool {
+        match flow.transport {
+            Transport::Udp => self.udp.send(flow, &bytes),
+            Transport::Tcp | Transport::Tls => {
+                self.tcp.has(&flow) && self.tcp.send(flow, bytes, None)
+            }
+        }
+    }
+}
+
+impl Signaling {
+    pub(super) fn phone(&mut self, event: SipEvent, now: Instant) {
+        let outputs = &mut self.outputs;
+        match event {
+            SipEvent::Message { flow, bytes } => self.take_message(flow, &bytes, now),
+            SipEvent::Accepted { flow, socket } => {
+                let handshake =
+                    (flow.transport == Transport::Tls).then(|| outputs.tls.answer_phone());
+                let taken = outputs.phones.tcp.accept(flow, socket, handshake);
+                outputs.phones.trials.extend(taken.map(|flow| (now + TRIAL, flow)));
+            }
+            SipEvent::Tls { flow, progress: Progress::Done(_) } => {
+                outputs.phones.tcp.mark_secured(flow)
+            }
+            SipEvent::Tls { flow, progress: Progress::Failed(why) } => {
+                outputs.drops.count(Reason::TlsHandshakeFailed);
+                outputs.tls.log_failure(&flow, &why, now);
+            }
+            SipEvent::Tls { .. } => {}
+            SipEvent::Closed { flow } => {
+                outputs.phones.tcp.forget(flow);
+                self.pop.handle_transport_error(flow, now);
+            }
+        }
+    }
+
+    pub(super) fn close_strangers(&mut self, now: Instant) {
+        let PhoneSockets { tcp, trials, .. } = &mut self.outputs.phones;
+        while let Some((_, flow)) = trials.pop_front_if(|(at, _)| *at <= now) {
+            if !tcp.has(&flow) {
+                continue;
+            }
+            if self.pop.knows_phone(flow.remote.ip(), now) {
+                trials.push_back((now + TRIAL, flow));
+            } else {
+                self.outputs.drops.count(Reason::TcpIdle);
+                tcp.forget(flow);
+            }
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! TLS towards carriers: our certificates, and what theirs must prove. The mesh's own is [`crate::tls`].
+//!
+//! A peer that we dial is checked in the handshake, against its trunk. A peer that dials us only proves there
+//! that it has the key of its certificate, because its trunk is not known before its INVITE. That certificate
+//! is then checked against each trunk of its address, and again when they change. There are deliberately no
+//! revocation lists, no OCSP, and no resumed sessions, which would outlive a trunk's roots.
+
+mod certificates;
+mod handshake;
+mod names;
+mod policy;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+pub use certificates::{CertificateError, Certificates};
+pub(crate) use handshake::{Handshake, explain};
+pub use handshake::{Progress, Session};
+use policy::Policy;
+use pop_core::pop::TlsPeer;
+use pop_core::view::View;
+use pop_sip::sip::{Flow, TrunkTag};
+use proto::id::{Revision, TrunkId};
+use proto::profile::tls;
+use proto::time::{Duration, Instant};
+
+/// The log has one line for each peer in this time, and lines for so many peers.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+const LOGGED_MAX: usize = 100;
+
+/// This holds what the signaling loop keeps of TLS.
+pub struct SipTls {
+    certificates: Arc<Certificates>,
+    policies: BTreeMap<TrunkTag, Arc<Policy>>,
+    /// Peers are kept by the number of their connection.
+    peers: BTreeMap<u64, Peer>,
+    logged: BTreeSet<IpAddr>,
+    logged_since: Instant,
+}
+
+struct Peer {
+    session: Session,
+    reviewed: Option<Revision>,
+    /// Most revisions change no trunk, and many trunks of one carrier ask the same.
+    verdicts: Vec<Verdict>,
+}
+
+#[derive(Clone)]
+struct Verdict {
+    policy: Arc<Policy>,
+    outcome: Result<(), String>,
+}
+
+/// This says who is at the other end of a connection, by the trunks as they are now.
+pub(crate) struct Review {
+    pub(crate) peer: TlsPeer,
+    /// A trunk wants a certificate that the peer was not asked for when it connected.
+    pub(crate) must_reconnect: bool,
+}
+
+impl SipTls {
+    pub fn new(certificates: Arc<Certificates>) -> Self {
+        let (policies, peers) = (BTreeMap::new(), BTreeMap::new());
+        Self { certificates, policies, peers, logged: BTreeSet::new(), logged_since: Instant::ZERO }
+    }
+
+    /// Returns the handshake with a peer that connects.
+    pub(crate) fn answer(&self, remote: IpAddr, view: &View) -> Handshake {
+        let asks = mutual_trunks(view, remote).next().is_some();
+        Handshake::Server { certificates: self.certificates.clone(), asks }
+    }
+
+    /// A phone shows a password, and no certificate.
+    pub(crate) fn answer_phone(&self) -> Handshake {
+        Handshake::Server { certificates: self.certificates.clone(), asks: false }
+    }
+
+    /// Returns the handshake with the peer of a flow, or `None` if no trunk says who that must be.
+    pub(crate) fn dial(&mut self, flow: &Flow, view: &View) -> Option<Handshake> {
+        let trunk = match flow.trunk {
+            // This is a response whose connection is gone.
+            TrunkTag::NONE => TrunkTag::of(view.acl().trunk(flow.remote.ip())?),
+            trunk => trunk,
+        };
+        self.policy(trunk, view).map(Handshake::Client)
+    }
+
+    fn policy(&mut self, tag: TrunkTag, view: &View) -> Option<Arc<Policy>> {
+        if let Some(trunk) = view.tagged(tag)
+            && !self.policies.get(&tag).is_some_and(|policy| policy.is_of(trunk))
+        {
+            // The calls of a deleted trunk go on for as long as its connections.
+            self.policies
+                .retain(|tag, kept| view.tagged(*tag).is_some() || Arc::strong_count(kept) > 1);
+            self.policies.insert(tag, Arc::new(Policy::new(trunk, self.certificates.clone())));
+        }
+        self.policies.get(&tag).cloned()
+    }
+
+    /// A handshake is complete.
+    pub(crate) fn enter(&mut self, flow: &Flow, session: Session) {
+        self.peers.insert(flow.connection, Peer { session, reviewed: None, verdicts: Vec::new() });
+    }
+
+    pub(crate) fn forget(&mut self, flow: &Flow) {
+        self.peers.remove(&flow.connection);
+    }
+
+    /// Judges the peer of a connection, unless that was done for this view.
+    pub(crate) fn review(&mut self, flow: &Flow, view: &View, now: Instant) -> Option<Review> {
+        if self.peers.get(&flow.connection)?.reviewed == Some(view.revision()) {
+            return None;
+        }
+        let Peer { session, verdicts: before, .. } = self.peers.remove(&flow.connection)?;
+        let (mut verdicts, mut certified) = (Vec::<Verdict>::new(), Vec::new());
+        for id in mutual_trunks(view, flow.remote.ip()) {
+            let Some(policy) = self.policy(TrunkTag::of(id), view) else { continue };
+            let known = verdicts.iter().chain(&before).find(|known| known.policy == policy);
+            let verdict = known.cloned().unwrap_or_else(|| Verdict {
+                outcome: policy.verify_client(&session.chain, flow.remote.ip()),
+                policy,
+            });
+            certified.extend(verdict.outcome.is_ok().then(|| id.clone()));
+            verdicts.push(verdict);
+        }
+        if certified.is_empty()
+            && let Some(Verdict { outcome: Err(why), .. }) = verdicts.first()
+        {
+            self.log_failure(flow, why, now);
+        }
+        let must_reconnect = !verdicts.is_empty() && !session.was_asked;
+        let peer = TlsPeer {
+            server_name: session.server_name.clone(),
+            is_tls13: session.is_tls13,
+            certified,
+        };
+        self.peers
+            .insert(flow.connection, Peer { session, reviewed: Some(view.revision()), verdicts });
+        Some(Review { peer, must_reconnect })
+    }
+
+    /// Says why TLS with a peer failed, but not for each of its tries.
+    pub(crate) fn log_failure(&mut self, flow: &Flow, why: &str, now: Instant) {
+        if now.since(self.logged_since) >= LOG_INTERVAL {
+            self.logged.clear();
+            self.logged_since = now;
+        }
+        if self.logged.len() < LOGGED_MAX && self.logged.insert(flow.remote.ip()) {
+            tracing::warn!(peer = %flow.remote, "SIP over TLS failed: {why}");
+        }
+    }
+}
+
+fn mutual_trunks(view: &View, source: IpAddr) -> impl Iterator<Item = &TrunkId> {
+    view.acl().trunks(source).flatten().filter(|id| view.trunk(id).is_some_and(tls::is_mutual))
+}

@@ -1,0 +1,15 @@
+//! How a machine gets its certificate in a mesh, renews it and connects with it.
+//!
+//! `join` turns a `token` into a certificate, `place` stores it with a `first` configuration, and `renew` replaces
+//! it. `dial` connects with the current one. `revocation` tracks revoked certificates, and `cut` ends their connections.
+//!
+//! Deliberately not here: issuing, which is the control plane's.
+
+pub mod cut;
+pub mod dial;
+pub mod first;
+pub mod join;
+pub mod place;
+pub mod renew;
+pub mod revocation;
+pub mod token;

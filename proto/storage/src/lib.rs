@@ -1,0 +1,8 @@
+//! Storage outside the mesh: an HTTP client, S3 buckets, and encrypted backups and recordings.
+//!
+//! `seal` encrypts to a public key; `recordings` finds and decrypts recordings.
+
+pub mod bucket;
+pub mod http;
+pub mod recordings;
+pub mod seal;

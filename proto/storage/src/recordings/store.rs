@@ -1,0 +1,111 @@
+//! Named objects in a directory or a bucket.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::{fmt, fs};
+
+use anyhow::{Context as _, Result, ensure};
+use futures_util::StreamExt as _;
+use object_store::aws::AmazonS3;
+use object_store::{ObjectStore as _, ObjectStoreExt as _, RetryConfig};
+use tokio::task::spawn_blocking;
+
+/// Where a domain keeps its recordings.
+#[derive(Debug, Clone)]
+pub struct Store {
+    url: String,
+    /// `None` for a directory.
+    bucket: Option<AmazonS3>,
+    /// What comes before each name: the directory, or the prefix in the bucket.
+    root: String,
+}
+
+impl fmt::Display for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.url)
+    }
+}
+
+impl Store {
+    /// From `s3://BUCKET/PREFIX` or the path of a directory. Asks nothing of it yet.
+    pub fn open(url: &str) -> Result<Self> {
+        let Some(rest) = url.strip_prefix("s3://") else {
+            let root = url.strip_prefix("file://").unwrap_or(url);
+            let is_path = !root.is_empty() && !root.contains("://");
+            ensure!(is_path, "store \"{url}\": expected s3://BUCKET/PREFIX or a directory");
+            return Ok(Self { url: url.to_owned(), bucket: None, root: root.to_owned() });
+        };
+        let (bucket, root) = rest.split_once('/').unwrap_or((rest, ""));
+        let retry = RetryConfig { max_retries: 2, ..RetryConfig::default() };
+        let bucket = crate::bucket::open(bucket, retry).with_context(|| url.to_owned())?;
+        Ok(Self { url: url.to_owned(), bucket: Some(bucket), root: root.to_owned() })
+    }
+
+    fn path(&self, name: &str) -> String {
+        format!("{}/{name}", self.root)
+    }
+
+    /// Whole and durably, or not at all.
+    pub async fn put(&self, name: &str, bytes: Vec<u8>) -> Result<()> {
+        let (path, failed) = (self.path(name), || format!("{self} does not take {name}"));
+        if let Some(bucket) = &self.bucket {
+            return bucket.put(&path.into(), bytes.into()).await.map(|_| ()).with_context(failed);
+        }
+        let write = move || {
+            let path = PathBuf::from(path);
+            path.parent().map_or(Ok(()), |dir| mesh_host::durable::create_dir(dir, 0o770))?;
+            mesh_host::files::write(&path, &bytes, 0o640)
+        };
+        spawn_blocking(write).await?.with_context(failed)
+    }
+
+    pub(super) async fn get(&self, name: &str) -> Result<Vec<u8>> {
+        let (path, failed) = (self.path(name), || format!("{self} does not give {name}"));
+        let Some(bucket) = &self.bucket else {
+            return tokio::fs::read(path).await.with_context(failed);
+        };
+        let object = bucket.get(&path.into()).await.with_context(failed)?;
+        Ok(object.bytes().await.with_context(failed)?.into())
+    }
+
+    pub(super) async fn remove(&self, name: &str) -> Result<()> {
+        let (path, failed) = (self.path(name), || format!("{self} does not delete {name}"));
+        match &self.bucket {
+            Some(bucket) => bucket.delete(&path.into()).await.with_context(failed),
+            None => tokio::fs::remove_file(path).await.with_context(failed),
+        }
+    }
+
+    /// The whole paths of all objects below a folder.
+    pub(super) async fn paths(&self, folder: &str) -> Result<Vec<String>> {
+        let (path, failed) = (self.path(folder), || format!("{self} cannot be listed"));
+        let mut paths = Vec::new();
+        let Some(bucket) = &self.bucket else {
+            // A directory that is not mounted here must not look like one without recordings.
+            tokio::fs::metadata(&self.root).await.with_context(failed)?;
+            let list = move || walk(Path::new(&path), &mut paths).map(|()| paths);
+            return spawn_blocking(list).await?.with_context(failed);
+        };
+        let mut listed = bucket.list(Some(&path.into()));
+        while let Some(object) = listed.next().await {
+            paths.push(object.with_context(failed)?.location.into());
+        }
+        Ok(paths)
+    }
+}
+
+fn walk(dir: &Path, paths: &mut Vec<String>) -> io::Result<()> {
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let entry = entry?;
+        if !entry.file_type()?.is_dir() {
+            paths.push(entry.path().display().to_string());
+        } else if entry.file_name() != "lost+found" {
+            walk(&entry.path(), paths)?;
+        }
+    }
+    Ok(())
+}
