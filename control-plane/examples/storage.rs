@@ -71,8 +71,10 @@ struct Measured {
 }
 
 fn measure(storage: &mut dyn Storage, batch: u64, time: Duration) -> anyhow::Result<Measured> {
-    let (mut next, mut syncs) = (2u64, Vec::new());
-    let (cpu, began) = (cpu_seconds()?, Instant::now());
+    let mut next = 2u64;
+    let mut syncs = Vec::new();
+    let cpu = cpu_seconds()?;
+    let began = Instant::now();
     while began.elapsed() < time {
         let persist = work(next, batch);
         next += batch;

@@ -81,7 +81,8 @@ pub async fn run(
     guests: Guests,
     connections: mpsc::Sender<io::Result<Connection>>,
 ) {
-    let (slots, handshakes) = (Slots::default(), Shares::default());
+    let slots = Slots::default();
+    let handshakes = Shares::default();
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -97,7 +98,9 @@ pub async fn run(
             continue;
         };
         let tls = TlsAcceptor::from(tls.borrow().clone());
-        let (guests, connections, slots) = (guests.clone(), connections.clone(), slots.clone());
+        let guests = guests.clone();
+        let connections = connections.clone();
+        let slots = slots.clone();
         tokio::spawn(async move {
             let connection = handshake(stream, &tls, &guests, &slots).await;
             drop(begun);
@@ -126,7 +129,8 @@ struct Slots {
 
 impl Slots {
     fn take(&self, address: IpAddr, principal: Option<String>) -> Option<Share> {
-        let (all, network) = ((Taker::All, CONNECTIONS_MAX), Taker::Prefix(prefix(address)));
+        let all = (Taker::All, CONNECTIONS_MAX);
+        let network = Taker::Prefix(prefix(address));
         let Some(principal) = principal else {
             return self.strangers.take(&[all, (network, STRANGERS_PER_PREFIX)]);
         };
@@ -258,7 +262,8 @@ mod tests {
 
     #[test]
     fn one_address_or_network_cannot_take_all_handshakes() {
-        let (handshakes, mut held) = (Shares::default(), Vec::new());
+        let handshakes = Shares::default();
+        let mut held = Vec::new();
         let mut from = |network, subnet| {
             let address = IpAddr::from([0x2001, 0xdb8, network, subnet, 0, 0, 0, 1]);
             fill(|| begin_handshake(&handshakes, address), &mut held)
@@ -271,7 +276,8 @@ mod tests {
 
     #[test]
     fn one_identity_or_network_cannot_take_all_connections() {
-        let (slots, mut held) = (Slots::default(), Vec::new());
+        let slots = Slots::default();
+        let mut held = Vec::new();
         let take =
             |network, host: u8| slots.take([127, 0, network, host].into(), Some(host.to_string()));
         assert_eq!(fill(|| take(0, 1), &mut held), CONNECTIONS_PER_IDENTITY);

@@ -129,7 +129,8 @@ mod tests {
 
     #[test]
     fn a_shared_snapshot_is_young_and_can_be_continued() {
-        let (hub, now) = (Hub::new(Revision(3)), Instant::now());
+        let hub = Hub::new(Revision(3));
+        let now = Instant::now();
         let snapshot = Arc::new(Snapshot { revision: Revision(3), parts: Vec::new() });
         assert!(hub.recent_snapshot(now).is_none());
         hub.share_snapshot(&snapshot, now);
@@ -146,7 +147,8 @@ mod tests {
         let hub = Hub::new(Revision(0));
         (1..=9).for_each(|revision| hub.push(event(revision)));
         assert_eq!(hub.lag(), 0, "nobody watches");
-        let (slow, fast) = (hub.enter(), hub.enter());
+        let slow = hub.enter();
+        let fast = hub.enter();
         assert_eq!(hub.lag(), 0, "both begin");
         slow.store(2, Ordering::Relaxed);
         fast.store(8, Ordering::Relaxed);

@@ -67,7 +67,8 @@ impl Liveness {
     /// The node `own` begins to listen now.
     pub fn new(own: NodeId) -> Self {
         let core = core::Liveness::new(own.0, proto::time::Instant::ZERO);
-        let (beats, streams) = (BTreeMap::new(), BTreeMap::new());
+        let beats = BTreeMap::new();
+        let streams = BTreeMap::new();
         let inner = Mutex::new(Inner { beats, streams, begun: 0, core });
         Self { origin: Instant::now(), inner, question: watch::Sender::default() }
     }
@@ -163,8 +164,11 @@ impl Liveness {
 
     /// Looks, asks and finds while this node leads, until it stops.
     async fn run(self: Arc<Self>, driver: Driver, pace: Pace) {
-        let (mut voters, mut level) = (Vec::new(), 0);
-        let (mut due, mut soon, mut led) = (Instant::now(), Instant::now(), false);
+        let mut voters = Vec::new();
+        let mut level = 0;
+        let mut due = Instant::now();
+        let mut soon = Instant::now();
+        let mut led = false;
         loop {
             tokio::time::sleep(EVERY).await;
             let leads = driver.progress().borrow().leads;
@@ -173,7 +177,8 @@ impl Liveness {
             if now >= due || now < soon || (leads && !led) {
                 due = now + ROSTER_EVERY;
                 let Ok((roster, deciding, reached)) = driver.query(roster).await else { return };
-                (voters, level) = (deciding, reached);
+                voters = deciding;
+                level = reached;
                 let now = self.time(Instant::now());
                 self.lock().core.handle_roster(roster, now);
             }
@@ -199,7 +204,7 @@ impl Liveness {
         let now = self.time(now);
         let mut inner = self.lock();
         inner.core.set_ttl(pace.pop_ttl());
-        inner.core.set_patience(pace.pop_patience());
+        inner.core.set_reconnect_timeout(pace.pop_reconnect_timeout());
         inner.core.handle_tick(now);
     }
 
@@ -237,7 +242,8 @@ fn say(record: &RecordPops) {
         }
     }
     for pop in &record.found {
-        let (pop_id, epoch) = (pop.pop_id.as_str(), pop.epoch);
+        let pop_id = pop.pop_id.as_str();
+        let epoch = pop.epoch;
         match pop.expired {
             true => tracing::warn!(pop_id, epoch, "a POP expired: no heartbeats"),
             false => tracing::info!(pop_id, epoch, "a POP is back"),
@@ -256,7 +262,8 @@ mod tests {
 
     #[test]
     fn the_last_beat_of_the_newest_epoch_counts() {
-        let (liveness, start) = (Liveness::new(NodeId(1)), Instant::now());
+        let liveness = Liveness::new(NodeId(1));
+        let start = Instant::now();
         let beat = |epoch, calls| HeartbeatRequest {
             pop_id: "fra1".into(),
             epoch,

@@ -117,7 +117,8 @@ fn check_file(file: &File) -> ExitCode {
         problems.iter().for_each(say);
         return ExitCode::FAILURE;
     };
-    let (cert, key) = (&config.tls.cert, &config.tls.key);
+    let cert = &config.tls.cert;
+    let key = &config.tls.key;
     let paths = Paths { config: &file.config, cert, key, data_dir: &config.node.data_dir };
     if let Some(advice) = paths.advice(Service::Control) {
         say(format_args!("note: {advice}"));
@@ -127,7 +128,8 @@ fn check_file(file: &File) -> ExitCode {
     if !problems.is_empty() {
         return ExitCode::FAILURE;
     }
-    let (id, members) = (config.node.id, config.members.len());
+    let id = config.node.id;
+    let members = config.members.len();
     say(format_args!("{} can start as node {id} of {members}", file.config.display()));
     ExitCode::SUCCESS
 }

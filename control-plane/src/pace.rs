@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use control_core::liveness::{PATIENCE, TTL};
+use control_core::liveness::{RECONNECT_TIMEOUT, TTL};
 use proto::id::NodeId;
 
 use crate::config::Timers;
@@ -67,8 +67,8 @@ impl Pace {
 
     /// Returns the silence allowed for a POP whose heartbeat stream broke: it connects anew in three round
     /// trips.
-    pub fn pop_patience(&self) -> Duration {
-        PATIENCE + self.longest() * 4
+    pub fn pop_reconnect_timeout(&self) -> Duration {
+        RECONNECT_TIMEOUT + self.longest() * 4
     }
 
     /// Returns the silence after which an election may begin.

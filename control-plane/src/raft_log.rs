@@ -27,7 +27,8 @@ impl Drain for Tracing {
         // Pairs that cannot be written are left out.
         let _ = record.kv().serialize(record, &mut pairs);
         let _ = context.serialize(record, &mut pairs);
-        let (message, pairs) = (record.msg(), pairs.0);
+        let message = record.msg();
+        let pairs = pairs.0;
         match level {
             tracing::Level::ERROR => tracing::error!(target: "raft", "{message}{pairs}"),
             tracing::Level::WARN => tracing::warn!(target: "raft", "{message}{pairs}"),

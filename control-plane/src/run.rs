@@ -134,8 +134,8 @@ pub async fn run(config: Config) -> Result<(), RunError> {
     let admin = TcpListener::from_std(check::listen("admin.listen", config.admin)?)?;
     let dns = config.dns.as_ref().map(check::dns).transpose()?;
     let prometheus = crate::telemetry::install()?;
-    let (mut terminate, mut interrupt) =
-        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     let mut signals = std::pin::pin!(async {
         tokio::select! {
             _ = terminate.recv() => {}
@@ -181,12 +181,14 @@ impl Ready {
         }
         let sender = Sender { node: self.config.node.id, incarnation, group: GROUP };
         let liveness = Liveness::start(self.config.node.id, &driver, &pace);
-        let (tls, own) = (rotation.client(), liveness.clone());
+        let tls = rotation.client();
+        let own = liveness.clone();
         let driving = driver.clone();
         let parts = peer::Parts { tls, sender, outboxes, driver: driving, pace, liveness: own };
         let peers = Peers::start(parts);
         let (stop, stopped) = watch::channel(false);
-        let (prometheus, progress) = (self.prometheus, driver.progress());
+        let prometheus = self.prometheus;
+        let progress = driver.progress();
         let page = admin::Page { prometheus, progress, liveness: liveness.clone() };
         tokio::spawn(admin::serve(self.admin, page));
         let api = Api::new(api::Parts {
@@ -241,7 +243,8 @@ fn steer(config: &Config, ready: Option<dns::Ready>, driver: &Driver) -> std::io
 
 /// Returns the revocations of the applied state, now and from now on.
 fn revocations(driver: &Driver) -> Revocations {
-    let (revocations, mut progress) = (Revocations::default(), driver.progress());
+    let revocations = Revocations::default();
+    let mut progress = driver.progress();
     let mut known = progress.borrow().policy.clone();
     revocations.publish(known.revoked());
     let following = revocations.clone();
@@ -363,7 +366,8 @@ fn restore(config: &Config) -> Result<Restored, RunError> {
         alone: config.members.len() == 1,
         segment_bytes: None,
     };
-    let (id, (_, newest)) = (config.node.id, levels(config));
+    let id = config.node.id;
+    let (_, newest) = levels(config);
     let check = |restored: &control_core::replica::Restored| check_start(id, newest, restored);
     let opened = Wal::open(&config.node.data_dir, &owner, &random_id(), options, &check)?;
     let Opened { wal, restored, repair, incarnation } = opened;

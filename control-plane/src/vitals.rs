@@ -42,7 +42,8 @@ pub(crate) fn note_election_timeout(election: Duration) {
 
 pub(crate) fn note_backup(lag: Duration, is_late: bool) {
     let mut vitals = vitals();
-    (vitals.backup_lag, vitals.backup_is_late) = (Some(lag), is_late);
+    vitals.backup_lag = Some(lag);
+    vitals.backup_is_late = is_late;
 }
 
 pub(crate) fn facts(disk: &Health, issues_certificates: bool) -> ControlFacts {

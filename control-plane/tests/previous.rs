@@ -140,7 +140,8 @@ async fn takes_level_7(cluster: &Cluster) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_upgraded_node_by_node() {
-    let (old, new) = (previous(), Program::current());
+    let old = previous();
+    let new = Program::current();
     let mut cluster = Cluster::start_as(&old).await;
     let mut written = Vec::new();
     works(&cluster, &mut written).await;

@@ -156,7 +156,8 @@ fn check_file(file: &File, peer: Option<&str>) -> ExitCode {
         // They could be about what stands in for a wrong value.
         findings.notes.clear();
     }
-    let (cert, key) = (&config.tls.cert, &config.tls.key);
+    let cert = &config.tls.cert;
+    let key = &config.tls.key;
     let paths = Paths { config: &file.config, cert, key, data_dir: &config.data_dir };
     findings.notes.extend(paths.advice(Service::Pop));
     findings.notes.iter().for_each(|note| say(format_args!("note: {note}")));

@@ -25,7 +25,8 @@ pub(crate) fn generate(schema: &FileDescriptorSet) -> Code {
     let mut table = String::from("static SECTIONS: &[Section] = &[\n");
     let mut prune = String::from("fn prune_sections(profile: &mut TrunkProfile) {\n");
     for section in &message("TrunkProfile")?.1.field {
-        let (name, (at, options)) = (section.name(), message(type_name(section))?);
+        let name = section.name();
+        let (at, options) = message(type_name(section))?;
         let help = comment(file, &[MESSAGES, at]);
         writeln!(table, "Section {{ name: {name:?}, help: {help:?}, settings: &[")?;
         for (member, field) in (0..).zip(&options.field) {
@@ -67,7 +68,8 @@ fn choices(file: &FileDescriptorProto, name: &str) -> Code {
     for (member, value) in (0..).zip(&choices.value) {
         let name = value.name().splitn(prefix_words + 1, '_').last().unwrap_or_default();
         let name = name.to_lowercase().replace("unspecified", "default");
-        let (number, help) = (value.number(), comment(file, &[ENUMS, at, MEMBERS, member]));
+        let number = value.number();
+        let help = comment(file, &[ENUMS, at, MEMBERS, member]);
         write!(code, "Choice {{ name: {name:?}, number: {number}, help: {help:?} }},")?;
     }
     Ok(code)

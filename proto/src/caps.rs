@@ -93,6 +93,7 @@ impl CallingHabit {
                 };
             }
         }
-        (self.hour, self.seconds) = (hour, self.seconds.saturating_add(seconds));
+        self.hour = hour;
+        self.seconds = self.seconds.saturating_add(seconds);
     }
 }

@@ -12,7 +12,8 @@ fn parsed(number: &E164) -> Option<PhoneNumber> {
 /// What one dials in `region` to reach the number: 030123456, 006562345678. Where the country has
 /// no one international prefix, a foreign number keeps its "+".
 pub fn dial_from(number: &E164, region: &str) -> Option<String> {
-    let (region, parsed) = (region.parse::<Region>().ok()?, parsed(number)?);
+    let region = region.parse::<Region>().ok()?;
+    let parsed = parsed(number)?;
     let is_home =
         PHONE_NUMBER_UTIL.get_country_code_for_region(region) == Some(parsed.country_code);
     // The library would put the 1 in front, which is the format `digits`.

@@ -63,11 +63,13 @@ fn spans(part: &str) -> Option<Vec<Span>> {
         false => part.split_once(' ').unwrap_or((part, "0-24")),
     };
     let (first, last) = days.split_once('-').unwrap_or((days, days));
-    let (first, last) = (day(first)?, day(last)?);
+    let first = day(first)?;
+    let last = day(last)?;
     let mut spans = Vec::new();
     for time in times.split_whitespace() {
         let (from, until) = time.split_once('-')?;
-        let (from, until) = (minute(from)?, minute(until)?);
+        let from = minute(from)?;
+        let until = minute(until)?;
         // An end that is not after the beginning is on the next day.
         let length = until - from + if until <= from { DAY_MINUTES } else { 0 };
         let days = first..=first + (last - first).rem_euclid(7);
@@ -82,7 +84,8 @@ fn day(name: &str) -> Option<i32> {
 
 fn minute(time: &str) -> Option<i32> {
     let (hour, minute) = time.split_once(':').unwrap_or((time, "0"));
-    let (hour, minute) = (hour.parse::<u8>().ok()?, minute.parse::<u8>().ok()?);
+    let hour = hour.parse::<u8>().ok()?;
+    let minute = minute.parse::<u8>().ok()?;
     Some(i32::from(hour) * 60 + i32::from(minute)).filter(|sum| minute < 60 && *sum <= DAY_MINUTES)
 }
 

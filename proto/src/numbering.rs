@@ -112,8 +112,11 @@ static COUNTRIES: LazyLock<Vec<Country>> = LazyLock::new(|| {
 /// A line of the file. One that is wrong is left out, which the tests notice.
 fn read(line: &'static str) -> Option<Country> {
     let mut fields = line.split('\t');
-    let (iso, code, name) = (fields.next()?, fields.next()?, fields.next()?);
-    let (kinds, toll_free) = (fields.next()?, fields.next()?);
+    let iso = fields.next()?;
+    let code = fields.next()?;
+    let name = fields.next()?;
+    let kinds = fields.next()?;
+    let toll_free = fields.next()?;
     let kinds = kinds.split(' ').map(|one| {
         let (kind, lengths) = one.split_once(':')?;
         let lengths = lengths.split(',').map(|one| {
@@ -234,7 +237,8 @@ mod tests {
     /// The examples of each kind are classified as the file says, and have a length it lists.
     #[test]
     fn samples_of_every_country_are_classified_as_the_file_says() {
-        let (mut samples, mut wrong) = (0, Vec::new());
+        let mut samples = 0;
+        let mut wrong = Vec::new();
         for country in countries().iter().filter(|country| country.iso != WORLD) {
             let region = Region::from_str(country.iso).unwrap();
             let code = PHONE_NUMBER_UTIL.get_country_code_for_region(region);

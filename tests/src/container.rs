@@ -49,7 +49,8 @@ impl Container {
     pub fn boot(address: &str, shared: &Path) -> Result<Self> {
         let debian = chaos::lab::bin_dir()?.join("../tools/debian");
         ensure!(debian.exists(), "there is no root file system yet. Type: tests/run debian");
-        let (dir, log) = (tempfile::tempdir()?, shared.join(format!("{address}.log")));
+        let dir = tempfile::tempdir()?;
+        let log = shared.join(format!("{address}.log"));
         let keeper = Command::new("sh")
             .args(["-ec", BOOT, "boot"])
             .args([&debian, shared, Path::new(address)])

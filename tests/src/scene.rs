@@ -101,14 +101,14 @@ impl Scene {
     }
 
     /// Waits until no POP has a call.
-    pub async fn idle(&self, patience: Duration) -> Result<()> {
+    pub async fn idle(&self, timeout: Duration) -> Result<()> {
         for site in self.mesh.sites() {
             let node = Node::pop(&site.id);
             if !self.mesh.is_running(&node) {
                 continue;
             }
             let what = format!("{} has no call left", site.id);
-            crate::peers::eventually(&what, patience, async || {
+            crate::peers::eventually(&what, timeout, async || {
                 Ok((self.metric(&node, "pop_calls_active").await? == 0.0).then_some(()))
             })
             .await?;

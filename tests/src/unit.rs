@@ -130,8 +130,10 @@ impl Unit {
     /// A shell script that does what systemd would, and then becomes the program.
     fn script(&self) -> Result<String> {
         let user = self.value("Service", "User")?;
-        let (mut prepare, mut mounts) = (vec!["cd /".to_owned()], Vec::new());
-        let (mut privileges, mut commands) = (Vec::new(), Vec::new());
+        let mut prepare = vec!["cd /".to_owned()];
+        let mut mounts = Vec::new();
+        let mut privileges = Vec::new();
+        let mut commands = Vec::new();
         for (_, key, value) in self.lines.iter().filter(|line| line.0 == "Service") {
             match (key.as_str(), value.as_str()) {
                 ("ExecStartPre", _) => commands.push(("", value)),

@@ -22,7 +22,7 @@ const OTHERS: [((&str, &str), u32); 3] =
 /// The ends of the paths that share no upstream, by name.
 const DISJOINT: [(&str, (&str, &str)); 2] =
     [("0-0", ("fra1", "sin1")), ("1-1", ("fra1/1", "sin1/1"))];
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Packets received and lost, by call.
 pub type Counts = BTreeMap<u64, (u64, u64)>;
 
@@ -49,7 +49,8 @@ impl Upstreams {
         };
         let scene = Scene::with(two, |_| {}).await?;
         let agent = |pop: &str| Agent::start(Config::new((scene.carrier(pop)?, SIP_PORT).into()));
-        let (caller, callee) = (agent("fra1")?, agent("sin1")?);
+        let caller = agent("fra1")?;
+        let callee = agent("sin1")?;
         let stage = Self { scene, caller, callee };
         stage.to_first_pair().await?;
         Ok(stage)
@@ -72,7 +73,7 @@ impl Upstreams {
     /// Waits until what a POP says of them is so.
     pub async fn until(&self, pop: &str, what: &str, holds: impl Fn(&Value) -> bool) -> Result<()> {
         let what = format!("{pop}: {what}");
-        eventually(&what, PATIENCE, async || Ok(holds(&self.paths(pop).await?).then_some(()))).await
+        eventually(&what, TIMEOUT, async || Ok(holds(&self.paths(pop).await?).then_some(()))).await
     }
 
     /// All paths carry again, both POPs have seen it, and media of each is on one of the two paths that
@@ -138,7 +139,7 @@ impl Upstreams {
 
     /// Waits until what fra1 knows of BGP is so.
     pub async fn until_bgp(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Result<()> {
-        eventually(what, PATIENCE, async || {
+        eventually(what, TIMEOUT, async || {
             Ok(holds(&serde_json::from_str(&self.page("/bgp").await?)?).then_some(()))
         })
         .await
@@ -154,7 +155,7 @@ impl Upstreams {
     /// Waits until media leaves by the other one; says how long that took.
     pub async fn leaves(&self, upstream: u8) -> Result<Duration> {
         let begun = std::time::Instant::now();
-        eventually("media leaves by the other upstream", PATIENCE, async || {
+        eventually("media leaves by the other upstream", TIMEOUT, async || {
             Ok((self.in_use().await? == Some(1 - upstream)).then_some(()))
         })
         .await?;
@@ -221,8 +222,8 @@ impl Upstreams {
         }
         let mut reports = Vec::new();
         // A report plays what was heard, a minute at most for each call: that takes its time.
-        let patience = Duration::from_secs(60);
-        let through = eventually("both sides are through", patience, async || {
+        let timeout = Duration::from_secs(60);
+        let through = eventually("both sides are through", timeout, async || {
             reports.extend(self.caller.reports()?);
             reports.extend(self.callee.reports()?);
             Ok((reports.len() == 2 * calls).then_some(()))

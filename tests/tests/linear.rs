@@ -42,7 +42,8 @@ fn schedules_are_linearizable() {
     }
     let schedules = given("SCHEDULES").unwrap_or(SCHEDULES);
     let first = given("FIRST_SEED").unwrap_or(1);
-    let (began, mut sum) = (Instant::now(), [0u64; 7]);
+    let began = Instant::now();
+    let mut sum = [0u64; 7];
     for seed in first..first + schedules {
         let plan = Plan::draw(seed);
         let report = run(&plan, false);

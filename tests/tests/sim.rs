@@ -34,7 +34,8 @@ fn run(plan: Plan) -> (World, Vec<String>) {
 fn assert_good(kind: &str, plan: Plan) -> World {
     let seed = plan.seed;
     let (world, complaints) = run(plan);
-    let (lines, digest) = (world.trace.lines(), world.trace.digest());
+    let lines = world.trace.lines();
+    let digest = world.trace.digest();
     println!("{kind} seed {seed}: {} of virtual time, {lines} events, trace {digest}", world.now);
     assert!(complaints.is_empty(), "{kind}, SEED={seed}:\n  {}", complaints.join("\n  "));
     world

@@ -12,13 +12,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-
-pub use crate::screen::Screen;
+use stage::Stage;
 
 use crate::drill;
 use crate::lab::{self, Topology};
+pub use crate::screen::Screen;
 use crate::wan::Profile;
-use stage::Stage;
 
 /// What the demo can be told.
 #[derive(Args, Debug, Clone)]
@@ -94,7 +93,8 @@ async fn lose(name: &str, options: &Options, screen: &mut Screen) -> Result<()> 
     drill.load.calls = 24;
     drill.load.new = None;
     // The demo needs no other programs.
-    (drill.load.sipp, drill.load.baresip) = (0, 0);
+    drill.load.sipp = 0;
+    drill.load.baresip = 0;
     drill.verdict.new_calls = None;
     let bin_dir = options.bin_dir.clone().map_or_else(lab::bin_dir, Ok)?;
     let settings = drill::Settings {

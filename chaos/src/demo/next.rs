@@ -80,7 +80,8 @@ pub(super) fn addresses(mesh: &Mesh) -> Vec<String> {
     let mut lines = vec![format!("  control nodes  {}", control.join("  "))];
     for site in mesh.sites() {
         let pid = mesh.process(&Node::pop(&site.id)).map_or(0, |p| p.pid());
-        let (id, region) = (&site.id, &site.region);
+        let id = &site.id;
+        let region = &site.region;
         lines.push(format!("  POP {id:<10} {region:<3} sip {}  pid {pid}", site.sip));
     }
     lines

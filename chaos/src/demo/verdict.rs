@@ -126,7 +126,8 @@ fn packets(facts: &Facts, verdict: &mut Verdict) {
     let all: u64 = facts.ears.iter().map(|e| e.report.heard.received).sum();
     let received: u64 = relayed.iter().map(|e| e.report.heard.received).sum();
     let lost: u64 = relayed.iter().map(|e| e.report.heard.lost).sum();
-    let (share, told) = (share(lost, received + lost), facts.wan_loss());
+    let share = share(lost, received + lost);
+    let told = facts.wan_loss();
     verdict.lines.push(format!(
         "Packets: {all} heard; where no codec was changed, {lost} of {} lost ({:.2} %). \
          The WAN itself dropped {} of {} datagrams ({:.2} %).",
@@ -197,7 +198,8 @@ fn digits(facts: &Facts, verdict: &mut Verdict) {
     }
     for ear in answered(facts).filter(|e| e.report.heard.digits != e.digits) {
         let Report { from, to, heard, .. } = &ear.report;
-        let (told, heard) = (&ear.digits, &heard.digits);
+        let told = &ear.digits;
+        let heard = &heard.digits;
         verdict.complaints.push(format!("{from} to {to}: keys {told:?} arrived as {heard:?}"));
     }
 }

@@ -96,7 +96,8 @@ pub(super) fn run(seen: &Observed<'_>, flows: &[Flow], briefs: &[Placed]) -> Res
     let guests = seen.guests.iter().filter(|guest| guest.account.touched);
     let ears = ears.iter().map(|[a, b]| [a, b]);
     let both: Vec<[&Ear; 2]> = ears.chain(guests.map(|guest| [&guest.ear; 2])).collect();
-    let (codec, profile) = (seen.drill.load.codec, Profile::delayed(seen.drill.mesh.rtt / 2));
+    let codec = seen.drill.load.codec;
+    let profile = Profile::delayed(seen.drill.mesh.rtt / 2);
     run.seconds = figures::seconds(&both, seen.watch(), BEFORE, |loss| mos(codec, loss, &profile));
     for placed in briefs {
         let numbers = seen.cast.numbers(&placed.flow, placed.call)?;

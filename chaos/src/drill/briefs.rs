@@ -16,7 +16,7 @@ use super::verdict::Brief;
 use crate::endpoint::{self, Bye, End, Live, Report, Side};
 
 /// How long a caller waits for a way in to say that it rings.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long for the answer, once it rings.
 const RINGING: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_millis(25);
@@ -111,7 +111,7 @@ impl Placed {
         let over =
             cast.reports()?.iter().any(|report| report.from == from && report.number == number);
         let rings = live.get(&to).is_some_and(|sides| sides[1].is_some());
-        let patience = if rings { RINGING } else { PATIENCE };
+        let timeout = if rings { RINGING } else { TIMEOUT };
         if over {
             let answered = cast.reports()?.iter().find_map(|report| {
                 (report.from == from && report.number == number).then_some(report.answered)?
@@ -120,7 +120,7 @@ impl Placed {
                 self.answered = answered;
                 return Ok(());
             }
-        } else if now - self.tried_at < patience {
+        } else if now - self.tried_at < timeout {
             return Ok(());
         } else {
             cast.hang_up(&self.flow.from, number)?;

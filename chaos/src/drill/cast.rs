@@ -83,7 +83,8 @@ impl Cast {
             let load = &drill.load;
             let transcoded: BTreeSet<String> = transcoded(load, position).flatten().collect();
             let config = Config { seed, diary: true, transcoded, ..Config::new(address) };
-            let (reinvites, replies) = (stubborn(load, position), replies(load, position));
+            let reinvites = stubborn(load, position);
+            let replies = replies(load, position);
             Agent::start(Config { reinvites, replies, tls, accounts, ..config })
         };
         Ok(Self {
@@ -106,7 +107,8 @@ impl Cast {
     }
 
     pub(super) fn numbers(&self, flow: &Flow, call: u32) -> Result<(String, String)> {
-        let (from, to) = (self.position(&flow.from)?, self.position(&flow.to)?);
+        let from = self.position(&flow.from)?;
+        let to = self.position(&flow.to)?;
         Ok((numbered(CALLING, from, call), numbered(CALLED, to, call)))
     }
 
@@ -203,7 +205,8 @@ pub(crate) async fn provision(mesh: &Mesh, carriers: &Carriers) -> Result<()> {
         let mut near: Vec<String> = near.iter().map(|s| s.id.clone()).collect();
         near.sort_by_key(|id| *id != site.id);
         let far: Vec<String> = far.iter().map(|s| s.id.clone()).collect();
-        let (id, over) = (format!("carrier-{}", site.id), format!("carrier-{}-over", site.id));
+        let id = format!("carrier-{}", site.id);
+        let over = format!("carrier-{}-over", site.id);
         let mut settings = carriers.trunk(&site.id);
         if carriers.speaks_tls(&site.id) {
             settings.profile.get_or_insert_default().tls.get_or_insert_default().roots =

@@ -110,7 +110,8 @@ pub fn fate(ears: [&Ear; 2], ended: bool, watch: Watch) -> Fate {
 fn whole_from(ear: &Ear, watch: Watch) -> Instant {
     let after = ear.get(ear.partition_point(|at| *at < watch.fault)..).unwrap_or_default();
     let whole = after.windows(WHOLE_PACKETS).find_map(|packets| {
-        let (first, last) = (*packets.first()?, *packets.last()?);
+        let first = *packets.first()?;
+        let last = *packets.last()?;
         let flows = || packets.iter().zip(packets.iter().skip(1)).all(|(a, b)| *b - *a <= SILENCE);
         (last - first <= WHOLE_TIME && flows()).then_some(first)
     });

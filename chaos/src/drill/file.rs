@@ -402,7 +402,8 @@ impl RawDrill {
         }
         // Lines of a file are no lines of a page.
         let about = self.about.split_whitespace().collect::<Vec<_>>().join(" ");
-        let (title, sickness) = (self.title, self.sickness);
+        let title = self.title;
+        let sickness = self.sickness;
         Ok(Drill {
             name: name.to_owned(),
             title,

@@ -33,7 +33,7 @@ const FIRST_PORT: u16 = 5_100;
 /// First RTP port of a hundred of each baresip.
 const FIRST_RTP_PORT: u16 = 40_000;
 /// How long until a call is up, and until it has ended.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// By how much baresip's first packet may be late against its recording.
 const BEGINS_LATE: Duration = Duration::from_millis(300);
 /// What of baresip's recording must be the caller's voice.
@@ -93,7 +93,7 @@ pub(super) async fn invite(mesh: &Mesh, cast: &Cast, drill: &Drill) -> Result<Ve
         let guest = Guest::invite(mesh, cast, drill, number, kind, flow).await;
         guests.push(guest.with_context(|| format!("{} cannot be called", kind.words()))?);
     }
-    eventually("sipp and baresip are heard", PATIENCE, async || {
+    eventually("sipp and baresip are heard", TIMEOUT, async || {
         Ok((guests.iter().all(|g| g.caller.live().iter().any(is_heard))).then_some(()))
     })
     .await?;
@@ -113,7 +113,7 @@ pub(super) fn are_heard(guests: &[Guest]) -> bool {
 /// Hangs all up; what became of them.
 pub(super) async fn farewell(guests: Vec<Guest>, seen: &Observed<'_>) -> Result<Vec<Visit>> {
     guests.iter().for_each(|guest| guest.caller.hang_up(guest.number));
-    let deadline = endpoint::now() + PATIENCE;
+    let deadline = endpoint::now() + TIMEOUT;
     let mut visits = Vec::new();
     for guest in guests {
         visits.push(guest.farewell(seen, deadline).await?);
@@ -140,7 +140,8 @@ impl Guest {
             let rtp_port = FIRST_RTP_PORT + 100 * u16::from(number);
             let times = drill.abort.longer_than.as_secs() / SPEECH.as_secs() + 2;
             let phone = Phone::new("baresip", host, rtp_port);
-            let (voice, times) = (Voice::Spanish, usize::try_from(times)?);
+            let voice = Voice::Spanish;
+            let times = usize::try_from(times)?;
             let phone = Phone { number: &to, voice, times, ..phone };
             Far::Baresip(Box::new(phone.start(&dir).await?))
         };
@@ -165,13 +166,14 @@ impl Guest {
 
     async fn farewell(self, seen: &Observed<'_>, deadline: Instant) -> Result<Visit> {
         // Who is slow takes the others' time, but what has come is always read.
-        let left = || (deadline - endpoint::now()).max(PATIENCE / 20);
+        let left = || (deadline - endpoint::now()).max(TIMEOUT / 20);
         let report = self.report(left()).await?;
         let (kind, far) = match self.far {
             Far::Sipp(sipp) => (Kind::Sipp, ended(*sipp, left()).await),
             Far::Baresip(phone) => (Kind::Baresip, hung_up(*phone, report.talked, left()).await),
         };
-        let (ear, early) = (ear(&report, kind), report.ended < seen.end);
+        let ear = ear(&report, kind);
+        let early = report.ended < seen.end;
         let mut fate = figures::fate([&ear, &ear], early, seen.watch());
         if far.as_ref().is_ok_and(|hears| !hears) {
             fate.lost = fate.lost.or(Some(Lost::Silent));
@@ -198,13 +200,13 @@ impl Guest {
     }
 
     /// The caller's report; a call whose BYE nobody answers is given up.
-    async fn report(&self, patience: Duration) -> Result<Report> {
+    async fn report(&self, timeout: Duration) -> Result<Report> {
         let report = async || Ok(self.caller.reports()?.pop());
-        if let Ok(report) = eventually("the call is over", patience, report).await {
+        if let Ok(report) = eventually("the call is over", timeout, report).await {
             return Ok(report);
         }
         self.caller.give_up();
-        eventually("the call is given up", PATIENCE, report).await
+        eventually("the call is given up", TIMEOUT, report).await
     }
 }
 
@@ -238,7 +240,7 @@ async fn provision(mesh: &Mesh, id: &str, host: IpAddr, flow: &Flow, to: &str) -
         .client()
         .put_route(Route { route_id: format!("to-{id}"), prefix, candidates, policy: None })
         .await?;
-    mesh.in_view(revision, PATIENCE).await
+    mesh.in_view(revision, TIMEOUT).await
 }
 
 fn sipp(host: IpAddr, dir: &Path) -> Result<Running> {
@@ -259,8 +261,8 @@ fn ear(report: &Report, kind: Kind) -> Ear {
 }
 
 /// sipp took the BYE. What it heard, it said.
-async fn ended(sipp: Running, patience: Duration) -> Result<bool> {
-    let outcome = sipp.finish(patience).await?;
+async fn ended(sipp: Running, timeout: Duration) -> Result<bool> {
+    let outcome = sipp.finish(timeout).await?;
     let counts = (outcome.successful, outcome.failed, outcome.unexpected);
     ensure!(counts == (1, 0, 0), "{counts:?} calls successful, failed, with unexpected messages");
     Ok(true)
@@ -268,8 +270,8 @@ async fn ended(sipp: Running, patience: Duration) -> Result<bool> {
 
 /// baresip took the BYE; whether it heard the caller to the end. What it heard grows with each packet only:
 /// without them its last sound would stay the caller's.
-async fn hung_up(mut phone: Baresip, talked: Duration, patience: Duration) -> Result<bool> {
-    phone.closed(patience).await?;
+async fn hung_up(mut phone: Baresip, talked: Duration, timeout: Duration) -> Result<bool> {
+    phone.closed(timeout).await?;
     let sound = read_wav(&phone.heard()?)?;
     let wanted = usize::try_from(TAIL.as_secs())? * tape::RATE_HZ as usize;
     let tail = sound.get(sound.len().saturating_sub(wanted)..).unwrap_or_default();

@@ -25,7 +25,8 @@ pub(crate) struct Hands {
 impl Hands {
     /// For a mesh that was built so.
     pub(crate) fn new(topology: &Topology) -> Self {
-        let (upstreams, control) = (topology.upstreams, topology.control.clone());
+        let upstreams = topology.upstreams;
+        let control = topology.control.clone();
         Self { upstreams, control, before: BTreeMap::new(), ailments: Vec::new() }
     }
 

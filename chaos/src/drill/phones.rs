@@ -18,7 +18,7 @@ use crate::lab::{Mesh, Site};
 
 const PBX: &str = "pbx";
 const PASSWORD: &str = "only-for-the-drill";
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns where the phone of a call reaches a POP.
 pub(super) fn server(site: &Site, call: u32) -> SocketAddr {
@@ -73,17 +73,17 @@ pub(super) async fn provision(mesh: &Mesh, load: &Load) -> Result<()> {
             profile::set(&mut trunk, &format!("identity.default_caller={calling}"))?;
         }
         mesh.client().put_trunk(trunk).await?;
-        let (prefix, candidates) =
-            (called.replace('+', ""), vec![RouteCandidate::new(&name, 1, 1)]);
+        let prefix = called.replace('+', "");
+        let candidates = vec![RouteCandidate::new(&name, 1, 1)];
         revision = mesh
             .client()
             .put_route(Route { route_id: name, prefix, candidates, policy: None })
             .await?;
     }
-    mesh.in_view(revision, PATIENCE).await
+    mesh.in_view(revision, TIMEOUT).await
 }
 
 pub(super) async fn wait_until_registered(mesh: &Mesh, load: &Load) -> Result<()> {
     let Some(home) = &load.phones else { return Ok(()) };
-    mesh.site(home)?.wait_for_phones(accounts(mesh, load).len(), PATIENCE).await
+    mesh.site(home)?.wait_for_phones(accounts(mesh, load).len(), TIMEOUT).await
 }

@@ -13,8 +13,8 @@ use crate::peers::eventually;
 use crate::screen::Screen;
 
 /// How long a POP may take to hand its calls over.
-const DRAIN_PATIENCE: Duration = Duration::from_secs(120);
-const BACK_PATIENCE: Duration = Duration::from_secs(30);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(120);
+const BACK_TIMEOUT: Duration = Duration::from_secs(30);
 /// `TimeoutStopSec` of the POP's unit.
 const GRACE: Duration = Duration::from_secs(20);
 /// POPs of this release hang up on SIGTERM, so they are drained first.
@@ -43,7 +43,8 @@ pub(super) async fn upgrade(
     screen: &mut Screen,
 ) -> Result<()> {
     for node in nodes {
-        let (name, before) = (node.to_string(), version(mesh, node).await?);
+        let name = node.to_string();
+        let before = version(mesh, node).await?;
         let needs_drain = matches!(node, Node::Pop(_)) && before == HANGS_UP;
         if needs_drain {
             mesh.meshctl(&["pop", "drain", &name]).await.context("the drill cannot go on")?;
@@ -77,22 +78,23 @@ async fn again(mesh: &mut Mesh, node: &Node, notes: &Notes) -> Result<()> {
     }
     let Node::Pop(pop) = node else {
         mesh.restart(node)?;
-        return mesh.ready(BACK_PATIENCE).await;
+        return mesh.ready(BACK_TIMEOUT).await;
     };
     let before = registration(mesh, pop).await?.epoch;
     mesh.restart(node)?;
-    mesh.ready(BACK_PATIENCE).await?;
+    mesh.ready(BACK_TIMEOUT).await?;
     // It is healthy with the copy of its view, but guards no call before it has registered.
-    eventually(&format!("{pop} registers anew"), BACK_PATIENCE, async || {
+    eventually(&format!("{pop} registers anew"), BACK_TIMEOUT, async || {
         Ok((registration(mesh, pop).await?.epoch > before).then_some(()))
     })
     .await?;
-    mesh.linked(BACK_PATIENCE).await
+    mesh.linked(BACK_TIMEOUT).await
 }
 
 /// Waits while another POP cannot keep up: it would get more calls, and might be taken for lost.
 async fn keep_up(mesh: &Mesh, node: &Node, notes: &Notes) -> Result<()> {
-    let (deadline, mut told) = (Instant::now() + DRAIN_PATIENCE, false);
+    let deadline = Instant::now() + DRAIN_TIMEOUT;
+    let mut told = false;
     loop {
         // Without a quorum nobody knows, and this restart may be what brings it back.
         let pops = mesh.client().pops().await.unwrap_or_default().pops;
@@ -101,7 +103,7 @@ async fn keep_up(mesh: &Mesh, node: &Node, notes: &Notes) -> Result<()> {
             return Ok(());
         };
         let words = format!("{node} waits: {} cannot keep up", pop.pop_id);
-        ensure!(Instant::now() < deadline, "{words}, for {DRAIN_PATIENCE:?} now");
+        ensure!(Instant::now() < deadline, "{words}, for {DRAIN_TIMEOUT:?} now");
         if !std::mem::replace(&mut told, true) {
             notes.add("drill", words);
         }
@@ -124,7 +126,7 @@ async fn registration(mesh: &Mesh, id: &str) -> Result<proto::control::Pop> {
 
 /// Waits until a POP has no call.
 async fn empty(mesh: &Mesh, node: &Node) -> Result<()> {
-    let deadline = Instant::now() + DRAIN_PATIENCE;
+    let deadline = Instant::now() + DRAIN_TIMEOUT;
     loop {
         let text = admin::get(mesh.admin(node)?, "/status").await?;
         let status: Value = serde_json::from_str(&text).context("/status is no JSON")?;
@@ -133,7 +135,7 @@ async fn empty(mesh: &Mesh, node: &Node) -> Result<()> {
             return Ok(());
         }
         if Instant::now() >= deadline {
-            bail!("{node} still holds {calls} calls {DRAIN_PATIENCE:?} after it was drained");
+            bail!("{node} still holds {calls} calls {DRAIN_TIMEOUT:?} after it was drained");
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

@@ -34,9 +34,9 @@ const TICK: Duration = Duration::from_millis(50);
 /// A side that heard something this short ago hears; news of agents are 250 ms old.
 pub(super) const HEARS: Duration = Duration::from_millis(700);
 /// How long all calls may take to be up, beyond the time to place them.
-const UP_PATIENCE: Duration = Duration::from_secs(15);
+const UP_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long it may take until calls are on hold, or taken back.
-const HOLD_PATIENCE: Duration = Duration::from_secs(10);
+const HOLD_TIMEOUT: Duration = Duration::from_secs(10);
 /// When what was refused is asked for again.
 const HOLD_AGAIN: Duration = Duration::from_secs(2);
 /// Held calls are taken back when all calls were heard for so long.
@@ -44,9 +44,9 @@ const HELD_STILL: Duration = Duration::from_secs(2);
 /// All calls were heard for so long: what is left of a run is to listen.
 const SETTLED: Duration = Duration::from_secs(4);
 /// How long all BYEs may take.
-const BYE_PATIENCE: Duration = Duration::from_secs(8);
+const BYE_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long records may take to be written.
-const RECORD_PATIENCE: Duration = Duration::from_secs(5);
+const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What surrounds a run.
 #[derive(Debug)]
@@ -178,7 +178,7 @@ impl<'a> Stage<'a> {
             }
             self.cast.dial(flow, call, &flow.from, None)?;
         }
-        let deadline = endpoint::now() + UP_PATIENCE;
+        let deadline = endpoint::now() + UP_TIMEOUT;
         loop {
             self.mesh.check()?;
             let hearing = hearing(&self.cast.live());
@@ -204,7 +204,7 @@ impl<'a> Stage<'a> {
 
     /// Puts the calls that are to be held on hold, and waits until they are.
     async fn put_on_hold(&self, flows: &[Flow]) -> Result<()> {
-        let deadline = endpoint::now() + HOLD_PATIENCE;
+        let deadline = endpoint::now() + HOLD_TIMEOUT;
         self.hold(flows, true)?;
         while self.holding() < self.held(flows).count() {
             ensure!(endpoint::now() < deadline, "{} calls are on hold only", self.holding());
@@ -243,14 +243,15 @@ impl<'a> Stage<'a> {
     fn begin_briefs(&self) -> Option<Briefs> {
         let new = self.drill.load.new?;
         let stop = Arc::new(AtomicBool::new(false));
-        let (cast, flows) = (Arc::clone(&self.cast), self.drill.load.flows.clone());
+        let cast = Arc::clone(&self.cast);
+        let flows = self.drill.load.flows.clone();
         let task = tokio::spawn(briefs::place(cast, flows, new, Arc::clone(&stop)));
         Some((stop, task))
     }
 
     fn look_out(&self) -> Result<Lookout> {
         let client = Client::new(self.mesh.api(), self.mesh.operator())?;
-        let client = client.with_patience(Duration::from_millis(300));
+        let client = client.with_timeout(Duration::from_millis(300));
         let nodes = self.mesh.nodes().map(|node| Ok((node.to_string(), self.mesh.admin(node)?)));
         Ok(Lookout::start(client, nodes.collect::<Result<_>>()?, &self.notes))
     }
@@ -343,8 +344,8 @@ impl<'a> Stage<'a> {
         let two_way = self.drill.verdict.two_way;
         let last = endpoint::now();
         let held = self.held(flows).next().is_some();
-        let patience = self.drill.abort.silent_for + two_way;
-        let patience = if held { patience + HOLD_PATIENCE } else { patience };
+        let timeout = self.drill.abort.silent_for + two_way;
+        let timeout = if held { timeout + HOLD_TIMEOUT } else { timeout };
         let mut taken_back: Option<Instant> = None;
         // A margin, so that what is heard a little late was still heard for so long.
         let enough = two_way + Duration::from_secs(2);
@@ -374,7 +375,7 @@ impl<'a> Stage<'a> {
             let busy = !self.operator.is_empty();
             let since = all_since.filter(|_| !busy);
             let heard = since.is_some_and(|since| now - since >= enough);
-            let over = heard || now - last >= patience + Duration::from_secs(2);
+            let over = heard || now - last >= timeout + Duration::from_secs(2);
             if !over && since.is_some_and(|since| now - since >= SETTLED) {
                 turn.pass();
             }
@@ -420,7 +421,7 @@ impl<'a> Stage<'a> {
                 self.cast.hang_up(pop, live.number)?;
             }
         }
-        let deadline = endpoint::now() + BYE_PATIENCE;
+        let deadline = endpoint::now() + BYE_TIMEOUT;
         while standing(&self.cast.live()) > 0 && endpoint::now() < deadline {
             tokio::time::sleep(TICK).await;
         }
@@ -447,7 +448,7 @@ impl<'a> Stage<'a> {
         let mut run = account::run(&observed, flows, briefs)?;
         let pops: Vec<String> = self.mesh.sites().iter().map(|s| s.id.clone()).collect();
         let data = self.mesh.dir().join("data");
-        let deadline = endpoint::now() + RECORD_PATIENCE;
+        let deadline = endpoint::now() + RECORD_TIMEOUT;
         loop {
             run.records = account::records(&observed, flows, briefs, &data, &pops)?;
             if run.records.is_empty() || endpoint::now() >= deadline {

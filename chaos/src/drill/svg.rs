@@ -67,7 +67,8 @@ pub(super) fn course(seconds: &[Second], calls: usize, marks: &[(i64, String)]) 
         svg.push_str("</svg>");
         return svg;
     };
-    let (begin, end) = (first.at as f64, (last.at + 1) as f64);
+    let begin = first.at as f64;
+    let end = (last.at + 1) as f64;
     let x = |at: f64| LEFT + (at - begin) / (end - begin).max(1.0) * (WIDTH - LEFT - RIGHT);
     let y = |share: f64| FLOOR - share * (FLOOR - TOP);
     for quarter in 0..=4 {
@@ -123,7 +124,8 @@ fn open(height: f64, title: &str) -> String {
 }
 
 fn line(svg: &mut String, from: (f64, f64), to: (f64, f64), class: &str) {
-    let ((x1, y1), (x2, y2)) = (from, to);
+    let (x1, y1) = from;
+    let (x2, y2) = to;
     let _ok =
         write!(svg, "<line class='{class}' x1='{x1:.1}' y1='{y1:.1}' x2='{x2:.1}' y2='{y2:.1}'/>");
 }

@@ -165,7 +165,8 @@ pub(super) fn stamped(line: &str) -> Option<u128> {
     let (_, time) = line.split_whitespace().next()?.strip_suffix('Z')?.split_once('T')?;
     let mut parts = time.split(':');
     let mut whole = || parts.next()?.parse::<u128>().ok();
-    let (hours, minutes) = (whole()?, whole()?);
+    let hours = whole()?;
+    let minutes = whole()?;
     let seconds: f64 = parts.next()?.parse().ok()?;
     #[allow(
         clippy::cast_possible_truncation,

@@ -332,7 +332,8 @@ impl Shell {
         let Some(call) = self.calls.get_mut(&number) else { return };
         let Some(media) = call.media.as_mut() else { return };
         let own = if call.side == Side::Caller { &call.from } else { &call.to };
-        let (voice, codec) = (call.expect, media.agreed.codec);
+        let voice = call.expect;
+        let codec = media.agreed.codec;
         let transcoded = self.config.transcoded.contains(own);
         let sound = transcoded.then(|| Sound::new(voice, codec)).transpose();
         match tape::index(voice, codec).and_then(|index| Ok((index, sound?))) {
@@ -377,7 +378,8 @@ impl Shell {
         let mut socket = even_port(self.config.address.ip(), &mut self.rng)?;
         let token = Token(usize::try_from(number)?);
         self.poll.registry().register(&mut socket, token, Interest::READABLE)?;
-        let (local, key) = (socket.local_addr()?, self.keys.next(Profile::AesCm128HmacSha1Tag80));
+        let local = socket.local_addr()?;
+        let key = self.keys.next(Profile::AesCm128HmacSha1Tag80);
         Ok((socket, Ours { local, key, secure, holds: false, version: 0 }))
     }
 }

@@ -191,7 +191,8 @@ impl Agent {
             .name(format!("endpoint {address}"))
             .spawn(move || shell.run())
             .context("no thread for an endpoint")?;
-        let (next, thread) = (AtomicU64::new(1), Some(thread));
+        let next = AtomicU64::new(1);
+        let thread = Some(thread);
         Ok(Self { address, orders, waker, board, next, thread })
     }
 

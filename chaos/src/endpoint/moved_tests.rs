@@ -34,7 +34,8 @@ impl Hand {
 
     /// Sends a request of the dialog; `to_tag` is empty before there is one.
     fn send(&self, method: &str, cseq: u32, to_tag: &str, branch: &str) {
-        let (at, phone) = (self.sip.local_addr().unwrap(), self.phone);
+        let at = self.sip.local_addr().unwrap();
+        let phone = self.phone;
         let body = if method == "INVITE" { self.sdp() } else { String::new() };
         let text = format!(
             "{method} sip:+15@{phone} SIP/2.0\r\nVia: SIP/2.0/UDP {at};branch=z9hG4bK{branch}\r\n\
@@ -76,7 +77,8 @@ impl Hand {
     /// Whether nothing is heard for a while.
     fn is_deaf(&self) -> bool {
         self.rtp.set_nonblocking(true).unwrap();
-        let (mut buffer, until) = ([0; 512], Instant::now() + Duration::from_millis(300));
+        let mut buffer = [0; 512];
+        let until = Instant::now() + Duration::from_millis(300);
         // What was under way is not meant.
         while self.rtp.recv_from(&mut buffer).is_ok() {}
         while Instant::now() < until {

@@ -24,8 +24,8 @@ pub struct Prompts {
 impl Prompts {
     /// So many of equal length, some ten seconds in all.
     pub fn cut(count: usize) -> Result<Self> {
-        let (frames, index) =
-            (tape::frames(Voice::Spanish, CODEC)?, tape::index(Voice::Spanish, CODEC)?);
+        let frames = tape::frames(Voice::Spanish, CODEC)?;
+        let index = tape::index(Voice::Spanish, CODEC)?;
         let unique: Vec<u16> =
             (0..index.length()).filter(|at| index.alike(*at).len() == 1).collect();
         ensure!((1..=unique.len()).contains(&count), "the tape is too short for {count} prompts");

@@ -46,7 +46,8 @@ impl Line {
 /// Returns a REGISTER that lacks Via and CSeq.
 pub fn register(user: &str, server: SocketAddr, contact: &NameAddr) -> Request {
     let mut request = Request::new(Method::Register, Uri::sip(None, server));
-    let (headers, own) = (&mut request.headers, NameAddr::new(Uri::sip(Some(user), server)));
+    let headers = &mut request.headers;
+    let own = NameAddr::new(Uri::sip(Some(user), server));
     headers.push(HeaderName::From, &own.clone().with_tag(user.into()));
     headers.push(HeaderName::To, &own);
     headers.push(
@@ -83,7 +84,8 @@ impl Shell {
 
     fn send_register(&mut self, index: usize, mut request: Request, now: Instant) {
         let Some(line) = self.lines.get_mut(index) else { return };
-        (line.cseq, line.due) = (line.cseq + 1, now + RETRY);
+        line.cseq = line.cseq + 1;
+        line.due = now + RETRY;
         request
             .headers
             .set(HeaderName::CSeq, &CSeq { number: line.cseq, method: Method::Register });
@@ -105,7 +107,8 @@ impl Shell {
             .iter()
             .position(|line| line.sent.as_ref().is_some_and(|(sent, _)| sent == tx))?;
         let line = self.lines.get_mut(index)?;
-        let ((_, request), cnonce) = (line.sent.take()?, self.endpoint.new_token());
+        let (_, request) = line.sent.take()?;
+        let cnonce = self.endpoint.new_token();
         match response
             .and_then(|asked| digest::authorize(&request, asked, &line.account.login, &cnonce))
         {

@@ -12,7 +12,8 @@ pub(super) struct Secure {
 
 impl Secure {
     pub(super) fn new(ours: &MasterKey, theirs: &MasterKey) -> Self {
-        let (outbound, inbound) = (Outbound::new(ours), Inbound::new(theirs));
+        let outbound = Outbound::new(ours);
+        let inbound = Inbound::new(theirs);
         Self { outbound, inbound, theirs: theirs.clone() }
     }
 

@@ -80,8 +80,10 @@ impl Ours {
             (false, true) => "sendonly",
             (false, false) => "inactive",
         };
-        let (event_type, remote) = (offered.event_type, offered.remote);
-        let (wanted, key) = (offered.hears, crypto.map(|crypto| crypto.key));
+        let event_type = offered.event_type;
+        let remote = offered.remote;
+        let wanted = offered.hears;
+        let key = crypto.map(|crypto| crypto.key);
         let agreed = Agreed { codec, payload_type, event_type, remote, wanted, key };
         let formats = [(codec, payload_type)];
         let text = self.write(&formats, offered.event_type, ours.as_ref(), direction);
@@ -94,7 +96,9 @@ impl Ours {
         let first = answer.formats.first();
         let (codec, payload_type) = *first.ok_or("the answer has no codec of ours")?;
         let key = self.crypto(&answer)?.map(|crypto| crypto.key);
-        let (event_type, remote, wanted) = (answer.event_type, answer.remote, answer.hears);
+        let event_type = answer.event_type;
+        let remote = answer.remote;
+        let wanted = answer.hears;
         Ok(Agreed { codec, payload_type, event_type, remote, wanted, key })
     }
 
@@ -135,7 +139,8 @@ impl Ours {
         );
         for (codec, payload_type) in formats {
             let channels = if codec.channels() == 2 { "/2" } else { "" };
-            let (name, clock) = (codec.name(), codec.clock_rate());
+            let name = codec.name();
+            let clock = codec.clock_rate();
             // Writing to a String cannot fail.
             let _ok = write!(text, "a=rtpmap:{payload_type} {name}/{clock}{channels}\r\n");
         }

@@ -104,7 +104,8 @@ impl Shell {
             }
             (_, Some(number)) => {
                 let response = self.in_dialog(number, request);
-                let (status, taken) = (response.status, response.is_success());
+                let status = response.status;
+                let taken = response.is_success();
                 self.stale(number, flow, request, status, now);
                 self.endpoint.respond(tx, response, now);
                 // A BYE that is refused ends nothing.
@@ -345,7 +346,9 @@ impl Shell {
                 return self.finish(number, end, now);
             }
         };
-        let (talk, peer, digits) = (call.talk, call.peer, std::mem::take(&mut call.digits));
+        let talk = call.talk;
+        let peer = call.peer;
+        let digits = std::mem::take(&mut call.digits);
         self.by_dialog.insert(dialog.id(), number);
         let flow = self.flow(&dialog, peer);
         self.endpoint.send_ack(tx, dialog.ack(dialog.local_cseq), flow, now);

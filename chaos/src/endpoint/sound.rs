@@ -91,14 +91,15 @@ impl Search<'_> {
             if missed > LATE_FRAMES { place + missed * FRAME as u64 } else { place }
         });
         let step = sound.len() as u64;
-        let (mut found, mut quiet) = (None, false);
+        let mut found = None;
+        let mut quiet = false;
         if rms(sound) <= QUIET {
             // Any place there is as good.
             quiet = expected.is_some_and(|place| self.is_quiet(place, sound.len()));
         } else {
             let near = expected.and_then(|place| {
-                let (from, to) =
-                    (place.saturating_sub(NEAR).max(oldest), (place + NEAR).min(newest));
+                let from = place.saturating_sub(NEAR).max(oldest);
+                let to = (place + NEAR).min(newest);
                 self.best(sound, from, to, ALIKE_NEAR)
             });
             found = near.or_else(|| {

@@ -132,7 +132,8 @@ fn encrypted_calls_are_held_and_taken_back() {
     caller.hold(number, false);
     hears(&caller);
     caller.hang_up(number);
-    let (here, there) = (&reports(&caller, 1)[0], &reports(&callee, 1)[0]);
+    let here = &reports(&caller, 1)[0];
+    let there = &reports(&callee, 1)[0];
     assert_eq!((&here.end, &there.end), (&End::Completed, &End::Completed));
     assert!(there.heard.likeness.correlation > 0.85 && there.moves.len() == 2, "{there:?}");
     let hold = here.hold.unwrap();

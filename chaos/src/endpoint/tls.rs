@@ -67,8 +67,9 @@ impl Tls {
             .with_single_cert(chain, key)?;
         let mut listener = TcpListener::bind(address)?;
         registry.register(&mut listener, LISTENER, Interest::READABLE)?;
-        let (client, server, registry) =
-            (Arc::new(client), Arc::new(server), registry.try_clone()?);
+        let client = Arc::new(client);
+        let server = Arc::new(server);
+        let registry = registry.try_clone()?;
         Ok(Self {
             registry,
             listener,
@@ -88,7 +89,8 @@ impl Tls {
             let _refused = self.enter(socket, remote, tls.into());
         }
         let connection = self.connections.get_mut(&token)?;
-        let (flow, mut messages) = (connection.flow, Vec::new());
+        let flow = connection.flow;
+        let mut messages = Vec::new();
         let is_closed = is_fatal(connection.read(&mut messages)) | is_fatal(connection.flush());
         if is_closed {
             self.connections.remove(&token);

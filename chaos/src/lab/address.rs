@@ -133,7 +133,8 @@ mod tests {
     #[test]
     fn a_taken_port_moves_on_to_the_next_block() {
         let a = Block::claim(1, 1).unwrap();
-        let (number, pop) = (a.number, a.pop(0));
+        let number = a.number;
+        let pop = a.pop(0);
         drop(a);
         let _taken = UdpSocket::bind((pop, SIP_PORT)).unwrap();
         assert_ne!(Block::claim(1, 1).unwrap().number, number);

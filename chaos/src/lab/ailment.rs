@@ -49,7 +49,8 @@ impl Ailment {
     /// process that owns them, however the lab ends.
     pub fn lose_packets(mesh: &Mesh, node: &Node) -> Result<Self> {
         check_installed("nft", "nftables")?;
-        let (address, table) = (mesh.admin(node)?.ip(), format!("ip voxmesh{}", pid(mesh, node)?));
+        let address = mesh.admin(node)?.ip();
+        let table = format!("ip voxmesh{}", pid(mesh, node)?);
         let mut rules = format!(
             "add table {table} {{ flags owner; }}; add chain {table} card {{ type filter hook input priority 0; }}"
         );
@@ -92,7 +93,8 @@ impl Ailment {
         let mut strace = strace.stdin(Stdio::null()).stderr(Stdio::piped()).spawn()?;
         let said =
             strace.stderr.as_mut().and_then(|said| BufReader::new(said).lines().next()?.ok());
-        let (ailment, said) = (Self::Tool(strace), said.unwrap_or_default());
+        let ailment = Self::Tool(strace);
+        let said = said.unwrap_or_default();
         ensure!(said.ends_with("attached"), "{said}: run this drill as root");
         Ok(ailment)
     }

@@ -120,8 +120,8 @@ impl Mesh {
     }
 
     /// Waits until each of them has this revision of the view, and a link to everybody who runs.
-    pub async fn apps_ready(&self, revision: u64, patience: Duration) -> Result<()> {
-        let deadline = Instant::now() + patience;
+    pub async fn apps_ready(&self, revision: u64, timeout: Duration) -> Result<()> {
+        let deadline = Instant::now() + timeout;
         let all = self.sites.iter().map(|site| &site.id).chain(self.apps.iter().map(|app| &app.id));
         let running: Vec<_> =
             all.filter(|id| self.is_running(&Node::pop(certified_name(id)))).collect();
@@ -141,7 +141,7 @@ impl Mesh {
                         let tail =
                             self.process(&app.host()).map(|p| p.log_tail(12)).unwrap_or_default();
                         bail!(
-                            "{} is not ready after {patience:?}: {status:?}. It said:\n{tail}",
+                            "{} is not ready after {timeout:?}: {status:?}. It said:\n{tail}",
                             app.id
                         );
                     }

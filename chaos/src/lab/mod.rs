@@ -23,21 +23,20 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
-use proto::identity::{Identity, Kind};
-use tempfile::TempDir;
-
+use address::Block;
 pub use address::{
     ADMIN_PORT, API_PORT, BMP_PORT, OVERLAY_PORT, PHONE_PORT, PHONE_TLS_PORT, SIP_PORT,
     SIP_TLS_PORT,
 };
+use anyhow::{Context, Result, bail};
 pub use apps::{AppSite, Apps};
-
-use crate::wan::{Profile, Wan};
-use address::Block;
 use plan::Plan;
 use process::{Process, Recipe};
+use proto::identity::{Identity, Kind};
 use provision::Client;
+use tempfile::TempDir;
+
+use crate::wan::{Profile, Wan};
 
 /// What to build.
 #[derive(Debug, Clone)]
@@ -183,9 +182,10 @@ impl Site {
     }
 
     /// Waits until at least so many devices are registered at this POP.
-    pub async fn wait_for_phones(&self, count: usize, patience: Duration) -> Result<()> {
-        let (what, mut found) = (format!("{count} phones are registered at {}", self.id), 0);
-        let waited = crate::peers::eventually(&what, patience, async || {
+    pub async fn wait_for_phones(&self, count: usize, timeout: Duration) -> Result<()> {
+        let what = format!("{count} phones are registered at {}", self.id);
+        let mut found = 0;
+        let waited = crate::peers::eventually(&what, timeout, async || {
             tokio::time::sleep(Duration::from_millis(100)).await;
             let page = admin::get(self.admin, "/metrics").await.unwrap_or_default();
             let series = page.lines().filter(|line| line.starts_with("pop_phones_registered"));
@@ -300,8 +300,8 @@ impl Mesh {
     }
 
     /// Waits until every running node is healthy: control nodes know a leader, POPs have a view.
-    pub async fn ready(&mut self, patience: Duration) -> Result<()> {
-        let deadline = Instant::now() + patience;
+    pub async fn ready(&mut self, timeout: Duration) -> Result<()> {
+        let deadline = Instant::now() + timeout;
         for index in 0..self.members.len() {
             loop {
                 self.check()?;
@@ -313,7 +313,7 @@ impl Mesh {
                 if Instant::now() >= deadline {
                     let tail = member.process.as_ref().map(|p| p.log_tail(12)).unwrap_or_default();
                     let name = &member.node;
-                    bail!("{name} is not ready after {patience:?}: {why:#}. It said:\n{tail}");
+                    bail!("{name} is not ready after {timeout:?}: {why:#}. It said:\n{tail}");
                 }
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
@@ -322,8 +322,8 @@ impl Mesh {
     }
 
     /// Waits until every running POP has an overlay link to every other one.
-    pub async fn linked(&mut self, patience: Duration) -> Result<()> {
-        let deadline = Instant::now() + patience;
+    pub async fn linked(&mut self, timeout: Duration) -> Result<()> {
+        let deadline = Instant::now() + timeout;
         let running: Vec<Site> =
             self.sites.iter().filter(|s| self.is_running(&Node::pop(&s.id))).cloned().collect();
         loop {
@@ -345,18 +345,18 @@ impl Mesh {
                 missing.extend(absent.map(|other| format!("{} to {}", site.id, other.id)));
             }
             if missing.is_empty() {
-                return self.apps_ready(0, patience).await;
+                return self.apps_ready(0, timeout).await;
             }
             if Instant::now() >= deadline {
-                bail!("no overlay link from {} after {patience:?}", missing.join(", "));
+                bail!("no overlay link from {} after {timeout:?}", missing.join(", "));
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
     /// Waits until each POP that runs works with this revision of the view, or a later one.
-    pub async fn in_view(&self, revision: u64, patience: Duration) -> Result<()> {
-        let deadline = Instant::now() + patience;
+    pub async fn in_view(&self, revision: u64, timeout: Duration) -> Result<()> {
+        let deadline = Instant::now() + timeout;
         loop {
             let list = self.client.pops().await?;
             let late: Vec<_> = self
@@ -372,10 +372,10 @@ impl Mesh {
                 .map(|s| s.id.as_str())
                 .collect();
             if late.is_empty() {
-                return self.apps_ready(revision, patience).await;
+                return self.apps_ready(revision, timeout).await;
             }
             if Instant::now() >= deadline {
-                bail!("{} did not see revision {revision} in {patience:?}", late.join(", "));
+                bail!("{} did not see revision {revision} in {timeout:?}", late.join(", "));
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -426,17 +426,17 @@ impl Mesh {
     pub async fn ended(
         &mut self,
         node: &Node,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<std::process::ExitStatus> {
         let process = self.member(node)?.process.take();
         let mut process = process.with_context(|| format!("{node} does not run"))?;
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         loop {
             if let Some(status) = process.ended() {
                 return Ok(status);
             }
             if Instant::now() >= deadline {
-                bail!("{node} still runs after {patience:?}. It said:\n{}", process.log_tail(12));
+                bail!("{node} still runs after {timeout:?}. It said:\n{}", process.log_tail(12));
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }

@@ -94,7 +94,8 @@ impl<'a> Plan<'a> {
             let node = Node::pop(&site.id);
             let tls = self.issue(authority, &node, &site.region, site.sip.ip())?;
             let path = self.dir.join(format!("{node}.toml"));
-            let (address, name) = (site.sip.ip().to_string(), format!("{}.sip.test", site.id));
+            let address = site.sip.ip().to_string();
+            let name = format!("{}.sip.test", site.id);
             let certify = || for_sip.issue_for_hosts(&site.id, &[&address, &name]);
             config::Pop {
                 id: &site.id,
@@ -137,7 +138,8 @@ impl<'a> Plan<'a> {
                 let AppSite { id, region, admin, .. } = app;
                 let pki::Files { ca, cert, key } =
                     self.issue(authority, &node, region, admin.ip())?;
-                let (mesh, data_dir) = (&self.topology.mesh, self.data_dir(&node)?);
+                let mesh = &self.topology.mesh;
+                let data_dir = self.data_dir(&node)?;
                 let endpoints: Vec<String> = self.api.iter().map(ToString::to_string).collect();
                 members.push(self.member(node, *admin, "pop-node", &path));
                 format!(
@@ -175,7 +177,8 @@ impl<'a> Plan<'a> {
             Node::Control(id) => (Kind::Control, id.to_string()),
             Node::Pop(id) => (Kind::Pop, id.clone()),
         };
-        let (mesh, region) = (self.topology.mesh.clone(), region.to_owned());
+        let mesh = self.topology.mesh.clone();
+        let region = region.to_owned();
         authority.issue(&Identity { mesh, kind, name, region }, &node.to_string(), Some(ip))
     }
 

@@ -27,7 +27,7 @@ use tonic::{Code, Status};
 use super::pki::Files;
 
 /// How long one call goes on trying.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long one attempt may take before the next node is asked.
 const ATTEMPT: Duration = Duration::from_millis(1_500);
 const PAUSE: Duration = Duration::from_millis(50);
@@ -38,7 +38,7 @@ pub struct Client {
     nodes: Vec<Channel>,
     /// The node that answered last.
     favourite: AtomicUsize,
-    patience: Duration,
+    timeout: Duration,
     requests: AtomicU64,
     prefix: String,
 }
@@ -67,15 +67,15 @@ impl Client {
         Ok(Self {
             nodes,
             favourite: AtomicUsize::new(0),
-            patience: PATIENCE,
+            timeout: TIMEOUT,
             requests: AtomicU64::new(0),
             prefix: format!("lab-{}-{nanos:x}", std::process::id()),
         })
     }
 
     /// The same client with another patience.
-    pub fn with_patience(mut self, patience: Duration) -> Self {
-        self.patience = patience;
+    pub fn with_timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
         self
     }
 
@@ -236,7 +236,7 @@ impl Client {
         F: Fn(Channel) -> Fut,
         Fut: Future<Output = Result<tonic::Response<T>, Status>>,
     {
-        let deadline = Instant::now() + self.patience;
+        let deadline = Instant::now() + self.timeout;
         loop {
             let favourite = self.favourite.load(Ordering::Relaxed);
             let Some(node) = self.nodes.get(favourite % self.nodes.len().max(1)) else {

@@ -95,7 +95,8 @@ impl Edge {
     }
 
     fn gobgp(&self, n: u8, asn: u32, more: &str) -> Result<Process> {
-        let (address, name) = (address(n), format!("gobgp-{n}"));
+        let address = address(n);
+        let name = format!("gobgp-{n}");
         let global = format!(
             "[global.config]\nas = {asn}\nrouter-id = \"{address}\"\nport = {PORT}\n\
              local-address-list = [\"{address}\"]\n"

@@ -44,7 +44,8 @@ async fn nodes_are_killed_restarted_and_stopped_one_by_one() {
     let mut mesh = Mesh::prepare(&topology).unwrap();
     mesh.launch().unwrap();
     let pid = |mesh: &Mesh, node: &Node| mesh.process(node).map(Process::pid);
-    let (iad1, second) = (Node::pop("iad1"), Node::Control(2));
+    let iad1 = Node::pop("iad1");
+    let second = Node::Control(2);
     let before = pid(&mesh, &iad1).unwrap();
     mesh.kill(&iad1).unwrap();
     assert!(!mesh.is_running(&iad1) && mesh.is_running(&second));

@@ -15,16 +15,16 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, Subcommand};
+use order::{Answer, Order, Quality};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
 use crate::screen::Screen;
-use order::{Answer, Order, Quality};
 
 /// A status of nine POPs with four upstreams each fits.
 const ANSWER_BYTES_MAX: u64 = 4 << 20;
 /// A rolling restart of a large mesh takes its time.
-const PATIENCE: Duration = Duration::from_secs(900);
+const TIMEOUT: Duration = Duration::from_secs(900);
 
 /// What `chaos lab` can be told.
 #[derive(Args, Debug, Clone)]
@@ -141,5 +141,5 @@ pub async fn ask(socket: &std::path::Path, order: &Order) -> Result<Answer> {
         ensure!(!line.is_empty(), "the lab ended before it answered");
         serde_json::from_str(&line).context("the lab answers what this version cannot read")
     };
-    tokio::time::timeout(PATIENCE, exchange).await.context("the lab does not answer")?
+    tokio::time::timeout(TIMEOUT, exchange).await.context("the lab does not answer")?
 }

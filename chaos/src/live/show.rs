@@ -82,7 +82,8 @@ pub(super) fn facts(mesh: &Mesh, hands: &Hands) -> Value {
         facts
     };
     let way = |way: Way| {
-        let (profile, counters) = (way.profile, way.counters);
+        let profile = way.profile;
+        let counters = way.counters;
         json!({
             "from": way.from, "to": way.to,
             "delay_ms": profile.delay.as_secs_f64() * 1e3,

@@ -123,7 +123,9 @@ impl Phone<'_> {
     fn config(&self, dir: &Path, source: &Path, rate_hz: u32) -> Result<String> {
         let modules = MODULES.into_iter().find(|m| Path::new(m).is_dir());
         let modules = modules.context("no baresip modules: apt-get install baresip-core")?;
-        let (address, rtp, dir) = (self.address, self.rtp_port, dir.display());
+        let address = self.address;
+        let rtp = self.rtp_port;
+        let dir = dir.display();
         let source = source.display();
         Ok(format!(
             "sip_listen {address}:5060\n\
@@ -205,7 +207,7 @@ impl Baresip {
     }
 
     /// Waits for an event such as `CALL_ESTABLISHED`; a call that closes instead is an error.
-    pub async fn event(&mut self, kind: &str, patience: Duration) -> Result<Value> {
+    pub async fn event(&mut self, kind: &str, limit: Duration) -> Result<Value> {
         let wanted = async {
             loop {
                 let event = self.next().await?;
@@ -218,9 +220,9 @@ impl Baresip {
                 }
             }
         };
-        timeout(patience, wanted)
+        timeout(limit, wanted)
             .await
-            .unwrap_or_else(|_| bail!("no {kind} within {patience:?}"))
+            .unwrap_or_else(|_| bail!("no {kind} within {limit:?}"))
             .with_context(|| format!("baresip said:\n{}", self.process.log_tail(60)))
     }
 
@@ -251,8 +253,8 @@ impl Baresip {
     }
 
     /// Waits for the call's end.
-    pub async fn closed(&mut self, patience: Duration) -> Result<()> {
-        self.event("CALL_CLOSED", patience).await.map(drop)
+    pub async fn closed(&mut self, limit: Duration) -> Result<()> {
+        self.event("CALL_CLOSED", limit).await.map(drop)
     }
 
     /// Whether it agreed on this codec in both directions, as it says itself.
@@ -307,6 +309,7 @@ impl Baresip {
 fn netstring(bytes: &[u8]) -> Option<(usize, usize)> {
     let colon = bytes.iter().position(|b| *b == b':')?;
     let length: usize = std::str::from_utf8(bytes.get(..colon)?).ok()?.parse().ok()?;
-    let (start, end) = (colon + 1, colon + 1 + length);
+    let start = colon + 1;
+    let end = colon + 1 + length;
     (bytes.get(end) == Some(&b',')).then_some((start, end))
 }

@@ -11,16 +11,16 @@ use anyhow::{Context, Result, bail, ensure};
 /// Polls until `done` says something; an error names what was waited for.
 pub async fn eventually<T>(
     what: &str,
-    patience: Duration,
+    timeout: Duration,
     mut done: impl AsyncFnMut() -> Result<Option<T>>,
 ) -> Result<T> {
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     loop {
         if let Some(found) = done().await? {
             return Ok(found);
         }
         if Instant::now() >= deadline {
-            bail!("{what}: not within {patience:?}");
+            bail!("{what}: not within {timeout:?}");
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

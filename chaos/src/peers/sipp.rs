@@ -142,12 +142,12 @@ pub struct Outcome {
 }
 
 impl Running {
-    /// Waits for the end, at most `patience`, and reads the figures.
-    pub async fn finish(mut self, patience: Duration) -> Result<Outcome> {
-        let deadline = Instant::now() + patience;
+    /// Waits for the end, at most `timeout`, and reads the figures.
+    pub async fn finish(mut self, timeout: Duration) -> Result<Outcome> {
+        let deadline = Instant::now() + timeout;
         while self.process.ended().is_none() {
             if Instant::now() >= deadline {
-                bail!("{} did not end in {patience:?}; {}", self.name, self.words());
+                bail!("{} did not end in {timeout:?}; {}", self.name, self.words());
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

@@ -70,7 +70,8 @@ struct Packet {
 
 impl State {
     fn link(&mut self, from: &str, to: &str) -> &mut Link<Packet> {
-        let (default, seed) = (self.default, self.seed);
+        let default = self.default;
+        let seed = self.seed;
         self.links.entry((from.to_owned(), to.to_owned())).or_insert_with(|| {
             let seed = Rng::split(seed, &format!("{from}>{to}")).next_u64();
             Link::new(default, seed)
@@ -342,8 +343,9 @@ fn bind(address: SocketAddr) -> Result<UdpSocket> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::net::UdpSocket as StdSocket;
+
+    use super::*;
 
     fn socket(ip: &str) -> StdSocket {
         let socket = StdSocket::bind((ip, 0)).unwrap();

@@ -333,7 +333,8 @@ mod tests {
     }
 
     fn binding(principal: &str, role_id: &str, tenant: &str) -> Binding {
-        let (principal, role_id) = (principal.into(), role_id.into());
+        let principal = principal.into();
+        let role_id = role_id.into();
         Binding { principal, role_id, tenant: tenant.into(), ..Binding::default() }
     }
 

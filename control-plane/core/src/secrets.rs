@@ -59,7 +59,8 @@ pub fn redirecting_field(new: &Trunk, old: &Trunk) -> Option<&'static str> {
             .map(|(new, old)| old.is_some() && new.as_ref().is_some_and(|a| a.password.is_empty()));
     // A write without a profile keeps the stored one.
     let headers = has_values(old) && (new.profile.is_none() || has_hidden_values(new));
-    let (is_sent, is_kept) = (outbound || headers, outbound || headers || inbound);
+    let is_sent = outbound || headers;
+    let is_kept = outbound || headers || inbound;
     let tls =
         |trunk: &Trunk| trunk.profile.as_ref().and_then(|p| p.tls.clone()).unwrap_or_default();
     let transport = |trunk: &Trunk| trunk.transport().max(Transport::Udp);

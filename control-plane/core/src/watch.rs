@@ -42,8 +42,10 @@ pub struct WatchLog {
 impl WatchLog {
     /// Holds up to `capacity` events after `revision`, fewer if they are large.
     pub fn new(capacity: usize, revision: Revision) -> Self {
-        let (packed, ready) = (VecDeque::new(), VecDeque::new());
-        let (oldest, newest) = (revision, revision);
+        let packed = VecDeque::new();
+        let ready = VecDeque::new();
+        let oldest = revision;
+        let newest = revision;
         Self { capacity, bytes: 0, oldest, newest, packed, ready, ready_bytes: 0 }
     }
 
@@ -54,7 +56,8 @@ impl WatchLog {
             self.reset(Revision(event.prev_revision));
         }
         self.newest = Revision(event.revision);
-        let (bytes, event) = (event.encoded_len(), Arc::new(event));
+        let bytes = event.encoded_len();
+        let event = Arc::new(event);
         self.bytes += bytes;
         self.ready_bytes += bytes;
         self.ready.push_back((Arc::clone(&event), bytes));
@@ -97,7 +100,8 @@ impl WatchLog {
     pub fn reset(&mut self, revision: Revision) {
         self.packed.clear();
         self.ready.clear();
-        (self.bytes, self.ready_bytes) = (0, 0);
+        self.bytes = 0;
+        self.ready_bytes = 0;
         self.oldest = revision;
         self.newest = revision;
     }

@@ -156,7 +156,8 @@ fn profiles() -> [Kind; 2] {
 
 /// An administrator is named, and a POP is replaced, revoked and removed.
 fn identities() -> [Kind; 7] {
-    let (name, secret) = (|| "sin1".to_owned(), || vec![8; 32]);
+    let name = || "sin1".to_owned();
+    let secret = || vec![8; 32];
     let token = c::Token { kind: "pop".into(), name: name(), replace: true, ..<_>::default() };
     let token = Some(c::Token { secret_sha256: secret(), ..token });
     let found = vec![Found { pop_id: name(), epoch: 1, expired: true }];
@@ -184,7 +185,8 @@ fn read_of_secret() -> Kind {
 
 /// A request that the API did not let in.
 fn denial() -> Kind {
-    let (principal, action) = ("stranger".into(), "Enrollment/Join".into());
+    let principal = "stranger".into();
+    let action = "Enrollment/Join".into();
     let row = raft::record_reads::Read { principal, action, denied: true, ..<_>::default() };
     Kind::RecordReads(raft::RecordReads { reads: vec![row] })
 }
@@ -229,7 +231,8 @@ impl Shell {
             };
         }
         disk.tables = tables.into_iter().collect();
-        (disk.hard_state, disk.applied) = (persist.hard_state, persist.applied);
+        disk.hard_state = persist.hard_state;
+        disk.applied = persist.applied;
         if let Some(base) = persist.compact_to {
             disk.base = base;
         }
@@ -275,7 +278,8 @@ fn prices() -> Vec<Kind> {
 
 /// An app with all that belongs to it.
 fn programs() -> Vec<Kind> {
-    let (app_id, domain_id) = (|| "support".to_owned(), || "eu".to_owned());
+    let app_id = || "support".to_owned();
+    let domain_id = || "eu".to_owned();
     let grants = Some(c::TenantGrants { trunk_ids: vec!["telco".into()], ..<_>::default() });
     let tenant = Some(c::Tenant { tenant: "acme".into(), grants, ..<_>::default() });
     let candidates = vec![c::RouteCandidate::new("app/support", 0, 1)];
@@ -324,7 +328,8 @@ fn sickness() -> [Kind; 2] {
 
 /// A cap of which a POP leases a share, and rules with a habit and a sudden change.
 fn caps() -> [Kind; 3] {
-    let (cap_id, subject) = (|| "acme".to_owned(), || "tenant/acme".to_owned());
+    let cap_id = || "acme".to_owned();
+    let subject = || "tenant/acme".to_owned();
     let cap =
         c::Cap { cap_id: cap_id(), calls: Some(30), minutes_per_day: Some(600), ..<_>::default() };
     let meters = vec![c::CapMeter { used: 1, limit: 0, wanted: 2 }; 3];
@@ -374,7 +379,8 @@ fn written() -> Golden {
                 if let Kind::LeaseCaps(report) = &mut kind {
                     report.uses[0].revision = leader.state().caps().next().unwrap().revision;
                 }
-                let (request_id, principal) = (format!("r{proposals}"), "operator/anna".into());
+                let request_id = format!("r{proposals}");
+                let principal = "operator/anna".into();
                 let command = Command { request_id, principal, kind: Some(kind) };
                 leader.propose(proposals, command, NOW + proposals).unwrap();
             }
@@ -444,7 +450,9 @@ impl Golden {
                     golden.disk.applied = number(6);
                 }
                 "entry" => {
-                    let (index, term, bytes) = (number(1), number(2), bytes(3));
+                    let index = number(1);
+                    let term = number(2);
+                    let bytes = bytes(3);
                     golden.disk.entries.push(LogEntry { index, term, bytes });
                 }
                 "begin" => golden.begin.push((unhex(words[1]), bytes(2))),

@@ -231,7 +231,8 @@ mod tests {
                 4 => command::Kind::DeleteTrunk("nowhere".into()),
                 _ => command::Kind::PutTrunk(trunk),
             };
-            let (request_id, principal) = (format!("r{n}"), "operator/anna".into());
+            let request_id = format!("r{n}");
+            let principal = "operator/anna".into();
             state.apply(n, &Command { request_id, principal, kind: Some(kind) });
         }
         state.audit_rows(0).collect()

@@ -67,7 +67,8 @@ async fn list(address: Option<IpAddr>, mesh: &Mesh, printer: &Printer) -> Result
         let answer = survey::ask(mesh, pop, About::Bans(question.clone())).await?;
         serde_json::from_str::<Listed>(&answer.document).context("it is no list of bans")
     };
-    let (mut documents, mut rows) = (Vec::new(), Vec::new());
+    let mut documents = Vec::new();
+    let mut rows = Vec::new();
     for (pop, said) in survey::each(&survey::pops(mesh).await?, ask).await {
         match said {
             Ok(Listed { bans, more }) => {
@@ -99,7 +100,8 @@ async fn lift(address: IpAddr, mesh: &Mesh, printer: &Printer) -> Result<()> {
         let answer = mesh.call(request, call).await?.answer.unwrap_or_default();
         serde_json::from_str::<Lifted>(&answer.document).context("it does not say what it did")
     };
-    let (mut lifted, mut silent) = (0, Vec::new());
+    let mut lifted = 0;
+    let mut silent = Vec::new();
     for (pop, said) in survey::each(&survey::pops(mesh).await?, ask).await {
         match said {
             Ok(said) => lifted += said.lifted,

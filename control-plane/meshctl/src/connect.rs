@@ -52,7 +52,7 @@ impl Unreached {
 pub(crate) struct Mesh {
     nodes: Vec<(String, Channel)>,
     files: TlsFiles,
-    patience: Duration,
+    timeout: Duration,
 }
 
 #[derive(Deserialize, Default)]
@@ -80,23 +80,23 @@ impl Mesh {
         endpoints: &[String],
         tls: &Credentials,
         files: TlsFiles,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Self> {
         let nodes = endpoints.iter().map(|address| {
             let channel = endpoint(address, CONTROL_DNS_NAME, tls)?.connect_lazy();
             Ok((address.clone(), channel))
         });
-        Ok(Self { nodes: nodes.collect::<Result<_>>()?, files, patience })
+        Ok(Self { nodes: nodes.collect::<Result<_>>()?, files, timeout })
     }
 
     /// The same caller at other addresses.
     pub(crate) fn at(&self, endpoints: &[String]) -> Result<Self> {
-        Self::dial(endpoints, &Credentials::load(&self.files)?, self.files.clone(), self.patience)
+        Self::dial(endpoints, &Credentials::load(&self.files)?, self.files.clone(), self.timeout)
     }
 
     /// The same, but it gives up after this time at the latest.
-    pub(crate) fn hurried(self, patience: Duration) -> Self {
-        Self { patience: self.patience.min(patience), ..self }
+    pub(crate) fn hurried(self, timeout: Duration) -> Self {
+        Self { timeout: self.timeout.min(timeout), ..self }
     }
 
     /// The caller's own certificate files.
@@ -120,9 +120,11 @@ impl Mesh {
         A: Clone,
     {
         let began = Instant::now();
-        let deadline = began + self.patience;
+        let deadline = began + self.timeout;
         loop {
-            let (mut failures, mut unheard, mut heard) = (Vec::new(), None, false);
+            let mut failures = Vec::new();
+            let mut unheard = None;
+            let mut heard = false;
             for (address, channel) in self.nodes() {
                 let mut request = Request::new(message.clone());
                 let left = deadline.saturating_duration_since(Instant::now());

@@ -144,7 +144,8 @@ impl Making {
 
     /// It is whole: what was saved.
     pub(crate) async fn end(self, manifest: &rescue::Manifest) -> Result<String> {
-        let (mut ready, mut how) = (self.dir.clone(), "not sealed (see --seal-with)".to_owned());
+        let mut ready = self.dir.clone();
+        let mut how = "not sealed (see --seal-with)".to_owned();
         if let Some(sealing) = &self.sealing {
             ready = match &self.to {
                 Target::Directory(dir) => dir.clone(),

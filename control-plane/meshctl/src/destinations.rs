@@ -216,7 +216,9 @@ mod tests {
     fn only_a_trunk_of_the_tenant_whose_rules_can_refuse_is_named() {
         let words = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
         let warn = |subject: &str, closed: &str, open: &str| {
-            let (subject, closed, open) = (subject.to_owned(), words(closed), words(open));
+            let subject = subject.to_owned();
+            let closed = words(closed);
+            let open = words(open);
             let rules = DestinationRules { subject, closed, open, ..DestinationRules::default() };
             obstacle(&rules, &words("desk"), &words("CU +8816"))
         };

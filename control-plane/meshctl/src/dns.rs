@@ -112,7 +112,8 @@ pub(crate) fn run(command: &Dns, connection: &Connection, printer: &Printer) -> 
 
 fn print_ds(zone: &Name, key: &Path, before: &str, printer: &Printer) -> Result<()> {
     let signer = Signer::load("--key", key, zone)?;
-    let (ds, dnskey) = (signer.ds()?.to_string(), signer.dnskey().to_string());
+    let ds = signer.ds()?.to_string();
+    let dnskey = signer.dnskey().to_string();
     let record = format!("{zone} IN DS {ds}");
     let document = json!({ "zone": plain(zone), "key": key, "ds": ds, "dnskey": dnskey });
     printer.done(&document, &format!("{before}{record}"))
@@ -125,11 +126,11 @@ fn ask_in_turn(show: &Show, connection: &Connection) -> Result<Told> {
         let host = |at: &String| at.rsplit_once(':').map_or(at.clone(), |(host, _)| host.into());
         servers = endpoints.iter().map(|at| format!("{}:53", host(at))).collect();
     }
-    let patience = Duration::from_secs(connection.timeout);
-    let patience = patience / u32::try_from(servers.len())?.max(1);
+    let timeout = Duration::from_secs(connection.timeout);
+    let timeout = timeout / u32::try_from(servers.len())?.max(1);
     let mut failures = Vec::new();
     for server in &servers {
-        match ask(show, server, patience) {
+        match ask(show, server, timeout) {
             Err(error) if error.is::<io::Error>() => failures.push(format!("{server} ({error})")),
             answered => return answered,
         }
@@ -138,14 +139,14 @@ fn ask_in_turn(show: &Show, connection: &Connection) -> Result<Told> {
     Err(Unreached::new(said).into())
 }
 
-fn ask(show: &Show, server: &str, patience: Duration) -> Result<Told> {
+fn ask(show: &Show, server: &str, timeout: Duration) -> Result<Told> {
     let mut stream = Err(io::Error::from(io::ErrorKind::AddrNotAvailable));
     for address in server.to_socket_addrs()? {
-        stream = stream.or_else(|_| TcpStream::connect_timeout(&address, patience));
+        stream = stream.or_else(|_| TcpStream::connect_timeout(&address, timeout));
     }
     let mut stream = stream?;
-    stream.set_read_timeout(Some(patience))?;
-    stream.set_write_timeout(Some(patience))?;
+    stream.set_read_timeout(Some(timeout))?;
+    stream.set_write_timeout(Some(timeout))?;
     let mut query = |name: &Name, kind| exchange(&mut stream, &query(show, name, kind));
     let mut services = Vec::new();
     for record in query(&show.zone, RecordType::NAPTR)?.answers {
@@ -214,10 +215,13 @@ fn exchange(stream: &mut TcpStream, query: &Message) -> Result<Message> {
 fn rows(told: &Told) -> Vec<Vec<String>> {
     let list = |all: &[IpAddr]| all.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(" ");
     let of_service = |service: &Service| {
-        let (order, name) = (service.order.to_string(), service.service.clone());
+        let order = service.order.to_string();
+        let name = service.service.clone();
         let row = move |target: &Target| {
-            let (priority, weight) = (target.priority.to_string(), target.weight.to_string());
-            let (at, port) = (target.target.clone(), target.port.to_string());
+            let priority = target.priority.to_string();
+            let weight = target.weight.to_string();
+            let at = target.target.clone();
+            let port = target.port.to_string();
             vec![order.clone(), name.clone(), priority, weight, at, port, list(&target.addresses)]
         };
         service.targets.iter().map(row).collect::<Vec<_>>()
@@ -225,7 +229,8 @@ fn rows(told: &Told) -> Vec<Vec<String>> {
     let mut rows: Vec<_> = told.services.iter().flat_map(of_service).collect();
     if !told.addresses.is_empty() {
         let [none, kind] = ["-", "A/AAAA"].map(str::to_owned);
-        let (zone, addresses) = (told.zone.clone(), list(&told.addresses));
+        let zone = told.zone.clone();
+        let addresses = list(&told.addresses);
         rows.push(vec![none.clone(), kind, none.clone(), none.clone(), zone, none, addresses]);
     }
     rows

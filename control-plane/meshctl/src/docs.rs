@@ -79,7 +79,8 @@ impl AuthDoc {
         let mut parts = text.split(':').map(str::to_owned);
         match (parts.next(), parts.next(), parts.next(), parts.next()) {
             (Some(username), Some(password), realm, None) => {
-                let (realm, algorithms) = (realm.unwrap_or_default(), Vec::new());
+                let realm = realm.unwrap_or_default();
+                let algorithms = Vec::new();
                 Ok(Self { username, password, realm, algorithms })
             }
             _ => bail!("credentials are not USER:PASSWORD[:REALM]: use --file for others"),

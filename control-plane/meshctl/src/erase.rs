@@ -112,7 +112,8 @@ async fn all_pops(mesh: &Mesh) -> Result<Vec<(String, String)>> {
 }
 
 async fn ask_all(mesh: &Mesh, pops: &[(String, String)], erasure: &Erasure) -> Receipt {
-    let (dry_run, salt) = (erasure.validate_only, erasure.erasure_id.clone());
+    let dry_run = erasure.validate_only;
+    let salt = erasure.erasure_id.clone();
     let mut receipt = Receipt { dry_run, salt, out_of_reach: OUT_OF_REACH, ..Receipt::default() };
     for (pop, said) in survey::each(pops, async |pop| ask(mesh, pop, erasure.clone()).await).await {
         match said {

@@ -87,7 +87,8 @@ async fn list(from: Option<String>, mesh: &Mesh, printer: &Printer) -> Result<()
         Some(from) => vec![(from.clone(), Ok(paths(&from).await?))],
         None => survey::each(&survey::pops(mesh).await?, paths).await,
     };
-    let (mut documents, mut rows) = (Vec::new(), Vec::new());
+    let mut documents = Vec::new();
+    let mut rows = Vec::new();
     for (pop, said) in answers {
         let answer = match said {
             Ok(answer) => answer,

@@ -112,8 +112,8 @@ impl Add {
             identity.allowed_callers = vec![if self.pbx { base.to_owned() } else { text.clone() }];
             if digits > 0 {
                 let numbers = profile.numbers.get_or_insert_default();
-                (numbers.extension_base, numbers.extension_digits) =
-                    (base.to_owned(), digits.into());
+                numbers.extension_base = base.to_owned();
+                numbers.extension_digits = digits.into();
             }
         }
         trunks::apply(&mut account, &trunks::with_files(&self.set)?)?;
@@ -122,7 +122,8 @@ impl Add {
 }
 
 async fn add(wanted: &Add, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let (name, account) = (&wanted.name, wanted.to_account()?);
+    let name = &wanted.name;
+    let account = wanted.to_account()?;
     let warnings = review::ask(Subject::Trunk(account.clone()), mesh).await?;
     match trunks::fetch(name, mesh).await {
         Ok(_) => {
@@ -158,7 +159,8 @@ async fn add(wanted: &Add, mesh: &Mesh, printer: &Printer) -> Result<()> {
 }
 
 async fn ask(mesh: &Mesh, pop: &str, account: &str) -> Result<Vec<Device>> {
-    let (mut devices, mut next) = (Vec::new(), Some(String::new()));
+    let mut devices = Vec::new();
+    let mut next = Some(String::new());
     while let Some(page_token) = next {
         let about = About::Phones(PhonesQuestion { account: account.to_owned(), page_token });
         let page: Page = serde_json::from_str(&survey::ask(mesh, pop, about).await?.document)
@@ -175,7 +177,8 @@ async fn list(account: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
         // A slip in the name must not look like a phone that is switched off.
         trunks::fetch(account, mesh).await?;
     }
-    let (pops, mut devices) = (survey::pops(mesh).await?, Vec::new());
+    let pops = survey::pops(mesh).await?;
+    let mut devices = Vec::new();
     let answers = survey::each(&pops, async |pop| ask(mesh, pop, account).await).await;
     let has_answer = answers.iter().any(|(_, said)| said.is_ok());
     for (pop, said) in answers {

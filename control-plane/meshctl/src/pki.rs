@@ -82,7 +82,9 @@ pub(crate) fn run(command: &Pki, connection: &Connection, printer: &Printer) -> 
                 KindArg::Pop => Kind::Pop,
                 KindArg::Service => Kind::Service,
             };
-            let (name, region, ips) = (name.clone(), region.clone(), ip.clone());
+            let name = name.clone();
+            let region = region.clone();
+            let ips = ip.clone();
             let request = Request { kind, name, region, ips, days: *days, force: *force };
             let issued = pki::issue(ca, &request, out)?;
             let document = json!({
@@ -90,7 +92,8 @@ pub(crate) fn run(command: &Pki, connection: &Connection, printer: &Printer) -> 
                 "cert": issued.cert,
                 "key": issued.key,
             });
-            let (uri, cert) = (issued.identity.to_uri(), issued.cert.display());
+            let uri = issued.identity.to_uri();
+            let cert = issued.cert.display();
             let sentence = format!("{uri}: {cert}, {}, valid {days} days", issued.key.display());
             printer.done(&document, &sentence)
         }

@@ -105,11 +105,11 @@ async fn steer(
 }
 
 /// Drains a POP as a step of a larger command.
-pub(crate) async fn empty(name: &str, patience_ms: u64, mesh: &Mesh) -> Result<()> {
+pub(crate) async fn empty(name: &str, timeout_ms: u64, mesh: &Mesh) -> Result<()> {
     let write = Write { request_id: None, dry_run: false };
     let ask = async |channel, request| PopsClient::new(channel).drain(request).await;
     let revision = steer(name, &write, mesh, ask).await?;
-    let drain = Drain { name: name.into(), no_wait: false, wait_at_most: Some(patience_ms), write };
+    let drain = Drain { name: name.into(), no_wait: false, wait_at_most: Some(timeout_ms), write };
     wait(&drain, revision, mesh, Instant::now()).await.map(drop)
 }
 
@@ -196,9 +196,13 @@ async fn drain(drain: &Drain, mesh: &Mesh, printer: &Printer) -> Result<()> {
 /// Until the POP, that knows it is to drain, carries no call: how many it carried.
 async fn wait(drain: &Drain, revision: u64, mesh: &Mesh, began: Instant) -> Result<u32> {
     let name = &drain.name;
-    let (mut most, mut last, mut heard) = (0, None, began);
+    let mut most = 0;
+    let mut last = None;
+    let mut heard = began;
     let mut looks = Looks::default();
-    let (mut left, mut since, mut told) = (0, began, String::new());
+    let mut left = 0;
+    let mut since = began;
+    let mut told = String::new();
     loop {
         let all = entries(mesh, Read::default()).await?;
         let found = all.pops.into_iter().chain(all.app_nodes);
@@ -231,7 +235,8 @@ async fn wait(drain: &Drain, revision: u64, mesh: &Mesh, began: Instant) -> Resu
                 last = Some(said);
             }
             if entry.calls != left {
-                (left, since) = (entry.calls, Instant::now());
+                left = entry.calls;
+                since = Instant::now();
             } else if since.elapsed() >= STALLED {
                 let why = obstacles(mesh, name).await;
                 if why != told && !why.is_empty() {
@@ -240,7 +245,8 @@ async fn wait(drain: &Drain, revision: u64, mesh: &Mesh, began: Instant) -> Resu
                         "{name}: these stay until they move or end:{why}"
                     );
                 }
-                (told, since) = (why, Instant::now());
+                told = why;
+                since = Instant::now();
             }
         } else if heard.elapsed() > UNHEARD {
             bail!(

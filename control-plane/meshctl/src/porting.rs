@@ -203,7 +203,8 @@ fn row(order: &PortOrder) -> Vec<String> {
         few => few.join(" "),
     };
     let last = order.history.last().map(|entry| {
-        let (event, at) = (PortEventWord::word(entry.event), moment(entry.log_time_ms));
+        let event = PortEventWord::word(entry.event);
+        let at = moment(entry.log_time_ms);
         [event, &at, &entry.reason].join(" ").trim_end().to_owned()
     });
     vec![

@@ -194,11 +194,14 @@ fn seconds(ms: u32) -> String {
 }
 
 fn print_list(all: &[Listed], printer: &Printer) -> Result<()> {
-    let (mut documents, mut rows) = (Vec::new(), Vec::new());
+    let mut documents = Vec::new();
+    let mut rows = Vec::new();
     for Listed { id, tenant, call, length_ms, parts, .. } in all {
         let mut nodes: Vec<&str> = parts.iter().map(|part| part.node.as_str()).collect();
         nodes.dedup();
-        let (began, id, call) = (id.began().to_string(), id.to_string(), call.to_string());
+        let began = id.began().to_string();
+        let id = id.to_string();
+        let call = call.to_string();
         documents.push(json!({
             "id": id, "began": began, "length_ms": length_ms, "tenant": tenant, "call_id": call,
             "recorders": nodes,

@@ -54,7 +54,8 @@ pub(crate) async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<(
     let ask = async |channel, request| {
         AccessClient::new(channel).max_decoding_message_size(LIST_BYTES_MAX).list(request).await
     };
-    let (mut documents, mut rows) = (Vec::new(), Vec::new());
+    let mut documents = Vec::new();
+    let mut rows = Vec::new();
     for revocation in mesh.call(request, ask).await?.revocations {
         let Revocation { principal, revoked_ms, revoked_by, reason, .. } = revocation;
         documents.push(json!({

@@ -160,7 +160,8 @@ async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
         tenant: b.tenant,
         built_in: b.built_in,
     });
-    let (roles, bindings) = (roles.collect::<Vec<_>>(), bindings.collect::<Vec<_>>());
+    let roles = roles.collect::<Vec<_>>();
+    let bindings = bindings.collect::<Vec<_>>();
     let mut rows = Vec::new();
     for role in &roles {
         let grants = role.grants.join("  ");

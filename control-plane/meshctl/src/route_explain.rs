@@ -14,7 +14,7 @@ use crate::table::Printer;
 use crate::values::moment_ms;
 
 /// How long a POP may take to learn what was changed a moment ago.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Args)]
@@ -43,7 +43,8 @@ pub(crate) async fn run(explain: Explain, mesh: &Mesh, printer: &Printer) -> Res
         pop_id: explain.pop.unwrap_or_default(),
         at_ms: explain.at.unwrap_or_default(),
     };
-    let (began, mut wanted) = (Instant::now(), None);
+    let began = Instant::now();
+    let mut wanted = None;
     loop {
         let ask = async |channel, request| RoutingClient::new(channel).explain_route(request).await;
         let response = mesh.call(request.clone(), ask).await?;
@@ -52,7 +53,7 @@ pub(crate) async fn run(explain: Explain, mesh: &Mesh, printer: &Printer) -> Res
         let document: Value =
             serde_json::from_str(&answer.document).context("the POP's answer is no JSON")?;
         if document.get("revision").and_then(Value::as_u64) < wanted {
-            if began.elapsed() < PATIENCE {
+            if began.elapsed() < TIMEOUT {
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }

@@ -49,7 +49,8 @@ pub(crate) fn read(
         let separator = char::from(separator);
         body = body.replace(&format!("{separator} \""), &format!("{separator}\""));
     }
-    let (mut reader, mut row) = (reader(&body, separator), StringRecord::new());
+    let mut reader = reader(&body, separator);
+    let mut row = StringRecord::new();
     let mut begin = reader.position().clone();
     while reader.read_record(&mut row)? {
         let end = reader.position().clone();

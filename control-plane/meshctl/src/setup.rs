@@ -46,7 +46,8 @@ pub(crate) struct Node {
 }
 
 pub(crate) fn run(setup: &Setup, printer: &Printer) -> Result<()> {
-    let (name, text) = (setup.file.display(), crate::text::read(&setup.file)?);
+    let name = setup.file.display();
+    let text = crate::text::read(&setup.file)?;
     // The reader's own error would quote the text, which holds keys.
     let host = toml::from_str::<HostFile>(&text).ok().with_context(|| {
         format!("{name} is no host file: give a NAME.host that `meshctl init` wrote")

@@ -17,7 +17,7 @@ use crate::refusal::describe;
 use crate::table::Printer;
 
 /// A node that takes longer is as good as gone.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An address, and what came from there.
 type Found = (String, Result<StatusResponse, Status>);
@@ -104,9 +104,9 @@ async fn ask_all(mesh: &Mesh) -> Vec<Found> {
 
 async fn ask(channel: Channel) -> Result<StatusResponse, Status> {
     let mut request = Request::new(StatusRequest {});
-    request.set_timeout(PATIENCE);
+    request.set_timeout(TIMEOUT);
     let mut client = AdminClient::new(channel);
-    match tokio::time::timeout(PATIENCE, client.status(request)).await {
+    match tokio::time::timeout(TIMEOUT, client.status(request)).await {
         Ok(answer) => Ok(answer?.into_inner()),
         Err(_) => Err(Status::deadline_exceeded("no answer in time")),
     }
@@ -118,7 +118,7 @@ async fn learners(mesh: &Mesh, found: &[Found]) -> Option<Vec<u64>> {
     let (address, _) = found.iter().find(leads)?;
     let leader = mesh.at(std::slice::from_ref(address)).ok()?;
     let mut client = ClusterClient::new(leader.nodes().next()?.1);
-    let answer = tokio::time::timeout(PATIENCE, client.list_members(ListMembersRequest::default()));
+    let answer = tokio::time::timeout(TIMEOUT, client.list_members(ListMembersRequest::default()));
     let members = answer.await.ok()?.ok()?.into_inner().members;
     let learners = members.iter().filter(|member| member.role() == MemberRole::Learner);
     Some(learners.map(|member| member.node_id).collect())

@@ -76,7 +76,8 @@ async fn ask(mesh: &Mesh, pop: &str) -> Result<Vec<Left>> {
 
 /// One that was just lost hides no other.
 async fn list(mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let (mut documents, mut rows) = (Vec::new(), Vec::new());
+    let mut documents = Vec::new();
+    let mut rows = Vec::new();
     for (pop, said) in survey::each(&pops(mesh).await?, async |pop| ask(mesh, pop).await).await {
         match said {
             Ok(found) => {
@@ -104,7 +105,8 @@ async fn abort(wanted: Abort, mesh: &Mesh, printer: &Printer) -> Result<()> {
         None => pops(mesh).await?.into_iter().map(|(pop, _)| pop).collect(),
     };
     let trunk_id = wanted.trunk.unwrap_or_default();
-    let (mut ended, mut silent) = (0, Vec::new());
+    let mut ended = 0;
+    let mut silent = Vec::new();
     for pop_id in &pops {
         let request = AbortTakeoverRequest { pop_id: pop_id.clone(), trunk_id: trunk_id.clone() };
         let ask = async |channel, request| PopsClient::new(channel).abort_takeover(request).await;

@@ -89,7 +89,8 @@ pub(crate) async fn run(command: Tenants, mesh: &Mesh, printer: &Printer) -> Res
                 tags: put.tag,
                 ..<_>::default()
             };
-            let (options, expect) = (options(&put.write), put.expected.expect());
+            let options = options(&put.write);
+            let expect = put.expected.expect();
             let request = PutTenantRequest { options, tenant: Some(tenant), expect };
             let ask = async |channel, request| TenantsClient::new(channel).put(request).await;
             let stored = mesh.call(request, ask).await?.tenant;
@@ -102,7 +103,8 @@ pub(crate) async fn run(command: Tenants, mesh: &Mesh, printer: &Printer) -> Res
         Tenants::Get { tenant, read } => get(tenant, read, mesh).await?,
         Tenants::List { pages, read } => return list(pages, read, mesh, printer).await,
         Tenants::Delete { tenant, expected, write } => {
-            let (options, expect) = (options(&write), expected.expect());
+            let options = options(&write);
+            let expect = expected.expect();
             let request = DeleteTenantRequest { options, tenant: tenant.clone(), expect };
             let ask = async |channel, request| TenantsClient::new(channel).delete(request).await;
             let revision = mesh.call(request, ask).await?.header.unwrap_or_default().revision;

@@ -139,7 +139,8 @@ async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let ask = async |channel, request| TokensClient::new(channel).list(request).await;
     let answer = mesh.call(request, ask).await?;
     let now_ms = answer.header.unwrap_or_default().log_time_ms;
-    let (mut documents, mut rows) = (Vec::new(), Vec::new());
+    let mut documents = Vec::new();
+    let mut rows = Vec::new();
     for token in answer.tokens {
         let state = match token.used_ms {
             0 if now_ms >= token.expires_ms => "expired",

@@ -64,8 +64,8 @@ impl Message {
     fn words(&self) -> String {
         let Self { pop, step, transport, bytes, .. } = self;
         let time = jiff::Timestamp::from_nanosecond(step.unix_ns.into()).unwrap_or_default();
-        let (way, peer) =
-            (if step.sent { "->" } else { "<-" }, step.peer.as_deref().unwrap_or("?"));
+        let way = if step.sent { "->" } else { "<-" };
+        let peer = step.peer.as_deref().unwrap_or("?");
         let call = self.call_id.as_ref().unwrap_or(&self.sip_call_id);
         let text =
             self.text.as_ref().map_or(String::new(), |text| format!("\n{}\n", text.trim_end()));
@@ -125,7 +125,8 @@ pub(crate) async fn run(trace: Trace, mesh: &Mesh, printer: &Printer) -> Result<
         );
     }
     let end = Instant::now() + Duration::from_millis(trace.time);
-    let (mut shown, mut failing) = (0, BTreeSet::new());
+    let mut shown = 0;
+    let mut failing = BTreeSet::new();
     while let Ok(Some((mut reader, page))) = timeout_at(end, readers.next()).await {
         let page = match page {
             Ok(page) => page,

@@ -17,7 +17,7 @@ const NOBODY: &str = "+12025550100";
 /// Between two questions how far the call is.
 const PAUSE: Duration = Duration::from_millis(250);
 /// A POP ends a test within 45 s.
-const PATIENCE: Duration = Duration::from_secs(75);
+const TIMEOUT: Duration = Duration::from_secs(75);
 
 #[derive(Args)]
 pub(crate) struct TestTrunk {
@@ -44,7 +44,7 @@ pub(crate) async fn run(test: TestTrunk, mesh: &Mesh, printer: &Printer) -> Resu
         begun: false,
     };
     let began = Instant::now();
-    while began.elapsed() < PATIENCE {
+    while began.elapsed() < TIMEOUT {
         let ask = async |channel, request| RoutingClient::new(channel).test_trunk(request).await;
         let response = mesh.call(request.clone(), ask).await?;
         request.pop_id = response.pop_id;

@@ -147,7 +147,8 @@ impl Upgrade {
         let all =
             all.context("a POP cannot keep up, or no control node answers: see `meshctl health`")?;
         self.check_whole(&all)?;
-        let (name, node) = (&step.node, find(&all, &step.node)?);
+        let name = &step.node;
+        let node = find(&all, &step.node)?;
         let revision = all.iter().map(|node| node.revision).max().unwrap_or(0);
         if node.role < Role::Pop {
             check_majority(&all)?;
@@ -192,7 +193,8 @@ impl Upgrade {
         let all = self.wait(mesh, &is_ready).await;
         let all = all
             .with_context(|| format!("{name} did not come back: see journalctl on {}", old.host))?;
-        let (version, to) = (&find(&all, name)?.version, &self.to);
+        let version = &find(&all, name)?.version;
+        let to = &self.to;
         ensure!(
             version == to,
             "{name} runs {version}, not {to}: install {to} on {}, and see with `systemctl cat` that its \
@@ -203,13 +205,14 @@ impl Upgrade {
     }
 
     async fn wait(&self, mesh: &Mesh, is_ready: &dyn Fn(&[Node]) -> bool) -> Result<Vec<Node>> {
-        let (began, patience) = (Instant::now(), Duration::from_millis(self.wait_at_most));
+        let began = Instant::now();
+        let timeout = Duration::from_millis(self.wait_at_most);
         loop {
             // A mesh of one control node cannot answer while that restarts.
             if let Some(all) = look(mesh).await.ok().filter(|all| is_ready(all)) {
                 return Ok(all);
             }
-            ensure!(began.elapsed() < patience, "waited for {patience:?}");
+            ensure!(began.elapsed() < timeout, "waited for {timeout:?}");
             tokio::time::sleep(LOOK).await;
         }
     }
@@ -225,7 +228,8 @@ fn find<'a>(all: &'a [Node], name: &str) -> Result<&'a Node> {
 /// A mesh of fewer than three voters cannot do better than to have all of them up.
 fn check_majority(all: &[Node]) -> Result<()> {
     let voters = all.iter().filter(|node| node.role < Role::Pop && !node.is_learner);
-    let (up, count) = (voters.clone().filter(|node| node.is_up).count(), voters.count());
+    let up = voters.clone().filter(|node| node.is_up).count();
+    let count = voters.count();
     ensure!(
         up == count || up > count / 2 + 1,
         "only {up} of {count} control nodes answer, so a restart would cost the majority: bring one back"
@@ -326,7 +330,8 @@ mod tests {
     fn no_node_is_taken_out_beside_another() {
         let mut all = mesh();
         check_majority(&all).unwrap();
-        (all[1].is_draining, all[4].is_up) = (true, false);
+        all[1].is_draining = true;
+        all[4].is_up = false;
         assert!(plan("", &all).starts_with("iad1 is drained"));
         assert!(plan("--skip iad1", &all).starts_with("control-3 does not answer"));
         assert_eq!(plan("fra1 --skip iad1,control-3", &all), "fra1@2001:db8::1");

@@ -216,7 +216,8 @@ pub(crate) struct Expected {
 
 impl Expected {
     pub(crate) fn expect(&self) -> Option<Expect> {
-        let (generation, etag) = (self.if_generation, self.if_etag.clone());
+        let generation = self.if_generation;
+        let etag = self.if_etag.clone();
         (generation.is_some() || etag.is_some()).then(|| Expect {
             generation: generation.unwrap_or_default(),
             etag: etag.unwrap_or_default(),
@@ -266,7 +267,8 @@ pub(crate) struct Read {
 
 impl Read {
     pub(crate) fn options(self) -> Option<ReadOptions> {
-        let (min_revision, max_staleness_ms) = (self.min_revision, self.max_staleness);
+        let min_revision = self.min_revision;
+        let max_staleness_ms = self.max_staleness;
         let consistency = match (self.local, min_revision, max_staleness_ms) {
             (true, ..) => ReadConsistency::Local,
             (_, Some(_), _) => ReadConsistency::AtLeastRevision,

@@ -25,7 +25,8 @@ pub(crate) async fn voters(mesh: &Mesh) -> Result<Voters> {
 
 /// What it means if this region has so many of them that the others are no majority.
 pub(crate) fn too_few_without(region: &str, voters: &Voters) -> Option<String> {
-    let (all, there) = (voters.values().sum::<usize>(), voters.get(region).copied()?);
+    let all = voters.values().sum::<usize>();
+    let there = voters.get(region).copied()?;
     if (all - there) * 2 > all {
         return None;
     }

@@ -62,7 +62,8 @@ impl Apps for Api {
     async fn list(&self, request: Request<ListRequest>) -> Answer<ListAppsResponse> {
         answer("Apps.List", async {
             let (_, r) = authorise(request)?;
-            let (freshness, limit) = (r.freshness()?, page(r.page_size, 10_000, 10_000)?);
+            let freshness = r.freshness()?;
+            let limit = page(r.page_size, 10_000, 10_000)?;
             let look = move |replica: &Replica| {
                 let apps = replica.state().apps(given(&r.page_token)).map(summarise);
                 paged(apps, |_| true, limit, |app| app.app_id.clone())

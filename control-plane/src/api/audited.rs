@@ -32,7 +32,8 @@ where
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let rpc = access::row(request.uri().path()).and_then(|row| row.rpc.rsplit('.').next());
-        let (api, caller) = (self.0.clone(), caller(request.extensions()).ok());
+        let api = self.0.clone();
+        let caller = caller(request.extensions()).ok();
         let answer = self.1.call(request);
         Box::pin(async move {
             let answer = answer.await?;

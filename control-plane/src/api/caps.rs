@@ -51,7 +51,8 @@ impl Caps for Api {
     async fn lease(&self, request: Request<CapReport>) -> Answer<CapGrants> {
         answer("Caps.Lease", async {
             let (caller, report) = authorise(request)?;
-            let (copy, now_ms) = (report.clone(), wall_ms());
+            let copy = report.clone();
+            let now_ms = wall_ms();
             let look = move |replica: &Replica| replica.state().answer_idle_report(&copy, now_ms);
             if let (Some(grants), _) = self.0.cluster.read(Freshness::Linearizable, look).await? {
                 return Ok(grants);
@@ -84,7 +85,8 @@ impl Caps for Api {
     ) -> Answer<ListDestinationsResponse> {
         answer("Caps.ListDestinations", async {
             let (_, r) = authorise(request)?;
-            let (freshness, limit) = (r.freshness()?, page(r.page_size, 100, 1_000)?);
+            let freshness = r.freshness()?;
+            let limit = page(r.page_size, 100, 1_000)?;
             let look = move |replica: &Replica| {
                 let rules = replica.state().destination_rules(given(&r.page_token));
                 paged(rules, |_| true, limit, |rules| rules.subject.clone())

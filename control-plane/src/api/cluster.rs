@@ -28,7 +28,7 @@ use crate::telemetry;
 use crate::wal::Health;
 
 /// A request goes on trying for this long, so that an election and what follows fit in.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// One try at the leader may take this long.
 const ATTEMPT: Duration = Duration::from_secs(2);
 /// The next try at the same leader waits this long, ± a half.
@@ -142,7 +142,7 @@ impl Cluster {
     }
 
     async fn agree(&self, command: &Command) -> Result<(Outcome, ResponseHeader), Failure> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut unknown = None;
         loop {
             let led = self.led();
@@ -203,8 +203,8 @@ impl Cluster {
         command: &Command,
         deadline: Instant,
     ) -> Result<(Outcome, ResponseHeader), Again> {
-        let patience = ATTEMPT.min(deadline.saturating_duration_since(Instant::now()));
-        match self.peers.propose(leader, command.clone(), patience).await {
+        let timeout = ATTEMPT.min(deadline.saturating_duration_since(Instant::now()));
+        match self.peers.propose(leader, command.clone(), timeout).await {
             Ok(answer) => match answer.outcome {
                 Some(outcome) => Ok((outcome, answer.header.unwrap_or_default())),
                 None => Err(Again::No(Failure::internal("the leader answered without outcome"))),
@@ -231,7 +231,7 @@ impl Cluster {
         freshness: Freshness,
         look: impl FnOnce(&Replica) -> T + Send + 'static,
     ) -> Result<(T, ResponseHeader), Failure> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         // The header is made on the driver's thread too: it must not be newer than what was seen.
         let look = move |replica: &Replica| (look(replica), driver::header(replica));
         if !self.fresh(freshness, deadline).await? {

@@ -160,7 +160,8 @@ impl Compliance for Api {
     ) -> Answer<ListComplianceRecordsResponse> {
         answer("Compliance.ListRecords", async {
             let (_, r) = authorise(request)?;
-            let (freshness, limit) = (r.freshness()?, page(r.page_size, 100, 1_000)?);
+            let freshness = r.freshness()?;
+            let limit = page(r.page_size, 100, 1_000)?;
             let look = move |replica: &Replica| {
                 let all = replica.state().compliance_records(given(&r.page_token));
                 let wanted = |one: &ComplianceRecord| fits(&r.tenant, &one.tenant);

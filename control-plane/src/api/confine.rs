@@ -60,7 +60,8 @@ impl Api {
         if !self.is_confined(caller, verb) {
             return Ok(());
         }
-        let (e164, principal) = (e164.to_owned(), caller.principal());
+        let e164 = e164.to_owned();
+        let principal = caller.principal();
         let named = expect.as_ref().map_or(0, |expect| expect.generation);
         let look = move |replica: &Replica| {
             let number = replica.state().number(&e164).unwrap_or_default();

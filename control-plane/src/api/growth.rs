@@ -26,7 +26,8 @@ pub(super) fn check(
         let failure = Failure::new(Code::ResourceExhausted, "STORAGE_LOW", message);
         return Err(failure.with("node", voter));
     }
-    let (free, path) = (health.unclaimed_bytes() / (1024 * 1024), health.dir().display());
+    let free = health.unclaimed_bytes() / (1024 * 1024);
+    let path = health.dir().display();
     let low = health.marks().low_bytes / (1024 * 1024);
     let message = format!(
         "the disk of node {node} has {free} MiB free below {path}, the low-water mark is {low} MiB"
@@ -89,7 +90,8 @@ mod tests {
     fn a_low_disk_refuses_growth_and_nothing_else() {
         let dir = tempfile::tempdir().unwrap();
         let health = Health::new(dir.path(), Some(u64::MAX / 16));
-        let (put, release) = (Kind::PutTrunk(<_>::default()), Kind::ReleaseNumber(<_>::default()));
+        let put = Kind::PutTrunk(<_>::default());
+        let release = Kind::ReleaseNumber(<_>::default());
         assert_eq!(check(NodeId(2), &health, Some(&put)), Ok(()));
         health.look();
         let refused = check(NodeId(2), &health, Some(&put)).unwrap_err();

@@ -269,7 +269,8 @@ struct HeartStream {
 impl HeartStream {
     async fn run(mut self, beats: Streaming<HeartbeatRequest>) {
         // Only the process of the newest epoch is asked: its first beat says that it is.
-        let (mut asked, mut begun) = (None, None);
+        let mut asked = None;
+        let mut begun = None;
         let end = self.beats(beats, &mut asked, &mut begun).await;
         if let (Some(stream), StreamEnd::Broke) = (&begun, end) {
             self.api.0.liveness.broke(stream, Instant::now());
@@ -315,7 +316,8 @@ impl HeartStream {
                 && beat.pop_id != self.pop_id
                 && certified_name(&beat.pop_id) == self.pop_id
             {
-                (self.pop_id, self.is_child) = (beat.pop_id.clone(), true);
+                self.pop_id = beat.pop_id.clone();
+                self.is_child = true;
             }
             let answers = std::mem::take(&mut beat.answers);
             let answer = self.heard(&beat).await;

@@ -63,7 +63,8 @@ impl Porting for Api {
     ) -> Answer<ListPortOrdersResponse> {
         answer("Porting.List", async {
             let (_, r) = authorise(request)?;
-            let (freshness, limit) = (r.freshness()?, page(r.page_size, 100, 1_000)?);
+            let freshness = r.freshness()?;
+            let limit = page(r.page_size, 100, 1_000)?;
             let state = PortState::try_from(r.state)
                 .map_err(|_| Failure::invalid(format!("state {} is unknown", r.state)))?;
             let look = move |replica: &Replica| {

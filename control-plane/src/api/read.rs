@@ -110,7 +110,8 @@ pub(super) fn paged<T>(
     limit: usize,
     token: impl Fn(&T) -> String,
 ) -> (Vec<T>, String) {
-    let (mut page, mut last) = (Vec::new(), String::new());
+    let mut page = Vec::new();
+    let mut last = String::new();
     for (work, entry) in entries.enumerate() {
         if work >= WORK_MAX || page.len() >= limit {
             return (page, last);
@@ -172,7 +173,9 @@ mod tests {
 
     #[test]
     fn pages_hold_all_that_is_wanted_once_with_bounded_work() {
-        let (mut found, mut pages, mut after) = (Vec::new(), 0, String::new());
+        let mut found = Vec::new();
+        let mut pages = 0;
+        let mut after = String::new();
         loop {
             let rest =
                 (0..25_000_u32).skip_while(|n| !after.is_empty() && format!("{n:05}") <= after);

@@ -90,7 +90,8 @@ impl Reads {
     }
 
     pub(super) fn note(&self, reader: &Identity, resource: &str) {
-        let (principal, resource) = (reader.principal(), resource.to_owned());
+        let principal = reader.principal();
+        let resource = resource.to_owned();
         self.add(Read { principal, resource, count: 1, ..Read::default() });
     }
 
@@ -193,7 +194,8 @@ mod tests {
 
     #[test]
     fn an_hour_of_denials_is_few_rows_and_hides_nobody() {
-        let (reads, mut rows) = (Reads::default(), Vec::new());
+        let reads = Reads::default();
+        let mut rows = Vec::new();
         let deny = |who: &str, resource: String| {
             reads.add(Read {
                 principal: who.into(),

@@ -51,7 +51,8 @@ impl Tenants for Api {
     async fn list(&self, request: Request<ListTenantsRequest>) -> Answer<ListTenantsResponse> {
         answer("Tenants.List", async {
             let (_, r) = authorise(request)?;
-            let (freshness, limit) = (r.freshness()?, page(r.page_size, 100, 1_000)?);
+            let freshness = r.freshness()?;
+            let limit = page(r.page_size, 100, 1_000)?;
             let look = move |replica: &Replica| {
                 let tenants = replica.state().tenants(given(&r.page_token));
                 paged(tenants, |_| true, limit, |tenant| tenant.tenant.clone())

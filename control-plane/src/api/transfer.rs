@@ -174,8 +174,8 @@ impl Api {
 }
 
 /// Waits until the tables on disk stand at this index.
-async fn reached(driver: &Driver, index: u64, patience: Duration) -> Result<(), Failure> {
-    match tokio::time::timeout(patience, driver.tables_reach(index)).await {
+async fn reached(driver: &Driver, index: u64, timeout: Duration) -> Result<(), Failure> {
+    match tokio::time::timeout(timeout, driver.tables_reach(index)).await {
         Ok(reached) => Ok(reached?),
         Err(_) => {
             let node = driver.progress().borrow().node;
@@ -184,7 +184,7 @@ async fn reached(driver: &Driver, index: u64, patience: Duration) -> Result<(), 
                  {index} within {} s: free space there or check its disk, or ask another node \
                  (--endpoint)",
                 driver.tables_at(),
-                patience.as_secs_f32()
+                timeout.as_secs_f32()
             );
             Err(Failure::unavailable("TABLES_BEHIND", message))
         }

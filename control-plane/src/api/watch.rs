@@ -201,7 +201,8 @@ impl Watcher {
         // it.
         let look = move |replica: &Replica| {
             hub.recent_snapshot(Instant::now()).unwrap_or_else(|| {
-                let (state, revision) = (replica.state(), replica.state().revision());
+                let state = replica.state();
+                let revision = replica.state().revision();
                 let parts = parts(revision, state.resources());
                 let snapshot = Arc::new(Snapshot { revision, parts });
                 hub.share_snapshot(&snapshot, Instant::now());
@@ -235,7 +236,8 @@ fn parts(revision: Revision, resources: impl Iterator<Item = Resource>) -> Vec<S
     let mut resources = resources.peekable();
     let mut parts = Vec::new();
     loop {
-        let (mut part, mut bytes) = (Vec::new(), 0);
+        let mut part = Vec::new();
+        let mut bytes = 0;
         while let Some(resource) = resources.next_if(|_| part.len() < PART && bytes < PART_BYTES) {
             bytes += resource.encoded_len();
             part.push(resource);

@@ -99,7 +99,8 @@ fn tables_name(index: u64) -> String {
 /// Encodes consecutive entries as a file, and returns its name and content.
 fn encode(entries: &[LogEntry]) -> Result<Option<(Segment, Vec<u8>)>> {
     let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Ok(None) };
-    let (first, last) = (first.index, last.index);
+    let first = first.index;
+    let last = last.index;
     let path = PathBuf::from(format!("log-{first:016x}-{last:016x}.log"));
     let mut text = MAGIC.to_vec();
     for entry in entries {
@@ -179,7 +180,8 @@ impl Iterator for Entries<'_> {
         }
         let entry = self.entry();
         self.ended = entry.is_none();
-        let (path, next) = (self.segment.path.display(), self.next);
+        let path = self.segment.path.display();
+        let next = self.next;
         Some(entry.with_context(|| format!("{path} is damaged at log index {next}")))
     }
 }

@@ -59,7 +59,8 @@ impl Place {
                 Ok((contents, Some(made)))
             }
             Site::Bucket(store) => {
-                let (mut contents, mut newest) = (Contents::default(), None);
+                let mut contents = Contents::default();
+                let mut newest = None;
                 for object in store.objects().await? {
                     let whole = object.name.strip_suffix(MANIFEST);
                     if let Some(tables) = whole.map(|name| name.trim_end_matches('/')) {
@@ -131,7 +132,8 @@ impl Place {
                 None => copy_tables(spool, &dir.join(name)),
             },
             Site::Bucket(store) => {
-                let (manifest, file) = (self.describe(spool)?, file_name(spool.at.index));
+                let manifest = self.describe(spool)?;
+                let file = file_name(spool.at.index);
                 let mut from = spool.dir().join(&file);
                 if let Some(sealing) = &self.sealing {
                     from.set_extension("sealed");

@@ -123,7 +123,8 @@ impl Store {
     async fn put_parts(&self, name: &str, id: &MultipartId, from: &FilePath) -> Result<()> {
         let said = || from.display().to_string();
         let failed = || self.failed(&format!("take {name}"));
-        let (file, path) = (File::open(from).with_context(said)?, self.path(name));
+        let file = File::open(from).with_context(said)?;
+        let path = self.path(name);
         let mut parts = Vec::new();
         loop {
             let mut part = Vec::new();

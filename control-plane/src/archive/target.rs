@@ -73,7 +73,8 @@ mod tests {
             [("s3://b", "b", ""), ("s3://b-1/", "b-1", ""), ("s3://b/x/y.z/", "b", "x/y.z")]
         {
             let found = Target::parse(text).unwrap();
-            let (bucket, prefix) = (bucket.to_owned(), prefix.to_owned());
+            let bucket = bucket.to_owned();
+            let prefix = prefix.to_owned();
             assert_eq!(found, Target::Bucket { bucket, prefix });
             assert_eq!(found.to_string(), text.trim_end_matches('/'));
         }

@@ -76,7 +76,8 @@ impl Files {
                 missing += row.sequence - last - 1;
                 // The chain begins anew, in a file of its own.
                 self.write(&std::mem::take(&mut lines))?;
-                (self.verifier, self.open) = (Verifier::default(), None);
+                self.verifier = Verifier::default();
+                self.open = None;
             }
             self.check(&row)?;
             if self.open.as_ref().is_none_or(|(_, _, length)| *length >= self.config.rotate_bytes) {
@@ -157,7 +158,8 @@ mod tests {
         for n in 1..=count {
             let trunk = Trunk { trunk_id: format!("t{n}"), ..Trunk::default() };
             let kind = Some(command::Kind::PutTrunk(trunk));
-            let (request_id, principal) = (format!("r{n}"), "operator/anna".into());
+            let request_id = format!("r{n}");
+            let principal = "operator/anna".into();
             state.apply(n, &Command { request_id, principal, kind });
         }
         state.audit_rows(0).collect()
@@ -194,7 +196,8 @@ mod tests {
     #[test]
     fn a_signed_head_shows_a_chain_that_was_cut_or_made_anew() {
         let home = tempfile::tempdir().unwrap();
-        let (dir, rows) = (home.path().join("audit"), rows(10));
+        let dir = home.path().join("audit");
+        let rows = rows(10);
         let node = member(home.path(), "control/1");
         let trust = Trust::read(&node.ca).unwrap();
         let refused = |why: &str| {

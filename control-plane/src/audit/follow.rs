@@ -98,7 +98,8 @@ async fn follow(
         let mut missing = 0;
         if let Some(last) = rows.last().cloned() {
             after = last.sequence;
-            let (dir, signer) = (export.dir.clone(), signer.clone());
+            let dir = export.dir.clone();
+            let signer = signer.clone();
             let write = move || {
                 let missing = files.append(rows)?;
                 ensure!(

@@ -38,9 +38,11 @@ fn statement(sequence: u64, hash: &str) -> String {
 }
 
 pub(super) fn write(dir: &Path, row: &AuditRow, signer: &TlsFiles) -> Result<()> {
-    let (sequence, hash) = (row.sequence, hex(&row.hash));
+    let sequence = row.sequence;
+    let hash = hex(&row.hash);
     let signature = Signature::new(signer, &statement(sequence, &hash))?;
-    let (path, text) = (dir.join(FILE), serde_json::to_vec(&Head { sequence, hash, signature })?);
+    let path = dir.join(FILE);
+    let text = serde_json::to_vec(&Head { sequence, hash, signature })?;
     mesh_host::files::write(&path, &text, 0o644).with_context(|| path.display().to_string())
 }
 
@@ -55,7 +57,9 @@ pub fn verify(dir: &Path, trust: &Trust) -> Result<Signed> {
     let signer = trust.verify(&signature, &statement(sequence, &hash)).with_context(refused)?;
     let by = signer.principal();
     ensure!(signer.kind == Kind::Control, "{by} signed the head, and is no control node");
-    let (mut chain, mut first, mut is_there) = (Verifier::default(), u64::MAX, false);
+    let mut chain = Verifier::default();
+    let mut first = u64::MAX;
+    let mut is_there = false;
     for file in super::files(dir)? {
         super::verify_file(&file, &mut chain, &mut |row| {
             first = first.min(row.sequence);

@@ -246,7 +246,8 @@ impl Config {
             let fix = "list 1, 3, 5 or 7 (an even number survives no more failures than one less)";
             problems.push(Problem::new("[[members]]", what, fix));
         }
-        let (mut ids, mut addresses) = (BTreeSet::new(), BTreeSet::new());
+        let mut ids = BTreeSet::new();
+        let mut addresses = BTreeSet::new();
         for member in &self.members {
             if !ids.insert(member.id) {
                 let what = format!("lists id {} twice", member.id);

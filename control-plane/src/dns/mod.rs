@@ -20,17 +20,17 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use answer::{Arrival, Way};
+use rate::{Rate, Verdict};
+use signer::Signer;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
+use zone::{Settings, Zone};
 
 use crate::driver::Driver;
 use crate::shares::{Shares, Taker, prefix};
 use crate::telemetry;
-use answer::{Arrival, Way};
-use rate::{Rate, Verdict};
-use signer::Signer;
-use zone::{Settings, Zone};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DnsConfig {
@@ -73,9 +73,11 @@ pub fn start(config: &DnsConfig, ready: Ready, driver: &Driver) -> std::io::Resu
     tokio::spawn(follow(driver.clone(), zones));
     let slots = Shares::default();
     for (udp, tcp) in ready.sockets {
-        let (udp, tcp) = (udp::Socket::new(udp)?, TcpListener::from_std(tcp)?);
+        let udp = udp::Socket::new(udp)?;
+        let tcp = TcpListener::from_std(tcp)?;
         let rate = Rate::new(config.answers_per_second);
-        let (mut zone, slots) = (zone.clone(), slots.clone());
+        let mut zone = zone.clone();
+        let slots = slots.clone();
         tokio::spawn(async move {
             if zone.changed().await.is_ok() {
                 tokio::join!(datagrams(udp, zone.clone(), rate), connections(tcp, zone, slots));

@@ -68,7 +68,8 @@ mod tests {
             client.send(&soa_of_a).await.unwrap();
         }
         tokio::spawn(datagrams(udp::Socket::new(server).unwrap(), zone, Rate::new(2)));
-        let (mut reply, mut truncated) = ([0; 512], Vec::new());
+        let mut reply = [0; 512];
+        let mut truncated = Vec::new();
         for _ in 0..20 {
             let length = client.recv(&mut reply).await.unwrap();
             truncated.push(reply[2] & 2 != 0 && length == soa_of_a.len());

@@ -58,7 +58,8 @@ impl Signer {
     fn new(der: &PrivateKeyDer<'_>, zone: &Name) -> Result<Self, DnsSecError> {
         let key = EcdsaSigningKey::from_key_der(der, Algorithm::ECDSAP256SHA256)?;
         let dnskey = DNSKEY::from_key(&key.to_public_key()?);
-        let (tag, zone) = (dnskey.calculate_key_tag()?, zone.clone());
+        let tag = dnskey.calculate_key_tag()?;
+        let zone = zone.clone();
         Ok(Self { key, zone, dnskey, tag, made: Mutex::default() })
     }
 
@@ -87,7 +88,8 @@ impl Signer {
         set.sort();
         set.dedup();
         let first = *set.first()?;
-        let (name, begin) = (&first.name, hour * HOUR);
+        let name = &first.name;
+        let begin = hour * HOUR;
         let input = SigInput {
             type_covered: first.record_type(),
             algorithm: Algorithm::ECDSAP256SHA256,

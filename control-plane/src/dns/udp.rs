@@ -53,13 +53,15 @@ impl Socket {
             Asked::V4(info) => ControlMessage::Ipv4PacketInfo(info),
             Asked::V6(info) => ControlMessage::Ipv6PacketInfo(info),
         });
-        let (fd, to) = (self.socket.as_raw_fd(), SockaddrStorage::from(client.address));
+        let fd = self.socket.as_raw_fd();
+        let to = SockaddrStorage::from(client.address);
         Ok(sendmsg(fd, &[IoSlice::new(reply)], from.as_slice(), MsgFlags::empty(), Some(&to))?)
     }
 }
 
 fn read(socket: &UdpSocket, buffer: &mut [u8], control: &mut [u8]) -> io::Result<(usize, Client)> {
-    let (fd, mut parts) = (socket.as_raw_fd(), [IoSliceMut::new(buffer)]);
+    let fd = socket.as_raw_fd();
+    let mut parts = [IoSliceMut::new(buffer)];
     let message = recvmsg::<SockaddrStorage>(fd, &mut parts, Some(control), MsgFlags::empty())?;
     // The interface is left out: the way back may be another one than the way here.
     let asked = message.cmsgs()?.find_map(|told| match told {

@@ -32,7 +32,8 @@ impl Alone {
     /// Starts a node with a log of at most so many entries.
     pub(crate) async fn start(log_entries: usize) -> Self {
         let home = tempfile::tempdir().unwrap();
-        let (dir, own) = (home.path().join("data"), NodeId(1));
+        let dir = home.path().join("data");
+        let own = NodeId(1);
         fs::create_dir_all(&dir).unwrap();
         let owner = Owner { mesh: "demo".into(), node: own };
         let options = Options { low_bytes: Some(0), alone: true, segment_bytes: Some(65_536) };
@@ -50,7 +51,8 @@ impl Alone {
         };
         let mut replica = Replica::new(config, opened.restored).unwrap();
         let usual = replica::Limits::default();
-        let (log_entries_max, log_entries_kept) = (log_entries, log_entries / 2);
+        let log_entries_max = log_entries;
+        let log_entries_kept = log_entries / 2;
         replica.set_limits(replica::Limits { log_entries_max, log_entries_kept, ..usual });
         let (end, ended) = oneshot::channel();
         let parts = Parts {

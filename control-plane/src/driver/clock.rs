@@ -52,7 +52,8 @@ mod tests {
 
     #[test]
     fn a_clock_that_is_wrong_cannot_drag_the_log() {
-        let (mut clocks, start) = (Clocks::default(), Instant::now());
+        let mut clocks = Clocks::default();
+        let start = Instant::now();
         let voters = [1, 2, 3];
         assert_eq!(clocks.bounded(NOW, &voters, start), NOW, "nobody told");
         clocks.note_time(NodeId(2), NOW, start);

@@ -239,7 +239,8 @@ impl Driver {
 
     /// Returns the tables as one file, as they are on disk now.
     pub async fn spool(&self) -> Result<Result<Arc<Spool>, WalError>, Stopped> {
-        let (tables, health) = (self.shared.tables.clone(), self.shared.health.clone());
+        let tables = self.shared.tables.clone();
+        let health = self.shared.health.clone();
         let made = tokio::task::spawn_blocking(move || Spool::make(&tables, &health)).await;
         Ok(made.map_err(|_| Stopped)?.map(Arc::new))
     }

@@ -18,25 +18,23 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use answers::{Answer, Answers, Delivery};
 use bytes::Bytes;
+use clock::Clocks;
+pub(crate) use clock::wall_ms;
 use control_core::replica::{
     HaltReason, Persist, Position, ProposeError, ReadError, Replica, ReplicaCommand, Role,
     TransferError,
 };
+use handle::Shared;
+pub(crate) use handle::header;
+pub use handle::{Driver, Led, Progress, Stopped};
 use proto::control::{ClusterMember, ResponseHeader};
 use proto::id::NodeId;
 use proto::raft::{Command, Outcome, RecordPops};
-use tokio::sync::{mpsc, oneshot, watch};
-
-pub(crate) use handle::header;
-pub use handle::{Driver, Led, Progress, Stopped};
-
-use answers::{Answer, Answers, Delivery};
-use clock::Clocks;
-pub(crate) use clock::wall_ms;
-use handle::Shared;
 use snapshots::Snapshots;
 use stall::Writing;
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::hub::Hub;
 use crate::pace::Pace;
@@ -190,7 +188,8 @@ pub fn start(
     let (led, led_seen) = watch::channel((parts.replica.leader(), parts.replica.term()));
     let (stalls, stalled) = watch::channel(false);
     let Parts { replica, wal, hub, outboxes, pace, founders, levels } = parts;
-    let (tables, health) = (wal.tables(), wal.health());
+    let tables = wal.tables();
+    let health = wal.health();
     let (members, members_seen) = watch::channel(members(&replica, &founders));
     let log_end = Arc::new(Mutex::new(replica.log_end()));
     let writing = Writing::new();
@@ -406,7 +405,8 @@ impl Loop {
 
     /// Returns the next command. What is committed is applied on the way to it.
     fn poll(&mut self) -> Option<ReplicaCommand> {
-        let (began, before) = (Instant::now(), self.replica.applied());
+        let began = Instant::now();
+        let before = self.replica.applied();
         let command = self.replica.poll_command();
         if self.replica.applied() > before {
             self.committed_at = began;

@@ -58,7 +58,8 @@ impl Loop {
         if self.snapshots.making || self.wal.tables().applied() < at_least {
             return;
         }
-        let (tables, health) = (self.wal.tables(), self.wal.health());
+        let tables = self.wal.tables();
+        let health = self.wal.health();
         if !self.has_room(&tables, &health) {
             return;
         }
@@ -130,7 +131,8 @@ impl Loop {
 
     /// Ends what nobody needs.
     pub(super) fn look_after_snapshots(&mut self, now: Instant) {
-        let (replica, outboxes) = (&self.replica, &self.outboxes);
+        let replica = &self.replica;
+        let outboxes = &self.outboxes;
         self.snapshots.shipped.retain(|to| {
             let goes = replica.sends_snapshot_to(*to);
             if !goes {

@@ -72,7 +72,8 @@ mod tests {
     async fn a_write_that_hangs_is_noticed_and_forgiven() {
         let tick = Duration::from_millis(5);
         let timers = Timers { tick, election: tick * 10, fixed: true, ..Timers::default() };
-        let (writing, (stalled, mut seen)) = (Writing::new(), watch::channel(false));
+        let writing = Writing::new();
+        let (stalled, mut seen) = watch::channel(false);
         tokio::spawn(watch(Arc::downgrade(&writing), Pace::new(timers), stalled));
         assert_eq!(writing.takes(), Duration::ZERO);
         writing.begins();

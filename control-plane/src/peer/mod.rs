@@ -176,14 +176,15 @@ impl Peers {
         &self,
         leader: NodeId,
         command: Command,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<ProposeResponse, Status> {
-        let (group, incarnation) = (self.group(), self.0.parts.sender.incarnation.clone());
+        let group = self.group();
+        let incarnation = self.0.parts.sender.incarnation.clone();
         let mut request =
             Request::new(ProposeRequest { command: Some(command), group, incarnation });
-        request.set_timeout(patience);
+        request.set_timeout(timeout);
         let mut client = PeerClient::new(self.channel(leader)?);
-        within(patience, client.propose(request)).await.map(tonic::Response::into_inner)
+        within(timeout, client.propose(request)).await.map(tonic::Response::into_inner)
     }
 
     /// Returns whether any member that is known here, and answers, knows `node` with this data directory as a
@@ -191,7 +192,8 @@ impl Peers {
     pub async fn vouch(&self, node: NodeId, incarnation: &str) -> bool {
         let mut asked = tokio::task::JoinSet::new();
         for channel in self.channels() {
-            let (node_id, incarnation) = (node.0, incarnation.to_owned());
+            let node_id = node.0;
+            let incarnation = incarnation.to_owned();
             asked.spawn(async move {
                 let request = Request::new(VouchRequest { node_id, incarnation });
                 within(VOUCH, PeerClient::new(channel).vouch(request)).await
@@ -273,10 +275,10 @@ pub fn endpoint(address: &str, name: &str, tls: &Credentials) -> Result<Endpoint
 }
 
 async fn within<T>(
-    patience: Duration,
+    timeout: Duration,
     call: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
-    match tokio::time::timeout(patience, call).await {
+    match tokio::time::timeout(timeout, call).await {
         Ok(answer) => answer,
         Err(_) => Err(Status::deadline_exceeded("the leader did not answer in time")),
     }

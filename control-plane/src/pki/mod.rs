@@ -45,7 +45,8 @@ pub struct Request {
 
 impl Default for Request {
     fn default() -> Self {
-        let (name, region) = (String::new(), String::new());
+        let name = String::new();
+        let region = String::new();
         Self { kind: Kind::Pop, name, region, ips: Vec::new(), days: LEAF_DAYS, force: false }
     }
 }
@@ -190,7 +191,8 @@ fn authority(dir: &Path) -> Result<(String, Issuer<'static, KeyPair>), Problem> 
             Problem::new("--ca", format!("{} cannot be read ({error})", path.display()), fix)
         })
     };
-    let (cert, key) = (read("ca.pem")?, read("ca.key")?);
+    let cert = read("ca.pem")?;
+    let key = read("ca.key")?;
     let unusable = |error: rcgen::Error| {
         Problem::new("--ca", format!("{} holds no authority ({error})", dir.display()), fix)
     };

@@ -21,7 +21,7 @@ use super::{Authority, BACKDATE, Requested, now_ms};
 /// An order and its answer are far smaller.
 const MESSAGE_BYTES_MAX: u64 = 128 * 1024;
 /// One exchange may take this long.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// `[ca] days` can be no more than this.
 const DAYS_MAX: u32 = 825;
 
@@ -48,7 +48,7 @@ impl Signer {
         match self {
             Self::Here(authority) => fulfil(authority, order),
             Self::At(socket) => {
-                let answer = tokio::time::timeout(PATIENCE, ask(socket, order)).await;
+                let answer = tokio::time::timeout(TIMEOUT, ask(socket, order)).await;
                 let answer = answer.map_err(io::Error::from).flatten();
                 let silent = || format!("the signer at {} does not answer", socket.display());
                 answer.with_context(silent)?.map_err(anyhow::Error::msg)
@@ -98,8 +98,8 @@ pub fn serve(dir: &Path, socket: &Path) -> anyhow::Result<std::convert::Infallib
 }
 
 fn answer(authority: &Authority, stream: &UnixStream) -> io::Result<()> {
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
     let mut bytes = Vec::new();
     stream.take(MESSAGE_BYTES_MAX).read_to_end(&mut bytes)?;
     let order: Order = serde_json::from_slice(&bytes)?;

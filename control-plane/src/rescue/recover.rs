@@ -44,7 +44,8 @@ pub fn plan(survivors: &[PathBuf]) -> Result<Plan> {
         found.push((report(&inspected, &examined), examined));
     }
     let Some((first, _)) = found.first() else { bail!("no data directory is named") };
-    let (mesh, voters) = (first.mesh.clone(), first.voters.clone());
+    let mesh = first.mesh.clone();
+    let voters = first.voters.clone();
     for (report, _) in &found {
         let same = report.mesh == mesh && report.voters == voters;
         ensure!(same, "node {} belongs to another cluster than node {}", report.node, first.node);
@@ -72,7 +73,8 @@ pub fn plan(survivors: &[PathBuf]) -> Result<Plan> {
     let uncertain = examined.uncertain.into_iter().filter(|(at, _)| at.index > commit);
     let uncertain = uncertain.map(|(at, record)| {
         let command = record.and_then(|record| record.command).unwrap_or_default();
-        let (principal, request_id) = (command.principal, command.request_id);
+        let principal = command.principal;
+        let request_id = command.request_id;
         Uncertain { index: at.index, term: at.term, principal, request_id }
     });
     let cluster_id = format!("{}-e{}", chosen.cluster_id, chosen.term + 1);

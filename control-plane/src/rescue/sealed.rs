@@ -110,7 +110,8 @@ impl Opening {
     }
 
     fn read(&self, path: &Path, label: &str, to: &mut dyn Write) -> Result<()> {
-        let (keys, file) = (std::slice::from_ref(&self.key), BufReader::new(File::open(path)?));
+        let keys = std::slice::from_ref(&self.key);
+        let file = BufReader::new(File::open(path)?);
         let mut content = BufReader::new(Opener::new(keys, label.as_bytes(), file)?);
         let mut line = Vec::new();
         content.by_ref().take(SIGNATURE_BYTES_MAX).read_until(b'\n', &mut line)?;
@@ -144,7 +145,8 @@ fn statement(label: &str, digest: &str) -> String {
 
 /// Returns the SHA-256 of what it copied.
 fn copy(from: &mut dyn Read, to: &mut dyn Write) -> io::Result<String> {
-    let (mut digest, mut piece) = (Sha256::new(), Vec::new());
+    let mut digest = Sha256::new();
+    let mut piece = Vec::new();
     while Read::take(&mut *from, 1 << 20).read_to_end(&mut piece)? > 0 {
         digest.update(&piece);
         to.write_all(&piece)?;

@@ -207,7 +207,8 @@ fn with_members(dir: &Path, flushed: bool) {
         Some(Kind::ChangeMembers(ChangeMembers { changes }))
     };
     let member = |node_id| {
-        let (address, incarnation) = (format!("10.0.0.{node_id}:7000"), format!("old-{node_id}"));
+        let address = format!("10.0.0.{node_id}:7000");
+        let incarnation = format!("old-{node_id}");
         ClusterMember { node_id, address, incarnation, ..ClusterMember::default() }
     };
     write(dir, 3, 0, 4);

@@ -70,9 +70,11 @@ impl Courier {
 
     /// Tries until it is there.
     async fn deliver(&self, shipment: &Shipment) {
-        let (at, bytes) = (shipment.spool.at, shipment.spool.bytes);
+        let at = shipment.spool.at;
+        let bytes = shipment.spool.bytes;
         tracing::info!(to = %self.to, index = at.index, bytes, "a member is behind the log: tables go to it");
-        let (mut backoff, mut tries) = (BACKOFF_MIN, 0u64);
+        let mut backoff = BACKOFF_MIN;
+        let mut tries = 0u64;
         loop {
             let mut moved = false;
             match self.once(shipment, &mut moved).await {

@@ -98,7 +98,8 @@ impl Credentials {
     /// Works like `check`, and also checks that the certificate is the one of this control node.
     pub fn check_for(&self, config: &Config, now: SystemTime) -> Result<Identity, Problem> {
         let identity = self.check(now)?;
-        let (id, node) = (config.node.id.to_string(), &config.node);
+        let id = config.node.id.to_string();
+        let node = &config.node;
         let fields = [
             ("node.mesh", identity.mesh == node.mesh, &identity.mesh, &node.mesh),
             ("node.id", identity.kind == Kind::Control, &identity.principal(), &id),

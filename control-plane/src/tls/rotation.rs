@@ -77,7 +77,8 @@ impl Rotation {
         let seen = Seen::new(vec![files.ca.clone(), files.cert.clone(), files.key.clone()]);
         let one_file = (files.cert == files.key).then(|| files.cert.clone());
         let nodes = || [vec![own.clone()], peers.channels()].concat();
-        let (age, show) = (self.validity.subscribe(), telemetry::certificate_left);
+        let age = self.validity.subscribe();
+        let show = telemetry::certificate_left;
         let aging = keep_fresh(age, one_file.as_deref(), nodes, show);
         tokio::select! {
             ended = files::watch(seen, || self.reload()) => {

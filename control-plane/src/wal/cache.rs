@@ -45,7 +45,8 @@ pub(super) fn settle(dir: &Path) -> Result<(), WalError> {
 
 /// Writes into another file: after a failure the file system may be wrong about the blocks of this one.
 fn rewrite(path: &Path, beside: &Path) -> io::Result<()> {
-    let (bytes, old) = (fs::read(path)?, path.metadata()?);
+    let bytes = fs::read(path)?;
+    let old = path.metadata()?;
     let file = File::create(beside)?;
     file.set_permissions(old.permissions())?;
     // Only root may, and a start as root must not lock the service's user out.

@@ -104,14 +104,16 @@ pub(super) fn claimed_sequence(bytes: &[u8]) -> Option<u64> {
 
 fn parse(rest: &[u8]) -> Option<Frame> {
     let mut at = Reader(rest);
-    let (sequence, durable) = (at.number()?, at.number()?);
+    let sequence = at.number()?;
+    let durable = at.number()?;
     let hard_state = HardState { term: at.number()?, vote: at.number()?, commit: at.number()? };
     let previous = Position { index: at.number()?, term: at.number()? };
     let reset = Position { index: at.number()?, term: at.number()? };
     let count = at.number()?;
     let mut entries = Vec::new();
     for index in (previous.index..).skip(1).take(usize::try_from(count).ok()?) {
-        let (term, length) = (at.number()?, at.number()?);
+        let term = at.number()?;
+        let length = at.number()?;
         let bytes = Bytes::copy_from_slice(at.bytes(usize::try_from(length).ok()?)?);
         entries.push(LogEntry { index, term, bytes });
     }

@@ -84,7 +84,8 @@ impl Log {
     ) -> Result<Self, WalError> {
         let Found { place: scanned, base, entries } = *found;
         let dir = log_dir(data);
-        let (acked_path, vote_path) = (acked_path(data), vote_path(data));
+        let acked_path = acked_path(data);
+        let vote_path = vote_path(data);
         let acked = Slots::open(acked_path.clone(), slots::read(&acked_path)?)?;
         let kept = slots::read(&vote_path)?;
         let [term, vote] = kept.values.unwrap_or_default();

@@ -185,7 +185,8 @@ impl Wal {
         let mut log = Log::open(dir, &deed.incarnation, segment_bytes, &found, health.clone())?;
         if rewrite_log && !restored.tables.is_empty() {
             let reset = Some(restored.base);
-            let (hard_state, entries) = (restored.hard_state, restored.entries.as_slice());
+            let hard_state = restored.hard_state;
+            let entries = restored.entries.as_slice();
             log.append(Append { hard_state, reset, entries })?;
         }
         let (chain, _) = runs::list(&state_dir(dir))?;
@@ -476,7 +477,8 @@ fn kept(dir: &Path) -> Result<Vec<String>, WalError> {
 }
 
 fn evidence(dir: &Path, deed: &Deed, alone: bool) -> Result<Evidence, WalError> {
-    let (vote, acked) = (slots::read(&vote_path(dir))?, slots::read(&acked_path(dir))?);
+    let vote = slots::read(&vote_path(dir))?;
+    let acked = slots::read(&acked_path(dir))?;
     let sequence = acked.values.map_or(0, |[sequence, _]| sequence);
     let log = if log_dir(dir).exists() {
         scan::scan(&log_dir(dir), &deed.incarnation, sequence)?

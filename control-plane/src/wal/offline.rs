@@ -34,11 +34,14 @@ pub fn inspect(dir: &Path) -> Result<Inspected, WalError> {
         return Err(damaged(&dir.join("owner"), "who owns this directory (it is missing)"));
     };
     let mut evidence = evidence(dir, &deed, true)?;
-    let (segments, frames) = (evidence.log.segments.len(), evidence.log.frames);
+    let segments = evidence.log.segments.len();
+    let frames = evidence.log.frames;
     let torn = evidence.log.torn.take();
     let verdict = assess(dir, evidence)?;
-    let (restored, repair) = (verdict.restored, verdict.repair);
-    let (owner, incarnation) = (deed.owner, deed.incarnation);
+    let restored = verdict.restored;
+    let repair = verdict.repair;
+    let owner = deed.owner;
+    let incarnation = deed.incarnation;
     Ok(Inspected { owner, incarnation, restored, repair, segments, frames, torn })
 }
 
@@ -62,7 +65,8 @@ pub fn write_new(
     let at = Found { place: &place, base: restored.base, entries: &[] };
     let health = Arc::new(Health::new(dir, Some(0)));
     let mut log = Log::open(dir, &deed.incarnation, super::SEGMENT_BYTES_MIN, &at, health)?;
-    let (hard_state, entries) = (restored.hard_state, restored.entries.as_slice());
+    let hard_state = restored.hard_state;
+    let entries = restored.entries.as_slice();
     log.append(Append { hard_state, reset: Some(restored.base), entries })?;
     log.sync_marks()
 }

@@ -249,7 +249,8 @@ impl Reader {
             let more = self.input.read(&mut [0])?;
             return if same && more == 0 { Ok(None) } else { Err(bad()) };
         }
-        let (value_length, crc) = (self.u32()?, self.u32()?);
+        let value_length = self.u32()?;
+        let crc = self.u32()?;
         let key = self.field(key_length)?;
         let value = if value_length == DELETED { None } else { Some(self.field(value_length)?) };
         let lengths = [key_length, value_length];
@@ -449,7 +450,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let health = Health::new(dir.path(), Some(4 << 20));
         let writer = Writer::create(dir.path(), 0, Position { index: 1, term: 1 });
-        let (mut writer, value) = (writer.unwrap().sparing(&health), vec![0; 300_000]);
+        let mut writer = writer.unwrap().sparing(&health);
+        let value = vec![0; 300_000];
         writer.row(b"a", Some(&value)).unwrap();
         health.pretend(1 << 20);
         assert!(matches!(writer.row(b"b", Some(&value)), Err(WalError::Low { .. })));

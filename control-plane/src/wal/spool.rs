@@ -111,7 +111,8 @@ fn write(
             other => break other?,
         }
     };
-    let (at, mut headline) = (merge.applied(), Headline::default());
+    let at = merge.applied();
+    let mut headline = Headline::default();
     let mut writer = Writer::create(dir, 0, at)?.sparing(health);
     for row in merge {
         let (key, value) = row?;
@@ -128,7 +129,8 @@ pub fn file_name(index: u64) -> String {
 
 pub fn checksum(path: &Path) -> Result<u32, WalError> {
     let mut file = File::open(path).named(path, "opened")?;
-    let (mut crc, mut piece) = (0, vec![0; CHUNK_BYTES]);
+    let mut crc = 0;
+    let mut piece = vec![0; CHUNK_BYTES];
     loop {
         let read = file.read(&mut piece).named(path, "read")?;
         if read == 0 {

@@ -262,7 +262,8 @@ fn a_torn_last_write_is_cut_unless_it_was_acknowledged() {
     fill(&mut wal, 10);
     let before_last = fs::read(acked_path(dir.path())).unwrap();
     wal.persist(&Persist { entries: vec![entry(11, 1)], ..persist() }).unwrap();
-    let (number, end) = (wal.log.segment_number(), wal.log.end());
+    let number = wal.log.segment_number();
+    let end = wal.log.end();
     drop(wal);
     let segment = scan::segment_path(&log_dir(dir.path()), number);
     let mut bytes = fs::read(&segment).unwrap();
@@ -516,7 +517,8 @@ fn a_start_removes_what_an_interrupted_merge_left() {
     wal.flush().unwrap();
     drop(wal);
     assert!(!part.exists(), "it was merged");
-    let (whole, restored) = (files_of(&state), open(dir.path()).restored);
+    let whole = files_of(&state);
+    let restored = open(dir.path()).restored;
     fs::write(&part, &bytes).unwrap();
     fs::write(part.with_extension("new"), &bytes[..20]).unwrap();
     assert_eq!(open(dir.path()).restored, restored);

@@ -58,13 +58,15 @@ async fn pass(stream: TcpStream, shared: Arc<Shared>, after: u64) {
     let (mut from, mut back) = stream.into_split();
     let (mut answers, mut to) = node.into_split();
     let forth = async {
-        let (mut buffer, mut total) = (vec![0; 64 * 1024], 0);
+        let mut buffer = vec![0; 64 * 1024];
+        let mut total = 0;
         loop {
             let Ok(read @ 1..) = from.read(&mut buffer).await else { return };
             total += read as u64;
             shared.brought.lock().unwrap()[place] = total;
             let spend = |cuts: u64| cuts.checked_sub(1);
-            let (set, fetch) = (Ordering::SeqCst, Ordering::SeqCst);
+            let set = Ordering::SeqCst;
+            let fetch = Ordering::SeqCst;
             if total > after && shared.cuts.fetch_update(set, fetch, spend).is_ok() {
                 return;
             }

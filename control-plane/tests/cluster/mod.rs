@@ -16,16 +16,15 @@ use control_plane::config::TlsFiles;
 use control_plane::peer::endpoint;
 use control_plane::pki;
 use control_plane::tls::Credentials;
+pub(crate) use front::Front;
 use proto::control::StatusRequest;
 use proto::control::admin_client::AdminClient;
 use proto::identity::{CONTROL_DNS_NAME, Kind};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
-pub(crate) use front::Front;
-
 /// Generous: the machine may be busy.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Node {
     pub(crate) id: u64,
@@ -68,7 +67,7 @@ pub(crate) async fn eventually<T>(what: &str, found: impl AsyncFn() -> Option<T>
         if let Some(found) = found().await {
             return found;
         }
-        assert!(began.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
+        assert!(began.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -100,7 +99,8 @@ impl Cluster {
         let dir = tempfile::tempdir().unwrap();
         pki::init("demo", &dir.path().join("ca")).unwrap();
         let issue = |kind, name: &str, region: &str| {
-            let (name, region) = (name.to_owned(), region.to_owned());
+            let name = name.to_owned();
+            let region = region.to_owned();
             let request = pki::Request { kind, name, region, ..<_>::default() };
             pki::issue(&dir.path().join("ca"), &request, dir.path()).unwrap();
         };
@@ -118,7 +118,9 @@ impl Cluster {
                 let listener = TcpListener::bind(format!("{}:0", host(id))).unwrap();
                 listener.local_addr().unwrap()
             };
-            let (api, admin, join) = (free(), free(), free());
+            let api = free();
+            let admin = free();
+            let join = free();
             Node { id, api, admin, join, child: None, program: program.clone(), paused: false }
         });
         let nodes: Vec<Node> = nodes.collect();
@@ -143,7 +145,9 @@ impl Cluster {
             })
             .collect();
         for node in &self.nodes {
-            let (id, region, dir) = (node.id, region(node.id), self.path());
+            let id = node.id;
+            let region = region(node.id);
+            let dir = self.path();
             let text = format!(
                 "[node]\nid = {id}\nregion = \"{region}\"\nmesh = \"demo\"\n\
                  data_dir = {:?}\n[api]\nlisten = \"{}\"\n{members}\
@@ -202,7 +206,9 @@ impl Cluster {
         pki::issue(&self.path().join("ca"), &request, self.path()).unwrap();
         let host = self.nodes.first().unwrap().api.ip();
         let free = || TcpListener::bind((host, 0)).unwrap().local_addr().unwrap();
-        let (api, admin, own) = (free(), free(), free());
+        let api = free();
+        let admin = free();
+        let own = free();
         let program = program.clone();
         let node = Node {
             id,
@@ -263,7 +269,9 @@ impl Cluster {
             assert!(node.child.is_none(), "stopped before");
             let host = node.api.ip();
             let free = || TcpListener::bind((host, 0)).unwrap().local_addr().unwrap();
-            (node.api, node.admin, node.join) = (free(), free(), free());
+            node.api = free();
+            node.admin = free();
+            node.join = free();
         }
         self.configure("");
     }
@@ -364,7 +372,7 @@ impl Cluster {
                     Some(status) => break status,
                     None => tokio::time::sleep(Duration::from_millis(20)).await,
                 }
-                assert!(began.elapsed() < PATIENCE, "node {id} does not stop: {}", self.log(id));
+                assert!(began.elapsed() < TIMEOUT, "node {id} does not stop: {}", self.log(id));
             };
             assert!(status.success(), "node {id} ended with {status}: {}", self.log(id));
         }
@@ -405,7 +413,7 @@ impl Cluster {
             if let Some(status) = child.try_wait().unwrap() {
                 return status.code();
             }
-            assert!(began.elapsed() < PATIENCE, "node {id} does not end: {}", self.log(id));
+            assert!(began.elapsed() < TIMEOUT, "node {id} does not end: {}", self.log(id));
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -445,14 +453,16 @@ impl Cluster {
 
     /// A certificate of the authority in `ca`, where those of all nodes are.
     pub(crate) fn issue(&self, ca: &str, kind: Kind, name: &str, region: &str) {
-        let (name, region) = (name.to_owned(), region.to_owned());
+        let name = name.to_owned();
+        let region = region.to_owned();
         let request = pki::Request { kind, name, region, force: true, ..<_>::default() };
         pki::issue(&self.path().join(ca), &request, self.path()).unwrap();
     }
 
     /// A certificate of another authority, for the same mesh.
     pub(crate) fn issue_foreign(&self) {
-        let (dir, name) = (self.path().join("foreign"), String::from("foreign"));
+        let dir = self.path().join("foreign");
+        let name = String::from("foreign");
         pki::init("demo", &dir).unwrap();
         let request = pki::Request { kind: Kind::Operator, name, ..<_>::default() };
         let request = pki::Request { region: "eu".into(), ..request };

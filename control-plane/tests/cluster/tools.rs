@@ -12,7 +12,8 @@ use super::Cluster;
 
 /// Stores one trunk, through whichever node does it.
 pub(crate) async fn put_trunk(cluster: &Cluster) {
-    let (pop_ids, host) = (vec!["fra1".into()], "192.0.2.1".into());
+    let pop_ids = vec!["fra1".into()];
+    let host = "192.0.2.1".into();
     let trunk = Trunk { trunk_id: "t".into(), pop_ids, host, ..Trunk::default() };
     let options = Some(WriteOptions { request_id: "put".into(), ..<_>::default() });
     let request = PutTrunkRequest { options, trunk: Some(trunk) };
@@ -48,7 +49,8 @@ pub(crate) fn restore(
     more: &[&str],
 ) -> Result<Value, String> {
     let from = from.as_ref().to_str().unwrap();
-    let (to, node) = (to.to_str().unwrap(), node.to_string());
+    let to = to.to_str().unwrap();
+    let node = node.to_string();
     let flags = ["restore", "--from", from, "--data-dir", to, "--mesh", "demo", "--node", &node];
     control(cluster, &[&flags, more].concat())
 }

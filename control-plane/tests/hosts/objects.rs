@@ -42,7 +42,8 @@ impl Server {
 
     /// Uploads that were neither completed nor aborted.
     fn unfinished(&self) -> usize {
-        let (mut stream, mut answer) = (TcpStream::connect(self.address).unwrap(), String::new());
+        let mut stream = TcpStream::connect(self.address).unwrap();
+        let mut answer = String::new();
         write!(stream, "GET /saves?uploads HTTP/1.0\r\nHost: {}\r\n\r\n", self.address).unwrap();
         stream.read_to_string(&mut answer).unwrap();
         assert!(answer.contains("ListMultipartUploads"), "{answer}");
@@ -174,7 +175,8 @@ async fn sealed_ones_come_back_too(cluster: &mut Cluster) {
     std::fs::write(cluster.config(1), text).unwrap();
     cluster.kill(1);
     cluster.spawn(1);
-    let (to, revision) = (cluster.path().join("sealed"), import(cluster, 8).await.to_string());
+    let to = cluster.path().join("sealed");
+    let revision = import(cluster, 8).await.to_string();
     let flags = ["--open-with", &key, "--to-revision", &revision];
     let restored = async || restore(cluster, "s3://saves/sealed", 1, &to, &flags).ok();
     eventually("the sealed log is shipped", restored).await;
@@ -238,7 +240,8 @@ async fn an_archive_goes_on_over_a_bad_link_and_leaves_no_parts() {
     ship(&mut cluster, "1s");
     sees("manifest.json").await;
     eventually("no parts are left", async || (server.unfinished() == 0).then_some(())).await;
-    let (copy, wanted) = (cluster.path().join("copy"), ["--to-revision", revision.as_str()]);
+    let copy = cluster.path().join("copy");
+    let wanted = ["--to-revision", revision.as_str()];
     eventually("the archive holds everything", async || {
         restore(&cluster, "s3://saves/archive", 1, &copy, &wanted).ok()
     })

@@ -72,7 +72,8 @@ fn what_a_start_reads_after_a_failed_sync_is_on_the_disk() {
 
 /// Names that were made and whose directory was not synced afterwards, by what `strace -y` saw.
 fn unsynced(trace: &str) -> BTreeSet<&Path> {
-    let (mut names, mut made) = (BTreeSet::<&Path>::new(), 0);
+    let mut names = BTreeSet::<&Path>::new();
+    let mut made = 0;
     for line in trace.lines() {
         if line.contains("fsync(") {
             let synced = line.split(['<', '>']).nth(1).map(Path::new);
@@ -90,7 +91,8 @@ fn unsynced(trace: &str) -> BTreeSet<&Path> {
 async fn the_name_of_every_new_file_is_synced() {
     let cluster = Cluster::start().await;
     let home = cluster.path().canonicalize().unwrap();
-    let (trace, home) = (home.join("trace"), home.display());
+    let trace = home.join("trace");
+    let home = home.display();
     let mut lost = Vec::new();
     for arguments in [
         format!("control backup --to {home}/a/saved"),

@@ -100,7 +100,8 @@ async fn a_pop_speaks_for_its_own_child_only(cluster: &Cluster) {
     for (name, runs_apps, is_taken) in
         [("sin1--apps", true, false), ("fra1--apps", false, false), ("fra1--apps", true, true)]
     {
-        let (region, overlay_address) = ("eu".into(), "127.0.0.1:4433".into());
+        let region = "eu".into();
+        let overlay_address = "127.0.0.1:4433".into();
         let pop =
             Some(Pop { pop_id: name.into(), region, overlay_address, runs_apps, ..<_>::default() });
         let options = Some(WriteOptions { request_id: name.into(), validate_only: false });

@@ -171,8 +171,10 @@ async fn a_cluster_with_a_node_that_joined_begins_anew_elsewhere() {
     // Two of the three are lost, the one that joined is left.
     let numbers = listed(&cluster).await;
     cluster.kill_all();
-    let (plan, dir) = (cluster.path().join("plan.json"), cluster.data_dir(4));
-    let (plan, dir) = (plan.to_str().unwrap(), dir.to_str().unwrap());
+    let plan = cluster.path().join("plan.json");
+    let dir = cluster.data_dir(4);
+    let plan = plan.to_str().unwrap();
+    let dir = dir.to_str().unwrap();
     control(&cluster, &["recover", "--plan", plan, "--data-dir", dir]).unwrap();
     control(&cluster, &["recover", "--apply", plan, "--data-dir", dir]).unwrap();
     cluster.move_away(&[4]);

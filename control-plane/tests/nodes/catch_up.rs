@@ -64,7 +64,8 @@ async fn catch_up(cluster: &mut Cluster, id: u64) -> Option<Taken> {
     })
     .await;
     let bytes = counter(new, "control_snapshot_bytes_total");
-    let (connections, retries) = (front.brought(MIB / 2), retries(cluster) - retried);
+    let connections = front.brought(MIB / 2);
+    let retries = retries(cluster) - retried;
     println!("tables of {bytes} bytes came over connections of {connections:?} bytes");
     let calm = term(cluster, leader).await == before;
     calm.then_some(Taken { bytes, connections, retries })

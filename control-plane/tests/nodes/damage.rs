@@ -39,7 +39,8 @@ fn control(arguments: &[&str]) -> (Option<i32>, String) {
 
 /// All files below `dir` with what they hold.
 fn tree(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let (mut files, mut dirs) = (BTreeMap::new(), vec![dir.to_owned()]);
+    let mut files = BTreeMap::new();
+    let mut dirs = vec![dir.to_owned()];
     while let Some(dir) = dirs.pop() {
         for entry in fs::read_dir(dir).unwrap() {
             let path = entry.unwrap().path();
@@ -108,8 +109,10 @@ async fn after_the_loss_of_a_majority_one_goes_on_with_all_that_was_acknowledged
     cluster.kill_all();
     let lost: Vec<u64> = (1..=3).filter(|id| *id != survivor).collect();
     lost.iter().for_each(|id| cluster.wipe(*id));
-    let (dir, plan) = (cluster.data_dir(survivor), cluster.path().join("plan.json"));
-    let (dir, plan) = (dir.to_str().unwrap(), plan.to_str().unwrap());
+    let dir = cluster.data_dir(survivor);
+    let plan = cluster.path().join("plan.json");
+    let dir = dir.to_str().unwrap();
+    let plan = plan.to_str().unwrap();
     let before = tree(Path::new(dir));
     let (code, text) = control(&["recover", "--plan", plan, "--data-dir", dir]);
     assert_eq!(code, Some(0), "{text}");

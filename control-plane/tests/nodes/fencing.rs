@@ -31,7 +31,8 @@ fn write(id: &str) -> Command {
 }
 
 async fn propose(channel: Channel, incarnation: &str) -> Status {
-    let (command, incarnation) = (Some(write("w")), incarnation.to_owned());
+    let command = Some(write("w"));
+    let incarnation = incarnation.to_owned();
     let request = ProposeRequest { command, incarnation, ..ProposeRequest::default() };
     PeerClient::new(channel).propose(request).await.unwrap_err()
 }

@@ -65,8 +65,10 @@ impl Beating {
     }
 
     fn beat(&self) -> HeartbeatRequest {
-        let (pop_id, unseen) = (self.pop_id.into(), self.unseen.borrow().clone());
-        let (epoch, calls) = (self.epoch, *self.calls.borrow());
+        let pop_id = self.pop_id.into();
+        let unseen = self.unseen.borrow().clone();
+        let epoch = self.epoch;
+        let calls = *self.calls.borrow();
         let view_revision = self.view_revision.load(Ordering::Relaxed);
         HeartbeatRequest { pop_id, epoch, calls, view_revision, unseen, ..<_>::default() }
     }
@@ -95,7 +97,8 @@ async fn beat(channel: Channel, mut pop: Beating) {
                 while let Ok(Some(said)) = answers.message().await {
                     let Some(document) = asked.document else { continue };
                     for question in said.questions {
-                        let (number, document) = (question.number, document.to_owned());
+                        let number = question.number;
+                        let document = document.to_owned();
                         let answers = vec![PopAnswer { number, document, ..<_>::default() }];
                         let _ = beats.send(HeartbeatRequest { answers, ..asked.beat() }).await;
                     }
@@ -122,7 +125,8 @@ fn beats_of(cluster: &Cluster, pop: &Beating) -> JoinSet<()> {
 
 /// The wires of a host, one to each node: the kernel ends the connections of a process that died.
 async fn wires(cluster: &Cluster) -> (JoinSet<()>, Vec<SocketAddr>) {
-    let (mut wires, mut addresses) = (JoinSet::new(), Vec::new());
+    let mut wires = JoinSet::new();
+    let mut addresses = Vec::new();
     for node in cluster.alive() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         addresses.push(listener.local_addr().unwrap());

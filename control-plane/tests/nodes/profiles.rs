@@ -80,7 +80,8 @@ fn writers_at_once_all_count(cluster: &Cluster) {
 }
 
 async fn older_programs_lose_nothing(cluster: &Cluster) {
-    let (pop_ids, host) = (vec!["fra1".into()], "old".into());
+    let pop_ids = vec!["fra1".into()];
+    let host = "old".into();
     let trunk = Some(Trunk { trunk_id: "b".into(), pop_ids, host, ..Trunk::default() });
     let verdict = |answer: Result<_, tonic::Status>| match answer {
         Ok(_) => Ok(tonic::Response::new(Code::Ok)),

@@ -26,7 +26,8 @@ fn aged(ca: &Path) -> String {
     params.subject_alt_names.push(SanType::URI(identity.to_uri().try_into().unwrap()));
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let now = date_time_ymd(1970, 1, 1) + Duration::from_secs(now.as_secs());
-    (params.not_before, params.not_after) = (now - 60 * MINUTE, now + 2 * MINUTE);
+    params.not_before = now - 60 * MINUTE;
+    params.not_after = now + 2 * MINUTE;
     let key = KeyPair::generate().unwrap();
     params.signed_by(&key, &issuer).unwrap().pem() + &key.serialize_pem()
 }

@@ -244,7 +244,8 @@ async fn the_authority_is_replaced_while_everything_runs() {
         .into_inner();
     let ca = cluster.path().join("ca.pem");
     pki::init("demo", &cluster.path().join("ca2")).unwrap();
-    let (old, new) = (fs::read(&ca).unwrap(), fs::read(cluster.path().join("ca2/ca.pem")).unwrap());
+    let old = fs::read(&ca).unwrap();
+    let new = fs::read(cluster.path().join("ca2/ca.pem")).unwrap();
 
     // Both are trusted, then certificates come from the new one, then only that is trusted.
     let before = counted(&cluster);

@@ -71,7 +71,7 @@ impl Api {
         }
         let no_token = || Reply::error(401, "give a token, as Bearer or as the password of Basic");
         let token = read_token(&head.headers).ok_or_else(no_token)?;
-        let body = tokio::time::timeout(http::PATIENCE, read_body(body)).await;
+        let body = tokio::time::timeout(http::TIMEOUT, read_body(body)).await;
         let body = body.map_err(|_| Reply::error(408, "the body did not arrive"))??;
         let kind = head.headers.get(CONTENT_TYPE).map(|kind| kind.as_bytes().to_ascii_lowercase());
         if !body.is_empty()

@@ -22,7 +22,7 @@ use tokio_rustls::TlsAcceptor;
 /// So many connections are served at once; more wait in the backlog.
 const CONNECTIONS_MAX: usize = 256;
 /// A handshake, the head of a request, and its body may take so long.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection is asked to end after this, and is closed after as long again.
 const LIFETIME: Duration = Duration::from_secs(300);
 
@@ -67,7 +67,7 @@ pub(super) fn serve(
 async fn talk(socket: TcpStream, tls: Option<TlsAcceptor>, handler: Arc<dyn Handler>) {
     let socket: Box<dyn Socket> = match tls {
         None => Box::new(socket),
-        Some(tls) => match tokio::time::timeout(PATIENCE, tls.accept(socket)).await {
+        Some(tls) => match tokio::time::timeout(TIMEOUT, tls.accept(socket)).await {
             Ok(Ok(socket)) => Box::new(socket),
             Ok(Err(_)) | Err(_) => return,
         },
@@ -77,7 +77,7 @@ async fn talk(socket: TcpStream, tls: Option<TlsAcceptor>, handler: Arc<dyn Hand
         Box::pin(async move { Ok(handler.answer(request).await) })
     });
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(PATIENCE);
+    http.timer(TokioTimer::new()).header_read_timeout(TIMEOUT);
     let mut connection = Box::pin(http.serve_connection(TokioIo::new(socket), service));
     if tokio::time::timeout(LIFETIME, connection.as_mut()).await.is_err() {
         connection.as_mut().graceful_shutdown();

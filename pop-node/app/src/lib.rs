@@ -55,7 +55,8 @@ pub async fn run(config: Config, file: PathBuf) -> Result<()> {
 }
 
 fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
-    let (clock, apps) = (Clock::start(), config.apps.clone().unwrap_or_default());
+    let clock = Clock::start();
+    let apps = config.apps.clone().unwrap_or_default();
     let credentials = Credentials::load(config, SystemTime::now())?;
     // The ports come first: while a process before this one holds them, its files are not touched.
     let overlay = config.overlay_listen.iter().copied().map(sockets::overlay);
@@ -64,7 +65,8 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
     pop_shell::check::data_dir(config)?;
     // Only Dial reads numbers, and callers may be waiting for this process.
     drop(tokio::task::spawn_blocking(proto::e164::E164::warm_up));
-    let (prometheus, drops) = (telemetry::install()?, Drops::default());
+    let prometheus = telemetry::install()?;
+    let drops = Drops::default();
     let mut own = config.clone();
     own.outbox.retain(pop_shell::outbox::Settings::wants_programs);
     let outbox = start_outbox(&own)?;
@@ -91,7 +93,8 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
     let (errands, errands_in) = mpsc::channel(EVENTS_MAX);
     api::start(&apps, credentials.clone(), errands.clone())?;
     tokio::spawn(rotation::run(own, credentials, links.clone(), shared.clone()));
-    let (id, region) = (config.id.clone(), config.region.clone());
+    let id = config.id.clone();
+    let region = config.region.clone();
     let page = admin::Page {
         id,
         region,
@@ -107,7 +110,8 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
     let cache = config.data_dir.join("speech");
     let (jobs, reports) =
         Jobs::new(jobs::Settings { speech: apps.speech, prompts: apps.prompts, cache });
-    let (stop, unseen) = (stop_signal(0)?, links.unseen());
+    let stop = stop_signal(0)?;
+    let unseen = links.unseen();
     let inputs = Inputs { stop, control: control_in, link, unseen, reports, errands: errands_in };
     let spool = Spool::start(config.data_dir.join("recordings"), config.id.clone())?;
     let events = Events::start(outbox, drops.clone())?;

@@ -44,7 +44,8 @@ impl Stores {
     }
 
     pub(super) fn wait_for(&mut self, awaited: Box<Awaited>) {
-        let (store, errands) = (self.open(&awaited.place), self.errands.clone());
+        let store = self.open(&awaited.place);
+        let errands = self.errands.clone();
         tokio::spawn(async move {
             let stored = async { store?.wait_for(&awaited.app.tenant, awaited.id).await }.await;
             let _ = errands
@@ -54,7 +55,8 @@ impl Stores {
     }
 
     pub(super) fn fetch(&mut self, wanted: Wanted, answer: oneshot::Sender<Response>) {
-        let (store, reader) = (self.open(&wanted.place), self.reader.clone());
+        let store = self.open(&wanted.place);
+        let reader = self.reader.clone();
         tokio::spawn(async move {
             let response =
                 async { reader.read(store?, &wanted).await }.await.unwrap_or_else(|error| {
@@ -94,7 +96,8 @@ impl Reader {
         }
         let _turn = self.turn.acquire().await?;
         // Opening and merging an hour takes longer than a prompt may stall.
-        let (runtime, reader) = (tokio::runtime::Handle::current(), self.clone());
+        let runtime = tokio::runtime::Handle::current();
+        let reader = self.clone();
         let open = move || {
             runtime.block_on(store.read(&listed, &reader.keys)).map(|opened| opened.merged.to_wav())
         };

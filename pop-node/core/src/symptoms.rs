@@ -114,7 +114,9 @@ impl TrunkSymptoms {
         let seen = self.seen.entry(symptom).or_default();
         seen.cases.truncate(CASES_MAX - 1);
         seen.cases.push(case);
-        (seen.count, seen.calls_since, seen.evidence) = (seen.count + 1, 0, evidence);
+        seen.count = seen.count + 1;
+        seen.calls_since = 0;
+        seen.evidence = evidence;
     }
 }
 
@@ -141,7 +143,8 @@ impl Symptoms {
             series.cases.pop_front();
         }
         series.cases.push_back(case);
-        (series.evidence, series.ended_before) = (evidence, notes.ended);
+        series.evidence = evidence;
+        series.ended_before = notes.ended;
     }
 
     fn notes(&mut self, trunk: &TrunkId, now: Instant) -> Option<&mut Notes> {
@@ -223,7 +226,8 @@ mod tests {
 
     #[test]
     fn all_cases_are_counted_few_are_kept_and_they_age_out() {
-        let (mut symptoms, trunk) = (Symptoms::default(), TrunkId::new("a").unwrap());
+        let mut symptoms = Symptoms::default();
+        let trunk = TrunkId::new("a").unwrap();
         for second in 0..100 {
             let case = Case::new(CallId([second; 16]), at(second.into()));
             symptoms.count_call(&trunk, case.at);
@@ -241,7 +245,8 @@ mod tests {
 
     #[test]
     fn memory_has_bounds() {
-        let (mut symptoms, mut tally) = (Symptoms::default(), Tally::default());
+        let mut symptoms = Symptoms::default();
+        let mut tally = Tally::default();
         for n in 0..2_000 {
             symptoms.count_call(&TrunkId::new(&format!("t{n}")).unwrap(), at(1));
             tally.add(1, at(n * 5));

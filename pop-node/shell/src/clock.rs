@@ -79,8 +79,11 @@ pub fn unix_ms() -> u64 {
 /// Writes RFC 3339 in UTC with milliseconds: `2026-11-21T06:40:47.123Z`.
 pub fn rfc3339(time: SystemTime) -> String {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let (seconds, millis) = (since.as_secs(), since.subsec_millis());
-    let (hour, minute, second) = (seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
+    let seconds = since.as_secs();
+    let millis = since.subsec_millis();
+    let hour = seconds / 3600 % 24;
+    let minute = seconds / 60 % 60;
+    let second = seconds % 60;
     format!("{}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z", date(time))
 }
 
@@ -89,7 +92,8 @@ pub fn date(time: SystemTime) -> String {
     let days = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() / 86_400;
     // This counts the gregorian calendar in years that begin in March: the leap day is the last of its year.
     let day = days + 719_468;
-    let (era, day_of_era) = (day / 146_097, day % 146_097);
+    let era = day / 146_097;
+    let day_of_era = day % 146_097;
     let year_of_era =
         (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);

@@ -69,7 +69,8 @@ struct Bound {
 }
 
 fn bind(config: &Config) -> Result<Bound, sockets::BindError> {
-    let (mut udp, mut tcp) = (Vec::new(), Vec::new());
+    let mut udp = Vec::new();
+    let mut tcp = Vec::new();
     for listen in &config.sip {
         match sockets::sip(*listen)? {
             SipSocket::Udp(socket) => udp.push(socket),
@@ -93,9 +94,11 @@ fn prepare(config: &Config) -> Result<(Credentials, Bound), Problem> {
 
 /// Runs a POP until SIGTERM or SIGINT, and drains it.
 pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
-    let (clock, drops) = (Clock::start(), Drops::default());
+    let clock = Clock::start();
+    let drops = Drops::default();
     let (credentials, bound) = prepare(&config)?;
-    let (prometheus, outbox) = (telemetry::install()?, start_outbox(&config)?);
+    let prometheus = telemetry::install()?;
+    let outbox = start_outbox(&config)?;
     let certificates = Certificates::start(&config.sip_certificates).map_err(Problem::from)?;
 
     // The view, as it was last seen, must be known before the first packet.
@@ -279,7 +282,8 @@ fn timing(liveness: Liveness) -> Timing {
 }
 
 fn announce(config: &Config, view: &View) {
-    let (sip, admin) = (&config.sip, config.admin);
+    let sip = &config.sip;
+    let admin = config.admin;
     let sip: Vec<String> = sip.iter().map(ToString::to_string).collect();
     let overlay: Vec<String> = config.overlay_listen.iter().map(ToString::to_string).collect();
     tracing::info!(
@@ -299,7 +303,8 @@ fn start_media(
     drops: &Drops,
 ) -> std::io::Result<(media::Handle, media::Threads, mpsc::Receiver<MediaEvent>)> {
     let (events, events_in) = mpsc::channel(EVENTS_MAX);
-    let (faces, config) = (faces(config), media_config(config, credentials));
+    let faces = faces(config);
+    let config = media_config(config, credentials);
     let (media, threads) = media::start_facing(faces, config, clock, drops.clone(), events)?;
     Ok((media, threads, events_in))
 }

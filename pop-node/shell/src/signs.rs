@@ -56,11 +56,14 @@ impl Gauges {
     ) -> io::Result<Arc<Self>> {
         let gauges = Arc::new(Self::default());
         if config.defences.signs.contains(&Sign::Disk) {
-            let (gauges, path) = (gauges.clone(), config.data_dir.join("disk-probe"));
+            let gauges = gauges.clone();
+            let path = config.data_dir.join("disk-probe");
             Builder::new().name("disk".into()).spawn(move || gauges.watch_disk(&path))?;
         }
         if config.defences.signs.contains(&Sign::Drops) {
-            let (gauges, sockets, drops) = (gauges.clone(), sockets.clone(), drops.clone());
+            let gauges = gauges.clone();
+            let sockets = sockets.clone();
+            let drops = drops.clone();
             Builder::new()
                 .name("drops".into())
                 .spawn(move || gauges.watch_drops(&sockets, &drops))?;
@@ -92,7 +95,8 @@ impl Gauges {
     }
 
     fn watch_drops(&self, sockets: &Mutex<SocketDrops>, drops: &Drops) {
-        let (mut errors, mut before) = (udp_errors(), 0);
+        let mut errors = udp_errors();
+        let mut before = 0;
         loop {
             sleep(INTERVAL);
             // The table of sockets is long, so it is read only when some socket of the host has dropped.
@@ -137,7 +141,9 @@ mod tests {
 
     #[test]
     fn a_slow_write_that_is_over_counts_only_after_another() {
-        let (mut disk, now, slow) = (Disk::default(), Instant::now(), Duration::from_secs(3));
+        let mut disk = Disk::default();
+        let now = Instant::now();
+        let slow = Duration::from_secs(3);
         disk.writing_since = Some(now);
         assert_eq!(disk.time(now + slow), slow);
         disk.note_write(slow);
@@ -149,7 +155,8 @@ mod tests {
     #[test]
     fn a_full_socket_shows_in_the_errors_of_the_host() {
         for (family, address) in ["127.0.0.1:0", "[::1]:0"].into_iter().enumerate() {
-            let (socket, before) = (UdpSocket::bind(address).unwrap(), udp_errors()[family]);
+            let socket = UdpSocket::bind(address).unwrap();
+            let before = udp_errors()[family];
             socket2::SockRef::from(&socket).set_recv_buffer_size(4_096).unwrap();
             for _ in 0..50 {
                 socket.send_to(&[0; 1_000], socket.local_addr().unwrap()).unwrap();

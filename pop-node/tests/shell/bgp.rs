@@ -49,7 +49,8 @@ impl Station {
         let mut bgp = Bgp::new(config, now);
         bgp.set_interest(&BTreeSet::from([ip(ADDRESS)]), now);
         let session = bgp.connect(router, now).unwrap();
-        let (stream, decoder) = (Reassembly::default(), Decoder::default());
+        let stream = Reassembly::default();
+        let decoder = Decoder::default();
         Self {
             bgp,
             session,
@@ -263,7 +264,8 @@ fn mutated_messages_never_end_the_process() {
         // What waits for more bytes would swallow the next ones.
         if heard.is_err() || !station.stream.buffer().is_empty() || random.below(1_000) == 0 {
             let session = station.bgp.connect(ip("127.0.9.1"), station.now).unwrap();
-            (station.session, station.stream) = (session, Reassembly::default());
+            station.session = session;
+            station.stream = Reassembly::default();
             station.decoder = Decoder::default();
             station.hear(introduction, Duration::ZERO).unwrap();
             station.now += Duration::from_millis(1);

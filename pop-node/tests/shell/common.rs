@@ -52,7 +52,8 @@ impl Authority {
             let length = Duration::from_secs(days.unsigned_abs() * 86_400);
             if days < 0 { today - length } else { today + length }
         };
-        (params.not_before, params.not_after) = (shift(from), shift(until));
+        params.not_before = shift(from);
+        params.not_after = shift(until);
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         std::fs::write(self.path(&format!("{file}.pem")), certificate.pem()).unwrap();

@@ -13,7 +13,7 @@ use proto::id::Revision;
 
 use crate::common::{self, Authority};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Between two tries.
 const STEP: Duration = Duration::from_millis(200);
 
@@ -43,7 +43,8 @@ impl Phone {
 
     fn describe(&self) -> String {
         let media = self.media.local_addr().unwrap();
-        let (ip, port) = (media.ip(), media.port());
+        let ip = media.ip();
+        let port = media.port();
         let family = if ip.is_ipv4() { "IP4" } else { "IP6" };
         format!(
             "v=0\r\no=- 1 1 IN {family} {ip}\r\ns=-\r\nc=IN {family} {ip}\r\nt=0 0\r\n\
@@ -89,7 +90,8 @@ fn view(anna: SocketAddr, ben: SocketAddr) -> View {
         Route { route_id: "pl".to_owned(), prefix: "48".to_owned(), candidates, policy: None };
     let kinds = [trunk("anna", anna), trunk("ben", ben), Kind::Route(route)];
     let resources = Vec::from(kinds.map(|kind| Resource { kind: Some(kind) }));
-    let (cluster_id, revision) = ("c".to_owned(), Revision(7));
+    let cluster_id = "c".to_owned();
+    let revision = Revision(7);
     let mut view = View::default();
     view.apply(ViewUpdate::Snapshot { cluster_id, revision, resources }).unwrap();
     view
@@ -127,7 +129,8 @@ fn media(message: &Message) -> SocketAddr {
 
 /// Anna calls Ben, who answers. Where each was told to send media.
 fn call(anna: &Phone, ben: &Phone) -> [SocketAddr; 2] {
-    let (from, body) = (anna.address(), anna.describe());
+    let from = anna.address();
+    let body = anna.describe();
     let invite = format!(
         "INVITE sip:+48221234567@{POP} SIP/2.0\r\nVia: SIP/2.0/UDP {from};branch=z9hG4bKa\r\n\
          Max-Forwards: 70\r\nFrom: <sip:+4930901820@{from}>;tag=a\r\n\
@@ -136,7 +139,7 @@ fn call(anna: &Phone, ben: &Phone) -> [SocketAddr; 2] {
          Content-Length: {}\r\n\r\n{body}",
         body.len()
     );
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let (invited, pop) = loop {
         // Until the POP has started.
         anna.sip.send_to(invite.as_bytes(), (POP, 5060)).unwrap();

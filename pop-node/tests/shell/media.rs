@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 
 use crate::common;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn ip(last: u8) -> IpAddr {
     IpAddr::from([127, 0, 42, last])
@@ -90,7 +90,7 @@ impl Phone {
     /// The leg has these ports.
     async fn at(media: &Handle, leg: u64, pop: SocketAddr) -> Self {
         let socket = UdpSocket::bind((pop.ip(), 0)).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         let leg = LegId(leg);
         order(media, MediaCommand::OpenLeg { leg, local: pop });
         let params = params(socket.local_addr().unwrap());
@@ -121,7 +121,8 @@ impl Phone {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_legs_hear_each_other_and_ports_are_closed_after() {
     let (media, mut events, _drops) = start();
-    let (anna, ben) = (Phone::new(&media, 1, ip(1)).await, Phone::new(&media, 2, ip(2)).await);
+    let anna = Phone::new(&media, 1, ip(1)).await;
+    let ben = Phone::new(&media, 2, ip(2)).await;
     order(&media, MediaCommand::Connect { leg: anna.leg, to: Far::Leg(ben.leg) });
     assert_eq!(media.status().await.unwrap().legs, 2);
     for sequence in 0..200 {
@@ -140,7 +141,7 @@ async fn two_legs_hear_each_other_and_ports_are_closed_after() {
     }
     let mut last = 0;
     while last < 2 {
-        let event = tokio::time::timeout(PATIENCE, events.recv()).await.unwrap().unwrap();
+        let event = tokio::time::timeout(TIMEOUT, events.recv()).await.unwrap().unwrap();
         last += usize::from(matches!(event, MediaEvent::LegQuality { last: true, .. }));
     }
 }
@@ -221,7 +222,8 @@ async fn calls_over_ipv6_are_relayed_on_one_port_or_on_many() {
     let here = IpAddr::from(std::net::Ipv6Addr::LOCALHOST);
     two_calls_on_one_port(here).await;
     let (media, _events, _drops) = start();
-    let (anna, ben) = (Phone::new(&media, 1, here).await, Phone::new(&media, 2, here).await);
+    let anna = Phone::new(&media, 1, here).await;
+    let ben = Phone::new(&media, 2, here).await;
     order(&media, MediaCommand::Connect { leg: anna.leg, to: Far::Leg(ben.leg) });
     media.status().await.unwrap();
     for sequence in 0..20 {
@@ -252,7 +254,8 @@ async fn a_taken_shared_port_is_named_before_anything_runs() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_burst_is_not_lost_between_socket_and_core() {
     let (media, _events, _drops) = start();
-    let (anna, ben) = (Phone::new(&media, 1, ip(3)).await, Phone::new(&media, 2, ip(4)).await);
+    let anna = Phone::new(&media, 1, ip(3)).await;
+    let ben = Phone::new(&media, 2, ip(4)).await;
     order(&media, MediaCommand::Connect { leg: anna.leg, to: Far::Leg(ben.leg) });
     media.status().await.unwrap();
     // More than one turn reads from a socket; epoll tells of it only once.
@@ -272,7 +275,7 @@ async fn garbage_is_counted_and_a_taken_port_is_too() {
     let rtcp = SocketAddr::new(anna.pop.ip(), anna.pop.port() + 1);
     anna.socket.send_to(&[0xff; 40], rtcp).unwrap();
     order(&media, MediaCommand::OpenLeg { leg: LegId(9), local: anna.pop });
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     loop {
         let counters = media.status().await.unwrap().counters;
         let dropped: u64 =
@@ -287,7 +290,7 @@ async fn garbage_is_counted_and_a_taken_port_is_too() {
     // The calls are told which ports are theirs and which are not.
     let mut told = Vec::new();
     while told.len() < 2 {
-        let event = tokio::time::timeout(PATIENCE, events.recv()).await.unwrap().unwrap();
+        let event = tokio::time::timeout(TIMEOUT, events.recv()).await.unwrap().unwrap();
         if matches!(event, MediaEvent::Opened { .. } | MediaEvent::PortTaken { .. }) {
             told.push(event);
         }

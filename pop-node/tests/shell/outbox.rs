@@ -95,8 +95,8 @@ impl Site {
     }
 
     fn http(&self, port: u16, request: &str) -> String {
-        let (mut stream, mut answer) =
-            (TcpStream::connect((self.ip, port)).unwrap(), String::new());
+        let mut stream = TcpStream::connect((self.ip, port)).unwrap();
+        let mut answer = String::new();
         // moto wants to see a signature, and does not check it.
         let account = "AWS4-HMAC-SHA256 Credential=anna/20260101/us-east-1/s3/aws4_request";
         write!(
@@ -124,7 +124,8 @@ impl Site {
     /// Calls that have no route, each of which leaves a record.
     fn call(&self, calls: usize) {
         let socket = UdpSocket::bind((self.ip, 0)).unwrap();
-        let (from, before) = (socket.local_addr().unwrap(), self.records().len());
+        let from = socket.local_addr().unwrap();
+        let before = self.records().len();
         for n in before..before + calls {
             let invite = format!(
                 "INVITE sip:+4930231250{n:02}@pop SIP/2.0\r\nVia: SIP/2.0/UDP {from};branch=z9hG4bK{n}\r\n\
@@ -170,7 +171,8 @@ async fn receive(
     let signed = [format!("{}.{}.", header("id"), header("timestamp")).as_bytes(), &body].concat();
     let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &SECRET), &signed);
     assert_eq!(header("signature"), format!("v1,{}", STANDARD.encode(signature)));
-    let (record, mut receiver) = (record_in(&body), receiver.lock().unwrap());
+    let record = record_in(&body);
+    let mut receiver = receiver.lock().unwrap();
     if receiver.only.is_some_and(|number| !record.contains(number)) {
         return answer(500);
     }
@@ -243,7 +245,8 @@ fn a_stream_of_nats_holds_each_record_once_whoever_is_killed() {
         let options =
             async_nats::ConnectOptions::with_user_and_password("pop".into(), "word".into());
         let context = jetstream::new(options.connect(site.ip).await.unwrap());
-        let (name, subjects) = ("calls".into(), vec!["voxmesh.>".into()]);
+        let name = "calls".into();
+        let subjects = vec!["voxmesh.>".into()];
         let config = jetstream::stream::Config { name, subjects, ..<_>::default() };
         context.get_or_create_stream(config).await.unwrap()
     };
@@ -261,7 +264,8 @@ fn a_stream_of_nats_holds_each_record_once_whoever_is_killed() {
     let _pop = site.start();
     site.await_metric("delivered_total", 2);
     runtime.block_on(async {
-        let (stream, mut held) = (open_stream().await, BTreeSet::new());
+        let stream = open_stream().await;
+        let mut held = BTreeSet::new();
         for sequence in 1..=stream.cached_info().state.messages {
             assert!(
                 held.insert(record_in(&stream.get_raw_message(sequence).await.unwrap().payload))

@@ -54,7 +54,8 @@ async fn until(holds: &dyn Fn() -> bool) {
 impl Site {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (key, call) = (make_key(&dir.path().join("key")), CallId([7; 16]));
+        let key = make_key(&dir.path().join("key"));
+        let call = CallId([7; 16]);
         let subject = Subject {
             id: RecordingId::new(call, 1, 1_800_000_000),
             call,
@@ -78,8 +79,10 @@ impl Site {
                 3 => vec![Mark::End { length_ms: 4_000 }],
                 _ => Vec::new(),
             };
-            let (subject, sound) = (Arc::clone(&self.subject), SECOND.to_vec());
-            let (from_ms, is_last) = (second * 1_000, second == 3);
+            let subject = Arc::clone(&self.subject);
+            let sound = SECOND.to_vec();
+            let from_ms = second * 1_000;
+            let is_last = second == 3;
             spool.write(Piece { subject, format: FORMAT, from_ms, sound, marks, is_last });
         }
         spool

@@ -137,7 +137,9 @@ fn mutated_pdus_never_end_the_process() {
     let mut rtr = Rtr::new();
     rtr.set_interest(&Arc::new(BTreeSet::from(["192.0.2.7".parse().unwrap()])), now);
     rtr.connect(0, now);
-    let (mut understood, mut loads, mut left) = (0, 0, BTreeMap::<&str, u64>::new());
+    let mut understood = 0;
+    let mut loads = 0;
+    let mut left = BTreeMap::<&str, u64>::new();
     let mut next = 0;
     for _ in 0..300_000 {
         // Mostly in their order, or nothing but the first would ever be read.

@@ -14,7 +14,9 @@ pub fn read<T: DeserializeOwned>(text: &str) -> (Option<T>, Vec<Error>) {
         Ok(root) => root,
         Err(error) => return (None, vec![error]),
     };
-    let (mut mistakes, mut thinned, mut is_whole) = (Vec::new(), Vec::new(), true);
+    let mut mistakes = Vec::new();
+    let mut thinned = Vec::new();
+    let mut is_whole = true;
     let value = loop {
         let error = match T::deserialize(Deserializer::from(root.clone())) {
             Ok(value) => break is_whole.then_some(value),

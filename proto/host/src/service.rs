@@ -166,7 +166,8 @@ impl Paths<'_> {
     }
 
     fn below_etc(&self, service: Service) -> Option<String> {
-        let (unit, (user, home)) = (service.program(), service.installed());
+        let unit = service.program();
+        let (user, home) = service.installed();
         let mut moves = Vec::new();
         if self.renewed_in().is_some_and(|dir| dir.starts_with("/etc")) {
             let harm = "its certificate cannot be renewed and will expire";
@@ -177,7 +178,8 @@ impl Paths<'_> {
         }
         let mut steps = vec![format!("mkdir -p {}", home.display())];
         for (path, to, _) in &moves {
-            let (from, to) = (path.display(), to.display());
+            let from = path.display();
+            let to = to.display();
             steps.extend(path.exists().then(|| format!("mv -T {from} {to}")));
             steps.push(format!("sed -i 's|\"{from}\"|\"{to}\"|' {}", self.config.display()));
         }

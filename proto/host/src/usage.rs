@@ -52,6 +52,7 @@ pub fn threads() -> Vec<(String, Duration)> {
 fn parse_stat(text: &str) -> Option<(String, Duration)> {
     let (name, fields) = text.split_once('(')?.1.rsplit_once(") ")?;
     let mut ticks = fields.split(' ').skip(11).map(|field| field.parse::<u64>().ok());
-    let (user, system) = (ticks.next()??, ticks.next()??);
+    let user = ticks.next()??;
+    let system = ticks.next()??;
     Some((name.to_owned(), Duration::from_millis((user + system) * TICK_MS)))
 }

@@ -70,7 +70,8 @@ impl Service<Uri> for Dialer {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let (name, mut config) = (self.name.clone(), (**self.tls.config.borrow()).clone());
+        let name = self.name.clone();
+        let mut config = (**self.tls.config.borrow()).clone();
         config.alpn_protocols = vec![b"h2".to_vec()];
         let revocations = self.tls.revocations.clone();
         Box::pin(async move {

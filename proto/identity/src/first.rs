@@ -89,7 +89,8 @@ fn control(layout: &Layout, identity: &Identity, listen: SocketAddr, cluster: &s
 }
 
 fn tls_and_admin(layout: &Layout, identity: &Identity, admin_port: u16) -> String {
-    let (ca, pem) = (layout.ca(), layout.identity(identity));
+    let ca = layout.ca();
+    let pem = layout.identity(identity);
     format!(
         "[tls]\nca = {ca:?}\n# Key and certificate in one file: it is renewed in time.\n\
          cert = {pem:?}\nkey = {pem:?}\n\n\

@@ -115,7 +115,8 @@ fn account(user: &'static str) -> Result<Account, PlaceError> {
 
 /// Puts the authority's certificate and key where only the signer reads them.
 pub fn give_to_signer(certificate: &str, key: &str) -> Result<(), PlaceError> {
-    let (owner, dir) = (account(SIGNER_USER)?, Path::new(SIGNER_DIR));
+    let owner = account(SIGNER_USER)?;
+    let dir = Path::new(SIGNER_DIR);
     durable::create_dir(dir, 0o700).and_then(|()| owner.take(dir)).map_err(at(dir))?;
     for (name, text) in [("ca.pem", certificate), ("ca.key", key)] {
         let path = dir.join(name);
@@ -163,17 +164,20 @@ pub async fn enter(
     start: bool,
 ) -> Result<String, PlaceError> {
     address.map_or(Ok(()), check_address)?;
-    let (service, place) = (layout.service, layout.prepare()?);
+    let service = layout.service;
+    let place = layout.prepare()?;
     // Both programs look here, so a token that was given to the wrong one is not lost. Only
     // root writes here, so no node can slip in a key that it knows.
     let pending = layout.dir.as_deref().unwrap_or(Path::new(CONFIG_DIR)).join("join.key");
     let joined = join(token, &pending_key(&pending)?).await?;
-    let (identity, members) = (&joined.identity, &joined.members);
+    let identity = &joined.identity;
+    let members = &joined.members;
     if identity.kind != service.kind() {
         return Err(PlaceError::OtherProgram(identity.principal()));
     }
     let ip = address.or_else(|| own_address(members)).unwrap_or(IpAddr::from([192, 0, 2, 1]));
-    let (pem, config) = (layout.identity(identity), layout.config());
+    let pem = layout.identity(identity);
+    let config = layout.config();
     place.put(&pem, &joined.pem, 0o600)?;
     let written = place.configure(&match service {
         Service::Control => first::joiner(layout, identity, ip, members),
@@ -182,7 +186,8 @@ pub async fn enter(
     place.put(&layout.ca(), &joined.ca_pem, 0o644)?;
     fs::remove_file(&pending).map_err(at(&pending))?;
 
-    let (program, file) = (service.program(), config.display());
+    let program = service.program();
+    let file = config.display();
     let check = format!("next: {program} check --config {file}");
     let next = if start {
         service.start().map_err(PlaceError::Start)?;
@@ -197,7 +202,8 @@ pub async fn enter(
     } else {
         "left as it was: see that its [tls] names the new files"
     };
-    let (uri, pem) = (identity.to_uri(), pem.display());
+    let uri = identity.to_uri();
+    let pem = pem.display();
     Ok(format!("{uri}: key and certificate in {pem}\n{file} is {what}\n{next}"))
 }
 

@@ -105,7 +105,8 @@ pub async fn keep_fresh(
 ) {
     let mut retry = RETRY_FIRST;
     loop {
-        let (now, current) = (SystemTime::now(), *validity.borrow());
+        let now = SystemTime::now();
+        let current = *validity.borrow();
         show(current.left(now));
         *kept() = Some(Kept { validity: current, file: file.map(Path::to_owned) });
         let mut pause = AGE;

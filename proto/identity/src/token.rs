@@ -38,7 +38,9 @@ impl Token {
         endpoints: Vec<String>,
         secret: [u8; 32],
     ) -> Result<Self, TokenError> {
-        let (mesh, ca_sha256, secret) = (mesh.into(), ca_sha256.to_vec(), secret.to_vec());
+        let mesh = mesh.into();
+        let ca_sha256 = ca_sha256.to_vec();
+        let secret = secret.to_vec();
         Self::checked(JoinToken { mesh, ca_sha256, endpoints, secret })
     }
 

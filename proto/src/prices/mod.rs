@@ -7,9 +7,8 @@ mod money;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use prost::Message as _;
-
 pub use money::{Amount, DECIMALS, is_currency};
+use prost::Message as _;
 
 use crate::control::{PriceList, PriceListKey, PriceListSummary, RateGroup, RateTerms};
 use crate::id::TrunkId;
@@ -144,7 +143,8 @@ impl PriceList {
 }
 
 fn check_group(group: &RateGroup) -> Result<(), String> {
-    let (terms, most) = (group.terms.unwrap_or_default(), INCREMENT_SECONDS_MAX);
+    let terms = group.terms.unwrap_or_default();
+    let most = INCREMENT_SECONDS_MAX;
     if group.prefix_steps.len() != group.prices.len() || group.prefix_steps.contains(&0) {
         return Err("prefix_steps needs one entry above 0 for each price".into());
     }

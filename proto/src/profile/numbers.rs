@@ -44,7 +44,8 @@ pub fn check(options: &NumberOptions, region: &str) -> Result<(), Invalid> {
 }
 
 fn check_extensions(options: &NumberOptions, region: &str) -> Result<(), Invalid> {
-    let (base, digits) = (&options.extension_base, options.extension_digits);
+    let base = &options.extension_base;
+    let digits = options.extension_digits;
     if base.is_empty() && digits == 0 && !options.call_extensions {
         return Ok(());
     }

@@ -27,7 +27,8 @@ pub fn is_callable(trunk: &Trunk) -> bool {
 
 /// An account with nothing but defaults.
 pub fn account(name: &str, kind: PhoneKind, password: &str, pop_ids: Vec<String>) -> Trunk {
-    let (username, password) = (name.to_owned(), password.to_owned());
+    let username = name.to_owned();
+    let password = password.to_owned();
     let phone = Some(PhoneOptions { kind: kind.into(), ..PhoneOptions::default() });
     Trunk {
         trunk_id: name.to_owned(),

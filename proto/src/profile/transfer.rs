@@ -35,7 +35,8 @@ fn is_allowed(permission: Option<Permission>, trunk: &Trunk) -> bool {
 
 /// Refuses what no POP could follow.
 pub fn check(options: &TransferOptions) -> Result<(), Invalid> {
-    let (key, hosts) = ("transfer.redirect_hosts", &options.redirect_hosts);
+    let key = "transfer.redirect_hosts";
+    let hosts = &options.redirect_hosts;
     if hosts.len() > HOSTS_MAX {
         return Err(Invalid::new(key, format!("has {} entries: at most {HOSTS_MAX}", hosts.len())));
     }

@@ -102,7 +102,8 @@ fn find_gaps(sounds: &[Sound<'_>], channel: u8, length_ms: u32) -> Vec<Gap> {
             };
         }
     }
-    let (mut gaps, mut from_ms) = (Vec::new(), 0);
+    let mut gaps = Vec::new();
+    let mut from_ms = 0;
     for run in missing.chunk_by(PartialEq::eq) {
         let to_ms = from_ms + run.len() as u32;
         if let Some(&Some(cause)) = run.first().filter(|_| to_ms > SETTING_UP_MS) {
@@ -116,7 +117,8 @@ fn find_gaps(sounds: &[Sound<'_>], channel: u8, length_ms: u32) -> Vec<Gap> {
 impl Merged {
     /// Silence replaces no sound, so this is right even if a recorder died before it marked a gap.
     fn lay_over(&mut self, sound: &Sound<'_>) {
-        let (encoding, channels) = (sound.format.encoding, usize::from(self.format.channels));
+        let encoding = sound.format.encoding;
+        let channels = usize::from(self.format.channels);
         let start = sound.part.from_ms as usize * self.format.bytes_per_ms() / 2;
         let times = self.format.encoding.samples_per_ms() / encoding.samples_per_ms();
         let size = encoding.sample_bytes();

@@ -48,7 +48,8 @@ impl Format {
             Encoding::Alaw => 6,
             Encoding::Narrow | Encoding::Wide => 1,
         };
-        let (data, bytes) = (data_bytes.unwrap_or(u32::MAX), self.encoding.sample_bytes() as u8);
+        let data = data_bytes.unwrap_or(u32::MAX);
+        let bytes = self.encoding.sample_bytes() as u8;
         let fields: [&[u8]; 9] = [
             b"RIFF",
             &data.saturating_add(36).to_le_bytes(),

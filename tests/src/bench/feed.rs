@@ -20,7 +20,7 @@ const ROUTES: u32 = 1_000_000;
 /// Messages written at once, and in a second beside calls.
 const BATCH: u32 = 500;
 const RATE: u32 = 200_000;
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The router's neighbor, and the ASes of the router and of the neighbor.
 const NEIGHBOR: [u8; 4] = [198, 51, 100, 1];
 const OWN: u16 = 65_001;
@@ -88,7 +88,7 @@ const MARK: usize = 4 + 4 + 4;
 impl Feed {
     fn connect(station: SocketAddr) -> Result<Self> {
         let socket = TcpStream::connect(station).context("no BMP station")?;
-        socket.set_write_timeout(Some(PATIENCE))?;
+        socket.set_write_timeout(Some(TIMEOUT))?;
         let mut feed = Self { socket, sent: 0 };
         let name = [&[0, 2][..], &be16(5), b"edge1"].concat();
         let hello = [bmp(4, &name), peer_up()].concat();
@@ -141,7 +141,7 @@ fn pop() -> Node {
 async fn read(scene: &Scene, feed: &Feed) -> Result<()> {
     #[allow(clippy::cast_precision_loss, reason = "messages")]
     let sent = feed.sent as f64;
-    eventually("the POP has read all routes", PATIENCE, async || {
+    eventually("the POP has read all routes", TIMEOUT, async || {
         Ok((scene.metric(&pop(), "pop_bmp_messages_total").await? >= sent).then_some(()))
     })
     .await
@@ -158,10 +158,13 @@ pub(super) async fn full_table(table: &mut Table) -> Result<()> {
     eprintln!("paths: a full table of {ROUTES} routes");
     let mut feed = Feed::connect(station)?;
     read(&scene, &feed).await?;
-    let (idle, before, began) = (process.rss_bytes()?, process.cpu_time()?, Instant::now());
+    let idle = process.rss_bytes()?;
+    let before = process.cpu_time()?;
+    let began = Instant::now();
     feed = spawn_blocking(move || feed.table(1, || true).map(|()| feed)).await??;
     read(&scene, &feed).await?;
-    let (cpu, wall) = (process.cpu_time()? - before, began.elapsed());
+    let cpu = process.cpu_time()? - before;
+    let wall = began.elapsed();
     let rate = f64::from(ROUTES) / cpu.as_secs_f64() / 1e3;
     let at_least = Target::AtLeast(200.0);
     tell(table, "full table by BMP, messages per CPU second", rate, at_least, "k/s");
@@ -176,7 +179,8 @@ async fn beside_media(scene: &Scene, mut feed: Feed, idle: u64, table: &mut Tabl
     let stop = Arc::new(AtomicBool::new(false));
     let stopped = stop.clone();
     let again = spawn_blocking(move || {
-        let (mut generation, mut due) = (1, Instant::now());
+        let mut generation = 1;
+        let mut due = Instant::now();
         let mut in_time = || {
             std::thread::sleep(due.saturating_duration_since(Instant::now()));
             due += Duration::from_secs(1) * BATCH / RATE;
@@ -188,7 +192,8 @@ async fn beside_media(scene: &Scene, mut feed: Feed, idle: u64, table: &mut Tabl
         }
         anyhow::Ok(feed.sent)
     });
-    let (mut peak, measuring) = (0, latency::through(scene, 6071));
+    let mut peak = 0;
+    let measuring = latency::through(scene, 6071);
     tokio::pin!(measuring);
     let busy = loop {
         tokio::select! {
@@ -200,7 +205,8 @@ async fn beside_media(scene: &Scene, mut feed: Feed, idle: u64, table: &mut Tabl
     };
     // Before an error is passed on, or the feed would never end.
     stop.store(true, Ordering::Relaxed);
-    let (messages, busy) = (again.await??, busy?);
+    let messages = again.await??;
+    let busy = busy?;
     ensure!(messages > 2 * u64::from(ROUTES), "only {messages} messages beside the calls");
     #[allow(clippy::cast_precision_loss, reason = "megabytes")]
     let megabytes = |bytes: u64| bytes as f64 / 1e6;

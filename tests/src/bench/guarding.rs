@@ -44,11 +44,13 @@ async fn held(scene: &Scene, table: &mut Table) -> Result<()> {
     let mut caller = Sipp::caller("uac", local, scene.sip("fra1")?, IAD, CALLS);
     caller.rate = RATE;
     caller.hold = Duration::from_secs(u64::from(CALLS / RATE)) + HELD * 2;
-    let (began, cpu) = (Instant::now(), process.cpu_time()?);
+    let began = Instant::now();
+    let cpu = process.cpu_time()?;
     let caller = caller.start(dir.path())?;
     let halves = f64::from(2 * CALLS);
     // Of another POP: to be asked costs, too.
-    let (calls, fra) = (f64::from(CALLS), Node::pop("fra1"));
+    let calls = f64::from(CALLS);
+    let fra = Node::pop("fra1");
     eventually("all calls are up", HELD * 2, async || {
         Ok((scene.metric(&fra, "pop_calls_active").await? >= calls).then_some(()))
     })
@@ -80,7 +82,8 @@ async fn held(scene: &Scene, table: &mut Table) -> Result<()> {
 
 /// Share of a core that a process takes for a while, in %.
 async fn busy(process: &Process) -> Result<f64> {
-    let (since, cpu) = (Instant::now(), process.cpu_time()?);
+    let since = Instant::now();
+    let cpu = process.cpu_time()?;
     tokio::time::sleep(HELD).await;
     Ok((process.cpu_time()? - cpu).as_secs_f64() * 100.0 / since.elapsed().as_secs_f64())
 }

@@ -78,7 +78,8 @@ async fn sockets(from: IpAddr, to: IpAddr) -> Result<(UdpSocket, UdpSocket)> {
 
 pub(super) async fn two_pops(table: &mut Table) -> Result<()> {
     let scene = Scene::start().await?;
-    let (here, there) = (scene.carrier("fra1")?, scene.carrier("iad1")?);
+    let here = scene.carrier("fra1")?;
+    let there = scene.carrier("iad1")?;
     let mut direct = Vec::new();
     for _ in 0..CALLS {
         let (from, to) = sockets(here, there).await?;
@@ -103,10 +104,12 @@ pub(super) async fn two_pops(table: &mut Table) -> Result<()> {
 /// From the carrier of fra1 to that of iad1, on 20 calls that speak for 10 s; ms, sorted.
 /// `port` is the caller's: calls of the same one have the same names.
 pub(super) async fn through(scene: &Scene, port: u16) -> Result<Vec<f64>> {
-    let (here, there) = (scene.carrier("fra1")?, scene.carrier("iad1")?);
+    let here = scene.carrier("fra1")?;
+    let there = scene.carrier("iad1")?;
     let carriers =
         Carriers::new((here, port).into(), (there, SIP_PORT).into(), scene.sip("fra1")?).await?;
-    let (mut calls, mut pairs) = (Vec::new(), Vec::new());
+    let mut calls = Vec::new();
+    let mut pairs = Vec::new();
     for number in 0..CALLS {
         let (from, to) = sockets(here, there).await?;
         let call = carriers.call(number, IAD, from.local_addr()?, to.local_addr()?).await?;

@@ -52,7 +52,8 @@ fn measure(table: &mut Table, name: &str, mut step: impl FnMut() -> Result<()>) 
         took.push(run(count)?.as_secs_f64() * 1e6 / f64::from(count));
     }
     took.sort_by(f64::total_cmp);
-    let (name, least) = (name.to_owned(), took.first().copied());
+    let name = name.to_owned();
+    let least = took.first().copied();
     let figure = Figure {
         name,
         peer: least,
@@ -131,7 +132,8 @@ fn relay(table: &mut Table, name: &str, calls: u64, keys: Option<SrtpKeys>) -> R
     for call in 0..calls {
         open(&mut media, call * 2 + 1, Codec::Pcmu, None);
         open(&mut media, call * 2 + 2, Codec::Pcmu, keys.clone());
-        let (leg, to) = (LegId(call * 2 + 1), Far::Leg(LegId(call * 2 + 2)));
+        let leg = LegId(call * 2 + 1);
+        let to = Far::Leg(LegId(call * 2 + 2));
         media.handle_command(&MediaCommand::Connect { leg, to }, Instant::ZERO);
     }
     let (mut n, mut call) = (0_u32, 0);
@@ -165,11 +167,14 @@ fn overlay(table: &mut Table, calls: u64, recorders: &[&str]) -> Result<()> {
             ptime_ms: 20,
             fmtp: None,
         };
-        let (leg, to) = (LegId(call + 1), Far::Stream(stream));
+        let leg = LegId(call + 1);
+        let to = Far::Stream(stream);
         media.handle_command(&MediaCommand::Connect { leg, to }, Instant::ZERO);
-        let (mut taps, since) = (Vec::new(), Instant::ZERO);
+        let mut taps = Vec::new();
+        let since = Instant::ZERO;
         for node in recorders {
-            let (node, age) = (PopId::new(node)?, Age { was: Duration::ZERO, then: since });
+            let node = PopId::new(node)?;
+            let age = Age { was: Duration::ZERO, then: since };
             taps.push(Tap {
                 node,
                 stream: id,
@@ -209,7 +214,8 @@ fn overlay(table: &mut Table, calls: u64, recorders: &[&str]) -> Result<()> {
 fn srtp(table: &mut Table) -> Result<()> {
     for profile in [Profile::AesCm128HmacSha1Tag80, Profile::AeadAes128Gcm] {
         let key = KeySource::new([3; 32]).next(profile);
-        let (mut out, mut n) = (Outbound::new(&key), 0_u32);
+        let mut out = Outbound::new(&key);
+        let mut n = 0_u32;
         measure(table, &format!("SRTP {}: protect a packet", profile.name()), || {
             let mut bytes = packet(n);
             let length = bytes.len();
@@ -218,7 +224,9 @@ fn srtp(table: &mut Table) -> Result<()> {
             out.protect(&mut bytes, length)?;
             Ok(())
         })?;
-        let (mut out, mut inbound, mut n) = (Outbound::new(&key), Inbound::new(&key), 0_u32);
+        let mut out = Outbound::new(&key);
+        let mut inbound = Inbound::new(&key);
+        let mut n = 0_u32;
         measure(table, &format!("SRTP {}: protect and open a packet", profile.name()), || {
             let mut bytes = packet(n);
             let length = bytes.len();
@@ -240,7 +248,8 @@ fn speech() -> Result<Vec<i16>> {
 
 /// 20 ms frames of speech, again and again.
 fn cycle<'a, T>(frames: &'a [T]) -> Result<impl FnMut() -> &'a T + use<'a, T>> {
-    let (mut at, first) = (0, frames.first().context("no speech")?);
+    let mut at = 0;
+    let first = frames.first().context("no speech")?;
     Ok(move || {
         at = (at + 1) % frames.len();
         frames.get(at).unwrap_or(first)
@@ -266,7 +275,8 @@ fn codecs(table: &mut Table) -> Result<()> {
         };
         let frames: Vec<&[i16]> = pcm.chunks_exact(rate as usize / 50).collect();
         let mut encoder = Encoder::new(codec, rate, config)?;
-        let (mut next, mut packet) = (cycle(&frames)?, Vec::new());
+        let mut next = cycle(&frames)?;
+        let mut packet = Vec::new();
         measure(table, &format!("{name}: encode 20 ms"), || {
             packet.clear();
             encoder.encode(next(), &mut packet)?;
@@ -279,7 +289,8 @@ fn codecs(table: &mut Table) -> Result<()> {
             packets.push(packet);
         }
         let mut decoder = Decoder::new(codec, rate)?;
-        let (mut next, mut out) = (cycle(&packets)?, Vec::new());
+        let mut next = cycle(&packets)?;
+        let mut out = Vec::new();
         measure(table, &format!("{name}: decode 20 ms"), || {
             out.clear();
             decoder.decode(next(), &mut out)?;
@@ -299,7 +310,8 @@ fn suppression(table: &mut Table) -> Result<()> {
     let pcm = speech()?;
     let frames: Vec<&[i16]> = pcm.chunks_exact(160).collect();
     let mut suppressor = NoiseSuppressor::new(8_000)?;
-    let (mut next, mut frame) = (cycle(&frames)?, vec![0; 160]);
+    let mut next = cycle(&frames)?;
+    let mut frame = vec![0; 160];
     measure(table, "noise suppression at 8 kHz: 20 ms", || {
         frame.copy_from_slice(next());
         suppressor.process(&mut frame, false);

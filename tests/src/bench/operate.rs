@@ -19,7 +19,7 @@ use crate::peers::sipp::Sipp;
 use crate::scene::{FRA, Scene};
 
 const POP: &str = "fra1";
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Short calls cost most: each is taken to last so many seconds.
 const CALL_SECONDS: f64 = 20.0;
 const SCRAPE_SECONDS: f64 = 5.0;
@@ -63,18 +63,21 @@ async fn scrape(scene: &Scene) -> Result<String> {
 }
 
 async fn weigh_telemetry(table: &mut Table, calls: u32) -> Result<()> {
-    let (plain, traced) = (weigh_history(calls * 100, false)?, weigh_history(calls * 100, true)?);
-    let (scene, node) = (start().await?, Node::pop(POP));
-    let (carrier, dir) = (scene.carrier(POP)?, scene.mesh.dir());
+    let plain = weigh_history(calls * 100, false)?;
+    let traced = weigh_history(calls * 100, true)?;
+    let scene = start().await?;
+    let node = Node::pop(POP);
+    let carrier = scene.carrier(POP)?;
+    let dir = scene.mesh.dir();
     let trunk = make_trunk(format!("carrier-{POP}"), carrier.to_string());
     scene.mesh.client().put_trunk(Trunk { sources: vec![carrier.to_string()], ..trunk }).await?;
-    scene.mesh.in_view(scene.route("49", &[POP]).await?, PATIENCE).await?;
+    scene.mesh.in_view(scene.route("49", &[POP]).await?, TIMEOUT).await?;
     let _callee = Sipp::callee("uas", (carrier, SIP_PORT).into(), calls).start(dir)?;
     let caller = Sipp::caller("uac", (carrier, 6060).into(), scene.sip(POP)?, FRA, calls);
-    let _caller = Sipp { rate: calls / 5, hold: PATIENCE, ..caller }.start(dir)?;
+    let _caller = Sipp { rate: calls / 5, hold: TIMEOUT, ..caller }.start(dir)?;
     let are_up =
         async || anyhow::Ok(scene.metric(&node, "pop_calls_active").await? >= f64::from(calls));
-    eventually("all calls are up", PATIENCE, async || are_up().await.map(|up| up.then_some(())))
+    eventually("all calls are up", TIMEOUT, async || are_up().await.map(|up| up.then_some(())))
         .await?;
     let process = scene.mesh.process(&node).context("the POP does not run")?;
     let before = process.cpu_time()?;
@@ -124,21 +127,27 @@ fn generate_messages(sip_call_id: &str) -> [String; 7] {
 
 /// CPU seconds for the history of a call with both legs at one POP.
 fn weigh_history(legs: u32, is_traced: bool) -> Result<f64> {
-    let (mut history, view, at) = (History::default(), View::default(), proto::time::Instant::ZERO);
-    let (flow, trunk) =
-        (Flow::udp("192.0.2.2:5060".parse()?, "192.0.2.1:5060".parse()?), TrunkId::new("t")?);
+    let mut history = History::default();
+    let view = View::default();
+    let at = proto::time::Instant::ZERO;
+    let flow = Flow::udp("192.0.2.2:5060".parse()?, "192.0.2.1:5060".parse()?);
+    let trunk = TrunkId::new("t")?;
     let order = TraceOrder { id: String::new(), trunk: None, is_whole: true };
     let cpu = || ClockId::CLOCK_THREAD_CPUTIME_ID.now().map(Duration::from);
-    let (mut spent, mut cursor) = (Duration::ZERO, 0);
+    let mut spent = Duration::ZERO;
+    let mut cursor = 0;
     for key in 0..u64::from(legs) {
         let sip_call_id = format!("{key:032}");
-        let (messages, before) = (generate_messages(&sip_call_id), cpu()?);
+        let messages = generate_messages(&sip_call_id);
+        let before = cpu()?;
         if is_traced {
             cursor = history.read_trace(&order, cursor, at).context("no trace")?.cursor;
         }
         let mut leg = LegHistory::new(Direction::In, &sip_call_id, at);
-        (leg.call_id, leg.trunk) = (Some(CallId([0; 16])), Some(trunk.clone()));
-        (leg.from, leg.to) = (FRA.into(), FRA.into());
+        leg.call_id = Some(CallId([0; 16]));
+        leg.trunk = Some(trunk.clone());
+        leg.from = FRA.into();
+        leg.to = FRA.into();
         history.begin(key, leg);
         for message in &messages {
             history.note(&flow, message.as_bytes(), message.starts_with("SIP"), &view);
@@ -152,7 +161,8 @@ fn weigh_history(legs: u32, is_traced: bool) -> Result<f64> {
 
 /// A trunk that is watched has two series. The POP learns them all at its start.
 async fn time_scrape(table: &mut Table, series: u32) -> Result<()> {
-    let (mut scene, node) = (start().await?, Node::pop(POP));
+    let mut scene = start().await?;
+    let node = Node::pop(POP);
     scene.mesh.kill(&node)?;
     let host = scene.carrier(POP)?.to_string();
     let puts = stream::iter(0..series / 2).map(|number| {
@@ -169,11 +179,12 @@ async fn time_scrape(table: &mut Table, series: u32) -> Result<()> {
     // and a control node that has just served a snapshot sends that one again with the changes since.
     scene.mesh.kill(&Node::Control(1))?;
     scene.mesh.restart(&Node::Control(1))?;
-    scene.mesh.ready(PATIENCE).await?;
+    scene.mesh.ready(TIMEOUT).await?;
     scene.mesh.restart(&node)?;
-    scene.mesh.ready(PATIENCE).await?;
-    scene.mesh.in_view(revisions.into_iter().max().unwrap_or(0), PATIENCE).await?;
-    let (mut times, mut text) = (Vec::new(), String::new());
+    scene.mesh.ready(TIMEOUT).await?;
+    scene.mesh.in_view(revisions.into_iter().max().unwrap_or(0), TIMEOUT).await?;
+    let mut times = Vec::new();
+    let mut text = String::new();
     for _ in 0..SCRAPES {
         let began = Instant::now();
         text = scrape(&scene).await?;

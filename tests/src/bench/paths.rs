@@ -74,7 +74,8 @@ async fn silent(table: &mut Table, rounds: u64) -> Result<()> {
             stage.until(pop, "nothing is sent twice", once).await?;
         }
         tokio::time::sleep(Duration::from_millis(500 + round * 37)).await;
-        let (fra, sin) = (stage.paths("fra1").await?, stage.paths("sin1").await?);
+        let fra = stage.paths("fra1").await?;
+        let sin = stage.paths("sin1").await?;
         stage.cut(&fra["primary"])?;
         let was = fra["primary"].clone();
         stage.until("fra1", "media moved", move |paths| paths["primary"] != was).await?;
@@ -220,10 +221,13 @@ async fn overhead(table: &mut Table, span: Duration) -> Result<()> {
         // Past the time in which a new call has every path probed.
         tokio::time::sleep(Duration::from_secs(3)).await;
         let wire = || -> Result<u64> { Ok(stage.wan()?.total().bytes) };
-        let ((packets, voice), bytes) = (stage.voice(), wire()?);
+        let (packets, voice) = stage.voice();
+        let bytes = wire()?;
         tokio::time::sleep(span).await;
-        let ((packets_after, voice_after), bytes) = (stage.voice(), wire()? - bytes);
-        let (packets, voice) = (packets_after - packets, voice_after - voice);
+        let (packets_after, voice_after) = stage.voice();
+        let bytes = wire()? - bytes;
+        let packets = packets_after - packets;
+        let voice = voice_after - voice;
         let beyond = |bytes: u64| (bytes as f64 / voice as f64 - 1.0) * 100.0;
         let plain = beyond(voice + packets * PLAIN_BYTES);
         table.add(Figure {

@@ -95,7 +95,8 @@ fn ways(random: &mut Rng) -> BTreeMap<(usize, usize), Way> {
 
 impl Mesh {
     fn new(seed: u64) -> Result<Self> {
-        let (now, direct) = (Instant::from_millis(1_000), PathId::direct(0, 0).context("a path")?);
+        let now = Instant::from_millis(1_000);
+        let direct = PathId::direct(0, 0).context("a path")?;
         let ids = (0..POPS).map(|n| format!("pop{n:02}").parse().context("an id"));
         let ids = ids.collect::<Result<Vec<PopId>>>()?;
         let mut random = Rng::new(seed);

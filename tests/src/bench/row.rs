@@ -66,7 +66,8 @@ impl Mesh {
             cpu: Duration::ZERO,
         };
         for n in 1..POPS {
-            let (other, mut machine) = (id(n)?, machine(&id(n)?, u64::from(n)));
+            let other = id(n)?;
+            let mut machine = machine(&id(n)?, u64::from(n));
             for path in paths() {
                 machine.handle_link(&own, path, true, now);
                 mesh.own.1.handle_link(&other, path, true, now);
@@ -168,7 +169,8 @@ impl Mesh {
     /// and it passes on as many as others pass on for it.
     #[allow(clippy::cast_precision_loss, reason = "bytes of a few seconds")]
     fn rate(&mut self) -> Result<(f64, f64)> {
-        (self.sent, self.cpu) = ([0; 2], Duration::ZERO);
+        self.sent = [0; 2];
+        self.cpu = Duration::ZERO;
         self.run(LOOK)?;
         let [direct, relayed] = self.sent;
         let bytes = 2 * (direct + relayed) + 2 * relayed;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use tokio::net::UdpSocket;
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A caller and a callee around the mesh.
 pub(super) struct Carriers {
@@ -72,7 +72,8 @@ pub(super) fn body(
     Format(payload_type, lines): Format,
     key: Option<&str>,
 ) -> String {
-    let (ip, port) = (media.ip(), media.port());
+    let ip = media.ip();
+    let port = media.port();
     let ssrc = ssrc.map_or(String::new(), |ssrc| format!("a=ssrc:{ssrc} cname:bench\r\n"));
     let (profile, crypto) = match key {
         Some(key) => ("RTP/SAVP", format!("a=crypto:1 {SDES}{key}\r\n")),
@@ -105,7 +106,8 @@ impl Carriers {
         callee: SocketAddr,
         pop: SocketAddr,
     ) -> Result<Self> {
-        let (caller, callee) = (UdpSocket::bind(caller).await?, UdpSocket::bind(callee).await?);
+        let caller = UdpSocket::bind(caller).await?;
+        let callee = UdpSocket::bind(callee).await?;
         Ok(Self { caller, callee, pop, formats: (PCMU, PCMU), key: None })
     }
 
@@ -148,7 +150,8 @@ impl Carriers {
         here: impl Into<Side>,
         there: impl Into<Side>,
     ) -> Result<Call> {
-        let (here, there) = (here.into(), there.into());
+        let here = here.into();
+        let there = there.into();
         let to = format!("<sip:{called}@{}>", self.pop);
         let sdp = body(here, self.formats.0, self.key.as_deref());
         let invite = self.request("INVITE", 1, call, called, &to)?;
@@ -183,7 +186,8 @@ impl Carriers {
     /// wants the callee's media.
     async fn until(&self, method: &str, there: Side) -> Result<(String, Option<SocketAddr>)> {
         let mut far = None;
-        let (mut at_caller, mut at_callee) = (vec![0; 4096], vec![0; 4096]);
+        let mut at_caller = vec![0; 4096];
+        let mut at_callee = vec![0; 4096];
         loop {
             tokio::select! {
                 got = self.caller.recv_from(&mut at_caller) => {
@@ -204,13 +208,14 @@ impl Carriers {
                     far = media(text).ok().or(far);
                     self.answer(text, from, there).await?;
                 }
-                () = tokio::time::sleep(PATIENCE) => bail!("no answer to {method} in {PATIENCE:?}"),
+                () = tokio::time::sleep(TIMEOUT) => bail!("no answer to {method} in {TIMEOUT:?}"),
             }
         }
     }
 
     async fn answer(&self, request: &str, from: SocketAddr, there: Side) -> Result<()> {
-        let (us, via) = (self.callee.local_addr()?, header(request, "Via")?);
+        let us = self.callee.local_addr()?;
+        let via = header(request, "Via")?;
         let sdp = if request.starts_with("INVITE") {
             body(there, self.formats.1, None)
         } else {

@@ -75,7 +75,9 @@ impl Stage {
 /// So many times, to and fro.
 pub(super) async fn withdrawn(table: &mut Table, rounds: u64) -> Result<()> {
     let stage = Stage::start().await?;
-    let (mut took, mut received, mut lost) = (Vec::new(), 0, 0);
+    let mut took = Vec::new();
+    let mut received = 0;
+    let mut lost = 0;
     for round in 0..rounds {
         eprintln!("paths: an upstream is withdrawn, {} of {rounds}", round + 1);
         let (time, heard) = stage.withdraw().await?;

@@ -267,7 +267,8 @@ impl History {
         let told = |o: &&Operation| o.answer.is_some() && o.log_time_ms != u64::MAX;
         let mut by_return: Vec<&Operation> = self.operations.iter().filter(told).collect();
         by_return.sort_by_key(|operation| operation.returned);
-        let (mut by_return, mut floor) = (by_return.into_iter().peekable(), 0);
+        let mut by_return = by_return.into_iter().peekable();
+        let mut floor = 0;
         let floor_of = |operation: &Operation| {
             while let Some(done) = by_return.next_if(|done| done.returned < operation.invoked) {
                 floor = done.log_time_ms.max(floor);

@@ -82,9 +82,11 @@ pub fn judge(history: &History, feeds: &[Feed]) -> Vec<Complaint> {
 }
 
 fn registers(history: &History, found: &mut Vec<Complaint>) {
-    let (mut numbers, mut trunks) = (BTreeMap::new(), BTreeMap::new());
+    let mut numbers = BTreeMap::new();
+    let mut trunks = BTreeMap::new();
     let mut reservations = BTreeMap::new();
-    let (floors, reserved) = (history.floors(), history.reserved());
+    let floors = history.floors();
+    let reserved = history.reserved();
     let all = history.operations.iter().zip(floors);
     for (operation, floor_ms) in all.filter(|(o, _)| !o.request.is_local()) {
         for e164 in touched(operation, &reserved) {

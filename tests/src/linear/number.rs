@@ -29,7 +29,8 @@ impl NumberOp {
     /// The part of an operation that concerns a number.
     pub fn of(operation: &Operation, floor_ms: u64) -> Self {
         let Operation { request, answer, log_time_ms, .. } = operation;
-        let (request, answer) = (request.clone(), answer.clone());
+        let request = request.clone();
+        let answer = answer.clone();
         Self { request, answer, log_time_ms: *log_time_ms, floor_ms }
     }
 }
@@ -146,7 +147,8 @@ impl NumberModel {
     /// when a quarantine lasts.
     fn effect(&self, before: &State, request: &Request, shown: Option<&Held>) -> Option<State> {
         let held = |state: NumberState, tenant: &str, generation, until_ms| {
-            let (e164, tenant) = (self.e164.clone(), tenant.to_owned());
+            let e164 = self.e164.clone();
+            let tenant = tenant.to_owned();
             let reservation = String::new();
             Some(Some(Held {
                 e164,

@@ -28,7 +28,8 @@ impl ReservationOp {
     /// The part of an operation that concerns a reservation.
     pub fn of(operation: &Operation, floor_ms: u64) -> Self {
         let Operation { request, answer, log_time_ms, .. } = operation;
-        let (request, answer) = (request.clone(), answer.clone());
+        let request = request.clone();
+        let answer = answer.clone();
         Self { request, answer, log_time_ms: *log_time_ms, floor_ms }
     }
 
@@ -79,7 +80,8 @@ impl Model for ReservationModel {
                 refusable(state, op, *reason).then(|| state.clone())
             }
             (Request::Reserve { tenant, .. }, Some(Answer::Reservation(made)), State::Unborn) => {
-                let (until_ms, extensions) = (made.until_ms, made.extensions);
+                let until_ms = made.until_ms;
+                let extensions = made.extensions;
                 Some(State::Live(Live { tenant: tenant.clone(), until_ms, extensions }))
             }
             (
@@ -90,7 +92,8 @@ impl Model for ReservationModel {
                 let longer = told.until_ms >= live.until_ms;
                 let counted = told.extensions == live.extensions + 1;
                 let may = counted && told.extensions <= EXTENSIONS_MAX && *tenant == live.tenant;
-                let (until_ms, extensions) = (told.until_ms, told.extensions);
+                let until_ms = told.until_ms;
+                let extensions = told.extensions;
                 let after = State::Live(Live { until_ms, extensions, ..live.clone() });
                 (op.can_find(live) && longer && may).then_some(after)
             }

@@ -15,7 +15,7 @@ use super::config::Values;
 use super::eventually;
 
 const MANAGER_PORT: u16 = 5038;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An event or a response of the manager interface (AMI).
 pub type Message = BTreeMap<String, String>;
@@ -35,7 +35,7 @@ async fn start(dir: &Path, values: Values) -> Result<Process> {
     values.with("home", home.display()).with("dir", dir.display()).write("asterisk", &dir)?;
     let args = vec!["-f".into(), "-C".into(), dir.join("asterisk.conf").display().to_string()];
     let mut process = start_in(&dir, "asterisk", &program.to_string_lossy(), args)?;
-    eventually("Asterisk is ready", PATIENCE, async || {
+    eventually("Asterisk is ready", TIMEOUT, async || {
         process.check()?;
         Ok(std::fs::read_to_string(process.log())?.contains("Asterisk Ready").then_some(()))
     })
@@ -100,7 +100,7 @@ impl Pbx {
             if let Some(at) = self.unread.iter().position(wanted) {
                 return Ok(self.unread.remove(at));
             }
-            let message = tokio::time::timeout(PATIENCE, self.read()).await??;
+            let message = tokio::time::timeout(TIMEOUT, self.read()).await??;
             self.unread.push(message);
         }
     }

@@ -16,24 +16,26 @@ const FRAME_BYTES: usize = 320;
 const FRAMES: usize = 25;
 
 /// Waits until a phone has heard half a second of this tone, from now on.
-pub async fn hear(phone: &Baresip, hz: u16, patience: Duration) -> Result<()> {
-    hear_in(&|| phone.heard().unwrap_or_default(), hz, patience).await
+pub async fn hear(phone: &Baresip, hz: u16, timeout: Duration) -> Result<()> {
+    hear_in(&|| phone.heard().unwrap_or_default(), hz, timeout).await
 }
 
 /// The same for any recording that grows; `newest` says where it is.
-pub async fn hear_in(newest: &dyn Fn() -> PathBuf, hz: u16, patience: Duration) -> Result<()> {
+pub async fn hear_in(newest: &dyn Fn() -> PathBuf, hz: u16, timeout: Duration) -> Result<()> {
     let recording = || -> (PathBuf, Vec<u8>) {
         let path = newest();
         let bytes = std::fs::read(&path).unwrap_or_default();
         (path, bytes)
     };
     let (mut file, before) = recording();
-    let (mut read, mut frames) = (before.len(), 0);
-    eventually(&format!("{hz} Hz is heard"), patience, async || {
+    let mut read = before.len();
+    let mut frames = 0;
+    eventually(&format!("{hz} Hz is heard"), timeout, async || {
         let (path, bytes) = recording();
         // Each call has a recording of its own.
         if path != file || bytes.len() < read {
-            (file, read) = (path, 0);
+            file = path;
+            read = 0;
         }
         for frame in bytes.get(read..).unwrap_or_default().chunks_exact(FRAME_BYTES) {
             read += FRAME_BYTES;

@@ -87,7 +87,8 @@ fn choose(shared: &Shared, rng: &mut Rng, value: u32) -> Request {
     let first = shared.began.elapsed().as_secs() / FASHION_SECONDS * FASHION;
     let at = first + rng.below(WINDOW as u64);
     shared.numbers.fetch_max(first + WINDOW as u64, Ordering::Relaxed);
-    let (e164, local) = (number(at), rng.below(5) == 0);
+    let e164 = number(at);
+    let local = rng.below(5) == 0;
     let tenant = TENANTS[index(rng, TENANTS.len())].to_owned();
     let pool = POOLS[index(rng, POOLS.len())].to_owned();
     let id = format!("trunk-{}", index(rng, TRUNKS));
@@ -109,7 +110,8 @@ fn choose(shared: &Shared, rng: &mut Rng, value: u32) -> Request {
 
 /// One try at one node.
 async fn attempt(shared: &Shared, node: usize, request: &Request, id: &str) -> Told {
-    let (channel, stale) = (&shared.nodes[node], shared.stale_reads);
+    let channel = &shared.nodes[node];
+    let stale = shared.stale_reads;
     match tokio::time::timeout(ATTEMPT, call(channel.clone(), request, id, stale)).await {
         Ok(Ok((answer, header))) => {
             let header = header.unwrap_or_default();
@@ -191,7 +193,8 @@ async fn call(
 }
 
 fn trunk(trunk_id: String, value: u32) -> Trunk {
-    let (pop_ids, host) = (vec!["fra1".into()], "192.0.2.1".into());
+    let pop_ids = vec!["fra1".into()];
+    let host = "192.0.2.1".into();
     Trunk { trunk_id, pop_ids, host, max_calls: value, ..Trunk::default() }
 }
 
@@ -218,5 +221,5 @@ pub(super) async fn read_all(shared: &Arc<Shared>) -> Result<()> {
             ask(shared, 0, &mut rng, request, String::new()).await;
         }
     };
-    tokio::time::timeout(super::PATIENCE, reads).await.context("the last reads take too long")
+    tokio::time::timeout(super::TIMEOUT, reads).await.context("the last reads take too long")
 }

@@ -111,7 +111,8 @@ pub(super) async fn rage(
     mut rng: Rng,
     during: Duration,
 ) -> Result<Tally> {
-    let (end, mut tally) = (Instant::now() + during, Tally::default());
+    let end = Instant::now() + during;
+    let mut tally = Tally::default();
     while Instant::now() < end {
         pause(1_500, &mut rng).await;
         let (first, lasts) = draw(&mut rng);

@@ -26,7 +26,8 @@ impl Field {
         ip(&["-n", &hub, "address", "add", "10.77.0.254/24", "dev", "br0"])?;
         ip(&["-n", &hub, "link", "set", "br0", "up"])?;
         for node in 0..NODES {
-            let (namespace, port) = (field.namespace(node), port(node));
+            let namespace = field.namespace(node);
+            let port = port(node);
             ip(&["netns", "add", &namespace])?;
             let pair = ["type", "veth", "peer", "name", "eth0", "netns", &namespace];
             ip(&[&["-n", &hub, "link", "add", &port][..], &pair].concat())?;
@@ -66,7 +67,8 @@ impl Field {
 
     /// Whether `to` gets what `from` sends: a false hardware address makes it vanish silently.
     pub(super) fn hears(&self, from: usize, to: usize, hears: bool) -> Result<()> {
-        let (namespace, to) = (self.namespace(from), address(to));
+        let namespace = self.namespace(from);
+        let to = address(to);
         let change: &[&str] = if hears {
             // Flushed, not deleted: a link that went down meanwhile has forgotten it already.
             &["flush", "to", &to, "dev", "eth0", "nud", "permanent"]

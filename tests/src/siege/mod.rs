@@ -26,15 +26,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use chaos::rng::Rng;
+use field::Field;
+use nodes::Nodes;
 use tonic::transport::Channel;
 
 use crate::linear::history::UNSEEN;
 use crate::linear::{Complaint, Feed, History, judge};
-use field::Field;
-use nodes::Nodes;
 
 /// After everything healed, all is answered within this.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Clients that ask at the same time.
 const CLIENTS: usize = 8;
 const WATCHERS: usize = 3;
@@ -140,7 +140,7 @@ pub async fn run(options: &Options) -> Result<Verdict> {
     nodes.ready().await?;
     shared.healing.store(true, Ordering::Relaxed);
     for client in clients {
-        let done = tokio::time::timeout(PATIENCE, client).await;
+        let done = tokio::time::timeout(TIMEOUT, client).await;
         done.context("a client still waits for an answer")?.context("a client panicked")?;
     }
     clients::read_all(&shared).await?;
@@ -164,7 +164,7 @@ async fn listen_to_the_end(
     shared.last_revision.store(last, Ordering::Relaxed);
     let mut feeds = Vec::new();
     for watcher in watchers {
-        let done = tokio::time::timeout(PATIENCE, watcher).await;
+        let done = tokio::time::timeout(TIMEOUT, watcher).await;
         feeds.push(done.context("a watcher does not get the last revision")??);
     }
     Ok(feeds)

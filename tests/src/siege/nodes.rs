@@ -150,7 +150,7 @@ impl Nodes {
 
     /// All nodes know a leader.
     pub(super) async fn ready(&mut self) -> Result<()> {
-        let deadline = Instant::now() + super::PATIENCE;
+        let deadline = Instant::now() + super::TIMEOUT;
         for (node, channel) in self.channels()?.into_iter().enumerate() {
             loop {
                 self.check()?;
@@ -190,7 +190,8 @@ fn data_dir(dir: &Path, node: usize) -> PathBuf {
 
 /// Its disk, certificate and configuration file.
 fn configure(authority: &Authority, dir: &Path, node: usize) -> Result<String> {
-    let (id, data) = (node + 1, data_dir(dir, node));
+    let id = node + 1;
+    let data = data_dir(dir, node);
     field::small_disk(&data, DISK_MIB)?;
     let ip: IpAddr = address(node).parse()?;
     let tls = authority.issue(
@@ -205,7 +206,8 @@ fn configure(authority: &Authority, dir: &Path, node: usize) -> Result<String> {
         tls.ca, tls.cert, tls.key,
     );
     for member in 0..NODES {
-        let (id, address) = (member + 1, address(member));
+        let id = member + 1;
+        let address = address(member);
         writeln!(
             text,
             "[[members]]\nid = {id}\naddress = \"{address}:{API_PORT}\"\nregion = \"eu\""

@@ -95,7 +95,8 @@ impl Watcher {
                 if part.revision < self.revision {
                     return false;
                 }
-                (self.revision, self.cluster_id) = (part.revision, message.cluster_id);
+                self.revision = part.revision;
+                self.cluster_id = message.cluster_id;
                 self.anew = false;
                 self.feed.seen.push(Seen::Snapshot { revision: part.revision, resources });
             }

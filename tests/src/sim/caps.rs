@@ -89,7 +89,8 @@ pub fn broken(seed: u64, meter: Meter) -> Plan {
     }
     for turn in 0..3 {
         let at = FIRST_CALL + Duration::from_millis(4_000 + turn * 13_000 + rng.below(1_000));
-        let (region, lasts) = (draw_region(&mut rng), Duration::from_secs(10));
+        let region = draw_region(&mut rng);
+        let lasts = Duration::from_secs(10);
         let verdict = Duration::from_millis(700 + rng.below(2_000));
         let fault = match (seed + 2 * turn) % 6 {
             0 => Fault::KillPop(region, verdict, lasts / 2),
@@ -122,7 +123,9 @@ fn calls_in_progress(world: &World) -> BTreeMap<CallId, Option<Instant>> {
 pub fn measure(plan: Plan) -> Use {
     let limits = plan.cap.clone().unwrap_or_default().limits();
     let mut world = World::new(plan);
-    let (mut at, mut talked, mut amounts) = (FIRST_CALL, 0.0, Vec::new());
+    let mut at = FIRST_CALL;
+    let mut talked = 0.0;
+    let mut amounts = Vec::new();
     while at < FIRST_CALL + PACE * CALLS {
         at += SAMPLE;
         world.run_until(at);

@@ -175,8 +175,9 @@ impl Carrier {
 
     fn dial(&mut self, key: PhoneKey, now: Instant) {
         let Some(phone) = self.phones.get_mut(&key) else { return };
-        let (plan, local, pop) =
-            (phone.plan.clone(), carrier_sip(self.region), pop_sip(self.region));
+        let plan = phone.plan.clone();
+        let local = carrier_sip(self.region);
+        let pop = pop_sip(self.region);
         let (from, to) = (number(plan.from, 9_000 + plan.number), number(plan.to, plan.number));
         let mut invite = Request::new(Method::Invite, Uri::sip(Some(&to), pop));
         let tag = self.endpoint.new_token();

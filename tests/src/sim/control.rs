@@ -1,7 +1,6 @@
 //! A control node: the replica, a disk that loses what was not synced, and its watchers.
 
 use std::collections::BTreeMap;
-
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -118,7 +117,8 @@ impl Disk {
     /// Loses all but its first transactions.
     pub fn forget(&mut self) {
         if let Some((durable, tables)) = self.early.take() {
-            (self.durable, self.tables) = (durable, tables);
+            self.durable = durable;
+            self.tables = tables;
         }
     }
 }

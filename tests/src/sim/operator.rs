@@ -21,7 +21,7 @@ pub const PREFIXES: [&str; REGIONS] = ["4930", "1202", "656"];
 /// Digits that follow.
 const DIGITS: [usize; REGIONS] = [8, 7, 7];
 /// An attempt that got no answer is repeated after this.
-const PATIENCE: Duration = Duration::from_millis(1_500);
+const TIMEOUT: Duration = Duration::from_millis(1_500);
 const PAUSE: Duration = Duration::from_millis(100);
 const POOL: &str = "berlin";
 
@@ -125,13 +125,13 @@ impl Operator {
     /// When it wants to act.
     pub fn poll_timeout(&self) -> Option<Instant> {
         let (at, _) = self.queue.front()?;
-        Some(self.asked.map_or((*at).max(self.not_before), |asked| asked.since + PATIENCE))
+        Some(self.asked.map_or((*at).max(self.not_before), |asked| asked.since + TIMEOUT))
     }
 
     /// What to propose now, and where.
     pub fn handle_timeout(&mut self, now: Instant) -> Option<(usize, Command)> {
         if let Some(asked) = self.asked {
-            if now < asked.since + PATIENCE {
+            if now < asked.since + TIMEOUT {
                 return None;
             }
             self.refused_by(None, now);

@@ -18,7 +18,7 @@ use tests::scene::{FRA, IAD, SIN, Scene};
 use crate::moved::Caller;
 use crate::run;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One control node and fra1, without trunks.
 async fn one_pop(shared_media: bool) -> Result<Scene> {
@@ -40,13 +40,13 @@ async fn json(scene: &Scene, line: &str) -> Result<Value> {
 /// Changes something, and waits until the POPs know.
 async fn put(scene: &Scene, line: &str) -> Result<()> {
     let revision = json(scene, line).await?["revision"].as_u64().context("no revision")?;
-    scene.mesh.in_view(revision, PATIENCE).await
+    scene.mesh.in_view(revision, TIMEOUT).await
 }
 
 /// Waits until a command says this, whether it succeeds or not.
 async fn says(scene: &Scene, line: &str, wanted: &str) -> Result<()> {
     let mut said = String::new();
-    let found = eventually(wanted, PATIENCE, async || {
+    let found = eventually(wanted, TIMEOUT, async || {
         said = meshctl(scene, line).await.unwrap_or_else(|error| error.to_string());
         Ok(said.contains(wanted).then_some(()))
     })
@@ -68,7 +68,7 @@ async fn dial(scene: &Scene, caller: &Agent, from: &str, to: &str) -> Result<(En
         srtp: false,
     });
     let over = async || Ok(caller.reports()?.into_iter().find(|report| report.number == number));
-    let report = eventually("the call is over", PATIENCE, over).await?;
+    let report = eventually("the call is over", TIMEOUT, over).await?;
     Ok((report.end, scene.wait_for_cdrs("fra1", before + 1).await?.remove(before)))
 }
 
@@ -76,7 +76,7 @@ async fn dial(scene: &Scene, caller: &Agent, from: &str, to: &str) -> Result<(En
 async fn log_with(scene: &Scene, word: &str) -> Result<String> {
     let path = scene.mesh.process(&Node::pop("fra1")).context("no fra1")?.log();
     let read = async || Ok(Some(std::fs::read_to_string(path)?).filter(|log| log.contains(word)));
-    eventually(&format!("{word} is in the log"), PATIENCE, read).await
+    eventually(&format!("{word} is in the log"), TIMEOUT, read).await
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn preview_show_and_drain_say_what_depends_on_the_carrier() {
         says(&scene, preview, "1 would be lost").await?;
         put(&scene, &format!("{trunk} --accepts sin1")).await?;
         says(&scene, preview, "1 would go on elsewhere, 0 would be lost").await?;
-        caller.hears(10, PATIENCE).await
+        caller.hears(10, TIMEOUT).await
     });
 }
 
@@ -173,7 +173,8 @@ fn preview_show_and_drain_say_what_depends_on_the_carrier() {
 async fn are_listed(calls: u32) -> Result<()> {
     let scene = one_pop(true).await?;
     // With so long a name 3,000 calls come to more than 1 MiB.
-    let (ip, trunk) = (scene.carrier("fra1")?, "c".repeat(60));
+    let ip = scene.carrier("fra1")?;
+    let trunk = "c".repeat(60);
     put(&scene, &format!("trunks put {trunk} --pop fra1 --host {ip} --source {ip}")).await?;
     put(&scene, &format!("routes put germany --prefix 49 --to {trunk}")).await?;
     let dir = tempfile::tempdir()?;
@@ -186,7 +187,7 @@ async fn are_listed(calls: u32) -> Result<()> {
     let more = ["-mp", "7000", "-l", &(calls + 500).to_string()].map(str::to_owned).into();
     let _caller = Sipp { rate: 150, more, ..caller }.start(dir.path())?;
     let (mut carried, mut found) = (0, 0);
-    eventually("all calls are listed", PATIENCE, async || {
+    eventually("all calls are listed", TIMEOUT, async || {
         carried = scene.mesh.client().pops().await?.pops[0].calls;
         if carried < calls {
             return Ok(None);
@@ -205,7 +206,7 @@ async fn are_listed(calls: u32) -> Result<()> {
     let question = Some(PopQuestion { number: 0, about });
     let request = AskPopRequest { pop_id: "fra1".to_owned(), question };
     let mut pops = PopsClient::new(scene.mesh.client().channel(0).context("no control node")?);
-    let page = eventually("a page", PATIENCE, async || Ok(pops.ask(request.clone()).await.ok()));
+    let page = eventually("a page", TIMEOUT, async || Ok(pops.ask(request.clone()).await.ok()));
     let page = page.await?.into_inner().answer.unwrap_or_default().document;
     assert_eq!(serde_json::from_str::<Value>(&page)?["calls"].as_array().map(Vec::len), Some(500));
     Ok(())

@@ -34,14 +34,16 @@ fn each_has_a_case_that_fires_and_one_that_does_not() -> Result<()> {
         }
     }
     assert_eq!(trials.len(), 2 * cases.len());
-    let (file, rules) = (tempfile::NamedTempFile::new()?, tests::root().join("deploy/alerts.yml"));
+    let file = tempfile::NamedTempFile::new()?;
+    let rules = tests::root().join("deploy/alerts.yml");
     std::fs::write(&file, json!({ "rule_files": [rules], "tests": trials }).to_string())?;
     sh(&format!("promtool test rules {:?}", file.path())).map(drop)
 }
 
 #[test]
 fn each_names_real_metrics_and_paragraphs() -> Result<()> {
-    let (rules, runbook) = (read("deploy/alerts.yml")?, read("docs/guides/troubleshooting.md")?);
+    let rules = read("deploy/alerts.yml")?;
+    let runbook = read("docs/guides/troubleshooting.md")?;
     for heading in words_after(&rules, "- alert: ").chain(words_after(&rules, "doctor: ")) {
         assert!(runbook.contains(&format!("### {heading}\n")), "the runbook lacks {heading}");
     }

@@ -11,7 +11,7 @@ use chaos::lab::{Mesh, Node};
 use tests::peers::bgp::{API_PORT, Edge, Heard, address, heard};
 use tests::peers::eventually;
 
-use crate::machine::{PATIENCE, logged, prepare, run_apart, sh};
+use crate::machine::{TIMEOUT, logged, prepare, run_apart, sh};
 use crate::run;
 
 /// As in the example of docs/guides/network.md.
@@ -19,7 +19,7 @@ const PREFIX: &str = "192.0.2.0/24";
 const UPSTREAM: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1));
 
 async fn until(upstream: IpAddr, what: &str, wanted: Heard) -> Result<()> {
-    eventually(what, PATIENCE, async || {
+    eventually(what, TIMEOUT, async || {
         // Each look starts a program.
         tokio::time::sleep(Duration::from_millis(200)).await;
         Ok((heard(upstream, PREFIX)? == wanted).then_some(()))
@@ -31,7 +31,7 @@ async fn until(upstream: IpAddr, what: &str, wanted: Heard) -> Result<()> {
 async fn serving() -> Result<(Mesh, String)> {
     let mut mesh = prepare(1, 2)?;
     mesh.launch()?;
-    mesh.ready(PATIENCE).await?;
+    mesh.ready(TIMEOUT).await?;
     let config = mesh.config(&Node::pop("fra1"));
     Ok((mesh, format!("announce --config {} --prefix {PREFIX}", config.display())))
 }
@@ -82,7 +82,7 @@ async fn routers(dir: &Path) -> Result<Vec<Process>> {
         ));
         running.push(start_in(dir, name, &format!("/usr/lib/frr/{name}"), args)?);
         let listens = async || Ok(dir.join(format!("{name}.vty")).exists().then_some(()));
-        eventually(name, PATIENCE, listens).await?;
+        eventually(name, TIMEOUT, listens).await?;
     }
     until(UPSTREAM, "the upstream runs", Heard::NoRoute).await?;
     Ok(running)
@@ -121,7 +121,7 @@ fn frr_announces_a_pop_that_serves() {
         logged(announcer.log(), &success).await?;
 
         story(&mut mesh, UPSTREAM).await?;
-        let ended = announcer.stop(PATIENCE).context("the announcer does not end")?;
+        let ended = announcer.stop(TIMEOUT).context("the announcer does not end")?;
         ensure!(ended.success(), "{}", announcer.log_tail(3));
         until(UPSTREAM, "an announcer that ends takes its routes with it", Heard::NoRoute).await
     });

@@ -9,7 +9,7 @@ use tests::peers::eventually;
 use tests::scene::{FRA, IAD, sum};
 use tokio::process::Command;
 
-use crate::machine::PATIENCE;
+use crate::machine::TIMEOUT;
 use crate::run;
 
 const CHILD: &str = "fra1--apps";
@@ -48,8 +48,9 @@ async fn output(command: &mut Command) -> Result<String> {
 
 /// Gives the token.
 async fn set_up(mesh: &mut Mesh, web: &WebServer) -> Result<String> {
-    let (dir, carrier, url) =
-        (mesh.dir().display().to_string(), mesh.site("fra1")?.carrier, &web.url);
+    let dir = mesh.dir().display().to_string();
+    let carrier = mesh.site("fra1")?.carrier;
+    let url = &web.url;
     operate(mesh, &format!("recording keygen {dir}/key")).await?;
     std::fs::create_dir(mesh.dir().join("place"))?;
     std::fs::write(mesh.dir().join("secret"), format!("whsec_{}", "abcd".repeat(11)))?;
@@ -65,7 +66,7 @@ async fn set_up(mesh: &mut Mesh, web: &WebServer) -> Result<String> {
         std::fs::write(&file, std::fs::read_to_string(&file)? + &more)?;
     }
     mesh.launch()?;
-    mesh.ready(PATIENCE).await?;
+    mesh.ready(TIMEOUT).await?;
     mesh.client().import("de", &[FRA.into()]).await?;
     let lines = format!(
         "trunks put telco --pop fra1 --host {carrier} --source {carrier}
@@ -79,7 +80,7 @@ async fn set_up(mesh: &mut Mesh, web: &WebServer) -> Result<String> {
         operate(mesh, line.trim()).await?;
     }
     let token = operate(mesh, "apps token create desk --role tenant-service").await?;
-    mesh.in_view(mesh.client().pops().await?.header.unwrap_or_default().revision, PATIENCE).await?;
+    mesh.in_view(mesh.client().pops().await?.header.unwrap_or_default().revision, TIMEOUT).await?;
     Ok(token.trim().to_owned())
 }
 
@@ -99,7 +100,7 @@ async fn place_call(mesh: &Mesh, web: &WebServer, prompts: &Prompts, token: &str
     let sid = output(python.args([web.url.as_str(), FRA, IAD])).await.with_context(log)?;
 
     let report =
-        eventually("the callee's report", PATIENCE, async || Ok(callee.reports()?.pop())).await?;
+        eventually("the callee's report", TIMEOUT, async || Ok(callee.reports()?.pop())).await?;
     assert_eq!([report.from, report.heard.digits], [FRA, "7"]);
     assert_eq!(prompts.heard(&report.diary.context("no diary")?), [1]);
     for word in [
@@ -113,7 +114,7 @@ async fn place_call(mesh: &Mesh, web: &WebServer, prompts: &Prompts, token: &str
             let body = String::from_utf8_lossy(&post.body);
             body.contains(word) && body.contains(&sid[2..])
         };
-        eventually(word, PATIENCE, async || Ok(web.posts().into_iter().find(has_it))).await?;
+        eventually(word, TIMEOUT, async || Ok(web.posts().into_iter().find(has_it))).await?;
     }
     let metrics = admin::get(mesh.app(CHILD)?.admin, "/metrics").await?;
     assert_eq!(sum(&metrics, "pop_app_started_total"), 1.0);
@@ -130,15 +131,15 @@ async fn lose_child_and_pop(mesh: &mut Mesh) -> Result<()> {
     let first = child.status().await?["pid"].take();
     mesh.kill_app(CHILD).await?;
     let is_new = |status: &serde_json::Value| status["pid"] != first;
-    eventually("another child", PATIENCE, async || Ok(child.status().await.ok().filter(is_new)))
+    eventually("another child", TIMEOUT, async || Ok(child.status().await.ok().filter(is_new)))
         .await?;
-    mesh.apps_ready(0, PATIENCE).await?;
+    mesh.apps_ready(0, TIMEOUT).await?;
     mesh.kill(&child.host())?;
-    eventually("the child has ended", PATIENCE, async || {
+    eventually("the child has ended", TIMEOUT, async || {
         Ok(std::net::TcpListener::bind(child.api).ok())
     })
     .await?;
-    let stopped = mesh.stop(&Node::pop(HOST), PATIENCE)?;
+    let stopped = mesh.stop(&Node::pop(HOST), TIMEOUT)?;
     assert!(stopped.is_some_and(|status| status.success()), "{stopped:?}");
     Ok(())
 }

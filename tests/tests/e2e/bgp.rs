@@ -16,7 +16,7 @@ const CALLS: usize = 10;
 const ALL: &str = "127.0.0.0/8";
 /// Who announces it, by upstream.
 const ORIGINS: [u32; 2] = [64_998, 64_999];
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Stage {
     upstreams: Upstreams,
@@ -80,7 +80,7 @@ impl Stage {
     /// Waits until each ear heard a second more.
     async fn heard(&self) -> Result<()> {
         let before = self.upstreams.counts();
-        eventually("a second of media", PATIENCE, async || {
+        eventually("a second of media", TIMEOUT, async || {
             let (received, _) = grown(&before, &self.upstreams.counts());
             Ok((received > 100 * CALLS as u64).then_some(()))
         })
@@ -166,7 +166,7 @@ async fn story(kind: Kind) -> Result<()> {
     ensure!(lost == 0, "{lost} of {} packets lost", received + lost);
 
     stage.edge.kill_router();
-    eventually("the alarm", PATIENCE, async || {
+    eventually("the alarm", TIMEOUT, async || {
         let up = stage.metric("pop_bgp_feed_up{router=\"127.0.0.1\"}").await?;
         Ok((up == "0").then_some(()))
     })

@@ -11,7 +11,7 @@ use crate::run;
 
 const CALLS: u32 = 1_000;
 /// 1,000 calls at 50/s take 20 s; the callee lingers 4 s.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Growth from one thousand calls to the next that is no leak. The history of ended calls takes most of
 /// it, and is full only after 20,000; `tests/bench edge load` shows that nothing grows beyond that.
 const GROWTH_BYTES: u64 = 5 << 19;
@@ -24,7 +24,7 @@ async fn thousand(scene: &Scene, number: &str, to: &str) -> Result<(Outcome, Out
     let caller = (scene.carrier("fra1")?, 6060).into();
     let caller =
         Sipp::caller("uac", caller, scene.sip("fra1")?, number, CALLS).start(dir.path())?;
-    let caller = caller.finish(PATIENCE).await?;
+    let caller = caller.finish(TIMEOUT).await?;
     Ok((caller, callee.finish(SOON).await?))
 }
 
@@ -40,13 +40,14 @@ fn rss(scene: &Scene, pop: &str) -> Result<u64> {
 #[test]
 fn a_thousand_calls_inside_one_region() {
     run(async {
-        let (mut scene, fra1) = (Scene::start().await?, Node::pop("fra1"));
+        let mut scene = Scene::start().await?;
+        let fra1 = Node::pop("fra1");
         // With huge pages memory comes in steps of 2 MiB, which are larger than what is looked for.
         scene.mesh.recipe_mut(&fra1)?.env.push(("MIMALLOC_ALLOW_THP".into(), "0".into()));
         scene.mesh.kill(&fra1)?;
         scene.mesh.restart(&fra1)?;
-        scene.mesh.ready(PATIENCE).await?;
-        scene.mesh.linked(PATIENCE).await?;
+        scene.mesh.ready(TIMEOUT).await?;
+        scene.mesh.linked(TIMEOUT).await?;
         let (caller, callee) = thousand(&scene, FRA, "fra1").await?;
         assert_clean("caller", &caller);
         assert_clean("callee", &callee);

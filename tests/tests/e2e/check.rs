@@ -49,7 +49,8 @@ fn cases(mesh: &Mesh) -> Vec<Case> {
             cases.push(Case { what, program, from: from.to_owned(), to: to.to_owned(), names });
         };
         case("an unknown key", section, &format!("{section}\ncolour = \"red\""), &["colour"]);
-        let (own_pem, own_key) = (format!("{dir}/pki/{own}.pem"), format!("{dir}/pki/{own}.key"));
+        let own_pem = format!("{dir}/pki/{own}.pem");
+        let own_key = format!("{dir}/pki/{own}.key");
         let missing = format!("{dir}/pki/nobody.pem");
         case("a certificate that is not there", &own_pem, &missing, &["nobody.pem"]);
         case("a key that is another's", &own_key, &format!("{dir}/pki/{other}.key"), &["key"]);

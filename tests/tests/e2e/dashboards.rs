@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use tests::peers::eventually;
 use tests::scene::{FRA, IAD, Scene};
 
-use crate::machine::PATIENCE;
+use crate::machine::TIMEOUT;
 use crate::run;
 
 const PROMETHEUS: &str = "127.0.0.1:9099";
@@ -90,8 +90,8 @@ async fn has_data(panel: &Value) -> Result<bool> {
 fn scrape_config(scene: &Scene) -> Result<String> {
     let mut targets = Vec::new();
     for (id, site) in (1..).zip(scene.mesh.sites()) {
-        let (pop, control) =
-            (scene.mesh.admin(&Node::pop(&site.id))?, scene.mesh.admin(&Node::Control(id))?);
+        let pop = scene.mesh.admin(&Node::pop(&site.id))?;
+        let control = scene.mesh.admin(&Node::Control(id))?;
         targets
             .push(json!({ "targets": [pop], "labels": { "pop": site.id, "region": site.region } }));
         targets.push(json!({ "targets": [control], "labels": { "node": id.to_string() } }));
@@ -115,7 +115,8 @@ fn every_panel_has_data() {
         let _prometheus =
             start_in(scene.mesh.dir(), "prometheus", "prometheus", args.map(String::from).into())?;
         let agent = |pop| Agent::start(Config::new(SocketAddr::new(scene.carrier(pop)?, SIP_PORT)));
-        let (caller, _callee) = (agent("fra1")?, agent("iad1")?);
+        let caller = agent("fra1")?;
+        let _callee = agent("iad1")?;
         let dial = Dial {
             proxy: scene.sip("fra1")?,
             from: FRA.into(),
@@ -127,7 +128,7 @@ fn every_panel_has_data() {
         };
         caller.dial(dial.clone());
         let mut empty: Vec<Value> = read_boards()?.values().flat_map(panels).cloned().collect();
-        let all_shown = eventually("all panels have data", PATIENCE, async || {
+        let all_shown = eventually("all panels have data", TIMEOUT, async || {
             // Rates need calls and writes between two scrapes.
             if caller.open() < 2 {
                 caller.dial(Dial { talk: Some(Duration::from_secs(1)), ..dial.clone() });

@@ -107,7 +107,8 @@ fn calls_of_each_named_profile_survive_their_pop() {
 fn calls_of_registered_phones_survive_their_pop() {
     run(async {
         let mut drill = small("phones-pop-kill")?;
-        (drill.load.new, drill.verdict.new_calls) = (None, None);
+        drill.load.new = None;
+        drill.verdict.new_calls = None;
         drill.verdict.audio_back = Limits::default();
         drill.faults[0].at = Duration::from_secs(1);
         let outcome = drill::perform(drill, &once()?, &mut Screen::stdout()).await?;
@@ -121,7 +122,8 @@ fn a_call_of_each_flow_moves(name: &str) {
     run(async {
         let mut drill = small(name)?;
         drill.load.calls = u32::try_from(drill.load.flows.len())?;
-        (drill.load.new, drill.verdict.new_calls) = (None, None);
+        drill.load.new = None;
+        drill.verdict.new_calls = None;
         drill.verdict.audio_back = Limits::default();
         drill.faults[0].at = Duration::from_secs(1);
         let outcome = drill::perform(drill, &once()?, &mut Screen::stdout()).await?;
@@ -138,7 +140,8 @@ fn a_call_of_each_flow_moves(name: &str) {
 fn a_restarted_pop_costs_no_call() {
     run(async {
         let mut drill = small("restart")?;
-        (drill.load.new, drill.verdict.new_calls) = (None, None);
+        drill.load.new = None;
+        drill.verdict.new_calls = None;
         drill.verdict.gap = Limits::default();
         drill.faults[0].at = Duration::from_secs(1);
         let outcome = drill::perform(drill, &once()?, &mut Screen::stdout()).await?;
@@ -154,7 +157,8 @@ fn a_restarted_pop_costs_no_call() {
 fn an_upgrade_that_changes_no_version_fails() {
     run(async {
         let mut drill = small("upgrade")?;
-        (drill.load.calls, drill.load.new) = (1, None);
+        drill.load.calls = 1;
+        drill.load.new = None;
         drill.faults[0].at = Duration::ZERO;
         for (from, words) in [(None, "--from DIR"), (Some(bin_dir()?), "as before")] {
             let settings = Settings { from, ..once()? };
@@ -171,7 +175,8 @@ fn an_upgrade_that_changes_no_version_fails() {
 fn calls_that_nobody_can_save_are_not_called_saved() {
     run(async {
         let mut drill = small("region-loss")?;
-        (drill.load.sipp, drill.load.baresip) = (0, 0);
+        drill.load.sipp = 0;
+        drill.load.baresip = 0;
         drill.load.new = None;
         drill.verdict.new_calls = None;
         drill.faults[0].at = Duration::from_secs(1);

@@ -14,7 +14,7 @@ use tests::scene::{FRA, Scene};
 
 use crate::run;
 
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 async fn meshctl(scene: &Scene, line: &str) -> Result<Value> {
     let words: Vec<_> = line.split(' ').chain(["--output", "json"]).collect();
@@ -30,19 +30,20 @@ async fn start(outbox: &TcpListener) -> Result<Scene> {
     let outbox = format!("\n[[outbox]]\nname = \"b\"\nurl = \"nats://{}\"\n", outbox.local_addr()?);
     fs::write(&config, fs::read_to_string(&config)? + &outbox)?;
     mesh.launch()?;
-    mesh.ready(PATIENCE).await?;
+    mesh.ready(TIMEOUT).await?;
     let scene = Scene { mesh, revision: 0 };
     let host = scene.carrier("fra1")?;
     meshctl(&scene, &format!("trunks put pbx --pop fra1 --source {host} --default-region DE"))
         .await?;
     meshctl(&scene, &format!("trunks put carrier-fra1 --pop fra1 --host {host}")).await?;
-    scene.mesh.in_view(scene.route("49", &["fra1"]).await?, PATIENCE).await?;
+    scene.mesh.in_view(scene.route("49", &["fra1"]).await?, TIMEOUT).await?;
     Ok(scene)
 }
 
 /// Puts a file for each call into a new domain, named as recorders do.
 async fn record(scene: &Scene, dir: &Path, calls: &[Value]) -> Result<Vec<PathBuf>> {
-    let (at, mut files) = (dir.display(), Vec::new());
+    let at = dir.display();
+    let mut files = Vec::new();
     meshctl(scene, &format!("recording keygen {at}/key")).await?;
     meshctl(scene, &format!("domains put eu --place {at} --public-key {at}/key.pub")).await?;
     for (n, call) in calls.iter().filter_map(|call| call["call_id"].as_str()).enumerate() {
@@ -65,11 +66,12 @@ fn a_person_leaves_every_file_and_a_lost_pop_is_named() {
     run(async {
         let silent = TcpListener::bind("127.0.0.1:0")?;
         let mut scene = start(&silent).await?;
-        let (host, dir) = (scene.carrier("fra1")?, tempfile::tempdir()?);
+        let host = scene.carrier("fra1")?;
+        let dir = tempfile::tempdir()?;
         let _callee = Sipp::callee("uas", (host, SIP_PORT).into(), 2).start(dir.path())?;
         for (count, number) in [(1, "03012345678"), (2, "03087654321")] {
             let caller = Sipp::caller("uac", (host, 6060).into(), scene.sip("fra1")?, number, 1);
-            assert_eq!(caller.start(dir.path())?.finish(PATIENCE).await?.successful, 1);
+            assert_eq!(caller.start(dir.path())?.finish(TIMEOUT).await?.successful, 1);
             scene.wait_for_cdrs("fra1", count).await?;
         }
         let before = scene.cdrs("fra1")?;

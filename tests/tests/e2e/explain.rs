@@ -13,7 +13,7 @@ use tests::scene::{IAD, Scene, sum};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-use crate::machine::{PATIENCE, logged, prepare, sh};
+use crate::machine::{TIMEOUT, logged, prepare, sh};
 use crate::run;
 
 async fn say(scene: &Scene, line: &str) -> Result<String> {
@@ -40,21 +40,23 @@ async fn start(homer: &UdpSocket, collector: &WebServer) -> Result<Scene> {
     );
     fs::write(&file, fs::read_to_string(&file)?.replace("[admin]\n", &admin))?;
     mesh.launch()?;
-    mesh.ready(PATIENCE).await?;
-    mesh.linked(PATIENCE).await?;
+    mesh.ready(TIMEOUT).await?;
+    mesh.linked(TIMEOUT).await?;
     let scene = Scene { mesh, revision: 0 };
-    let (pbx, carrier) = (scene.carrier("fra1")?, scene.carrier("iad1")?);
+    let pbx = scene.carrier("fra1")?;
+    let carrier = scene.carrier("iad1")?;
     say(&scene, &format!("trunks put pbx --pop fra1 --source {pbx} --max-calls 7")).await?;
     let put = format!("trunks put carrier-iad1 --pop iad1 --host {carrier} --set");
     let put: Vec<_> = put.split(' ').chain(["headers.rules=out set X-Account: hunter2"]).collect();
     scene.mesh.meshctl(&put).await?;
-    scene.mesh.in_view(scene.route("1202", &["iad1"]).await?, PATIENCE).await?;
+    scene.mesh.in_view(scene.route("1202", &["iad1"]).await?, TIMEOUT).await?;
     Ok(scene)
 }
 
 /// One call is answered and traced, and one has no route.
 async fn place_calls(scene: &Scene) -> Result<()> {
-    let (dir, notes) = (scene.mesh.dir(), scene.mesh.dir().join("notes"));
+    let dir = scene.mesh.dir();
+    let notes = scene.mesh.dir().join("notes");
     let mut trace =
         scene.mesh.meshctl_command(&["trace", "--trunk=carrier-iad1", "--whole", "--count=3"]);
     let mut trace =
@@ -69,9 +71,9 @@ async fn place_calls(scene: &Scene) -> Result<()> {
             number,
             1,
         );
-        assert_eq!(caller.start(dir)?.finish(PATIENCE).await?.successful, successful);
+        assert_eq!(caller.start(dir)?.finish(TIMEOUT).await?.successful, successful);
     }
-    ensure!(timeout(PATIENCE, trace.wait()).await??.success());
+    ensure!(timeout(TIMEOUT, trace.wait()).await??.success());
     let traced = fs::read_to_string(dir.join("trace"))?;
     ensure!(traced.contains("iad1 -> udp:") && traced.contains("X-Account: xxxxxxx\n"), "{traced}");
     scene.wait_for_cdrs("fra1", 2).await.map(drop)
@@ -131,7 +133,7 @@ async fn knock_from_next_door(scene: &Scene) -> Result<()> {
     )
     .await?;
     socket.send_to(b"INVITE sip:2@a SIP/2.0\r\n\r\n", scene.sip("fra1")?).await?;
-    eventually("both are counted", PATIENCE, async || {
+    eventually("both are counted", TIMEOUT, async || {
         let source = &ask(scene, "trunks unknown").await?["sources"][0];
         ensure!(source["address"] == next_door.to_string() && source["nearest_trunk"] == "pbx");
         Ok((source["invites"] == 2).then_some(()))
@@ -141,17 +143,17 @@ async fn knock_from_next_door(scene: &Scene) -> Result<()> {
 
 async fn check_exports(homer: &UdpSocket, collector: &WebServer, records: &[Value]) -> Result<()> {
     let mut packet = Vec::with_capacity(4_096);
-    timeout(PATIENCE, homer.recv_buf(&mut packet)).await??;
+    timeout(TIMEOUT, homer.recv_buf(&mut packet)).await??;
     assert_eq!(
         packet[..6],
         [b"HEP3".as_slice(), &u16::try_from(packet.len())?.to_be_bytes()].concat()
     );
-    let (text, call) =
-        (String::from_utf8_lossy(&packet), records[0]["call_id"].as_str().context("no id")?);
+    let text = String::from_utf8_lossy(&packet);
+    let call = records[0]["call_id"].as_str().context("no id")?;
     ensure!(
         text.contains(&format!("\0\0\0\x11\0\x26{call}\0\0\0\x0f")) && text.contains("INVITE sip:")
     );
-    let span = eventually("the failed call is a span", PATIENCE, async || {
+    let span = eventually("the failed call is a span", TIMEOUT, async || {
         let posts = collector.posts();
         let posts = posts.iter().map(|post| serde_json::from_slice::<Value>(&post.body));
         let spans = posts.collect::<Result<Vec<_>, _>>()?.into_iter().filter_map(|post| {
@@ -200,14 +202,14 @@ fn a_call_is_traced_found_drawn_counted_and_erased() {
 
         let copies = format!("cat {:?}/data/iad1/copies/fra1/*", scene.mesh.dir());
         let are_copied = async || Ok(sh(&copies).ok().filter(|text| text.lines().count() == 2));
-        eventually("both records are copied", PATIENCE, are_copied).await?;
+        eventually("both records are copied", TIMEOUT, are_copied).await?;
         say(&scene, &format!("erase {IAD}")).await?;
         let all = ask(&scene, "call find").await?.to_string();
         ensure!(all.contains("erased") && !all.contains("5550123"), "{all}");
 
         scene.mesh.kill(&Node::pop("fra1"))?;
         let find = async || Ok(say(&scene, "call find +33123456789 --timeout 2").await.ok());
-        let found = eventually("the call of the lost POP is found", PATIENCE, find).await?;
+        let found = eventually("the call of the lost POP is found", TIMEOUT, find).await?;
         ensure!(found.contains("pbx@fra1"), "{found}");
         Ok(())
     });

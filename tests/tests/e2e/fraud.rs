@@ -13,7 +13,7 @@ use tests::scene::{FRA, IAD, Scene};
 
 use crate::run;
 
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 const SATELLITE: &str = "+881612345678";
 
 /// Runs a command, and waits until the POPs know of it.
@@ -21,13 +21,13 @@ async fn meshctl(scene: &Scene, line: &str) -> Result<Value> {
     let words: Vec<_> = line.split(' ').chain(["--output", "json"]).collect();
     let said: Value = serde_json::from_str(&scene.mesh.meshctl(&words).await?)?;
     if let Some(revision) = said["revision"].as_u64() {
-        scene.mesh.in_view(revision, PATIENCE).await?;
+        scene.mesh.in_view(revision, TIMEOUT).await?;
     }
     Ok(said)
 }
 
 async fn wait_for(scene: &Scene, line: &str, field: &str, expected: Value) -> Result<()> {
-    eventually(&format!("{field} of `{line}` is {expected}"), PATIENCE, async || {
+    eventually(&format!("{field} of `{line}` is {expected}"), TIMEOUT, async || {
         Ok((meshctl(scene, line).await?.pointer(field) == Some(&expected)).then_some(()))
     })
     .await
@@ -41,7 +41,8 @@ async fn start() -> Result<(Scene, WebServer)> {
     let mesh = Mesh::prepare(&plan)?;
     let pbx = mesh.site("fra1")?.carrier;
     let web = WebServer::start(pbx, Box::new(|_| Vec::new())).await?;
-    let (config, secret) = (mesh.config(&Node::pop("fra1")), mesh.dir().join("secret"));
+    let config = mesh.config(&Node::pop("fra1"));
+    let secret = mesh.dir().join("secret");
     fs::write(&secret, format!("whsec_{}", "abcd".repeat(11)))?;
     let outbox = format!(
         "\n[[outbox]]\nname = 'a'\nurl = '{}'\nsecret_file = {secret:?}\nevents = ['fraud.alarm']\n",
@@ -75,7 +76,7 @@ async fn wait_for_record(scene: &Scene, to: &str, cause: &str, status: u16) -> R
     let is_it = |record: &Value| {
         record["to"] == to && record["cause"] == cause && record["status"] == status
     };
-    eventually(&format!("a record of {cause} {status}"), PATIENCE, async || {
+    eventually(&format!("a record of {cause} {status}"), TIMEOUT, async || {
         Ok(scene.cdrs("fra1").unwrap_or_default().iter().any(is_it).then_some(()))
     })
     .await
@@ -108,7 +109,7 @@ fn a_stolen_trunk_is_held_capped_and_cut_off_and_the_operator_hears_of_it() {
         wait_for_record(&scene, IAD, "destination_closed", 200).await?;
         let fra1 = Node::pop("fra1");
         assert!(scene.metric(&fra1, "pop_fraud_alarms_total").await? >= 2.0);
-        eventually("the alarm is in the log and at the webhook", PATIENCE, async || {
+        eventually("the alarm is in the log and at the webhook", TIMEOUT, async || {
             let log = scene.mesh.process(&fra1).map(|process| process.log_tail(10_000));
             let events: Vec<u8> = web.posts().into_iter().flat_map(|post| post.body).collect();
             let is_told = log.unwrap_or_default().contains("fraud alarm")

@@ -182,7 +182,8 @@ const DROPPED: &str = "pop_sip_dropped_messages_total";
 fn noise_on_the_sip_ports() {
     run(async {
         let mut scene = Scene::start().await?;
-        let (node, sip) = (Node::pop("fra1"), scene.sip("fra1")?);
+        let node = Node::pop("fra1");
+        let sip = scene.sip("fra1")?;
         let before = scene.metric(&node, DROPPED).await?;
         let mut rng = Rng::new(SEED);
         let from = (scene.carrier("fra1")?, 6061).into();
@@ -325,7 +326,7 @@ fn noise_on_the_api() {
         let files = authority.issue(&identity, "eve", None)?;
         let ca = scene.mesh.operator().ca.clone();
         let eve = Client::new(scene.mesh.api(), &Files { ca, ..files })?;
-        let eve = eve.with_patience(Duration::from_millis(500));
+        let eve = eve.with_timeout(Duration::from_millis(500));
         assert!(eve.pops().await.is_err(), "a stranger's certificate was good enough");
         // It still serves those it knows.
         scene.mesh.client().pops().await?;

@@ -43,7 +43,8 @@ fn sipp_hears_nothing_of_the_move() {
 
 /// The billed record of fra1 reaches the disk of the only other POP that lives.
 async fn wait_for_copy(scene: &Scene) -> Result<()> {
-    let (copies, records) = (scene.mesh.dir().join("data/sin1/copies/fra1"), scene.cdrs("fra1")?);
+    let copies = scene.mesh.dir().join("data/sin1/copies/fra1");
+    let records = scene.cdrs("fra1")?;
     let has_it = |file: std::fs::DirEntry| {
         let text = std::fs::read_to_string(file.path()).unwrap_or_default();
         text.lines()
@@ -74,7 +75,8 @@ fn baresip_hangs_up_where_the_lost_pop_was() {
         scene.mesh.kill(&Node::pop("iad1"))?;
         caller.hears(TAIL_PACKETS, MOVED).await?;
         bert.hang_up().await?;
-        let (report, from) = (caller.report().await?, scene.sip("fra1")?);
+        let report = caller.report().await?;
+        let from = scene.sip("fra1")?;
         assert_eq!((&report.end, report.bye), (&End::Completed, Some(Bye::Received(from))));
         println!("the caller heard nothing for {:?}", report.heard.longest_gap);
         record(&scene, "local").await

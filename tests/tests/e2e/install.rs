@@ -35,7 +35,8 @@ struct Reader {
 
 impl Reader {
     fn at(switch: &Host) -> Result<Self> {
-        let (mut hosts, mut ssh) = (BTreeMap::new(), String::from("#!/bin/sh\nto=$1; shift\n"));
+        let mut hosts = BTreeMap::new();
+        let mut ssh = String::from("#!/bin/sh\nto=$1; shift\n");
         for (name, n) in [("fra1", 1), ("fra2", 2), ("fra3", 3), ("iad1", 4)] {
             let host = switch.attach(&format!("192.0.2.{n}"))?;
             let entrance = host.entrance().join(" ");

@@ -12,7 +12,7 @@ use tests::peers::eventually;
 
 use crate::run;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Certificates, elections, three POPs, routers: on a busy machine.
 const UP: Duration = Duration::from_secs(90);
 
@@ -24,7 +24,7 @@ struct Lab {
 /// However a test ends, what it started does, too: killed, `chaos lab up` could not clean up.
 impl Drop for Lab {
     fn drop(&mut self) {
-        _ = self.up.stop(PATIENCE);
+        _ = self.up.stop(TIMEOUT);
     }
 }
 
@@ -82,7 +82,7 @@ impl Lab {
         let nodes = facts["nodes"].as_array().context("no nodes")?;
         let fra1 = nodes.iter().find(|node| node["node"] == "fra1").context("no fra1")?;
         let address = fra1["admin"].as_str().context("no address")?.parse()?;
-        eventually(what, PATIENCE, async || {
+        eventually(what, TIMEOUT, async || {
             let all: Value = serde_json::from_str(&admin::get(address, "/paths").await?)?;
             let peers = all["peers"].as_array().cloned().unwrap_or_default();
             let sin1 = peers.into_iter().find(|peer| peer["peer"] == "sin1").unwrap_or_default();
@@ -142,7 +142,8 @@ fn a_lab_is_brought_up_hurt_healed_and_taken_down() {
 
         lab.done("do cut upstream fra1/1")?;
         lab.done("do cut upstream fra1/1 --undo")?;
-        let (healed, ways) = (lab.facts()?, ways.len());
+        let healed = lab.facts()?;
+        let ways = ways.len();
         let healed = healed["ways"].as_array().context("no ways")?;
         let as_before =
             healed.iter().filter(|way| longer(way)).count() == 2 && healed.len() == ways;
@@ -186,7 +187,7 @@ fn a_lab_is_brought_up_hurt_healed_and_taken_down() {
         ensure!(again.0 == Some(2) && again.1.contains("chaos lab down"), "{again:?}");
 
         lab.done("down")?;
-        let ended = lab.up.wait(PATIENCE).context("the lab does not end")?;
+        let ended = lab.up.wait(TIMEOUT).context("the lab does not end")?;
         ensure!(ended.success(), "{}", lab.up.log_tail(3));
         ensure!(left(lab.dir.path())?.is_empty(), "left: {:?}", left(lab.dir.path())?);
         let nobody = lab.tell("show")?;

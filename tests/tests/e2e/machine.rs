@@ -10,7 +10,7 @@ use chaos::lab::{Mesh, Topology, bin_dir};
 use tests::peers::eventually;
 
 /// Generous: the machine may be busy.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 const INSIDE: &str = "VOXMESH_TEST_MACHINE";
 
 /// Starts this program again in the namespaces, where the test of that name runs `scenario`.
@@ -57,5 +57,5 @@ pub(crate) fn set(file: &Path, table: &str, key: &str, value: impl std::fmt::Deb
 pub(crate) async fn logged(log: &Path, words: &str) -> Result<String> {
     let read = || std::fs::read_to_string(log).unwrap_or_default();
     let found = async || Ok(Some(read()).filter(|text| text.contains(words)));
-    eventually(words, PATIENCE, found).await.with_context(read)
+    eventually(words, TIMEOUT, found).await.with_context(read)
 }

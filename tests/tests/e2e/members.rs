@@ -14,15 +14,16 @@ use serde_json::{Value, json};
 use tests::peers::eventually;
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::machine::{PATIENCE, logged, prepare, set, sh};
+use crate::machine::{TIMEOUT, logged, prepare, set, sh};
 use crate::run;
 
 /// Waits until fra1 works with exactly these control nodes, and all of them hear it.
 async fn beats_at(mesh: &Mesh, nodes: &[SocketAddr]) -> Result<()> {
     let at = mesh.site("fra1")?.admin;
     let node = |at: &SocketAddr| json!({ "endpoint": at.to_string(), "heard": true });
-    let (wanted, mut status) = (nodes.iter().map(node).collect::<Value>(), Value::Null);
-    let waited = eventually(&format!("fra1 beats at {nodes:?}"), PATIENCE, async || {
+    let wanted = nodes.iter().map(node).collect::<Value>();
+    let mut status = Value::Null;
+    let waited = eventually(&format!("fra1 beats at {nodes:?}"), TIMEOUT, async || {
         let Ok(page) = admin::get(at, "/status").await else { return Ok(None) };
         status = serde_json::from_str(&page)?;
         Ok((status["control"] == wanted && status["view"]["live"] == true).then_some(()))
@@ -33,7 +34,9 @@ async fn beats_at(mesh: &Mesh, nodes: &[SocketAddr]) -> Result<()> {
 
 /// Node 4, the only one that renews certificates; its API is at port 7004 of node 3's address.
 fn start_fourth(mesh: &Mesh) -> Result<(Process, SocketAddr)> {
-    let (first, ip, dir) = (mesh.api()[0], mesh.api()[2].ip(), mesh.dir().display());
+    let first = mesh.api()[0];
+    let ip = mesh.api()[2].ip();
+    let dir = mesh.dir().display();
     let text = format!(
         "[node]\nid = 4\nregion = 'ap'\nmesh = 'demo'\ndata_dir = '{dir}/data/4'\njoin = ['{first}']\n\
          [api]\nlisten = '{ip}:7004'\n[admin]\nlisten = '{ip}:9094'\n\
@@ -55,7 +58,8 @@ fn age(dir: &Path) -> Result<String> {
     params.subject_alt_names.push(SanType::URI(identity.to_uri().try_into()?));
     let now = date_time_ymd(1970, 1, 1) + SystemTime::now().duration_since(UNIX_EPOCH)?;
     let day = Duration::from_secs(86_400);
-    (params.not_before, params.not_after) = (now - 9 * day, now + day);
+    params.not_before = now - 9 * day;
+    params.not_after = now + day;
     let key = KeyPair::generate()?;
     let pem = params.signed_by(&key, &issuer)?.pem() + &key.serialize_pem();
     fs::write(dir.join("pki/fra1.pem"), &pem)?;
@@ -63,7 +67,7 @@ fn age(dir: &Path) -> Result<String> {
 }
 
 async fn renewed(dir: &Path, aged: &str) -> Result<()> {
-    eventually("node 4 renews the certificate of fra1", PATIENCE, async || {
+    eventually("node 4 renews the certificate of fra1", TIMEOUT, async || {
         Ok((fs::read_to_string(dir.join("pki/fra1.pem"))? != aged).then_some(()))
     })
     .await
@@ -71,7 +75,7 @@ async fn renewed(dir: &Path, aged: &str) -> Result<()> {
 
 /// Waits until `meshctl status` lists these nodes, and those with `true` answer.
 async fn listed(mesh: &Mesh, nodes: &[(u64, bool)]) -> Result<()> {
-    eventually(&format!("status lists {nodes:?}"), PATIENCE, async || {
+    eventually(&format!("status lists {nodes:?}"), TIMEOUT, async || {
         let Ok(said) = mesh.meshctl(&["--output", "json", "status"]).await else { return Ok(None) };
         let status: Value = serde_json::from_str(&said)?;
         let row = |node: &Value| (node["node_id"].as_u64().unwrap_or(0), node["error"].is_null());
@@ -84,8 +88,10 @@ async fn listed(mesh: &Mesh, nodes: &[(u64, bool)]) -> Result<()> {
 #[test]
 fn a_pop_learns_of_a_replaced_member_and_remembers_it() {
     run(async {
-        let (mut mesh, fra) = (prepare(3, 1)?, Node::pop("fra1"));
-        let (dir, meshctl) = (mesh.dir().to_owned(), mesh.bin_dir().join("meshctl"));
+        let mut mesh = prepare(3, 1)?;
+        let fra = Node::pop("fra1");
+        let dir = mesh.dir().to_owned();
+        let meshctl = mesh.bin_dir().join("meshctl");
         // The lab keeps no key of its authority, so the mesh trusts a second one.
         sh(&format!(
             "cd {dir:?}; {meshctl:?} pki init --mesh demo --out ca
@@ -128,8 +134,11 @@ async fn forward(listener: TcpListener, node: SocketAddr) {
 #[test]
 fn sighup_reads_the_endpoints_again() {
     run(async {
-        let (mut mesh, fra) = (prepare(1, 1)?, Node::pop("fra1"));
-        let (node, file, log) = (mesh.api()[0], mesh.config(&fra), mesh.dir().join("log/fra1.log"));
+        let mut mesh = prepare(1, 1)?;
+        let fra = Node::pop("fra1");
+        let node = mesh.api()[0];
+        let file = mesh.config(&fra);
+        let log = mesh.dir().join("log/fra1.log");
         let silent = TcpListener::bind((node.ip(), 0)).await?;
         set(&file, "control", "endpoints", [silent.local_addr()?.to_string()])?;
         fs::write(mesh.dir().join("data/fra1/members.json"), "{\"members\":[{\"id")?;

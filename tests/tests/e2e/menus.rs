@@ -11,7 +11,7 @@ use chaos::lab::{Apps, Mesh, SIP_PORT, Topology, bin_dir};
 
 use crate::run;
 
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 const NUMBER: &str = "+493023125099";
 
 /// No route leads to the number of `sales`, so its callers get the voicemail.
@@ -25,7 +25,7 @@ const LATER: &str = "languages = ['en']\nsteps.start.play.en = 'WEB/4.wav'";
 async fn until(what: &str, is_true: impl Fn() -> bool) -> Result<()> {
     let began = Instant::now();
     while !is_true() {
-        ensure!(began.elapsed() < PATIENCE, "waited in vain for {what}");
+        ensure!(began.elapsed() < TIMEOUT, "waited in vain for {what}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     Ok(())
@@ -34,7 +34,7 @@ async fn until(what: &str, is_true: impl Fn() -> bool) -> Result<()> {
 /// Runs a command, and waits until all nodes know what it changed.
 async fn operate(mesh: &Mesh, line: &str) -> Result<()> {
     mesh.meshctl(&line.split(' ').collect::<Vec<_>>()).await?;
-    mesh.in_view(mesh.client().pops().await?.header.unwrap_or_default().revision, PATIENCE).await
+    mesh.in_view(mesh.client().pops().await?.header.unwrap_or_default().revision, TIMEOUT).await
 }
 
 async fn store(mesh: &Mesh, menu: &str, web: &WebServer) -> Result<()> {
@@ -69,7 +69,8 @@ fn a_caller_keeps_his_version_of_the_menu_on_a_new_node_and_leaves_a_message() {
             ..Topology::three_regions(&bin_dir()?)
         })
         .await?;
-        let (site, prompts) = (mesh.site("fra1")?.clone(), Prompts::cut(8)?);
+        let site = mesh.site("fra1")?.clone();
+        let prompts = Prompts::cut(8)?;
         let served = prompts.clone();
         let web = WebServer::start(
             site.carrier,
@@ -86,7 +87,9 @@ fn a_caller_keeps_his_version_of_the_menu_on_a_new_node_and_leaves_a_message() {
             diary: true,
             ..Config::new(SocketAddr::new(site.carrier, SIP_PORT))
         })?;
-        let (from, to, codecs) = ("+493023125911".into(), NUMBER.into(), vec![CODEC]);
+        let from = "+493023125911".into();
+        let to = NUMBER.into();
+        let codecs = vec![CODEC];
         let dial = Dial {
             proxy: site.sip,
             from,

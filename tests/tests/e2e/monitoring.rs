@@ -12,7 +12,7 @@ use serde_json::Value;
 use tests::peers::eventually;
 use tests::scene::sum;
 
-use crate::machine::{PATIENCE, logged, prepare, run_apart, set, sh};
+use crate::machine::{TIMEOUT, logged, prepare, run_apart, set, sh};
 use crate::run;
 
 const PROMETHEUS: &str = "127.0.0.1:9099";
@@ -29,7 +29,7 @@ fn example_admin(file: &str, behind: u32) -> Result<SocketAddr> {
 /// Waits until a query of PromQL comes to this value.
 async fn finds(query: &str, value: &str) -> Result<()> {
     let path = format!("/api/v1/query?query={query}");
-    eventually(&format!("{query} is {value}"), PATIENCE, async || {
+    eventually(&format!("{query} is {value}"), TIMEOUT, async || {
         let Ok(page) = admin::get(PROMETHEUS.parse()?, &path).await else { return Ok(None) };
         let answer: Value = serde_json::from_str(&page)?;
         Ok((answer["data"]["result"][0]["value"][1] == value).then_some(()))
@@ -41,7 +41,8 @@ async fn finds(query: &str, value: &str) -> Result<()> {
 fn prometheus_scrapes_with_the_shipped_file() {
     run_apart("monitoring::prometheus_scrapes_with_the_shipped_file", async {
         check_installed("prometheus", "prometheus")?;
-        let (mut mesh, mut pages) = (prepare(3, 3)?, Vec::new());
+        let mut mesh = prepare(3, 3)?;
+        let mut pages = Vec::new();
         for (place, site) in (0_u32..).zip(mesh.sites()) {
             let control = (Node::Control(u64::from(place) + 1), "control-plane.toml");
             for (node, example) in [(Node::pop(&site.id), "pop-node.toml"), control] {
@@ -69,7 +70,7 @@ fn prometheus_scrapes_with_the_shipped_file() {
         let file = mesh.dir().join("metrics");
         for at in pages {
             let scrape = async || Ok(admin::get(at, "/metrics").await.ok());
-            let text = eventually("a scrape", PATIENCE, scrape).await?;
+            let text = eventually("a scrape", TIMEOUT, scrape).await?;
             fs::write(&file, &text)?;
             let said = sh(&format!("promtool check metrics <{file:?}"))?;
             ensure!(said.is_empty(), "{at}: {said}");

@@ -57,9 +57,9 @@ impl Caller {
     }
 
     /// Waits until so many packets more were heard.
-    pub(crate) async fn hears(&self, packets: u64, patience: Duration) -> Result<()> {
+    pub(crate) async fn hears(&self, packets: u64, timeout: Duration) -> Result<()> {
         let before = self.received();
-        eventually(&format!("{packets} packets are heard"), patience, async || {
+        eventually(&format!("{packets} packets are heard"), timeout, async || {
             let over = self.agent.over();
             ensure!(over.0 == 0, "the call is over: {:?}", self.agent.reports()?);
             Ok((self.received() >= before + packets).then_some(()))

@@ -6,14 +6,15 @@ use anyhow::{bail, ensure};
 use chaos::lab::Node;
 use tests::peers::eventually;
 
-use crate::machine::{PATIENCE, logged, prepare, run_apart, set, sh};
+use crate::machine::{TIMEOUT, logged, prepare, run_apart, set, sh};
 use crate::run;
 
 #[test]
 fn every_address_of_an_advertised_name_is_dialed() {
     run_apart("network::every_address_of_an_advertised_name_is_dialed", async {
         let mut mesh = prepare(1, 2)?;
-        let (at, dir) = (mesh.site("iad1")?.overlay, mesh.dir().to_owned());
+        let at = mesh.site("iad1")?.overlay;
+        let dir = mesh.dir().to_owned();
         // The other family, an address where nobody listens, and only then the POP.
         let addresses = ["::1".to_owned(), "127.0.0.2".to_owned(), at.ip().to_string()];
         fs::write(dir.join("hosts"), addresses.join(" iad1.example\n") + " iad1.example\n")?;
@@ -38,7 +39,7 @@ fn a_restarted_pop_resets_the_connections_of_the_process_before() {
         let log = mesh.dir().join("log/fra1.log");
         // On a busy machine a start may take longer than the idle timeout, which proves nothing.
         for links in 1..=5 {
-            let text = eventually("fra1 has dialed iad1", PATIENCE, async || {
+            let text = eventually("fra1 has dialed iad1", TIMEOUT, async || {
                 let text = fs::read_to_string(&log)?;
                 Ok((text.matches("path up").count() >= links).then_some(text))
             })

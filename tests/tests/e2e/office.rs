@@ -28,7 +28,7 @@ use tests::peers::linphone::Linphone;
 use tests::peers::{eventually, tone};
 use tests::scene::Scene;
 
-use crate::machine::{PATIENCE, run_apart, sh};
+use crate::machine::{TIMEOUT, run_apart, sh};
 
 #[test]
 fn trunks_register_at_kamailio_and_asterisk_and_outlive_their_pop() {
@@ -50,7 +50,8 @@ async fn play(story: &str) -> Result<()> {
     plan.control.truncate(1);
     plan.pops.truncate(2);
     let scene = Scene { mesh: Mesh::start(&plan).await?, revision: 0 };
-    let (mut stage, began) = (Stage { parties: BTreeMap::new(), scene }, Instant::now());
+    let mut stage = Stage { parties: BTreeMap::new(), scene };
+    let began = Instant::now();
     for (number, line) in
         (1..).zip(text.lines()).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
     {
@@ -60,7 +61,7 @@ async fn play(story: &str) -> Result<()> {
             .await
             .with_context(|| format!("{}\n{file}:{number}: {line}", stage.unread()))?;
     }
-    stage.scene.idle(PATIENCE).await
+    stage.scene.idle(TIMEOUT).await
 }
 
 struct Stage {
@@ -73,13 +74,13 @@ impl Stage {
     async fn act(&mut self, line: &'static str) -> Result<()> {
         match split(line) {
             ("==", _) => {
-                self.scene.idle(PATIENCE).await?;
+                self.scene.idle(TIMEOUT).await?;
                 self.parties.values_mut().for_each(|(party, read)| *read = party.log().len());
                 Ok(())
             }
             ("$", command) => self.shell(command).map(drop),
             ("until", command) => {
-                let deadline = Instant::now() + PATIENCE;
+                let deadline = Instant::now() + TIMEOUT;
                 while let Err(why) = self.shell(command) {
                     anyhow::ensure!(Instant::now() < deadline, why);
                     tokio::time::sleep(Duration::from_millis(200)).await;
@@ -88,13 +89,13 @@ impl Stage {
             }
             ("settle", _) => {
                 let header = self.scene.mesh.client().pops().await?.header.context("no header")?;
-                self.scene.mesh.in_view(header.revision, PATIENCE).await
+                self.scene.mesh.in_view(header.revision, TIMEOUT).await
             }
             ("kill", pop) => self.scene.mesh.kill(&Node::pop(pop)),
             ("start", pop) => {
                 self.scene.mesh.restart(&Node::pop(pop))?;
-                self.scene.mesh.ready(PATIENCE).await?;
-                self.scene.mesh.linked(PATIENCE).await
+                self.scene.mesh.ready(TIMEOUT).await?;
+                self.scene.mesh.linked(TIMEOUT).await
             }
             (name, rest) => self.direct(name, rest).await,
         }
@@ -116,14 +117,14 @@ impl Stage {
                     fields.split(", ").filter_map(|field| field.split_once(": ")).collect();
                 pbx.act(action, &fields).await.map(drop)
             }
-            ("hears", Party::Baresip(phone)) => tone::hear(phone, rest.parse()?, PATIENCE).await,
+            ("hears", Party::Baresip(phone)) => tone::hear(phone, rest.parse()?, TIMEOUT).await,
             ("hears", Party::Linphone(phone)) => {
-                tone::hear_in(&|| phone.heard(), rest.parse()?, PATIENCE).await
+                tone::hear_in(&|| phone.heard(), rest.parse()?, TIMEOUT).await
             }
             ("logs", party) => {
                 let from = *read;
                 let find = async || Ok(party.log().get(from..).and_then(|news| news.find(rest)));
-                *read += eventually(rest, PATIENCE, find).await? + rest.len();
+                *read += eventually(rest, TIMEOUT, find).await? + rest.len();
                 Ok(())
             }
             _ => bail!("{name} cannot do that"),
@@ -131,7 +132,8 @@ impl Stage {
     }
 
     fn shell(&self, command: &str) -> Result<String> {
-        let (dir, meshctl) = (self.scene.mesh.dir(), self.scene.mesh.bin_dir().join("meshctl"));
+        let dir = self.scene.mesh.dir();
+        let meshctl = self.scene.mesh.bin_dir().join("meshctl");
         sh(&format!(
             "cd {dir:?}; meshctl() {{ {meshctl:?} --config operator.toml \"$@\"; }}; {command}"
         ))
@@ -160,7 +162,8 @@ impl Party {
     async fn start(name: &'static str, line: &'static str, mesh: &Mesh) -> Result<Self> {
         let words: Vec<&'static str> = line.split(' ').collect();
         let [program, host, first, more @ ..] = words.as_slice() else { bail!("too few words") };
-        let (dir, address) = (mesh.dir().join(name), host.parse()?);
+        let dir = mesh.dir().join(name);
+        let address = host.parse()?;
         let pairs = more.iter().filter_map(|word| word.split_once('='));
         let values =
             pairs.fold(Values::default(), |values, (name, value)| values.with(name, value));

@@ -57,14 +57,16 @@ async fn connect(mesh: &Mesh) -> Result<UdpSocket> {
 }
 
 async fn each_call_of_a_burst_gets_a_response(mesh: &mut Mesh) -> Result<()> {
-    let (socket, pop) = (connect(mesh).await?, Node::pop("fra1"));
+    let socket = connect(mesh).await?;
+    let pop = Node::pop("fra1");
     mesh.signal(&pop, Signal::STOP)?;
     for call in 0..BURST {
         invite(&socket, FRA, &call.to_string(), "").await?;
     }
     invite(&socket, "112", "sos", "").await?;
     mesh.signal(&pop, Signal::CONT)?;
-    let (mut responses, began) = (BTreeMap::new(), std::time::Instant::now());
+    let mut responses = BTreeMap::new();
+    let began = std::time::Instant::now();
     while responses.len() <= BURST {
         ensure!(began.elapsed() < 3 * SOON, "only {} calls got a response", responses.len());
         let (call, text) = response(&socket).await?;
@@ -111,7 +113,9 @@ fn a_cold_pop_sheds_a_burst_and_bans_a_guesser() {
         mesh.recipe_mut(&Node::pop("fra1"))?.env.retain(|(name, _)| name != "VOXMESH_SHED");
         mesh.launch()?;
         mesh.ready(4 * SOON).await?;
-        let (username, password, realm) = ("pbx".into(), "long and secret".into(), "r".into());
+        let username = "pbx".into();
+        let password = "long and secret".into();
+        let realm = "r".into();
         let trunk = Trunk {
             trunk_id: "office".into(),
             pop_ids: vec!["fra1".into()],

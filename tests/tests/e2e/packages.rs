@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use tests::container::{Container, SSH};
 use tests::peers::eventually;
 
-use crate::machine::{PATIENCE, run_apart, sh};
+use crate::machine::{TIMEOUT, run_apart, sh};
 
 const CALLS: usize = 100;
 const PIDS: &str = "pidof pop-node control-plane";
@@ -34,7 +34,9 @@ impl Site {
     }
 
     fn run(&self, script: &str) -> Result<String> {
-        let (dir, source, programs) = (self.dir.path(), tests::root(), chaos::lab::bin_dir()?);
+        let dir = self.dir.path();
+        let source = tests::root();
+        let programs = chaos::lab::bin_dir()?;
         sh(&format!(
             "cd {dir:?}; export SOURCE={source:?} FROM={programs:?} XDG_CONFIG_HOME=$PWD
              export PATH=$PWD:$FROM:$PATH DPKG_DEB_COMPRESSOR_TYPE=gzip DPKG_DEB_COMPRESSOR_LEVEL=1
@@ -50,7 +52,7 @@ impl Site {
     }
 
     async fn until(&self, script: &str) -> Result<()> {
-        let done = eventually(script, PATIENCE, async || Ok(self.run(script).ok())).await;
+        let done = eventually(script, TIMEOUT, async || Ok(self.run(script).ok())).await;
         done.map(drop).with_context(|| self.journal())
     }
 
@@ -102,7 +104,8 @@ fn are_installed_upgraded_and_purged() {
 
 /// Installs a control node and a POP as the README of 0.1.0 said.
 fn install_released(site: &Site, n: usize) -> Result<()> {
-    let (ip, etc) = (format!("192.0.2.{n}"), "/etc/voxmesh");
+    let ip = format!("192.0.2.{n}");
+    let etc = "/etc/voxmesh";
     let tls = |name: &str| {
         format!(
             "tls = {{ ca = '{etc}/ca.pem', cert = '{etc}/{name}.pem', key = '{etc}/{name}.key' }}"
@@ -171,7 +174,7 @@ async fn all_talk(agents: &[Agent; 2]) -> Result<()> {
     let hearing =
         || agents.iter().flat_map(Agent::live).filter(|side| side.last_voice > since).count();
     let all = async || Ok((hearing() == 2 * CALLS).then_some(()));
-    eventually("all calls are heard", PATIENCE, all)
+    eventually("all calls are heard", TIMEOUT, all)
         .await
         .with_context(|| format!("{} sides hear", hearing()))
 }
@@ -220,9 +223,7 @@ fn three_hosts_come_from_the_release_under_calls() {
         }
         site.run("meshctl pops --output json | jq -e 'all(.cordoned | not)'; meshctl upgrade | grep '^0 nodes'")?;
         agents[0].hang_up_all();
-        eventually("all calls end", PATIENCE, async || {
-            Ok(agents[1].live().is_empty().then_some(()))
-        })
-        .await
+        eventually("all calls end", TIMEOUT, async || Ok(agents[1].live().is_empty().then_some(())))
+            .await
     });
 }

@@ -12,7 +12,7 @@ use tests::scene::{FRA, Scene};
 
 use crate::run;
 
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 async fn meshctl(scene: &Scene, line: &str) -> Result<String> {
     scene.mesh.meshctl(&line.split_whitespace().collect::<Vec<_>>()).await
@@ -80,17 +80,18 @@ fn a_call_takes_the_cheapest_trunk_and_is_priced_also_without_the_control_plane(
         provision(&mut scene).await?;
         explain(&scene).await?;
 
-        let (host, dir) = (scene.carrier("fra1")?, tempfile::tempdir()?);
+        let host = scene.carrier("fra1")?;
+        let dir = tempfile::tempdir()?;
         let _callee = Sipp::callee("uas", SocketAddr::new(host, SIP_PORT), 1).start(dir.path())?;
         scene.copy_on_disk("fra1").await?;
         for node in scene.mesh.nodes().cloned().collect::<Vec<_>>() {
             scene.mesh.kill(&node)?;
         }
         scene.mesh.restart(&Node::pop("fra1"))?;
-        eventually("the POP is back", PATIENCE, async || Ok(scene.status("fra1").await.ok()))
+        eventually("the POP is back", TIMEOUT, async || Ok(scene.status("fra1").await.ok()))
             .await?;
         let caller = Sipp::caller("uac", (host, 6060).into(), scene.sip("fra1")?, "03012345678", 1);
-        assert_eq!(caller.start(dir.path())?.finish(PATIENCE).await?.successful, 1);
+        assert_eq!(caller.start(dir.path())?.finish(TIMEOUT).await?.successful, 1);
         let record = scene.wait_for_cdrs("fra1", 1).await?.remove(0);
         for (field, expected) in [
             ("/trunk_out", json!("cheap")),

@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};
 
-use crate::machine::{PATIENCE, sh};
+use crate::machine::{TIMEOUT, sh};
 use crate::run;
 
 const RECORDERS: [&str; 2] = ["rec1", "rec2"];
@@ -75,7 +75,8 @@ impl Stage {
         })
         .await?;
         let agent = |pop| Agent::start(Config::new((scene.carrier(pop)?, SIP_PORT).into()));
-        let (caller, callee) = (agent("fra1")?, agent("iad1")?);
+        let caller = agent("fra1")?;
+        let callee = agent("iad1")?;
         let mut stage = Self { scene, caller, callee, env: Vec::new(), bucket: None };
         let listener = TcpListener::bind((stage.caller.address().ip(), 0)).await?;
         let url = format!("http://{}/", listener.local_addr()?);
@@ -98,7 +99,7 @@ impl Stage {
         moto.args(["-m", "moto.server", "-p", "9000", "-H", &address.ip().to_string()]);
         self.bucket =
             Some(moto.stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).spawn()?);
-        eventually("moto listens", PATIENCE, async || Ok(TcpStream::connect(address).await.ok()))
+        eventually("moto listens", TIMEOUT, async || Ok(TcpStream::connect(address).await.ok()))
             .await?;
         sh(&format!("curl -sSf --noproxy '*' -X PUT http://{address}/calls"))?;
         let url = format!("http://{address}");
@@ -128,7 +129,7 @@ impl Stage {
 
     async fn await_recorders(&self, name: &str, count: f64) -> Result<()> {
         for node in self.scene.mesh.apps() {
-            eventually(&format!("{name} of {} is {count}", node.id), PATIENCE, async || {
+            eventually(&format!("{name} of {} is {count}", node.id), TIMEOUT, async || {
                 let metrics = admin::get(node.admin, "/metrics").await.unwrap_or_default();
                 Ok((sum(&metrics, name) == count).then_some(()))
             })
@@ -140,7 +141,7 @@ impl Stage {
     /// Waits until the callees of so many calls have heard another second.
     async fn talk(&self, calls: usize) -> Result<()> {
         let before = self.callee.live();
-        eventually("they talk", PATIENCE, async || {
+        eventually("they talk", TIMEOUT, async || {
             let had = |number| {
                 before.iter().find(|call| call.number == number).map_or(0, |call| call.received)
             };
@@ -152,8 +153,11 @@ impl Stage {
     }
 
     fn dial(&self, from: &str) -> Result<()> {
-        let (proxy, from, to) = (self.scene.sip("fra1")?, from.into(), SIN.into());
-        let (codecs, digits) = (vec![Codec::Pcmu], String::new());
+        let proxy = self.scene.sip("fra1")?;
+        let from = from.into();
+        let to = SIN.into();
+        let codecs = vec![Codec::Pcmu];
+        let digits = String::new();
         self.caller.dial(Dial { proxy, from, to, codecs, talk: None, digits, srtp: false });
         Ok(())
     }
@@ -170,10 +174,11 @@ impl Stage {
         let token = self.meshctl("apps token create desk --role operator").await?;
         let token = token["token"].as_str().context("no token")?;
         let revision = self.scene.route("1202", &["iad1"]).await?;
-        self.scene.mesh.in_view(revision, PATIENCE).await?;
+        self.scene.mesh.in_view(revision, TIMEOUT).await?;
         self.dial(PAYING)?;
         self.talk(1).await?;
-        let (paying, api) = (self.find_call().await?, self.scene.mesh.app("rec1")?.api);
+        let paying = self.find_call().await?;
+        let api = self.scene.mesh.app("rec1")?.api;
         let set = async |status: &str| {
             let url = format!(
                 "http://{api}/2010-04-01/Accounts/AC/Calls/CA{paying}/Recordings/Twilio.CURRENT.json"
@@ -187,7 +192,7 @@ impl Stage {
         set("paused").await?;
         self.dial(FRA)?;
         self.talk(2).await?;
-        eventually("all halves are guarded", PATIENCE, async || {
+        eventually("all halves are guarded", TIMEOUT, async || {
             let unguarded = self.scene.metric(&Node::pop("fra1"), "pop_unguarded_halves").await?;
             Ok((unguarded == 0.0).then_some(()))
         })
@@ -233,7 +238,7 @@ impl Stage {
         for node in RECORDERS {
             let spool = self.scene.mesh.dir().join("data").join(node).join("recordings");
             let is_empty = async || Ok(std::fs::read_dir(&spool)?.next().is_none().then_some(()));
-            eventually("all is uploaded", PATIENCE, is_empty).await?;
+            eventually("all is uploaded", TIMEOUT, is_empty).await?;
         }
         let mut all: [Value; 2] = serde_json::from_value(self.meshctl("recording list").await?)?;
         all.sort_by_key(|listed| listed["call_id"] == paying);
@@ -254,7 +259,8 @@ impl Stage {
 
     /// Both channels as sox reads them from `get`, which is what `play` plays.
     async fn fetch(&self, verified: &Value) -> Result<[Vec<i16>; 2]> {
-        let (id, dir) = (verified["id"].as_str().context("no id")?, self.scene.mesh.dir());
+        let id = verified["id"].as_str().context("no id")?;
+        let dir = self.scene.mesh.dir();
         self.meshctl(&format!("recording get {id} --private-key eu.key")).await?;
         let mut play =
             self.scene.mesh.meshctl_command(&["recording", "play", id, "--private-key", "eu.key"]);

@@ -29,7 +29,8 @@ fn a_revoked_pop_loses_its_links_and_its_call_goes_on() {
             let address = SocketAddr::new(scene.carrier(pop)?, SIP_PORT);
             Agent::start(Config { diary: true, ..Config::new(address) })
         };
-        let (caller, callee) = (agent("fra1")?, agent("iad1")?);
+        let caller = agent("fra1")?;
+        let callee = agent("iad1")?;
         let talk = async || {
             let since = Some(chaos::endpoint::now());
             eventually("the call is heard both ways", MOVED, async || {

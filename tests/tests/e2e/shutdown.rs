@@ -49,7 +49,8 @@ impl Story {
             let address = SocketAddr::new(scene.carrier(pop)?, SIP_PORT);
             Agent::start(Config { reinvites, diary: true, ..Config::new(address) })
         };
-        let (caller, callee) = (agent("fra1")?, agent("iad1")?);
+        let caller = agent("fra1")?;
+        let callee = agent("iad1")?;
         let mut story = Self { caller, callee, scene, unit, _host: host };
         story.back(2).await?;
         callers.iter().try_for_each(|from| story.dial(from))?;

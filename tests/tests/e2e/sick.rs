@@ -92,8 +92,11 @@ fn drill_link_flaps() {
 fn a_mesh_that_is_starved_as_a_whole_moves_no_call_and_loses_none() {
     run(async {
         let mut drill = short("pop-starved")?;
-        (drill.load.new, drill.verdict.new_calls, drill.verdict.whole) = (None, None, None);
-        (drill.faults[0].target, drill.verdict.two_way) = (Target::All, Duration::from_secs(10));
+        drill.load.new = None;
+        drill.verdict.new_calls = None;
+        drill.verdict.whole = None;
+        drill.faults[0].target = Target::All;
+        drill.verdict.two_way = Duration::from_secs(10);
         let outcome = perform(drill).await?;
         println!("{}", story(&outcome));
         assert!(outcome.holds() && story(&outcome).contains("sick (late): held"));
@@ -106,9 +109,12 @@ fn a_mesh_that_is_starved_as_a_whole_moves_no_call_and_loses_none() {
 fn a_restart_waits_while_another_pop_cannot_keep_up() {
     run(async {
         let mut drill = short("pop-starved")?;
-        (drill.load.new, drill.verdict.new_calls, drill.verdict.whole) = (None, None, None);
+        drill.load.new = None;
+        drill.verdict.new_calls = None;
+        drill.verdict.whole = None;
         // fra1 counts as behind for some seconds after it runs freely again.
-        let (at, target) = (Duration::from_secs(10), Target::Pop("sin1".into()));
+        let at = Duration::from_secs(10);
+        let target = Target::Pop("sin1".into());
         drill.faults.push(Fault { at, verb: Verb::Restart, target, lasts: None });
         let outcome = perform(drill).await?;
         let story = story(&outcome);
@@ -123,7 +129,8 @@ fn the_operator_sees_a_sick_pop_in_the_list_the_metrics_and_the_log() {
         let mut topology = Topology { sickness: true, ..Topology::three_regions(&bin_dir()?) };
         topology.control.truncate(1);
         topology.pops.truncate(1);
-        let (mesh, fra1) = (Mesh::start(&topology).await?, Node::pop("fra1"));
+        let mesh = Mesh::start(&topology).await?;
+        let fra1 = Node::pop("fra1");
         let _starved = Ailment::starve(&mesh, &fra1)?;
         eventually("the only POP is held", Duration::from_secs(60), async || {
             let metrics = admin::get(mesh.admin(&fra1)?, "/metrics").await.unwrap_or_default();

@@ -10,7 +10,8 @@ use tests::scene::{FRA, IAD, SIN, SOON, Scene};
 use crate::run;
 
 fn secret() -> Option<DigestCredentials> {
-    let (username, password) = ("anna".into(), "secret".into());
+    let username = "anna".into();
+    let password = "secret".into();
     // baresip 1.0 and sipp 3.6 know MD5 only, and give up when they see another hash.
     let algorithms = vec!["MD5".into()];
     Some(DigestCredentials { username, password, algorithms, ..DigestCredentials::default() })

@@ -41,14 +41,10 @@ fn phones_speak_encrypted_and_who_does_not_is_refused() {
         assert!(heard_by_bert >= CLEAR, "bert hears {heard_by_bert}");
         for pop in ["fra1", "iad1"] {
             let count = async |name| scene.metric(&Node::pop(pop), name).await;
-            let (opened, received) = (
-                count("pop_srtp_opened_packets_total").await?,
-                count("pop_rtp_received_packets_total").await?,
-            );
-            let (protected, sent) = (
-                count("pop_srtp_protected_packets_total").await?,
-                count("pop_rtp_sent_packets_total").await?,
-            );
+            let opened = count("pop_srtp_opened_packets_total").await?;
+            let received = count("pop_rtp_received_packets_total").await?;
+            let protected = count("pop_srtp_protected_packets_total").await?;
+            let sent = count("pop_rtp_sent_packets_total").await?;
             assert!(opened > 500.0 && opened >= received * 0.99, "{pop}: {opened} of {received}");
             assert!(protected > 500.0 && protected == sent, "{pop}: {protected} of {sent}");
             // RTCP too: what the phones say is understood, and all of it is authentic.

@@ -148,7 +148,8 @@ async fn check(scene: &Scene, trunk: &str, topic: &str) -> Result<[Value; 2]> {
 }
 
 async fn a_watched_trunk_goes_down_and_up(scene: &Scene) -> Result<()> {
-    let (ip, pop) = (scene.carrier("fra1")?, Node::pop("fra1"));
+    let ip = scene.carrier("fra1")?;
+    let pop = Node::pop("fra1");
     let options = "--set health.interval_seconds=1 --set health.down_after=1";
     meshctl(scene, &format!("trunks put watched --pop fra1 --host {ip} {options}")).await?;
     let becomes = async |state: &str, up: f64| {

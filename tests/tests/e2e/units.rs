@@ -8,12 +8,12 @@ use chaos::peers::check_installed;
 use tests::host::Host;
 use tests::unit::{Unit, days_later};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const CHECK_POP: &str = "pop-node check --config /etc/voxmesh/pop-node.toml";
 
 /// Runs a script until it succeeds; none of `services` may end meanwhile.
 pub(crate) fn until(host: &Host, script: &str, services: &mut [Process]) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         services.iter_mut().try_for_each(Process::check)?;
         let (good, said) = host.attempt(script)?;
@@ -137,7 +137,7 @@ fn check_mends_a_machine_that_joined_below_etc() -> Result<()> {
     let mut pair = Pair::start()?;
     pair.second.run(&format!("{} --dir /etc/voxmesh", pair.join_line("--pop fra1")?))?;
     let mut failed = Unit::shipped("pop-node")?.start(&pair.second)?;
-    assert_eq!(failed.wait(PATIENCE).and_then(|status| status.code()), Some(1));
+    assert_eq!(failed.wait(TIMEOUT).and_then(|status| status.code()), Some(1));
     let said = failed.log_tail(10);
     for part in ["Permission denied", "Read-only file system", "cannot write its data"] {
         assert!(said.contains(part), "{said}");
@@ -175,8 +175,8 @@ fn check_tests_a_change_beside_the_running_node_and_says_all() -> Result<()> {
         ("pop-node", "9091/9090", "[limits]\nmax_calls = 0\ntakeover_rate = 0"),
         ("control-plane", "9090/9091", "[storage]\nlog_entries = 3\n[timers]\ntick = \"1ms\""),
     ] {
-        let (file, check) =
-            (format!("/etc/voxmesh/{program}.toml"), format!("{program} check --config new"));
+        let file = format!("/etc/voxmesh/{program}.toml");
+        let check = format!("{program} check --config new");
         pair.first.run(&format!("cp {file} new; {check}"))?;
         // Two unknown keys, two wrong values, a missing file, and the other program's port.
         let said = pair.first.refused(&format!(

@@ -36,7 +36,8 @@ impl Verb {
         // Beside long flags, meanings stand on lines of their own.
         let help = String::from_utf8_lossy(&output.stdout).replace("\n          ", "  ");
         let about = help.split("Usage:").next()?.trim().replace('\n', " ");
-        let (mut verbs, mut flags) = (Vec::new(), Vec::new());
+        let mut verbs = Vec::new();
+        let mut flags = Vec::new();
         for (heading, lines) in help.split("\n\n").filter_map(|part| part.split_once(":\n")) {
             for line in lines.lines().map(str::trim) {
                 let (written, meaning) = line.split_once("  ").unwrap_or((line, ""));

@@ -19,7 +19,8 @@ fn hold(broken: impl Fn(&Path) -> Vec<String>) {
         entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_dir()).collect();
     assert!(!releases.is_empty(), "no release is recorded");
     for release in releases {
-        let (version, broken) = (release.file_name().unwrap().display(), broken(&release));
+        let version = release.file_name().unwrap().display();
+        let broken = broken(&release);
         assert!(broken.is_empty(), "promised by {version}:\n  {}", broken.join("\n  "));
     }
 }

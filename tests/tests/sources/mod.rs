@@ -78,7 +78,9 @@ fn token_length(text: &str) -> usize {
 /// Splits the list that `tokens` opens at its commas, and also returns what follows the list.
 /// It must hold types, patterns or paths, since `<` counts as a bracket.
 fn list<'a>(tokens: &'a [&'a str]) -> (Vec<&'a [&'a str]>, &'a [&'a str]) {
-    let (mut items, mut depth, mut start) = (Vec::new(), 0, 1);
+    let mut items = Vec::new();
+    let mut depth = 0;
+    let mut start = 1;
     for (at, token) in tokens.iter().enumerate() {
         match *token {
             "(" | "[" | "{" | "<" => depth += 1,
@@ -129,7 +131,8 @@ fn paths(file: &str, text: &str) -> Vec<Vec<String>> {
     let mut module: Vec<String> =
         names.filter(|name| !["mod", "lib"].contains(name)).map(str::to_owned).collect();
     let tokens = tokens(text);
-    let (mut found, mut outer) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut outer = Vec::new();
     for at in 0..tokens.len() {
         match (&tokens[..at], &tokens[at..]) {
             (before, ["{", ..]) => {

@@ -33,7 +33,7 @@ use crate::wan::Profile;
 
 const TICK: Duration = Duration::from_millis(100);
 /// For each thing that all callers do.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// What was under way has arrived after this.
 const IN_FLIGHT: Duration = Duration::from_millis(500);
 /// Two keys take this long to press.
@@ -72,7 +72,8 @@ pub(super) async fn run(
     screen.line(&format!("  {}{} callers are in the menu", around.label, stage.callers.len()));
     sleep(drill.first_fault()).await;
     stage.find_displaced().await?;
-    let (fault, wall) = (endpoint::now(), SystemTime::now());
+    let fault = endpoint::now();
+    let wall = SystemTime::now();
     stage.strike(around, fault, screen).await?;
     stage.await_prompts(drill.abort.silent_for, |script| !script.is_typing()).await;
     sleep(drill.verdict.two_way + IN_FLIGHT * 2).await;
@@ -88,8 +89,8 @@ pub(super) async fn run(
 }
 
 /// Whether it came true in time.
-async fn until(patience: Duration, is_true: impl Fn() -> bool) -> bool {
-    let deadline = endpoint::now() + patience;
+async fn until(timeout: Duration, is_true: impl Fn() -> bool) -> bool {
+    let deadline = endpoint::now() + timeout;
     while !is_true() && endpoint::now() < deadline {
         sleep(TICK).await;
     }
@@ -99,9 +100,11 @@ async fn until(patience: Duration, is_true: impl Fn() -> bool) -> bool {
 impl<'a> Stage<'a> {
     async fn open(drill: &'a Drill, around: &Surroundings<'_>) -> Result<Self> {
         let flow = drill.load.flows.first().context("no flow")?;
-        let (prompts, key) = (Prompts::cut(THANKS + 1)?, PrivateKey::generate()?);
+        let prompts = Prompts::cut(THANKS + 1)?;
+        let key = PrivateKey::generate()?;
         let mesh = Mesh::start(around.topology).await?;
-        let (carrier, served) = (mesh.site(&flow.from)?.carrier, prompts.clone());
+        let carrier = mesh.site(&flow.from)?.carrier;
+        let served = prompts.clone();
         let web = WebServer::start(
             carrier,
             Box::new(move |request| program::write_page(&served, request)),
@@ -110,16 +113,19 @@ impl<'a> Stage<'a> {
         let place = std::path::absolute(mesh.dir().join("recordings"))?.display().to_string();
         std::fs::create_dir(&place)?;
         let store = Store::open(&place)?;
-        let (client, name) = (mesh.client(), || "menu".to_owned());
+        let client = mesh.client();
+        let name = || "menu".to_owned();
         let public_key_pem = key.public().to_pem();
         client
             .put_domain(Domain { domain_id: name(), place, public_key_pem, regions: Vec::new() })
             .await?;
-        let (url, secrets) = (format!("{}/start", web.url), vec!["no-secret-in-a-drill".into()]);
+        let url = format!("{}/start", web.url);
+        let secrets = vec!["no-secret-in-a-drill".into()];
         client
             .put_app(App { app_id: name(), domain_id: name(), url, secrets, ..App::default() })
             .await?;
-        let (prefix, candidates) = (NUMBER.replace('+', ""), vec![RouteCandidate::new(MENU, 0, 1)]);
+        let prefix = NUMBER.replace('+', "");
+        let candidates = vec![RouteCandidate::new(MENU, 0, 1)];
         client.put_route(Route { route_id: name(), prefix, candidates, policy: None }).await?;
         cast::provision(&mesh, &drill.mesh.carriers).await?;
         let config = Config::new(SocketAddr::new(carrier, SIP_PORT));
@@ -143,7 +149,9 @@ impl<'a> Stage<'a> {
     async fn enter_menu(&mut self) -> Result<()> {
         let proxy = self.mesh.site(&self.flow.from)?.sip;
         for script in (0..self.drill.load.calls).map(Script) {
-            let (from, to, codecs) = (script.calling_number(), NUMBER.to_owned(), vec![CODEC]);
+            let from = script.calling_number();
+            let to = NUMBER.to_owned();
+            let codecs = vec![CODEC];
             let dial =
                 Dial { proxy, from, to, codecs, talk: None, digits: String::new(), srtp: false };
             self.callers.push(Caller { script, number: self.agent.dial(dial) });
@@ -175,18 +183,18 @@ impl<'a> Stage<'a> {
     /// Until all who are still there have come to this page and hear its prompt.
     async fn await_step(&self, path: &str) -> bool {
         let count = || self.web.posts().iter().filter(|post| post.path == path).count() as u64;
-        until(PATIENCE, || count() >= self.agent.open()).await
-            && self.await_prompts(PATIENCE, |_| true).await
+        until(TIMEOUT, || count() >= self.agent.open()).await
+            && self.await_prompts(TIMEOUT, |_| true).await
     }
 
     /// Until each of these callers who is still there has heard a prompt that was sent from now on.
-    async fn await_prompts(&self, patience: Duration, listens: fn(Script) -> bool) -> bool {
+    async fn await_prompts(&self, timeout: Duration, listens: fn(Script) -> bool) -> bool {
         let since = Some(endpoint::now() + IN_FLIGHT);
         let listeners = self.callers.iter().filter(|caller| listens(caller.script));
         let listeners: BTreeSet<u64> = listeners.map(|caller| caller.number).collect();
         let is_served =
             |call: &endpoint::Live| !listeners.contains(&call.number) || call.last_voice > since;
-        until(patience, || self.agent.live().iter().all(is_served)).await
+        until(timeout, || self.agent.live().iter().all(is_served)).await
     }
 
     async fn find_displaced(&mut self) -> Result<()> {
@@ -230,9 +238,9 @@ impl<'a> Stage<'a> {
         }
         self.await_step("/code").await;
         self.agent.hang_up_all();
-        until(PATIENCE, || self.agent.open() == 0).await;
+        until(TIMEOUT, || self.agent.open() == 0).await;
         self.agent.give_up();
-        until(PATIENCE, || self.agent.open() == 0).await;
+        until(TIMEOUT, || self.agent.open() == 0).await;
     }
 
     /// The recordings, once they and the call records are all stored, or nobody waits any more.
@@ -240,7 +248,8 @@ impl<'a> Stage<'a> {
         let pops: Vec<_> = self.mesh.sites().iter().map(|site| site.id.clone()).collect();
         let numbers: Vec<_> =
             self.callers.iter().map(|caller| caller.script.calling_number()).collect();
-        let (deadline, mut parts) = (endpoint::now() + PATIENCE, 0);
+        let deadline = endpoint::now() + TIMEOUT;
+        let mut parts = 0;
         loop {
             let book = records::read(&self.mesh.dir().join("data"), &pops)?;
             self.run.records =
@@ -262,7 +271,8 @@ impl<'a> Stage<'a> {
     }
 
     async fn judge(&mut self, watch: Watch) -> Result<()> {
-        let (stored, reports) = (self.await_stored().await?, self.agent.reports()?);
+        let stored = self.await_stored().await?;
+        let reports = self.agent.reports()?;
         let mut posts: BTreeMap<String, Vec<Request>> = BTreeMap::new();
         self.web
             .posts()
@@ -298,8 +308,8 @@ impl<'a> Stage<'a> {
                     self.store.read(listed, &self.keys).await.ok().map(|opened| opened.merged),
                 );
             }
-            let (prompts, outage) =
-                (self.prompts.heard(diary), lost_pop.then_some(account.fate.silent));
+            let prompts = self.prompts.heard(diary);
+            let outage = lost_pop.then_some(account.fate.silent);
             let evidence = Evidence {
                 script,
                 prompts,

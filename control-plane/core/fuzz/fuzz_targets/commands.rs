@@ -13,7 +13,8 @@ struct Reader<'a>(&'a [u8]);
 /// As records of a log; time moves on by what the input says.
 pub(crate) fn read(bytes: &[u8]) -> Vec<LogRecord> {
     let mut reader = Reader(bytes);
-    let (mut records, mut log_time_ms) = (Vec::new(), 1_000);
+    let mut records = Vec::new();
+    let mut log_time_ms = 1_000;
     while let Some((first, rest)) = reader.0.split_first() {
         reader.0 = rest;
         log_time_ms +=
@@ -89,7 +90,8 @@ impl Reader<'_> {
             1 | 2 => Some(NumberPick { e164: self.numbers(), ..NumberPick::default() }),
             _ => {
                 let prefix = ["", "4", "49", "491", "0"][usize::from(self.below(5))].into();
-                let (shelf, count) = (self.shelf(), u32::from(self.below(8)));
+                let shelf = self.shelf();
+                let count = u32::from(self.below(8));
                 Some(NumberPick { e164: vec![], shelf, prefix, count })
             }
         }
@@ -137,7 +139,8 @@ impl Reader<'_> {
     }
 
     fn inventory(&mut self, which: u8) -> Kind {
-        let (e164, count) = (self.number(), u32::from(self.below(9)));
+        let e164 = self.number();
+        let count = u32::from(self.below(9));
         match which {
             0 => Kind::ImportNumbers(ImportNumbers { pool: "p".into(), e164: self.numbers() }),
             1..4 => {
@@ -157,7 +160,8 @@ impl Reader<'_> {
                 }
             }
             4 | 5 => {
-                let (shelf, expect) = (self.shelf(), self.expect());
+                let shelf = self.shelf();
+                let expect = self.expect();
                 Kind::BlockNumbers(BlockNumbers { e164, count, reason: "r".into(), shelf, expect })
             }
             6 => Kind::UnblockNumbers(UnblockNumbers { e164, count, expect: self.expect() }),
@@ -169,7 +173,8 @@ impl Reader<'_> {
     }
 
     fn owners(&mut self, which: u8) -> Kind {
-        let (e164, tenant) = (self.number(), self.tenant());
+        let e164 = self.number();
+        let tenant = self.tenant();
         match which {
             0 | 1 => {
                 let reservation_id = if which == 0 { String::new() } else { self.id("res") };
@@ -184,7 +189,8 @@ impl Reader<'_> {
                 })
             }
             2 => {
-                let (compliance, expect) = (self.compliance(), self.expect());
+                let compliance = self.compliance();
+                let expect = self.expect();
                 Kind::ActivateNumber(ActivateNumber { e164, tenant, compliance, expect })
             }
             3 => Kind::RejectNumber(RejectNumber { e164, expect: self.expect() }),
@@ -215,11 +221,13 @@ impl Reader<'_> {
         let tenant = self.tenant();
         match which {
             0 => {
-                let (pick, duration_ms) = (self.pick(), u64::from(self.byte()) << 20);
+                let pick = self.pick();
+                let duration_ms = u64::from(self.byte()) << 20;
                 Kind::ReserveNumbers(ReserveNumbers { tenant, pick, duration_ms })
             }
             1 => {
-                let (reservation_id, duration_ms) = (self.id("res"), u64::from(self.byte()));
+                let reservation_id = self.id("res");
+                let duration_ms = u64::from(self.byte());
                 Kind::ExtendReservation(ExtendReservation { reservation_id, tenant, duration_ms })
             }
             2 => {

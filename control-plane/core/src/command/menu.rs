@@ -165,7 +165,8 @@ fn reach<'a>(
     from: &'a str,
     exits: fn(&MenuStep) -> Vec<&String>,
 ) -> BTreeSet<&'a str> {
-    let (mut reached, mut open) = (BTreeSet::new(), vec![from]);
+    let mut reached = BTreeSet::new();
+    let mut open = vec![from];
     while let Some(name) = open.pop() {
         let following = menu.step(name).into_iter().flat_map(exits).map(String::as_str);
         open.extend(following.filter(|name| reached.insert(*name)));

@@ -239,7 +239,8 @@ fn check_allocate_many(allocate: &AllocateNumbers) -> Check {
 fn check_port(create: &CreatePortOrder) -> Check {
     label("tenant", &create.tenant)?;
     let direction = PortDirection::try_from(create.direction).unwrap_or_default();
-    let (count, most) = (create.e164.len(), limits::PICK_MAX);
+    let count = create.e164.len();
+    let most = limits::PICK_MAX;
     if count == 0 || count > most {
         return Err(format!("e164 has {count} entries: 1 to {most}"));
     }
@@ -320,7 +321,8 @@ mod tests {
     #[test]
     fn reasons_are_asked_for() {
         let suspend = |reason: &str| {
-            let (e164, reason) = ("+4930901820".into(), reason.into());
+            let e164 = "+4930901820".into();
+            let reason = reason.into();
             check(&Kind::SuspendNumber(SuspendNumber { e164, reason, expect: None }))
         };
         assert_eq!(suspend("abuse"), Ok(()));

@@ -7,7 +7,7 @@
 //! is not silence. Many POPs at once that some node still hears are held (see `judge`).
 //!
 //! A heartbeat stream that breaks is evidence, too: the kernel of a host closes the connections of a
-//! process that died. When no beat comes back for [`Liveness::set_patience`], the POP is silent.
+//! process that died. When no beat comes back for [`Liveness::set_reconnect_timeout`], the POP is silent.
 //!
 //! Expired is what may return. When the other POPs do not see it either (`witness`), it is fenced:
 //! that epoch is over, and others take its calls.
@@ -29,16 +29,15 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+pub use judge::Judgment;
 use proto::control::Pop;
 use proto::raft::{PopEpoch, PopHearing, PopSighting};
 use proto::time::{HEARTBEAT_LEASE, Instant};
 
-pub use judge::Judgment;
-
 /// A POP is silent after this, unless told otherwise: four of its beats.
 pub const TTL: Duration = Duration::from_secs(2);
 /// A POP whose heartbeat stream broke beats again within this, or its process is gone.
-pub const PATIENCE: Duration = Duration::from_millis(600);
+pub const RECONNECT_TIMEOUT: Duration = Duration::from_millis(600);
 /// No POP whose stream broke is silent before its last beat is so old: it may not know of the break, and
 /// trusts in its lease yet. This is somewhat longer than the lease, because clocks differ.
 const LEASED: Duration = HEARTBEAT_LEASE.saturating_add(Duration::from_millis(50));
@@ -162,7 +161,7 @@ struct Peer {
 pub struct Liveness {
     own: u64,
     ttl: Duration,
-    patience: Duration,
+    reconnect_timeout: Duration,
     pops: BTreeMap<String, Known>,
     peers: BTreeMap<u64, Peer>,
     /// This node has run without a pause since then.
@@ -182,7 +181,7 @@ impl Liveness {
         Self {
             own,
             ttl: TTL,
-            patience: PATIENCE,
+            reconnect_timeout: RECONNECT_TIMEOUT,
             pops: BTreeMap::new(),
             peers: BTreeMap::new(),
             awake: now,
@@ -199,8 +198,8 @@ impl Liveness {
     }
 
     /// Sets the silence after which a POP whose stream broke may expire.
-    pub fn set_patience(&mut self, patience: Duration) {
-        self.patience = patience;
+    pub fn set_reconnect_timeout(&mut self, reconnect_timeout: Duration) {
+        self.reconnect_timeout = reconnect_timeout;
     }
 
     /// The shell must call this at least every [`TICK_MAX`].
@@ -328,7 +327,7 @@ impl Liveness {
         };
         if let Some(broken) = known.broken.filter(|_| now - beat < self.ttl) {
             // Whoever left a node that slept comes back when it is tried again.
-            let gone = now - broken >= self.patience
+            let gone = now - broken >= self.reconnect_timeout
                 && now - beat >= LEASED
                 && now - self.awake >= self.ttl;
             return if gone { PopHearing::Silent } else { PopHearing::Unspecified };

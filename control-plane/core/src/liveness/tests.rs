@@ -29,7 +29,8 @@ impl Nodes {
         let hears = std::array::from_fn(|_| pops.to_vec());
         let expired = pops.iter().map(|pop| (*pop, false)).collect();
         let nodes = VOTERS.iter().map(|id| Liveness::new(*id, now)).collect();
-        let (fenced, unseen) = (BTreeSet::new(), BTreeMap::new());
+        let fenced = BTreeSet::new();
+        let unseen = BTreeMap::new();
         let up = [true; 3];
         Self { now, nodes, up, hears, expired, fenced, unseen, epoch: 1, held: 0, shadow: None }
     }
@@ -37,7 +38,8 @@ impl Nodes {
     /// Runs 100 ms under `leader`, whose findings come true at once.
     fn step(&mut self, leader: usize) {
         self.now += Duration::from_millis(100);
-        let (now, epoch) = (self.now, self.epoch);
+        let now = self.now;
+        let epoch = self.epoch;
         for (at, node) in self.nodes.iter_mut().enumerate().filter(|(at, _)| self.up[*at]) {
             if now.as_millis().is_multiple_of(500) {
                 if let Some(epoch) = self.shadow {
@@ -339,7 +341,7 @@ fn no_pop_is_silent_before_its_lease_is_over() {
         node.handle_beat("fra1", 1, beat);
         node.handle_broken("fra1", 1, beat + late);
         assert!(!silent(&node, beat + HEARTBEAT_LEASE), "{late:?}");
-        assert!(silent(&node, beat + (late + PATIENCE).max(LEASED)), "{late:?}");
+        assert!(silent(&node, beat + (late + RECONNECT_TIMEOUT).max(LEASED)), "{late:?}");
     }
 }
 
@@ -414,7 +416,8 @@ fn a_paused_leader_gives_nobody_up() {
     nodes.now += Duration::from_secs(30);
     // All POPs left the nodes that slept, and come back after a while; an old word is there, too.
     nodes.blame(&["iad1", "sin1"], "fra1");
-    let (now, hears) = (nodes.now, nodes.hears.clone());
+    let now = nodes.now;
+    let hears = nodes.hears.clone();
     nodes.nodes.iter_mut().for_each(|node| node.handle_tick(now));
     for pop in ["fra1", "iad1", "sin1"] {
         nodes.kill(pop);

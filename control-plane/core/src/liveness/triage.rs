@@ -59,7 +59,8 @@ struct Case {
 
 impl Chart {
     pub(super) fn name(&mut self, pop: &proto::control::Pop, now: Instant) {
-        (self.sickness, self.is_in_service) = (pop.sickness, pop.is_in_service());
+        self.sickness = pop.sickness;
+        self.is_in_service = pop.is_in_service();
         self.asked = pop.is_leaving().then(|| self.asked.unwrap_or(now));
     }
 
@@ -164,7 +165,8 @@ impl Liveness {
         let signs = self.signs(now);
         let (mut well, mut audible, mut quiet) = (0, 0, 0);
         for (known, sign) in self.pops.values_mut().zip(signs).filter(|(known, _)| known.is_pop()) {
-            let (beats, chart) = (known.beats(self.ttl, now), &mut known.chart);
+            let beats = known.beats(self.ttl, now);
+            let chart = &mut known.chart;
             if is_new_leader {
                 chart.case = chart.sickness.map(|sickness| Case::inherit(sickness, now));
             }
@@ -213,7 +215,8 @@ impl Liveness {
                 && known.beats(self.ttl, now)
                 && !known.complaint().is_some_and(Sign::is_audible)
         };
-        let (mut witnesses, mut votes) = (0, BTreeMap::<&str, usize>::new());
+        let mut witnesses = 0;
+        let mut votes = BTreeMap::<&str, usize>::new();
         for known in self.pops.values().filter(|known| is_witness(known)) {
             witnesses += 1;
             for id in named(&known.chart.checkup) {

@@ -15,7 +15,8 @@ impl Mesh {
         let pop = |n| Pop { pop_id: format!("p{n}"), epoch: 1, ..Pop::default() };
         let says = Checkup { may_be_asked: true, may_be_fenced: true, ..Checkup::default() };
         let now = Instant::from_millis(100_000);
-        let (pops, says) = ((0..count).map(pop).collect(), vec![says; count]);
+        let pops = (0..count).map(pop).collect();
+        let says = vec![says; count];
         Self { now, leader: Liveness::new(1, now), pops, says }
     }
 
@@ -24,7 +25,8 @@ impl Mesh {
         let mut changes = Vec::new();
         for _ in 0..ms / 100 {
             self.now += Duration::from_millis(100);
-            let (leader, now) = (&mut self.leader, self.now);
+            let leader = &mut self.leader;
+            let now = self.now;
             leader.handle_tick(now);
             leader.handle_roster(self.pops.clone(), now);
             for (pop, says) in self.pops.iter().zip(&self.says) {
@@ -32,7 +34,8 @@ impl Mesh {
                     leader.handle_beat(&pop.pop_id, 1, now);
                 }
             }
-            let (record, diagnosed) = (leader.judge(&[1], now).record, leader.triage(now));
+            let record = leader.judge(&[1], now).record;
+            let diagnosed = leader.triage(now);
             for pop in &mut self.pops {
                 pop.fenced |= record.fenced.iter().any(|over| over.pop_id == pop.pop_id);
                 if let Some(found) = diagnosed.iter().find(|found| found.pop_id == pop.pop_id) {
@@ -84,7 +87,8 @@ fn a_relapse_doubles_the_rest_and_a_new_leader_does_not_end_it() {
 
 #[test]
 fn pops_that_fall_sick_and_recover_one_after_the_other_are_only_held() {
-    let (mut mesh, mut changes) = (Mesh::new(3), Vec::new());
+    let mut mesh = Mesh::new(3);
+    let mut changes = Vec::new();
     for (sign, apart) in [(Sign::Late, 700), (WELL, 2_000)] {
         (0..3).for_each(|pop| changes.extend(mesh.complain(pop, sign).run(apart)));
         changes.extend(mesh.run(10_000));

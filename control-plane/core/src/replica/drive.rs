@@ -202,7 +202,8 @@ impl Replica {
     /// stays for followers that are a little behind.
     fn compact(&mut self) -> Option<Position> {
         let log = self.raw.store();
-        let (limits, last) = (self.limits, log.last().index);
+        let limits = self.limits;
+        let last = log.last().index;
         let target = if log.bytes() > limits.log_bytes_max {
             log.before_the_last(limits.log_bytes_max / 2)
         } else if log.len() > limits.log_entries_max {
@@ -301,8 +302,9 @@ impl Replica {
         let node = self.config.id.0;
         let mut at =
             Position { index: self.raw.raft.raft_log.last_index(), term: self.raw.raft.term };
-        let deadline = self.tick + self.patience();
-        let (mut names, mut message) = (Vec::new(), Message::default());
+        let deadline = self.tick + self.request_timeout();
+        let mut names = Vec::new();
+        let mut message = Message::default();
         for (name, command) in self.queue.take() {
             self.stamped_ms = self.stamped_ms.saturating_add(1).max(self.wall_ms);
             let proposal = name.unwrap_or(0);
@@ -344,7 +346,8 @@ impl Replica {
     }
 
     fn begin_reads(&mut self) {
-        let (id, conf) = (self.config.id.0, self.raw.store().conf_state());
+        let id = self.config.id.0;
+        let conf = self.raw.store().conf_state();
         let voters: BTreeSet<u64> =
             conf.voters.iter().chain(&conf.voters_outgoing).copied().collect();
         let own = voters.contains(&id).then(|| (id, self.log_end()));

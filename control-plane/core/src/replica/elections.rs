@@ -98,7 +98,8 @@ impl Replica {
     /// A node elected while its own removal was half done leads on when it is done; raft then drops
     /// whatever it proposes. One of those who vote takes over.
     pub(super) fn leave_office(&mut self) {
-        let (raft, conf) = (&self.raw.raft, self.raw.store().conf_state());
+        let raft = &self.raw.raft;
+        let conf = self.raw.store().conf_state();
         let own = self.config.id.0;
         let votes = conf.voters.contains(&own) || conf.voters_outgoing.contains(&own);
         if raft.state == StateRole::Leader && !votes && raft.lead_transferee.is_none() {

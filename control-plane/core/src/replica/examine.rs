@@ -49,7 +49,8 @@ pub fn examine(restored: &Restored) -> Result<Examined, RestoreError> {
 pub fn check_start(id: NodeId, newest: u32, restored: &Restored) -> Result<(), RestoreError> {
     let mut headline = Headline::default();
     restored.tables.iter().for_each(|(key, value)| headline.note(key, value));
-    let (applied, commit) = (restored.applied, restored.hard_state.commit);
+    let applied = restored.applied;
+    let commit = restored.hard_state.commit;
     let committed = restored.entries.iter().filter(|e| e.index > applied && e.index <= commit);
     for stored in committed {
         let entry = Entry::decode(stored.bytes.as_ref())

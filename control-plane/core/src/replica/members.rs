@@ -129,7 +129,8 @@ impl Replica {
     }
 
     pub(super) fn check_feature_level(&self, kind: &Kind) -> Result<(), MembersError> {
-        let (level, needed) = (self.feature_level(), level_of(kind));
+        let level = self.feature_level();
+        let needed = level_of(kind);
         if needed > level {
             return Err(MembersError::FeatureLevel { needed, level });
         }
@@ -242,7 +243,8 @@ impl Replica {
             return;
         }
         self.level_due = self.tick + u64::from(self.config.election_ticks.1);
-        let (able, now) = (self.members_level(), self.state.feature_level());
+        let able = self.members_level();
+        let now = self.state.feature_level();
         if now > 0 && able > now {
             self.propose_later(Kind::SetFeatureLevel(able));
         }

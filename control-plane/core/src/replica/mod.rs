@@ -42,24 +42,22 @@ mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 
+pub use api::*;
 use bytes::Bytes;
+use drive::Outstanding;
+use elections::Hurry;
+pub use examine::{Examined, check_start, examine};
+use log::Log;
+use prefer::Preference;
+use proposals::{Proposals, Queue};
 use prost::Message as _;
 use proto::id::{NodeId, Revision};
 use proto::raft::{Command, Outcome, Reason, Rejected, outcome};
 use raft::{RawNode, StateRole};
-
-pub use api::*;
-pub use examine::{Examined, check_start, examine};
-pub use ship::replay;
-pub use validate::PeerMisbehaved;
-
-use drive::Outstanding;
-use elections::Hurry;
-use log::Log;
-use prefer::Preference;
-use proposals::{Proposals, Queue};
 use reads::Reads;
+pub use ship::replay;
 use snapshot::Transfer;
+pub use validate::PeerMisbehaved;
 
 use crate::command::COMMAND_BYTES_MAX;
 use crate::state::State;
@@ -244,7 +242,7 @@ impl Replica {
             self.commands.push_back(ReplicaCommand::ReadReady { read });
             return Ok(());
         }
-        self.reads.push(read, self.tick + self.patience());
+        self.reads.push(read, self.tick + self.request_timeout());
         Ok(())
     }
 
@@ -293,7 +291,7 @@ impl Replica {
     }
 
     /// Returns the ticks a client is left without an answer: an election and a round may pass.
-    fn patience(&self) -> u64 {
+    fn request_timeout(&self) -> u64 {
         u64::from(self.config.election_ticks.1).saturating_mul(3)
     }
 

@@ -173,7 +173,8 @@ mod tests {
 
     #[test]
     fn a_round_serves_all_who_waited_and_ends_with_a_majority() {
-        let (mut reads, three) = (Reads::default(), conf(&[1, 2, 3], &[]));
+        let mut reads = Reads::default();
+        let three = conf(&[1, 2, 3], &[]);
         assert_eq!(reads.begin(None, 0), None, "nobody waits");
         reads.push(1, 10);
         reads.push(2, 10);
@@ -196,7 +197,8 @@ mod tests {
 
     #[test]
     fn a_later_term_is_waited_for_and_ends_the_wait_for_an_earlier_one() {
-        let (mut reads, three) = (Reads::default(), conf(&[1, 2, 3], &[]));
+        let mut reads = Reads::default();
+        let three = conf(&[1, 2, 3], &[]);
         reads.push(1, 10);
         let round = reads.begin(Some((1, at(150, 3))), 0).unwrap();
         reads.note_answer(2, round, at(101, 4));
@@ -224,7 +226,8 @@ mod tests {
 
     #[test]
     fn changed_voters_begin_anew_and_late_reads_end() {
-        let (mut reads, three) = (Reads::default(), conf(&[1, 2, 3], &[]));
+        let mut reads = Reads::default();
+        let three = conf(&[1, 2, 3], &[]);
         reads.push(1, 10);
         let round = reads.begin(Some((1, at(5, 2))), 0).unwrap();
         reads.note_answer(2, round, at(5, 2));

@@ -26,7 +26,8 @@ impl Scene {
         sim.settle();
         let leader = sim.leader().expect("it is well");
         let mut others = NODES.into_iter().filter(|id| *id != leader);
-        let (victim, other) = (others.next().unwrap(), others.next().unwrap());
+        let victim = others.next().unwrap();
+        let other = others.next().unwrap();
         Self { sim, leader, victim, other }
     }
 
@@ -41,11 +42,13 @@ impl Scene {
         let mut m = Message { from, to, term: status.term, ..Message::default() };
         m.set_msg_type(kind);
         if matches!(kind, MessageType::MsgAppend | MessageType::MsgRequestVote) {
-            (m.index, m.log_term) = (at.index, at.term);
+            m.index = at.index;
+            m.log_term = at.term;
         }
         if kind == MessageType::MsgSnapshot {
             let conf_state = ConfState { voters: NODES.to_vec(), ..ConfState::default() };
-            let (index, term) = (at.index + 1, at.term);
+            let index = at.index + 1;
+            let term = at.term;
             let metadata = SnapshotMetadata { conf_state: Some(conf_state), index, term };
             m.snapshot = Some(Snapshot { data: Vec::new(), metadata: Some(metadata) });
         }
@@ -109,7 +112,8 @@ fn announced(m: &Message) -> Position {
 }
 
 fn entry(after: &Message, kind: i32, data: Vec<u8>) -> Entry {
-    let (index, term) = (after.index + 1, after.term);
+    let index = after.index + 1;
+    let term = after.term;
     Entry { entry_type: kind, term, index, data, ..Entry::default() }
 }
 
@@ -289,7 +293,8 @@ fn snapshots_of_others() {
 fn tables_of_another_place_than_announced() {
     let mut scene = Scene::new(8);
     let honest = scene.message(MessageType::MsgSnapshot, scene.leader, scene.victim);
-    let (at, bytes) = (announced(&honest), honest.encode_to_vec());
+    let at = announced(&honest);
+    let bytes = honest.encode_to_vec();
     let victim = scene.victim;
     let installed = |scene: &Scene| scene.sim.replica(victim).counters().snapshots_installed;
     let before = installed(&scene);
@@ -310,7 +315,8 @@ fn tables_of_another_place_than_announced() {
     let mut newer = State::bootstrap(&NODES);
     let kind = Some(proto::raft::command::Kind::SetFeatureLevel(LEVELS.1 + 1));
     newer.apply(1, &Command { principal: "control/1".into(), kind, ..Command::default() });
-    let (level, newest) = (LEVELS.1 + 1, LEVELS.1);
+    let level = LEVELS.1 + 1;
+    let newest = LEVELS.1;
     assert_eq!(tell(at, newer), Err(PeerMisbehaved::FeatureLevel { level, newest }));
     scene.works_on();
     assert_eq!(installed(&scene), before);

@@ -97,7 +97,8 @@ mod tests {
         for (at, step) in (1..).zip(steps) {
             replica.propose(at, step, 2_000 + at).unwrap();
             drain(&mut replica, &mut disk);
-            let (copy, state) = (replayed(&replica, &before), replica.state());
+            let copy = replayed(&replica, &before);
+            let state = replica.state();
             assert_eq!(copy.conf(), state.conf(), "step {at}");
             assert_eq!(copy.hash(), state.hash(), "step {at}");
             assert_eq!(rows(&copy), rows(state), "step {at}");
@@ -117,7 +118,8 @@ mod tests {
             replica.propose(n, put_trunk(&format!("r{n}"), &format!("t{n}")), 2_000 + n).unwrap();
             drain(&mut replica, &mut disk);
         }
-        let (mut at, mut parts) = (from, 0);
+        let mut at = from;
+        let mut parts = 0;
         while let Some(entries) = replica.applied_after(at, 200).filter(|part| !part.is_empty()) {
             entries.iter().for_each(|entry| replay(&mut copy, entry).unwrap());
             at = entries.last().unwrap().index;

@@ -15,7 +15,7 @@ use super::{PeerMisbehaved, Replica, members};
 use crate::state::{Conf, State};
 
 /// A snapshot is given up when it made no progress for so many times the patience of a client.
-const PATIENCES: u64 = 4;
+const SNAPSHOT_TIMEOUT_FACTOR: u64 = 4;
 /// The log grows to so many times its usual length for members that take long.
 const LOG_TIMES: usize = 4;
 /// The log grows to at most this many times its usual bytes, which cost memory and disk.
@@ -50,12 +50,12 @@ impl Replica {
         let snapshot = Snapshot { data: Vec::new(), metadata: Some(metadata) };
         self.raw.mut_store().offer_snapshot(Some(snapshot));
         self.snapshot_asked_until = 0;
-        self.snapshot_until = self.tick + self.patience();
+        self.snapshot_until = self.tick + self.request_timeout();
     }
 
     /// `to` got more of the snapshot it is being sent.
     pub fn handle_snapshot_progress(&mut self, to: NodeId) {
-        let until = self.tick + self.patience().saturating_mul(PATIENCES);
+        let until = self.tick + self.request_timeout().saturating_mul(SNAPSHOT_TIMEOUT_FACTOR);
         if let Some(transfer) = self.snapshots.get_mut(&to.0).filter(|transfer| !transfer.there) {
             transfer.until = until;
         }
@@ -85,7 +85,8 @@ impl Replica {
     pub(super) fn offer_snapshot(&mut self) {
         let leads = self.raw.raft.state == StateRole::Leader;
         if self.raw.store().snapshot_wanted() && leads && self.snapshot_asked_until <= self.tick {
-            self.snapshot_asked_until = self.tick + self.patience().saturating_mul(PATIENCES);
+            self.snapshot_asked_until =
+                self.tick + self.request_timeout().saturating_mul(SNAPSHOT_TIMEOUT_FACTOR);
             let at_least = self.snapshot_floor();
             self.commands.push_back(ReplicaCommand::SnapshotWanted { at_least });
         }
@@ -103,14 +104,15 @@ impl Replica {
         message: Bytes,
     ) -> ReplicaCommand {
         self.counters.snapshots_sent += 1;
-        let until = self.tick + self.patience().saturating_mul(PATIENCES);
+        let until = self.tick + self.request_timeout().saturating_mul(SNAPSHOT_TIMEOUT_FACTOR);
         self.snapshots.insert(to.0, Transfer { index: at.index, until, there: false });
         ReplicaCommand::SendSnapshot { to, at, message }
     }
 
     /// The log up to here is of no use to members that are being sent a snapshot, or were.
     pub(super) fn needed_by_snapshots(&self) -> u64 {
-        let (log, limits) = (self.raw.store(), self.limits);
+        let log = self.raw.store();
+        let limits = self.limits;
         let too_long = log.len() > limits.log_entries_max.saturating_mul(LOG_TIMES)
             || log.bytes() > limits.log_bytes_max.saturating_mul(BYTES_TIMES);
         if too_long {
@@ -144,16 +146,18 @@ impl Replica {
     /// Follows up on tables that are there, members that have caught up from them, and those that take too
     /// long.
     fn follow_transfers(&mut self) {
-        let (progress, tick) = (self.raw.raft.prs(), self.tick);
+        let progress = self.raw.raft.prs();
+        let tick = self.tick;
         let last = self.raw.store().last().index;
-        let until = tick + self.patience().saturating_mul(PATIENCES);
+        let until = tick + self.request_timeout().saturating_mul(SNAPSHOT_TIMEOUT_FACTOR);
         self.snapshots.retain(|id, transfer| {
             let Some(progress) = progress.get(*id) else { return false };
             if progress.state == ProgressState::Snapshot {
                 return true;
             }
             if !transfer.there && progress.matched >= transfer.index {
-                (transfer.there, transfer.until) = (true, until);
+                transfer.there = true;
+                transfer.until = until;
             }
             transfer.there && transfer.until > tick && progress.matched < last
         });
@@ -180,7 +184,8 @@ impl Replica {
         if !is_snapshot || !ours {
             return Err(PeerMisbehaved::Snapshot);
         }
-        let (level, newest) = (state.feature_level(), self.config.levels.1);
+        let level = state.feature_level();
+        let newest = self.config.levels.1;
         if level > newest {
             return Err(PeerMisbehaved::FeatureLevel { level, newest });
         }

@@ -126,7 +126,8 @@ fn check_restored(
     restored: &Restored,
     state: &State,
 ) -> Result<(), RestoreError> {
-    let (stored, newest) = (state.feature_level(), config.levels.1);
+    let stored = state.feature_level();
+    let newest = config.levels.1;
     if stored > newest {
         return Err(RestoreError::FeatureLevel { stored, newest });
     }

@@ -147,7 +147,8 @@ impl<S: Store> State<S> {
     /// Checks whether the change fits the members as they are.
     pub(crate) fn check_members(&self, change: &ChangeMembers) -> Result<(), Rejected> {
         let conf = self.conf();
-        let (mut voters, mut count) = (conf.voters.clone(), self.members_count(&conf));
+        let mut voters = conf.voters.clone();
+        let mut count = self.members_count(&conf);
         for change in &change.changes {
             self.check_member(&conf, change)?;
             match &change.kind {

@@ -44,7 +44,19 @@ mod trunks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use access::BindingRecord;
 use bytes::Bytes;
+pub use group_id::GroupId;
+pub use headline::Headline;
+pub(crate) use members::changes_conf;
+pub use members::{Conf, MEMBERS_MAX, VOTERS_MAX};
+pub use numbers::caller_id::CallerIdQuery;
+pub use numbers::counts::NumberCounts;
+use numbers::index::NumberIndex;
+use numbers::key;
+use numbers::record::{BlockRecord, NumberRecord, ShelfRecord};
+pub use numbers::search::{NumberPage, NumberQuery};
+use porting::PortRecord;
 use prost::Message as _;
 use proto::control::{App, AppToken, Domain, TenantGrants, change, resource_key};
 use proto::control::{
@@ -54,30 +66,16 @@ use proto::control::{
 use proto::control::{CallingHabit, Cap, CapLedger, CapReport, DestinationRules};
 use proto::raft::command::Kind;
 use proto::raft::{Command, Done, Outcome, Reason, Rejected, outcome};
-
-pub use group_id::GroupId;
-pub use headline::Headline;
-pub(crate) use members::changes_conf;
-pub use members::{Conf, MEMBERS_MAX, VOTERS_MAX};
-pub use numbers::caller_id::CallerIdQuery;
-pub use numbers::counts::NumberCounts;
-pub use numbers::search::{NumberPage, NumberQuery};
+use requests::{RequestName, RequestRecord, Seen};
+use reservations::ReservationRecord;
 pub use rivals::source_block;
+use store::{Memory, Store};
+use tables::{AUDIT_TABLE, Digests, META_TABLE, Meta, Record, Row, Tables};
 pub use tables::{TableChange, TableError};
+use tenants::TenantRecord;
 pub use trunks::{hide_passwords, keep_passwords};
 
 use crate::access::Policy;
-
-use access::BindingRecord;
-use numbers::index::NumberIndex;
-use numbers::key;
-use numbers::record::{BlockRecord, NumberRecord, ShelfRecord};
-use porting::PortRecord;
-use requests::{RequestName, RequestRecord, Seen};
-use reservations::ReservationRecord;
-use store::{Memory, Store};
-use tables::{AUDIT_TABLE, Digests, META_TABLE, Meta, Record, Row, Tables};
-use tenants::TenantRecord;
 
 /// One command carries out at most this many expiries. More wait for the next command.
 const EXPIRIES_PER_COMMAND: usize = 1_000;
@@ -431,7 +429,8 @@ impl Index {
         let mut index = Self::default();
         let mut due = Vec::new();
         for (entry, (key, value)) in tables.entries().enumerate() {
-            let (key, value) = (key.as_ref(), value.as_ref());
+            let key = key.as_ref();
+            let value = value.as_ref();
             let table = key.first().copied().map_or('?', char::from);
             index.load_entry(key, value, &mut due).ok_or(TableError { table, entry })?;
         }

@@ -189,7 +189,8 @@ mod tests {
     #[test]
     fn sickness_is_of_one_epoch() {
         let mut state = State::bootstrap(&[1]);
-        let (epoch, sickness) = (register(&mut state, "r1"), Some(<_>::default()));
+        let epoch = register(&mut state, "r1");
+        let sickness = Some(<_>::default());
         let diagnosed =
             vec![proto::raft::record_pops::Diagnosis { pop_id: "fra1".into(), epoch, sickness }];
         let kind = Some(Kind::RecordPops(RecordPops { diagnosed, ..RecordPops::default() }));
@@ -205,7 +206,8 @@ mod tests {
 
     fn steer(state: &mut State, request: &str, cordoned: bool, draining: bool) -> Applied {
         let steer = SteerPop { pop_id: "fra1".into(), cordoned, draining };
-        let (request_id, principal) = (request.into(), "operator/anna".into());
+        let request_id = request.into();
+        let principal = "operator/anna".into();
         state.apply(4, &Command { request_id, principal, kind: Some(Kind::SteerPop(steer)) })
     }
 

@@ -263,7 +263,8 @@ impl<S: Store> State<S> {
         };
         self.must_match_etag(event.expect.as_ref(), Some(&old.etag))?;
         let Some(state) = old.after(event.event()) else {
-            let (is, what) = (old.state().as_str_name(), event.event().as_str_name());
+            let is = old.state().as_str_name();
+            let what = event.event().as_str_name();
             let message = format!(
                 "port order {id} is {}: {} does not fit",
                 is.replace("PORT_STATE_", ""),

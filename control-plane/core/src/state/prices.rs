@@ -61,7 +61,8 @@ impl<S: Store> State<S> {
             stored_ms: now_ms,
             ..list.clone()
         };
-        let (mut lists, new) = (self.price_lists_of(id), list.summarize());
+        let mut lists = self.price_lists_of(id);
+        let new = list.summarize();
         let bytes = new.bytes + self.index.prices.values().map(|list| list.bytes).sum::<u64>();
         lists.push(new);
         let is_spent = |old: &&PriceListSummary| lists.iter().any(|l| supersedes(l, old, now_ms));
@@ -113,7 +114,8 @@ mod tests {
 
     /// Returns the numbers of the lists that are there afterwards, also for who starts from a snapshot.
     fn apply(state: &mut State, now_ms: u64, kind: Kind) -> Vec<u64> {
-        let (request_id, principal) = (now_ms.to_string(), "operator/anna".into());
+        let request_id = now_ms.to_string();
+        let principal = "operator/anna".into();
         let command = Command { request_id, principal, kind: Some(kind) };
         assert_eq!(state.rehearse(now_ms, &command), state.apply(now_ms, &command).outcome);
         let tables = state.entries().map(|(key, value)| (key.to_vec(), value.to_vec().into()));

@@ -108,7 +108,8 @@ mod tests {
     /// Returns what the command is refused with, or an empty text.
     fn apply(state: &mut State, kind: Kind) -> String {
         let at = state.log_time_ms() + 1;
-        let (request_id, principal) = (at.to_string(), "operator/anna".into());
+        let request_id = at.to_string();
+        let principal = "operator/anna".into();
         match state.apply(at, &Command { request_id, principal, kind: Some(kind) }).outcome.kind {
             Some(outcome::Kind::Rejected(rejected)) => rejected.message,
             _ => String::new(),
@@ -140,7 +141,8 @@ mod tests {
     fn no_token_lets_a_thief_back_in() {
         for principal in ["pop/fra1", "operator/anna"] {
             let state = &mut State::bootstrap(&[1]);
-            let (kind, name) = ("pop".into(), "fra1".into());
+            let kind = "pop".into();
+            let name = "fra1".into();
             let token = Some(Token { kind, name, secret_sha256: vec![7; 32], ..<_>::default() });
             apply(state, Kind::CreateToken(CreateToken { token, ttl_ms: 60_000 }));
             apply(

@@ -209,7 +209,8 @@ impl<S: Store> Tables<S> {
         from: Bound<&[u8]>,
         to: Bound<&[u8]>,
     ) -> impl DoubleEndedIterator<Item = (S::Bytes<'a>, S::Bytes<'a>)> + use<'a, R, S> {
-        let (from, to) = (from.map(|name| key::<R>(&name)), to.map(|name| key::<R>(&name)));
+        let from = from.map(|name| key::<R>(&name));
+        let to = to.map(|name| key::<R>(&name));
         let from = match &from {
             Bound::Unbounded => Bound::Included([R::BYTE].as_slice()),
             bound => bound.as_ref().map(Vec::as_slice),

@@ -90,7 +90,8 @@ impl<S: Store> State<S> {
             return refuse(Reason::Fenced, "this token was used already: have a new one made");
         }
         if token.replace && token.used_ms == 0 {
-            let (principal, reason) = (format!("{}/{}", token.kind, token.name), "replaced".into());
+            let principal = format!("{}/{}", token.kind, token.name);
+            let reason = "replaced".into();
             let revocation = Revocation { principal, reason, ..Revocation::default() };
             self.revoke(&revocation, &token.created_by, step)?;
             // That forgot all tokens for the name, and this one stays.
@@ -171,7 +172,8 @@ mod tests {
     }
 
     fn redeem(secret: u8, key: u8) -> Kind {
-        let (secret_sha256, key_sha256) = (vec![secret; 32], vec![key; 32]);
+        let secret_sha256 = vec![secret; 32];
+        let key_sha256 = vec![key; 32];
         Kind::RedeemToken(RedeemToken { secret_sha256, key_sha256 })
     }
 

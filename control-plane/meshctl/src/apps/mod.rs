@@ -73,7 +73,8 @@ pub(crate) async fn run(command: Apps, mesh: &Mesh, printer: &Printer) -> Result
         Apps::Put { settings, url } => {
             let mut app = settings.amend(mesh).await?;
             if let Some(url) = url {
-                (app.url, app.menu) = (url, None);
+                app.url = url;
+                app.menu = None;
             }
             settings.store(app, mesh, printer).await
         }

@@ -78,7 +78,8 @@ impl Settings {
     }
 
     pub(super) async fn store(&self, app: App, mesh: &Mesh, printer: &Printer) -> Result<()> {
-        let (name, document) = (&self.name, document(&app));
+        let name = &self.name;
+        let document = document(&app);
         let is_new_program = app.etag == "0" && app.menu.is_none();
         let revision = put(app, &self.write, mesh).await?;
         if is_new_program {

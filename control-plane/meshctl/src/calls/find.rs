@@ -110,8 +110,9 @@ pub(super) struct Found {
 
 pub(super) async fn search(mesh: &Mesh, about: LegsQuestion) -> Result<Found> {
     let Answers::<Said> { said, missing } = survey::gather(mesh, &About::Legs(about)).await?;
-    let (mut calls, mut recorded, mut unread_before) =
-        (BTreeMap::<_, Vec<Leg>>::new(), Vec::new(), None);
+    let mut calls = BTreeMap::<_, Vec<Leg>>::new();
+    let mut recorded = Vec::new();
+    let mut unread_before = None;
     for (_, said) in said {
         said.legs
             .into_iter()
@@ -154,8 +155,8 @@ fn parse_time(text: &str, now: Timestamp) -> Option<Timestamp> {
 }
 
 pub(super) async fn run(find: Find, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let (now, unix_ms) =
-        (Timestamp::now(), |at: Timestamp| at.as_millisecond().max(0).unsigned_abs());
+    let now = Timestamp::now();
+    let unix_ms = |at: Timestamp| at.as_millisecond().max(0).unsigned_abs();
     let mut about = LegsQuestion {
         text: find.what.unwrap_or_default().trim().to_owned(),
         trunk_id: find.trunk.clone().unwrap_or_default(),

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
+pub(crate) use ladder::Step;
 use proto::control::CallsQuestion;
 use proto::control::pop_question::About;
 use serde::{Deserialize, Serialize};
@@ -20,8 +21,6 @@ use crate::connect::Mesh;
 use crate::survey::{self, pops};
 use crate::table::{Printer, or_dash};
 use crate::voters::{too_few_without, voters};
-
-pub(crate) use ladder::Step;
 
 /// Calls that a POP is asked for at once.
 const PAGE: u32 = 500;
@@ -224,7 +223,8 @@ pub(crate) async fn drill(command: Drill, mesh: &Mesh, printer: &Printer) -> Res
     let nodes = living_nodes(mesh).await?;
     let loss = Loss::new(lost.iter().map(String::as_str).collect(), region.as_deref(), &nodes);
     let calls = by_call(&halves);
-    let (mut tally, mut programs) = (Tally::default(), Programs::new(&loss));
+    let mut tally = Tally::default();
+    let mut programs = Programs::new(&loss);
     for (call, halves) in &calls {
         let fate = loss.judge(halves, stuck.is_none());
         programs.count(halves, &fate);
@@ -303,7 +303,8 @@ fn by_call(halves: &[Half]) -> BTreeMap<&str, Vec<&Half>> {
 
 /// The calls of one POP, oldest first, page after page.
 async fn ask(mesh: &Mesh, pop: &str, call: &str) -> Result<Known> {
-    let (mut known, mut next) = (Known::default(), Some(String::new()));
+    let mut known = Known::default();
+    let mut next = Some(String::new());
     while let Some(after) = next {
         let about =
             CallsQuestion { call_id: call.to_owned(), page_size: PAGE, page_token: after.clone() };
@@ -443,7 +444,8 @@ async fn show(call: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
         words.extend(half.obstacle.iter().map(|why| format!("It cannot move: {why}")));
     }
     let voters = voters(mesh).await?;
-    let (nodes, mut losses) = (living_nodes(mesh).await?, Vec::new());
+    let nodes = living_nodes(mesh).await?;
+    let mut losses = Vec::new();
     let of_pop = |pop| Loss::new(BTreeSet::from([pop]), None, &nodes);
     let at: BTreeSet<&str> = halves.iter().map(|half| half.pop.as_str()).collect();
     losses.extend(at.iter().map(|pop| (format!("POP {pop}"), of_pop(*pop), None)));

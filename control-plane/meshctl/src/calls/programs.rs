@@ -137,8 +137,8 @@ mod tests {
         assert_eq!(loss("fra2", None, 2).judge(&[&menu], false), Fate::Survives);
         assert_eq!(loss("fra2", None, 1).judge(&[&menu], true), Fate::Lost);
         let region = loss("fra1", Some("eu"), 2);
-        let (talk, mut programs) =
-            (Half { call_id: "dialled".into(), ..menu.clone() }, Programs::new(&region));
+        let talk = Half { call_id: "dialled".into(), ..menu.clone() };
+        let mut programs = Programs::new(&region);
         for half in [&menu, &talk] {
             programs.count(&[half], &region.judge(&[half], true));
         }

@@ -104,8 +104,13 @@ fn read() -> Result<Vec<Rule>> {
 fn rule(line: &str) -> Option<Rule> {
     let mut fields = line.split('\t');
     let mut next = || fields.next();
-    let (country, kind, address) = (next()?, next()?, next()?);
-    let (bundle, emergency, days, note) = (next()?, next()?, next()?, next()?);
+    let country = next()?;
+    let kind = next()?;
+    let address = next()?;
+    let bundle = next()?;
+    let emergency = next()?;
+    let days = next()?;
+    let note = next()?;
     let yes = |word: &str| match word {
         "yes" => Some(true),
         "no" => Some(false),

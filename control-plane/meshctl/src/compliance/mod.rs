@@ -5,15 +5,14 @@ mod defaults;
 mod records;
 
 use anyhow::Result;
+pub(crate) use args::Compliance;
+use args::{Policies, PutPolicy, PutRequirement, Requirements};
 use proto::control::compliance_client::ComplianceClient;
 use proto::control::{
     DeleteNumberPolicyRequest, DeleteRequirementRequest, ListComplianceRequest, NumberPolicy,
     PutNumberPolicyRequest, PutRequirementRequest, Requirement, WriteResponse,
 };
 use serde_json::json;
-
-pub(crate) use args::Compliance;
-use args::{Policies, PutPolicy, PutRequirement, Requirements};
 
 use crate::connect::{Mesh, options};
 use crate::table::{Printer, or_dash};
@@ -41,7 +40,8 @@ pub(crate) async fn run(command: Compliance, mesh: &Mesh, printer: &Printer) -> 
         }
         Compliance::Policies(Policies::Put(put)) => put_policy(put, to).await,
         Compliance::Policies(Policies::Delete { country, kind, write }) => {
-            let (options, kind) = (options(&write), Type::of(kind));
+            let options = options(&write);
+            let kind = Type::of(kind);
             let request = DeleteNumberPolicyRequest { options, country, r#type: kind };
             let ask = async |channel, r| ComplianceClient::new(channel).delete_policy(r).await;
             said("policy deleted", &mesh.call(request, ask).await?, printer)
@@ -69,7 +69,8 @@ async fn put_requirement(put: PutRequirement, (mesh, printer): To<'_>) -> Result
         note: put.note,
         etag: String::new(),
     };
-    let (options, expect) = (options(&put.write), put.expected.expect());
+    let options = options(&put.write);
+    let expect = put.expected.expect();
     let request = PutRequirementRequest { options, requirement: Some(requirement), expect };
     let ask = async |channel, r| ComplianceClient::new(channel).put_requirement(r).await;
     said("requirement stored", &mesh.call(request, ask).await?, printer)
@@ -120,7 +121,8 @@ async fn put_policy(put: PutPolicy, (mesh, printer): To<'_>) -> Result<()> {
         reservation_ms: put.reservation.unwrap_or_default(),
         etag: String::new(),
     };
-    let (options, expect) = (options(&put.write), put.expected.expect());
+    let options = options(&put.write);
+    let expect = put.expected.expect();
     let request = PutNumberPolicyRequest { options, policy: Some(policy), expect };
     let ask = async |channel, r| ComplianceClient::new(channel).put_policy(r).await;
     said("policy stored", &mesh.call(request, ask).await?, printer)

@@ -47,7 +47,8 @@ async fn store(put: PutRecord, (mesh, printer): To<'_>) -> Result<()> {
         valid_until_ms: put.valid_until.unwrap_or_default(),
         etag: String::new(),
     };
-    let (options, expect) = (options(&put.write), put.expected.expect());
+    let options = options(&put.write);
+    let expect = put.expected.expect();
     let request = PutComplianceRecordRequest { options, record: Some(record), expect };
     let ask = async |channel, r| ComplianceClient::new(channel).put_record(r).await;
     said("record stored", &mesh.call(request, ask).await?, printer)

@@ -19,7 +19,7 @@ use crate::connect::{LIST_BYTES_MAX, Mesh, Unreached};
 use crate::{status, survey};
 
 /// A control node gives a POP 3 s to answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// This is all that rules see, and all that a bundle holds.
 #[derive(Default, Serialize)]
@@ -118,7 +118,7 @@ pub(super) async fn ask_nodes(
 ) -> Result<(Facts, Mesh)> {
     let question = FactsQuestion { seconds, call_id: call.clone().unwrap_or_default() };
     let mut facts = Facts { seconds, call, ..Facts::default() };
-    let mesh = mesh.at(&ask_members(mesh, &mut facts).await?)?.hurried(PATIENCE);
+    let mesh = mesh.at(&ask_members(mesh, &mut facts).await?)?.hurried(TIMEOUT);
     let request = ListPopsRequest { consistency: ReadConsistency::Local.into(), read: None };
     let list = async |channel, request| {
         PopsClient::new(channel).max_decoding_message_size(LIST_BYTES_MAX).list(request).await
@@ -169,7 +169,8 @@ async fn ask_members(mesh: &Mesh, facts: &mut Facts) -> Result<Vec<String>> {
 }
 
 fn site(entry: Entry) -> Site {
-    let (pop, signs) = (entry.pop.unwrap_or_default(), entry.signs.unwrap_or_default());
+    let pop = entry.pop.unwrap_or_default();
+    let signs = entry.signs.unwrap_or_default();
     Site {
         is_lost: !entry.alive || pop.fenced,
         is_cordoned: pop.cordoned,
@@ -241,7 +242,8 @@ async fn ask_for_lists(mesh: &Mesh, facts: &mut Facts) -> Result<()> {
         let page = mesh.call(request.clone(), list).await?;
         for rules in page.rules {
             for change in rules.changes.into_iter().filter(|change| change.approved_until_ms == 0) {
-                let (subject, destination) = (rules.subject.clone(), change.destination);
+                let subject = rules.subject.clone();
+                let destination = change.destination;
                 facts.changes.push(Change { subject, destination, is_surge: change.is_surge });
             }
         }

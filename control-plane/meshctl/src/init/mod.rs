@@ -72,7 +72,8 @@ pub(crate) fn run(init: Init, printer: &Printer) -> Result<()> {
     plan.write_operator(&init.operator, &config)?;
     let flag =
         if usual.is_some() { String::new() } else { format!(" --config {}", config.display()) };
-    let (mut documents, mut commands) = (Vec::new(), Vec::new());
+    let mut documents = Vec::new();
+    let mut commands = Vec::new();
     for host in &hosts {
         let file = plan.write_host(host)?;
         commands.push(format!("  ssh root@{} meshctl setup - < {}", host.address, file.display()));

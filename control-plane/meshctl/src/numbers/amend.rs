@@ -95,7 +95,8 @@ pub(super) async fn change_pool(asked: Move, (mesh, printer): To<'_>) -> Result<
     let ours: Vec<Entry> = ours.map(|known| known.entry).collect();
     ensure!(!ours.is_empty(), "pool {} has no such numbers: see `numbers blocks`", asked.from);
     let write = async |blocks: Vec<Block>| -> Result<u32> {
-        let (options, pool) = (Some(options_of(&how, new_request_id())), asked.to.clone());
+        let options = Some(options_of(&how, new_request_id()));
+        let pool = asked.to.clone();
         let ask = async |channel, request| client(channel).move_blocks(request).await;
         Ok(mesh.call(MoveBlocksRequest { options, blocks, pool }, ask).await?.changed)
     };
@@ -108,7 +109,8 @@ pub(super) async fn change_pool(asked: Move, (mesh, printer): To<'_>) -> Result<
 
 /// First number and count of each block.
 async fn ranges_on(shelf: &Shelf, mesh: &Mesh) -> Result<Vec<(u64, u64)>> {
-    let (mut ranges, mut page_token) = (Vec::new(), String::new());
+    let mut ranges = Vec::new();
+    let mut page_token = String::new();
     loop {
         let request =
             ListBlocksRequest { filter: Some(shelf.clone()), page_token, ..<_>::default() };

@@ -29,7 +29,8 @@ pub(super) fn joined(mut entries: Vec<Entry>) -> Vec<Entry> {
 
 /// At most `most` blocks each, and not too large.
 pub(super) fn cut(entries: &[Entry], most: usize) -> Vec<Vec<Block>> {
-    let (mut batches, mut bytes) = (Vec::<Vec<Block>>::new(), 0);
+    let mut batches = Vec::<Vec<Block>>::new();
+    let mut bytes = 0;
     for block in entries.iter().map(Entry::block) {
         let size = block.encoded_len() + 8;
         bytes += size;
@@ -75,7 +76,9 @@ pub(super) async fn compare(entries: &[Entry], mesh: &Mesh) -> Result<(Vec<Entry
             let first = value(&run.first).max(next);
             new.extend((next < first).then(|| entry.part(next, first)));
             next = (value(&run.first) + run.count).min(entry.end());
-            let (standing, touched, imported_ms) = (run.standing(), run.touched, run.imported_ms);
+            let standing = run.standing();
+            let touched = run.touched;
+            let imported_ms = run.imported_ms;
             known.push(Known { entry: entry.part(first, next), standing, touched, imported_ms });
         }
         new.extend((next < entry.end()).then(|| entry.part(next, entry.end())));
@@ -89,7 +92,8 @@ pub(super) async fn send(
     done: &str,
     write: impl AsyncFn(Vec<Block>) -> Result<u32>,
 ) -> Result<u64> {
-    let (all, mut numbers) = (batches.len(), 0);
+    let all = batches.len();
+    let mut numbers = 0;
     for (at, blocks) in (1..).zip(batches) {
         let changed = match write(blocks).await {
             Err(error) if all == 1 => return Err(error),

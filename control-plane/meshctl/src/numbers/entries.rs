@@ -41,7 +41,8 @@ impl Entry {
     }
 
     pub(super) fn block(&self) -> Block {
-        let (shelf, tags) = (Some(self.place.shelf.clone()), self.place.tags.clone());
+        let shelf = Some(self.place.shelf.clone());
+        let tags = self.place.tags.clone();
         Block { first: format!("+{}", self.first), count: self.count, shelf, tags, imported_ms: 0 }
     }
 

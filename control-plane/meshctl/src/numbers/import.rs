@@ -57,14 +57,16 @@ pub(super) async fn run(import: Import, to: To<'_>) -> Result<()> {
 }
 
 pub(super) async fn run_block(import: ImportBlock, to: To<'_>) -> Result<()> {
-    let (defaults, mut entries) = (defaults(&import.how), Entries::default());
+    let defaults = defaults(&import.how);
+    let mut entries = Entries::default();
     need_pool(&defaults)?;
     entries.add(None, block(&import.first, import.count, &defaults));
     carry_out(entries.finish()?, &import.how, IMPORT_MAX, &new_request_id(), to).await
 }
 
 fn defaults(how: &Importing) -> Defaults {
-    let (mut shelf, tags) = (how.shelf.shelf(), how.tag.clone());
+    let mut shelf = how.shelf.shelf();
+    let tags = how.tag.clone();
     shelf.country.make_ascii_uppercase();
     Defaults { shelf, tags, without_plus: how.without_plus, ignored: Vec::new() }
 }
@@ -80,7 +82,8 @@ fn need_pool(defaults: &Defaults) -> Result<()> {
 fn block(first: &str, count: u64, defaults: &Defaults) -> Result<Block, String> {
     let reading = Reading { country: &defaults.shelf.country, without_plus: defaults.without_plus };
     let first = typed::number(first, reading)?.as_str().to_owned();
-    let (shelf, tags) = (Some(defaults.shelf.clone()), defaults.tags.clone());
+    let shelf = Some(defaults.shelf.clone());
+    let tags = defaults.tags.clone();
     Ok(Block { first, count, shelf, tags, imported_ms: 0 })
 }
 

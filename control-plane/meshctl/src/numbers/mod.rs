@@ -10,6 +10,8 @@ mod show;
 pub(crate) mod typed;
 
 use anyhow::{Result, bail};
+pub(crate) use args::Numbers;
+use args::{Allocate, List, One, Range, Reservations, Reserve};
 use proto::control::allocate_number_request::Which;
 use proto::control::numbers_client::NumbersClient;
 use proto::control::{
@@ -21,11 +23,8 @@ use proto::control::{
     SuspendNumberRequest, Tags, TransferNumberRequest, UnblockNumbersRequest, UpdateNumberRequest,
 };
 use serde_json::json;
-use tonic::transport::Channel;
-
-pub(crate) use args::Numbers;
-use args::{Allocate, List, One, Range, Reservations, Reserve};
 pub(crate) use show::tag_map;
+use tonic::transport::Channel;
 
 use crate::connect::{LIST_BYTES_MAX, Mesh, options};
 use crate::docs;
@@ -55,7 +54,8 @@ pub(crate) async fn run(command: Numbers, mesh: &Mesh, printer: &Printer) -> Res
         Numbers::Allocate(allocate) => give(*allocate, to).await,
         Numbers::Reclaim { number, tenant, to: trunks, write } => {
             let candidates = docs::candidates(&trunks)?;
-            let (options, which) = (options(&write), Some(Which::E164(number)));
+            let options = options(&write);
+            let which = Some(Which::E164(number));
             let request =
                 AllocateNumberRequest { options, tenant, which, candidates, ..<_>::default() };
             allocate_one(request, to).await
@@ -96,18 +96,21 @@ async fn change(command: Numbers, to: To<'_>) -> Result<()> {
     let (mesh, printer) = to;
     let number = match command {
         Numbers::Activate { number: e164, tenant, shown, expected, write } => {
-            let (options, compliance) = (options(&write), shown.compliance());
+            let options = options(&write);
+            let compliance = shown.compliance();
             let expect = expected.expect();
             let request = ActivateNumberRequest { options, e164, tenant, compliance, expect };
             mesh.call(request, async |channel, r| client(channel).activate(r).await).await?.number
         }
         Numbers::Reject(One { number: e164, expected, write }) => {
-            let (options, expect) = (options(&write), expected.expect());
+            let options = options(&write);
+            let expect = expected.expect();
             let request = RejectNumberRequest { options, e164, expect };
             mesh.call(request, async |channel, r| client(channel).reject(r).await).await?.number
         }
         Numbers::Release { number: e164, tenant, expected, write } => {
-            let (options, expect) = (options(&write), expected.expect());
+            let options = options(&write);
+            let expect = expected.expect();
             let request = ReleaseNumberRequest { options, e164, tenant, expect };
             mesh.call(request, async |channel, r| client(channel).release(r).await).await?.number
         }
@@ -123,12 +126,14 @@ async fn change(command: Numbers, to: To<'_>) -> Result<()> {
             mesh.call(request, async |channel, r| client(channel).transfer(r).await).await?.number
         }
         Numbers::Suspend { reason, one: One { number: e164, expected, write } } => {
-            let (options, expect) = (options(&write), expected.expect());
+            let options = options(&write);
+            let expect = expected.expect();
             let request = SuspendNumberRequest { options, e164, reason, expect };
             mesh.call(request, async |channel, r| client(channel).suspend(r).await).await?.number
         }
         Numbers::Resume(One { number: e164, expected, write }) => {
-            let (options, expect) = (options(&write), expected.expect());
+            let options = options(&write);
+            let expect = expected.expect();
             let request = ResumeNumberRequest { options, e164, expect };
             mesh.call(request, async |channel, r| client(channel).resume(r).await).await?.number
         }
@@ -154,20 +159,23 @@ async fn change_range(command: Numbers, (mesh, printer): To<'_>) -> Result<()> {
         Numbers::Block { reason, range, filter } => {
             let Range { number, count, expected, write } = range;
             let e164 = typed::in_country(&number, filter.country.as_deref());
-            let (options, expect) = (options(&write), expected.expect());
+            let options = options(&write);
+            let expect = expected.expect();
             let shelf = (!filter.is_empty()).then(|| filter.shelf());
             let request = BlockNumbersRequest { options, e164, count, reason, shelf, expect };
             let ask = async |channel, request| client(channel).block(request).await;
             (mesh.call(request, ask).await?.changed, "blocked")
         }
         Numbers::Unblock(Range { number: e164, count, expected, write }) => {
-            let (options, expect) = (options(&write), expected.expect());
+            let options = options(&write);
+            let expect = expected.expect();
             let request = UnblockNumbersRequest { options, e164, count, expect };
             let ask = async |channel, request| client(channel).unblock(request).await;
             (mesh.call(request, ask).await?.changed, "unblocked")
         }
         Numbers::Decommission(Range { number: e164, count, expected, write }) => {
-            let (options, expect) = (options(&write), expected.expect());
+            let options = options(&write);
+            let expect = expected.expect();
             let request = DecommissionNumbersRequest { options, e164, count, expect };
             let ask = async |channel, request| client(channel).decommission(request).await;
             (mesh.call(request, ask).await?.changed, "decommissioned")
@@ -189,8 +197,11 @@ async fn give(asked: Allocate, to: To<'_>) -> Result<()> {
     let mut filter = asked.filter.clone();
     filter.pool = asked.any.clone().or(filter.pool);
     let pick = pick(asked.numbers, &filter, asked.prefix, asked.count)?;
-    let (options, tenant, tags) = (options(&asked.write), asked.tenant, asked.tag);
-    let (compliance, expect) = (asked.shown.compliance(), asked.expected.expect());
+    let options = options(&asked.write);
+    let tenant = asked.tenant;
+    let tags = asked.tag;
+    let compliance = asked.shown.compliance();
+    let expect = asked.expected.expect();
     if asked.reservation.is_none() && pick.e164.len() <= 1 && pick.count <= 1 {
         let which = Some(match pick.e164.first() {
             Some(e164) => Which::E164(e164.clone()),
@@ -231,7 +242,8 @@ fn pick(e164: Vec<String>, filter: &Filter, prefix: String, count: u32) -> Resul
 
 async fn hold(asked: Reserve, (mesh, printer): To<'_>) -> Result<()> {
     let pick = Some(pick(asked.numbers, &asked.filter, asked.prefix, asked.count)?);
-    let (options, tenant) = (options(&asked.write), asked.tenant);
+    let options = options(&asked.write);
+    let tenant = asked.tenant;
     let duration_ms = asked.duration.unwrap_or_default();
     let request = ReserveNumbersRequest { options, tenant, pick, duration_ms };
     let ask = async |channel, request| client(channel).reserve(request).await;
@@ -250,7 +262,8 @@ async fn reservations(command: Reservations, (mesh, printer): To<'_>) -> Result<
             mesh.call(request, ask).await?
         }
         Reservations::Extend { id: reservation_id, tenant, duration, write } => {
-            let (options, duration_ms) = (options(&write), duration.unwrap_or_default());
+            let options = options(&write);
+            let duration_ms = duration.unwrap_or_default();
             let request = ExtendReservationRequest { options, reservation_id, tenant, duration_ms };
             let ask = async |channel, request| client(channel).extend_reservation(request).await;
             mesh.call(request, ask).await?
@@ -287,7 +300,8 @@ async fn list_reservations(
 }
 
 async fn list(asked: List, (mesh, printer): To<'_>) -> Result<()> {
-    let (shelf, pages) = (asked.filter.shelf(), asked.pages);
+    let shelf = asked.filter.shelf();
+    let pages = asked.pages;
     let fetch = async |page_size: u32, page_token: String| {
         let request = ListNumbersRequest {
             read: asked.read.options(),

@@ -68,7 +68,8 @@ fn has_number(line: &str, separator: u8) -> bool {
 /// Adds the rows of a table whose lines end in line feeds.
 pub(super) fn read(text: &str, defaults: &Defaults, entries: &mut Entries) -> Result<()> {
     let head = Head::find(text, defaults)?;
-    let (mut first_wide, mut all_wide) = (None, true);
+    let mut first_wide = None;
+    let mut all_wide = true;
     rows::read(text, head.line, head.separator, |line, row, raw| {
         let block = head.check(row, raw).and_then(|()| head.block(row, defaults));
         if row.len() <= head.columns.len() {

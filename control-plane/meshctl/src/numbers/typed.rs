@@ -83,7 +83,8 @@ fn may_be_several(body: &str, is_number: impl Fn(&str) -> bool) -> bool {
     let Some((head, tail)) = body.rsplit_once(['-', '/']) else {
         return unbroken || body.contains("..") || body.ends_with(".0");
     };
-    let (digits, tail) = (head.replace(SEPARATORS, ""), tail.trim());
+    let digits = head.replace(SEPARATORS, "");
+    let tail = tail.trim();
     let replaced = digits.get(digits.len().saturating_sub(tail.len())..).unwrap_or_default();
     let decades = digits.ends_with('0') && tail.ends_with('9');
     unbroken || ((decades || (digits.len() >= 10 && replaced < tail)) && is_number(head))

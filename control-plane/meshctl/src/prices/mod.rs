@@ -86,7 +86,8 @@ pub(crate) async fn run(command: Prices, mesh: &Mesh, printer: &Printer) -> Resu
         }
         Prices::List { trunk, read } => list(trunk.unwrap_or_default(), read, mesh, printer).await,
         Prices::Delete { trunk, list, write } => {
-            let (trunk_id, number) = (trunk.clone(), list.unwrap_or(0));
+            let trunk_id = trunk.clone();
+            let number = list.unwrap_or(0);
             let request = DeletePricesRequest { options: options(&write), trunk_id, number };
             let ask =
                 async |channel, request| RoutingClient::new(channel).delete_prices(request).await;
@@ -127,8 +128,11 @@ async fn import(list: PriceList, write: &Write, mesh: &Mesh, printer: &Printer) 
     let request = PutPricesRequest { options: options(write), list: Some(list) };
     let ask = async |channel, request| RoutingClient::new(channel).put_prices(request).await;
     let header = mesh.call(request, ask).await?.header.unwrap_or_default();
-    let (trunk, rates, currency) = (summary.trunk_id, summary.rates, summary.currency);
-    let (from, revision) = (moment(summary.valid_from_ms.max(header.log_time_ms)), header.revision);
+    let trunk = summary.trunk_id;
+    let rates = summary.rates;
+    let currency = summary.currency;
+    let from = moment(summary.valid_from_ms.max(header.log_time_ms));
+    let revision = header.revision;
     let document = json!({
         "trunk": trunk, "rates": rates, "currency": currency, "valid_from": from, "revision": revision,
     });

@@ -60,7 +60,9 @@ struct Row {
 /// The list in a text whose lines end in line feeds; it has no trunk yet.
 pub(super) fn read(text: &str, reading: &Reading) -> Result<PriceList> {
     let head = Head::find(text, &reading.column)?;
-    let (mut rows, mut remarks, mut faults) = (Vec::new(), Vec::new(), Faults::default());
+    let mut rows = Vec::new();
+    let mut remarks = Vec::new();
+    let mut faults = Faults::default();
     rows::read(text, head.line, head.separator, |line, row, _| match head.check(row) {
         Err(what) => faults.add(Some(line), what),
         Ok(()) if head.is_remark(row) => remarks.push(line),

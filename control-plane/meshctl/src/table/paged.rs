@@ -27,7 +27,9 @@ impl Printer {
         layout: Layout<'_, T, D>,
         fetch: impl AsyncFn(u32, String) -> Result<(Vec<T>, String)>,
     ) -> Result<()> {
-        let (mut chunk, mut printed, mut token) = (Vec::new(), 0, String::new());
+        let mut chunk = Vec::new();
+        let mut printed = 0;
+        let mut token = String::new();
         let mut widths = vec![0; layout.head.len()];
         loop {
             // A token does not promise more entries: one beyond the limit does.
@@ -37,7 +39,8 @@ impl Printer {
             chunk.extend(page);
             let is_cut = printed + chunk.len() > pages.limit();
             chunk.truncate(pages.limit() - printed);
-            let (is_first, is_last) = (printed == 0, is_cut || token.is_empty());
+            let is_first = printed == 0;
+            let is_last = is_cut || token.is_empty();
             if chunk.len() < CHUNK && !is_last {
                 continue;
             }
@@ -70,7 +73,8 @@ impl Printer {
 fn array_part(documents: &[impl Serialize], is_first: bool, is_last: bool) -> Result<String> {
     let whole = serde_json::to_string_pretty(documents)?;
     let inner = whole.strip_prefix('[').and_then(|rest| rest.strip_suffix("\n]"));
-    let (begin, end) = (if is_first { "[" } else { "," }, if is_last { "\n]\n" } else { "" });
+    let begin = if is_first { "[" } else { "," };
+    let end = if is_last { "\n]\n" } else { "" };
     Ok(match inner {
         Some(inner) => format!("{begin}{inner}{end}"),
         None if is_first => "[]\n".into(),

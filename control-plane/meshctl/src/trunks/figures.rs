@@ -82,7 +82,8 @@ pub(super) async fn show(id: &str, since_ms: u64, mesh: &Mesh, printer: &Printer
             || at.directions.iter().any(is_used)
     });
     let limit = Some(trunk.max_calls).filter(|limit| *limit > 0);
-    let (mut text, mut rows) = (String::new(), Vec::new());
+    let mut text = String::new();
+    let mut rows = Vec::new();
     for Figures { pop, seconds, health, registration, directions } in &pops {
         let calls: u64 = directions.iter().map(|way| way.calls).sum();
         let limit = limit.map_or("no limit".into(), |limit| format!("limit {limit}"));

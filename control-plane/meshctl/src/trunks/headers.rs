@@ -52,7 +52,8 @@ pub(super) async fn run(trial: &TryHeaders, mesh: &Mesh, printer: &Printer) -> R
         bytes = std::fs::read(&trial.file).with_context(|| trial.file.display().to_string())?;
     }
     let mut headers = read(&String::from_utf8_lossy(&bytes))?;
-    let (mut rows, mut passed) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut passed = Vec::new();
     if let Some(id) = &trial.from {
         let before = headers.clone();
         passed = apply_in(&rules(id, trial, mesh).await?, &mut headers);

@@ -23,7 +23,8 @@ impl ProfileDoc {
     }
 
     fn of(trunk: &Trunk, is_wanted: fn(&Slot<'_>) -> bool) -> Self {
-        let (mut doc, mut trunk) = (Self::default(), trunk.clone());
+        let mut doc = Self::default();
+        let mut trunk = trunk.clone();
         for setting in settings::options() {
             let value = match setting.slot(&mut trunk) {
                 slot if !is_wanted(&slot) => continue,

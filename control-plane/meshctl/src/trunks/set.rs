@@ -156,8 +156,8 @@ mod tests {
         ] {
             let mut before = Trunk::default();
             proto::profile::set(&mut before, stored).unwrap();
-            let (mut after, settings) =
-                (before.clone(), Vec::from_iter(change.split(' ').map(String::from)));
+            let mut after = before.clone();
+            let settings = Vec::from_iter(change.split(' ').map(String::from));
             apply(&mut after, &settings).unwrap();
             let error = check_lists(before, after, &settings).err().map(|error| error.to_string());
             assert!(error.as_deref().unwrap_or("taken").contains(said), "{change}: {error:?}");

@@ -139,7 +139,9 @@ impl Numbers for Api {
     ) -> Answer<ReservationResponse> {
         answer("Numbers.Reserve", async {
             let (caller, r) = authorise(request)?;
-            let (tenant, pick, duration_ms) = (r.tenant, r.pick, r.duration_ms);
+            let tenant = r.tenant;
+            let pick = r.pick;
+            let duration_ms = r.duration_ms;
             let kind = command::Kind::ReserveNumbers(ReserveNumbers { tenant, pick, duration_ms });
             self.write_reservation(&caller, r.options, kind).await
         })
@@ -168,7 +170,8 @@ impl Numbers for Api {
     ) -> Answer<ReservationResponse> {
         answer("Numbers.CancelReservation", async {
             let (caller, r) = authorise(request)?;
-            let (reservation_id, tenant) = (r.reservation_id, r.tenant);
+            let reservation_id = r.reservation_id;
+            let tenant = r.tenant;
             let kind = CancelReservation { reservation_id, tenant };
             let kind = command::Kind::CancelReservation(kind);
             self.write_reservation(&caller, r.options, kind).await

@@ -28,7 +28,8 @@ impl Api {
         &self,
         r: GetNumberRequest,
     ) -> Result<GetNumberResponse, Failure> {
-        let (freshness, e164) = (r.freshness()?, shelves::parse("e164", &r.e164)?);
+        let freshness = r.freshness()?;
+        let e164 = shelves::parse("e164", &r.e164)?;
         let look = move |replica: &Replica| replica.state().number(e164.as_str());
         let (number, header) = self.0.cluster.read(freshness, look).await?;
         let number = number.ok_or_else(|| {
@@ -41,8 +42,10 @@ impl Api {
         &self,
         r: ListNumbersRequest,
     ) -> Result<ListNumbersResponse, Failure> {
-        let (freshness, limit) = (r.freshness()?, page(r.page_size, PAGE, PAGE_MAX)?);
-        let (state, kind) = (state(r.state)?, kind("type", r.r#type)?);
+        let freshness = r.freshness()?;
+        let limit = page(r.page_size, PAGE, PAGE_MAX)?;
+        let state = state(r.state)?;
+        let kind = kind("type", r.r#type)?;
         check_prefix("prefix", &r.prefix)?;
         let look = move |replica: &Replica| {
             let query = NumberQuery {
@@ -61,7 +64,8 @@ impl Api {
             replica.state().numbers(query)
         };
         let (found, header) = self.0.cluster.read(freshness, look).await?;
-        let (numbers, next_page_token) = (found.numbers, found.next.unwrap_or_default());
+        let numbers = found.numbers;
+        let next_page_token = found.next.unwrap_or_default();
         Ok(ListNumbersResponse { header: Some(header), numbers, next_page_token })
     }
 
@@ -69,7 +73,8 @@ impl Api {
         &self,
         r: ListBlocksRequest,
     ) -> Result<ListBlocksResponse, Failure> {
-        let (freshness, limit) = (r.freshness()?, page(r.page_size, PAGE, PAGE_MAX)?);
+        let freshness = r.freshness()?;
+        let limit = page(r.page_size, PAGE, PAGE_MAX)?;
         let look = move |replica: &Replica| {
             let filter = r.filter.unwrap_or_default();
             let blocks = replica.state().blocks(&filter, given(&r.page_token));
@@ -111,7 +116,8 @@ impl Api {
         &self,
         r: ListAvailableRequest,
     ) -> Result<ListAvailableResponse, Failure> {
-        let (freshness, pick) = (r.freshness()?, r.pick.unwrap_or_default());
+        let freshness = r.freshness()?;
+        let pick = r.pick.unwrap_or_default();
         if !pick.e164.is_empty() {
             return Err(Failure::invalid("pick.e164 names numbers: ask Get about those"));
         }
@@ -147,7 +153,8 @@ impl Api {
         &self,
         r: ListReservationsRequest,
     ) -> Result<ListReservationsResponse, Failure> {
-        let (freshness, limit) = (r.freshness()?, page(r.page_size, 100, 1_000)?);
+        let freshness = r.freshness()?;
+        let limit = page(r.page_size, 100, 1_000)?;
         let look = move |replica: &Replica| {
             let all = replica.state().reservations(given(&r.page_token));
             let wanted = |one: &Reservation| r.tenant.is_empty() || one.tenant == r.tenant;

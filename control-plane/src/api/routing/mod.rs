@@ -65,7 +65,8 @@ impl Routing for Api {
         answer("Routing.ListTrunks", async {
             let revealed = may_reveal(request.extensions());
             let (caller, request) = authorise(request)?;
-            let (freshness, asked) = (request.freshness()?, Page::of(request)?);
+            let freshness = request.freshness()?;
+            let asked = Page::of(request)?;
             let look = move |replica: &Replica| {
                 asked.cut(replica.state().trunks(), |trunk: &Trunk| &trunk.trunk_id)
             };
@@ -104,7 +105,8 @@ impl Routing for Api {
     async fn list_routes(&self, request: Request<ListRequest>) -> Answer<ListRoutesResponse> {
         answer("Routing.ListRoutes", async {
             let (_, request) = authorise(request)?;
-            let (freshness, asked) = (request.freshness()?, Page::of(request)?);
+            let freshness = request.freshness()?;
+            let asked = Page::of(request)?;
             let look = move |replica: &Replica| {
                 asked.cut(replica.state().routes(), |route: &Route| &route.route_id)
             };
@@ -297,7 +299,8 @@ mod tests {
 
     fn walk(count: usize, page_size: u32) -> Vec<Vec<String>> {
         let all: Vec<String> = (0..count).map(|n| format!("t{n:02}")).collect();
-        let (mut pages, mut page_token) = (Vec::new(), String::new());
+        let mut pages = Vec::new();
+        let mut page_token = String::new();
         loop {
             let request = ListRequest { page_size, page_token, ..<_>::default() };
             let (entries, next) =

@@ -115,7 +115,8 @@ pub(super) fn of_route<S: Store>(route: &Route, state: &State<S>) -> Vec<Warning
 
 /// Returns what keeps a route by least cost from comparing its trunks.
 fn of_prices<S: Store>(route: &Route, state: &State<S>) -> Vec<Warning> {
-    let (mut found, mut currencies) = (Vec::new(), BTreeSet::new());
+    let mut found = Vec::new();
+    let mut currencies = BTreeSet::new();
     let Some(policy) = route.policy.as_ref().filter(|policy| policy.least_cost) else {
         return found;
     };
@@ -204,7 +205,8 @@ fn of_missing_sources(trunk: &Trunk, stored: &Trunk) -> Option<Warning> {
 }
 
 fn of_source(source: &str, trunk: &Trunk) -> Option<Warning> {
-    let ((first, length), (written, _)) = (source_block(source)?, source.split_once('/')?);
+    let (first, length) = source_block(source)?;
+    let (written, _) = source.split_once('/')?;
     if length == 0 && trunk.inbound_auth.is_none() {
         let message = format!("source {source} lets everybody make calls at your cost");
         return Some(warning("sources", message, "name the carrier's, or add --inbound-auth"));

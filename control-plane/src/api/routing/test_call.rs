@@ -68,7 +68,8 @@ fn check(request: &TestTrunkRequest) -> Result<(), Failure> {
 
 /// Chooses the POP that was named, else the first of the trunk that lives, if possible one in service.
 fn choose(trunk: &Trunk, pops: &[Pop], named: &str) -> Result<String, Failure> {
-    let (id, all) = (&trunk.trunk_id, trunk.pop_ids.join(", "));
+    let id = &trunk.trunk_id;
+    let all = trunk.pop_ids.join(", ");
     if proto::profile::phone::is_phone(trunk) {
         return Err(not_tested(format!(
             "trunk {id} is an account: see `meshctl phones list {id}`"

@@ -21,7 +21,8 @@ pub fn find(archive: &Path, revision: Option<u64>, opening: Option<&Opening>) ->
     let dir = the_archive(archive)?;
     let contents = Contents::of(&dir)?;
     // The newest is tried first; one that was damaged or half removed spoils none of the others.
-    let (mut chosen, mut damaged) = (None, String::new());
+    let mut chosen = None;
+    let mut damaged = String::new();
     for (_, path) in contents.tables.iter().rev() {
         match rescue::manifest(path) {
             Ok(manifest) if revision.is_none_or(|wanted| manifest.revision <= wanted) => {
@@ -57,7 +58,8 @@ pub fn find(archive: &Path, revision: Option<u64>, opening: Option<&Opening>) ->
 /// Returns the index of the last entry of this revision, or where the log ends.
 fn end_of(mut walk: Walk<'_>, revision: u64) -> Result<u64> {
     loop {
-        let (end, reached) = (walk.found.at.index, walk.found.state.revision().0);
+        let end = walk.found.at.index;
+        let reached = walk.found.state.revision().0;
         match walk.step() {
             Ok(true) if walk.found.state.revision().0 <= revision => {}
             Ok(_) => return Ok(end),

@@ -136,7 +136,8 @@ fn a_sealed_archive_refuses_what_was_changed_forged_or_removed() {
         key: key.public().clone(),
         signer: member(&path(mesh), who),
     };
-    let (node, dir) = (by("ours", "control/1"), path("sealed"));
+    let node = by("ours", "control/1");
+    let dir = path("sealed");
     let plain = Contents::of(&path("plain")).unwrap();
     let manifest = rescue::manifest(&plain.tables[0].1).unwrap();
     node.backup(&plain.tables[0].1, &manifest, &dir.join(tables_name(index))).unwrap();

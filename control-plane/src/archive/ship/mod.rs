@@ -166,7 +166,8 @@ impl Shipper {
     async fn follow(&self, place: &Place, limits: Limits) -> Result<Shipped> {
         let Some((tables, _)) = self.tables.get() else { return Ok(Shipped::Gap(0)) };
         for _ in 0..limits.parts {
-            let (end, asked) = (self.end.get(), Instant::now());
+            let end = self.end.get();
+            let asked = Instant::now();
             let look = move |replica: &Replica| {
                 (replica.applied_after(end, limits.part_bytes), replica.applied())
             };

@@ -55,7 +55,8 @@ fn verify(zone: &Zone, section: &[Record]) {
     let (records, rrsigs): (Vec<_>, Vec<_>) =
         section.iter().partition(|record| rrsig(record).is_none());
     for record in &records {
-        let (at, kind) = (&record.name, record.record_type());
+        let at = &record.name;
+        let kind = record.record_type();
         let of_set = |other: &&&Record| other.name == *at && other.record_type() == kind;
         let set: Vec<&Record> = records.iter().filter(of_set).copied().collect();
         let covers = |record: &&&Record| {

@@ -159,7 +159,8 @@ fn callers_find_the_pops_of_their_region_first() {
 fn rfc3263_callers_by_tls_find_the_pops_that_speak_it() {
     let mut pops = pops();
     pops[1].sip_addresses.push("tls:203.0.113.2:5061".into());
-    let (zone, tls) = (zone(&pops), "_sips._tcp.sip.acme.example.");
+    let zone = zone(&pops);
+    let tls = "_sips._tcp.sip.acme.example.";
     let naptr = texts(&zone, "sip.acme.example.", RecordType::NAPTR);
     assert!(naptr[2].contains("SIPS+D2T") && naptr[2].ends_with(tls), "{naptr:?}");
     for kind in [RecordType::SRV, RecordType::ANY] {
@@ -169,7 +170,8 @@ fn rfc3263_callers_by_tls_find_the_pops_that_speak_it() {
 
 #[test]
 fn phones_find_the_listeners_of_living_pops_under_a_name_of_their_own() {
-    let (mut pops, service) = (pops(), "_sip._udp.phones.sip.acme.example.");
+    let mut pops = pops();
+    let service = "_sip._udp.phones.sip.acme.example.";
     let carriers = texts(&zone(&pops), UDP, RecordType::SRV);
     pops[0].phone_addresses.push("udp:203.0.113.8:5070".into());
     pops[1].phone_addresses.push("udp:203.0.113.9:5070".into());

@@ -3,7 +3,8 @@
 use super::*;
 
 fn put(destination: &str) -> c::PutCapRequest {
-    let (cap_id, destination) = ("all".into(), destination.into());
+    let cap_id = "all".into();
+    let destination = destination.into();
     let cap = Some(c::Cap { cap_id, destination, calls: Some(1), ..<_>::default() });
     c::PutCapRequest { cap, ..<_>::default() }
 }

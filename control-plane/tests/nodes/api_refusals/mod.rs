@@ -100,7 +100,8 @@ fn asks(about: About) -> Option<c::PopQuestion> {
 }
 
 fn trunk(pop: &str) -> Option<c::Trunk> {
-    let (trunk_id, host) = ("telco".into(), "192.0.2.1".into());
+    let trunk_id = "telco".into();
+    let host = "192.0.2.1".into();
     Some(c::Trunk { trunk_id, host, pop_ids: vec![pop.into()], ..<_>::default() })
 }
 
@@ -438,7 +439,8 @@ fn others() -> Vec<Row> {
 fn prices(currency: &str) -> c::PutPricesRequest {
     let terms = Some(c::RateTerms { next_seconds: 1, ..<_>::default() });
     let groups = vec![c::RateGroup { terms, prefix_steps: vec![149], prices: vec![1] }];
-    let (trunk_id, currency) = ("none".into(), currency.into());
+    let trunk_id = "none".into();
+    let currency = currency.into();
     let list = Some(c::PriceList { trunk_id, currency, groups, ..<_>::default() });
     c::PutPricesRequest { options: None, list }
 }
@@ -449,7 +451,8 @@ fn explain(dialled: &str) -> c::ExplainRouteRequest {
 
 fn checks_of_routing() -> Vec<Row> {
     fn test(to: &str) -> c::TestTrunkRequest {
-        let (trunk_id, test_id) = ("none".into(), "1".into());
+        let trunk_id = "none".into();
+        let test_id = "1".into();
         c::TestTrunkRequest { trunk_id, test_id, to: to.into(), ..<_>::default() }
     }
     fn ask(about: About) -> c::AskPopRequest {
@@ -614,7 +617,8 @@ async fn revision(anna: &Channel) -> u64 {
 
 /// What a row gets wrong.
 async fn refusals(anna: &Channel, row: &Row) -> Vec<String> {
-    let (path, rpc) = (path(row.rpc), row.rpc);
+    let path = path(row.rpc);
+    let rpc = row.rpc;
     let mut wrong = Vec::new();
     let mut expect = |class: &str, found: Result<Vec<u8>, Status>, expected: State| {
         let found = found.map(drop).map_err(|s| (s.code(), reason(&s).to_owned(), s));
@@ -650,7 +654,8 @@ async fn refusals(anna: &Channel, row: &Row) -> Vec<String> {
     let begin = revision(anna).await;
     if row.writes {
         // To a node that does not know `validate_only` the first is a write without id.
-        let (mut both, invalid) = ((row.good)("both"), Err((Code::InvalidArgument, "INVALID")));
+        let mut both = (row.good)("both");
+        let invalid = Err((Code::InvalidArgument, "INVALID"));
         // options.validate_only, which is merged into the options before it.
         both.extend([0x0a, 2, 0x10, 1]);
         expect("rehearsed with an id", ask(anna, &path, both).await, invalid);

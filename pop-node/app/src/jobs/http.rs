@@ -21,7 +21,7 @@ use url::{Origin, Position, Url};
 use super::{Access, sha256_hex};
 
 /// One address gets so long; then the next is tried.
-const CONNECT_PATIENCE: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const IDLE_MAX: usize = 256;
 /// This is less than the five seconds after which Node and Uvicorn close a connection.
 const IDLE_TIME: Duration = Duration::from_secs(4);
@@ -206,7 +206,7 @@ impl Client {
 }
 
 async fn dial(address: SocketAddr) -> std::io::Result<TcpStream> {
-    let stream = tokio::time::timeout(CONNECT_PATIENCE, TcpStream::connect(address)).await??;
+    let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
     stream.set_nodelay(true)?;
     socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
     Ok(stream)

@@ -100,7 +100,8 @@ impl Jobs {
             (Job::Close, Some(sockets)) => drop(sockets.remove(&id)),
             (Job::Send(_) | Job::Release(_) | Job::Close, None) => {}
             (job, _) => {
-                let (tools, reports) = (self.tools.clone(), self.reports.clone());
+                let tools = self.tools.clone();
+                let reports = self.reports.clone();
                 self.spawn(Task { program, job: id, access: access.clone(), tools, reports }, job);
             }
         }

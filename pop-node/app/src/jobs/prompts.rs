@@ -104,8 +104,8 @@ impl Prompts {
     }
 
     fn find_slot(&self, key: &str) -> Arc<tokio::sync::Mutex<Slot>> {
-        let (mut entries, used) =
-            (self.entries.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let used = Instant::now();
         let entry = entries.entry(key.to_owned()).or_insert_with(|| Entry {
             slot: Arc::default(),
             bytes: 0,
@@ -247,7 +247,8 @@ fn lifetime(cache_control: &str) -> Option<Duration> {
 
 /// Writes a phrase, and removes the oldest beyond the bounds.
 fn store(file: &Path, sound: &[i16]) -> std::io::Result<()> {
-    let (directory, new) = (file.with_file_name(""), file.with_extension("new"));
+    let directory = file.with_file_name("");
+    let new = file.with_extension("new");
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
     std::fs::write(&new, sound::encode_wav(sound))?;
     std::fs::File::open(&new)?.sync_data()?;

@@ -23,7 +23,7 @@ use super::http::{Io, blame};
 use super::webhook::authenticate;
 
 /// Opening the socket may take so long, and the bot has so long to take a message.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// We wait so long for the bot's answer to our close: leaving with unread data would reset what it has not
 /// read.
 const FAREWELL: Duration = Duration::from_secs(2);
@@ -76,7 +76,7 @@ fn broken(why: impl std::fmt::Display) -> Fault {
 
 impl Pump {
     pub(super) async fn run(mut self, task: &Task, url: &Url) -> Result<(), Fault> {
-        let opened = timeout(PATIENCE, Box::pin(open(task, url))).await;
+        let opened = timeout(TIMEOUT, Box::pin(open(task, url))).await;
         let opened =
             opened.unwrap_or_else(|_| Err(Reason::Timeout.because("no WebSocket within 10 s")));
         let (mut sink, mut stream) = opened.map_err(|fault| blame(url, &fault))?.split();
@@ -135,7 +135,7 @@ async fn write(
     queue: &mut mpsc::Receiver<String>,
 ) -> Result<(), Fault> {
     while let Some(text) = queue.recv().await {
-        let sent = timeout(PATIENCE, sink.send(Message::text(text))).await;
+        let sent = timeout(TIMEOUT, sink.send(Message::text(text))).await;
         if sent.map_err(|_| broken("the bot has read nothing for 10 s"))?.is_err() {
             // The bot has left. The reader will find out how, after its last words.
             while queue.recv().await.is_some() {}

@@ -18,7 +18,7 @@ use super::http::{Body, Client, Exchange};
 use super::prompts::FILE_BYTES_MAX;
 
 /// This includes the wait for a turn.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// So many commands of each kind run at once.
 const COMMANDS_MAX: usize = 4;
 const TRANSCRIPT_CHARS_MAX: usize = 2000;
@@ -64,7 +64,8 @@ impl Speech {
 
     /// Returns a sound file.
     pub(super) async fn say(&self, client: &Client, phrase: &Phrase) -> Result<Vec<u8>, Fault> {
-        let (engine, voice) = (&self.config.say, self.voice(phrase));
+        let engine = &self.config.say;
+        let voice = self.voice(phrase);
         let said = async {
             let Some(url) = &engine.url else {
                 let _turn = self.saying.acquire().await?;
@@ -79,7 +80,7 @@ impl Speech {
             let body = Body { kind: "application/json".into(), bytes: order.to_string().into() };
             post(client, url, engine.key_file.as_deref(), body).await
         };
-        judge("say", timeout(PATIENCE, Box::pin(said)).await.ok())
+        judge("say", timeout(TIMEOUT, Box::pin(said)).await.ok())
     }
 
     pub(super) async fn transcribe(
@@ -87,7 +88,8 @@ impl Speech {
         client: &Client,
         utterance: &Utterance,
     ) -> Result<String, Fault> {
-        let (engine, wav) = (&self.config.transcribe, encode_wav(&utterance.sound));
+        let engine = &self.config.transcribe;
+        let wav = encode_wav(&utterance.sound);
         let written = async {
             let Some(url) = &engine.url else {
                 let _turn = self.transcribing.acquire().await?;
@@ -113,7 +115,7 @@ impl Speech {
                 serde_json::from_slice(&answer).context("the answer is not JSON")?;
             Ok(answer.get("text").and_then(Value::as_str).context("the answer has no text")?.into())
         };
-        let text = judge("transcribe", timeout(PATIENCE, Box::pin(written)).await.ok())?;
+        let text = judge("transcribe", timeout(TIMEOUT, Box::pin(written)).await.ok())?;
         Ok(String::from_utf8_lossy(&text).trim().chars().take(TRANSCRIPT_CHARS_MAX).collect())
     }
 }

@@ -14,8 +14,8 @@ use super::http::{Answer, Body, Exchange, blame};
 use super::{Access, Task, sha256_hex};
 
 /// One try with its redirects may take so long.
-const PATIENCE: Duration = Duration::from_secs(10);
-const UPLOAD_PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(10);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(60);
 const REDIRECTS_MAX: usize = 5;
 /// These pauses come before each retry: while a caller waits, of a notification, and of a voice message.
 const AWAITED_PAUSES_S: &[u64] = &[0];
@@ -30,7 +30,7 @@ pub(super) struct Errand {
     body: Option<Body>,
     pub(super) headers: Vec<(&'static str, String)>,
     limit: usize,
-    patience: Duration,
+    timeout: Duration,
     pauses_s: &'static [u64],
 }
 
@@ -89,7 +89,7 @@ impl Errand {
             body: None,
             headers: Vec::new(),
             limit,
-            patience: PATIENCE,
+            timeout: TIMEOUT,
             pauses_s: AWAITED_PAUSES_S,
         }
     }
@@ -116,13 +116,13 @@ impl Errand {
     fn attach(mut self, wav: &[u8]) -> Self {
         self.params.push(("SoundSha256".into(), sha256_hex(wav)));
         let body = Some(Body::multipart(&self.params, "Sound", wav));
-        Self { body, patience: UPLOAD_PATIENCE, pauses_s: MESSAGE_PAUSES_S, ..self }
+        Self { body, timeout: UPLOAD_TIMEOUT, pauses_s: MESSAGE_PAUSES_S, ..self }
     }
 
     pub(super) async fn run(&self, task: &Task) -> Result<Reply, Fault> {
         let mut pauses = self.pauses_s.iter();
         loop {
-            let tried = tokio::time::timeout(self.patience, Box::pin(self.follow(task))).await;
+            let tried = tokio::time::timeout(self.timeout, Box::pin(self.follow(task))).await;
             let (may_pass, fault) = match tried {
                 Ok(Ok(reply)) => match reply.answer.status.as_u16() {
                     200..300 | 304 => return Ok(reply),
@@ -135,7 +135,7 @@ impl Errand {
                 Err(_) => (
                     true,
                     Reason::Timeout
-                        .because(format!("no answer within {} s", self.patience.as_secs())),
+                        .because(format!("no answer within {} s", self.timeout.as_secs())),
                 ),
             };
             match pauses.next() {
@@ -148,8 +148,9 @@ impl Errand {
     }
 
     async fn follow(&self, task: &Task) -> Result<Reply, Fault> {
-        let (mut url, mut body, mut params) =
-            (self.url.clone(), self.body.clone(), self.params.as_slice());
+        let mut url = self.url.clone();
+        let mut body = self.body.clone();
+        let mut params = self.params.as_slice();
         for hop in 0..=REDIRECTS_MAX {
             let headers = [self.headers.clone(), authenticate(&task.access, &url, params)].concat();
             let exchange = Exchange {

@@ -64,7 +64,8 @@ fn scan(spool: &Path) -> BTreeMap<String, Vec<Waiting>> {
     let mut dirs: Vec<_> =
         fs::read_dir(spool).into_iter().flatten().flatten().map(|e| e.path()).collect();
     dirs.sort();
-    let (mut waiting, mut bytes) = (BTreeMap::<String, Vec<Waiting>>::new(), 0);
+    let mut waiting = BTreeMap::<String, Vec<Waiting>>::new();
+    let mut bytes = 0;
     for dir in dirs {
         if let Some(ending) = dir.extension() {
             if ending == STORED {

@@ -40,7 +40,8 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn new(dir: Arc<Path>, node: PopId, finished: Sender<()>) -> Self {
-        let (open, gap_ms) = (BTreeMap::new(), BTreeMap::new());
+        let open = BTreeMap::new();
+        let gap_ms = BTreeMap::new();
         Self { dir, node, open, finished, gap_ms, has_complained: false }
     }
 
@@ -59,7 +60,8 @@ impl Writer {
             }
             if round.elapsed() >= ROUND {
                 self.finish_idle(IDLE);
-                (round, self.has_complained) = (Instant::now(), false);
+                round = Instant::now();
+                self.has_complained = false;
             }
         }
     }

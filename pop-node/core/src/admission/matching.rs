@@ -29,7 +29,8 @@ pub(crate) struct Caller<'a> {
 impl Caller<'_> {
     /// Returns its trunk, or why it has none.
     pub(crate) fn find_trunk(&self, resources: &Resources) -> Result<TrunkId, Refusal> {
-        let (view, source) = (&resources.view, self.flow.remote.ip());
+        let view = &resources.view;
+        let source = self.flow.remote.ip();
         let by_source = || view.acl().trunks(source).chain(resources.registrars.trunks_at(source));
         let addressed: BTreeSet<TrunkId> = match resources.registrars.is_empty() {
             true => BTreeSet::new(),
@@ -85,7 +86,8 @@ impl Caller<'_> {
     }
 
     fn meets_conditions(&self, trunk: &Trunk) -> bool {
-        let (wanted, headers) = (matching::of(trunk), &self.request.headers);
+        let wanted = matching::of(trunk);
+        let headers = &self.request.headers;
         let is_port = |wanted: u32, port: u16| wanted == 0 || wanted == u32::from(port);
         let is_at =
             |hosts, address: Option<NameAddr>| address.is_some_and(|a| lists(hosts, &a.uri.host));

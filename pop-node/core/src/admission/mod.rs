@@ -188,7 +188,8 @@ fn check(
     {
         return Err((busy(request), Refusal::Unacknowledged));
     }
-    let (random, unix_ms) = (resources.ids.random(), resources.router.unix_ms(now));
+    let random = resources.ids.random();
+    let unix_ms = resources.router.unix_ms(now);
     let query = Query { to: &to, local: &resources.config.id, random, unix_ms, now };
     let plan = resources.router.plan(&resources.view, query);
     let is_transcoded = needs_transcoding(resources, trunk, offer.as_ref(), &plan);
@@ -213,8 +214,10 @@ fn call(
 ) -> Option<Call> {
     let record = record(&arrival, to, now);
     let lane = resources.ports.idlest();
-    let (key, id) = (resources.ids.new_key(), resources.ids.new_leg(lane));
-    let (request, flow) = (&arrival.request, resources.at_home(arrival.flow));
+    let key = resources.ids.new_key();
+    let id = resources.ids.new_leg(lane);
+    let request = &arrival.request;
+    let flow = resources.at_home(arrival.flow);
     let media = offer.as_ref().and_then(|offer| offer.remote.rtp);
     // Without Call-ID or Contact there can be no dialog (RFC 3261 §12.1.1).
     let opening = Opening {

@@ -131,7 +131,8 @@ pub(crate) fn explain_route(
     if let Rule::Route(route) = Rule::find(&resources.view, to) {
         answer.route = Some(route.clone());
     }
-    let (local, random) = (&resources.config.id, splitmix(now.as_nanos()));
+    let local = &resources.config.id;
+    let random = splitmix(now.as_nanos());
     let query = Query { to, local, random, unix_ms: answer.unix_ms, now };
     answer.plan = resources.router.plan(&resources.view, query);
     let demand = Demand { is_emergency: is_emergency(&<_>::default(), to), ..Demand::default() };

@@ -152,7 +152,8 @@ impl Bans {
 
     /// Notes what came of a login that was not barred. Returns the ban that begins with it.
     pub fn note(&mut self, login: &Login<'_>, outcome: Outcome, now: Instant) -> Option<Ban> {
-        let (source, port) = (Source::from(login.source.ip()), login.source.port());
+        let source = Source::from(login.source.ip());
+        let port = login.source.port();
         let key = (source, printable(login.user));
         if outcome == Outcome::Accepted {
             if let Some(suspect) = self.suspects.get_mut(&source) {

@@ -125,7 +125,9 @@ impl Suspect {
         make_room(&mut self.names, NAMES_MAX, |name| name.failed.max(name.term.until));
         let name = self.names.entry(user.clone()).or_default();
         name.failures = name.failures.saturating_add(1);
-        (name.failed, name.exists, name.is_regular) = (now, how.exists, how.is_regular);
+        name.failed = now;
+        name.exists = how.exists;
+        name.is_regular = how.is_regular;
         if how.is_emergency {
             name.next_emergency = now + EMERGENCY_PAUSE;
         }
@@ -138,7 +140,8 @@ impl Suspect {
             name.failures = GUESSES_MAX - GUESSES_AFTER_BAN;
             let least = if how.is_besieged { NAME_BAN_MAX } else { NAME_BAN };
             let until = name.term.renew(least, NAME_BAN_MAX, now);
-            let (source, offence) = (self.source, Offence::Guessing);
+            let source = self.source;
+            let offence = Offence::Guessing;
             ban = Some(Ban { source, user: Some(user), offence, until });
         }
         self.ban_whole(how.regulars, now).or(ban)

@@ -14,7 +14,8 @@ impl Door {
     /// Takes a second, and returns whether the password was looked at.
     fn knock(&mut self, source: &str, user: &str, outcome: Outcome) -> bool {
         self.now += Duration::from_secs(1);
-        let (source, is_emergency) = (source.parse().unwrap(), self.is_emergency);
+        let source = source.parse().unwrap();
+        let is_emergency = self.is_emergency;
         let login = Login { source, user, is_emergency };
         let is_heard = self.bans.bars(&login, self.now).is_none();
         if is_heard {
@@ -73,7 +74,8 @@ fn emergency_calls_are_no_quick_way_to_guess() {
 
 #[test]
 fn nor_are_emergency_calls_under_many_names() {
-    let (mut bans, now) = (Bans::default(), Instant::from_millis(100_000));
+    let mut bans = Bans::default();
+    let now = Instant::from_millis(100_000);
     let source = "192.0.2.1:1".parse().unwrap();
     bans.note(&Login { source, user: "anna", is_emergency: false }, Accepted, now);
     let mut heard = 0;

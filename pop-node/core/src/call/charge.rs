@@ -87,15 +87,16 @@ impl Turn<'_> {
         {
             return true;
         }
-        let (key, charge) =
-            (self.resources.ids.new_key(), read_by_number(setup, &self.resources.view));
+        let key = self.resources.ids.new_key();
+        let charge = read_by_number(setup, &self.resources.view);
         let verdict = admit(key, &charge, &self.half.leg.trunk, self.resources, self.now);
         self.resources.caps.release(key.0, self.now);
         verdict.inspect_err(|(_, refusal)| self.resources.counters.refuse(*refusal)).is_ok()
     }
 
     pub(super) fn end_charge(&mut self, cause: EndCause) {
-        let (caps, key) = (&mut self.resources.caps, self.half.key.0);
+        let caps = &mut self.resources.caps;
+        let key = self.half.key.0;
         match (cause, &self.half.record.moved_from) {
             (
                 EndCause::NotMoved | EndCause::PeerVanished | EndCause::TakeoverAborted,

@@ -112,7 +112,8 @@ impl Ending {
         let Wait::Bye { request, retries, tx, moved } = &self.wait else {
             return State::Over;
         };
-        let (retries, moved) = (*retries, *moved);
+        let retries = *retries;
+        let moved = *moved;
         if !matches!(response.status, 401 | 407) || retries >= RETRIES_MAX {
             return State::Over;
         }

@@ -103,7 +103,8 @@ impl Ringing {
             101..=198 => now + PROGRESS_IS_RINGING,
             _ => return,
         };
-        (self.renewed, self.rung) = (now, proto::time::earlier(self.rung, Some(rung)));
+        self.renewed = now;
+        self.rung = proto::time::earlier(self.rung, Some(rung));
     }
 
     pub(crate) fn has_begun(&self) -> bool {

@@ -247,7 +247,8 @@ mod tests {
     fn a_report_is_read_as_it_was_written() {
         let now = Instant::from_millis(12_000);
         let level = Some(Level { rms_dbov: -23.5, peak_dbov: -9.0, clipped: 0.0 });
-        let (delay, loss) = (Duration::from_millis(120), 0.02);
+        let delay = Duration::from_millis(120);
+        let loss = 0.02;
         let mut summary = Summary::told(Some(point(5, 2.1)), Some(4.4));
         summary.add_silence(Duration::from_secs(12), SilenceCause::NoPackets);
         let report = QualityReport {

@@ -38,7 +38,8 @@ pub(crate) fn farewell(
         program.record_lost_parent(&from, cause, resources, now);
     }
     let mut cdr = record.close(resources.config.id.clone(), name.call_id, cause, 200, now);
-    (cdr.moved_from, cdr.peer) = (Some(from), peer);
+    cdr.moved_from = Some(from);
+    cdr.peer = peer;
     (cdr.role, cdr.codec_in, cdr.codec_out) = match (name.side, &cdr.peer) {
         (Side::Egress, _) if is_alone => (CdrRole::Local, Some(far.codec), Some(codec)),
         (Side::Ingress, _) if is_alone => (CdrRole::Ingress, Some(codec), Some(far.codec)),

@@ -52,7 +52,8 @@ impl Forwards {
         }
         let mut history =
             setup.caller.as_ref().map(|caller| caller.forwardings.clone()).unwrap_or_default();
-        let (number, reason) = (record.to.as_str().to_owned(), "deflection".to_owned());
+        let number = record.to.as_str().to_owned();
+        let reason = "deflection".to_owned();
         history.push(Forwarding { number, reason, withheld: false, counter: 1 });
         let mut added = 0;
         for to in reject.forward_to.iter().filter_map(|to| E164::parse(to).ok()) {
@@ -69,25 +70,34 @@ impl Forwards {
     /// Turns a call to the next number; false if none is left.
     pub(super) fn advance(&mut self, record: &mut Record, setup: &mut CallSetup) -> bool {
         let Some(Forward { to, by, history }) = self.waiting.pop_front() else { return false };
-        (setup.to, setup.source_trunk) = (to.as_str().to_owned(), by.to_string());
+        setup.to = to.as_str().to_owned();
+        setup.source_trunk = by.to_string();
         (setup.for_app, setup.source_app) = Default::default();
         setup.caller.get_or_insert_default().forwardings = history;
-        (record.to, record.trunk_out, record.details.diverted_by) = (to, None, Some(by));
-        (record.details.side_out, record.details.rate, record.details.q850) = (None, None, None);
+        record.to = to;
+        record.trunk_out = None;
+        record.details.diverted_by = Some(by);
+        record.details.side_out = None;
+        record.details.rate = None;
+        record.details.q850 = None;
         true
     }
 }
 
 pub(super) fn find_ways(to: &E164, turn: &mut Turn<'_>) -> VecDeque<Candidate> {
-    let (random, now) = (turn.resources.ids.random(), turn.now);
-    let (router, local) = (&turn.resources.router, &turn.resources.config.id);
+    let random = turn.resources.ids.random();
+    let now = turn.now;
+    let router = &turn.resources.router;
+    let local = &turn.resources.config.id;
     let query = Query { to, local, random, unix_ms: router.unix_ms(now), now };
     router.plan(&turn.resources.view, query).candidates.into()
 }
 
 /// Reads a URI as if the peer had dialled it. Its host counts for nothing: only routes say where calls go.
 pub(super) fn read_number(uri: &Uri, turn: &Turn<'_>) -> Option<E164> {
-    let (view, trunk, record) = (&turn.resources.view, turn.half.peer_trunk(), &turn.half.record);
+    let view = &turn.resources.view;
+    let trunk = turn.half.peer_trunk();
+    let record = &turn.half.record;
     let own = if turn.half.side == Side::Ingress { record.from.as_ref() } else { Some(&record.to) };
     DialPlan::of(view.trunk(trunk)?).resolve(&Dialled::of(uri), view, Some(trunk), own)
 }

@@ -207,8 +207,10 @@ impl Half {
         let quality = self.leg.measured.quality.take().map(|quality| *quality);
         match self.which() {
             Which::In => {
-                (cdr.codec_in, cdr.codec_out) = (ours, far);
-                (cdr.quality_in, cdr.quality_out) = (quality, self.far_quality());
+                cdr.codec_in = ours;
+                cdr.codec_out = far;
+                cdr.quality_in = quality;
+                cdr.quality_out = self.far_quality();
             }
             Which::Out => (cdr.codec_in, cdr.codec_out, cdr.quality_out) = (far, ours, quality),
         }
@@ -279,14 +281,16 @@ impl Turn<'_> {
 
     /// Ends the other half. A `status` of 0 means an ordinary end.
     pub(crate) fn part_with_bye(&mut self, status: u16, reason: &str) {
-        let (reason, leg) = (reason.to_owned(), self.half.latest_report(self.now));
+        let reason = reason.to_owned();
+        let leg = self.half.latest_report(self.now);
         let bye = CallBye { status: u32::from(status), reason, leg, ..CallBye::default() };
         self.part(Kind::Bye(bye));
     }
 
     /// Ends the other half because our peer hung up, with the causes that it gave.
     pub(crate) fn pass_bye(&mut self, bye: &pop_sip::sip::Request) {
-        let (causes, leg) = (super::cause::read(&bye.headers), self.half.latest_report(self.now));
+        let causes = super::cause::read(&bye.headers);
+        let leg = self.half.latest_report(self.now);
         self.half.record.details.q850 = super::cause::q850(&causes);
         self.part(Kind::Bye(CallBye { causes, leg, ..CallBye::default() }));
     }

@@ -138,7 +138,8 @@ impl Treatment {
     /// Returns how to encode for the peer: as it wants, within what the link carries.
     pub(crate) fn format(self, remote: &RemoteMedia, codec: Codec) -> Option<Format> {
         let Negotiated { payload_type, fmtp, .. } = remote.format(codec)?;
-        let (mut ptime_ms, mut fmtp) = (remote.ptime_ms.unwrap_or(PTIME_MS), fmtp.clone());
+        let mut ptime_ms = remote.ptime_ms.unwrap_or(PTIME_MS);
+        let mut fmtp = fmtp.clone();
         if self.low_bandwidth && codec == Codec::Opus {
             let (low, high) = LOW_PTIME_MS.into_inner();
             ptime_ms = remote.ptime_ms.unwrap_or(high).clamp(low, high);
@@ -232,7 +233,8 @@ pub(crate) fn of_message(kind: &Kind) -> Option<&Media> {
 
 /// Returns what a peer wants of Opus, for the other half, or `None` if it does not say.
 pub(crate) fn opus_to_proto(fmtp: Option<&str>) -> Option<OpusWish> {
-    let (wish, default) = (EncoderConfig::for_fmtp(fmtp), EncoderConfig::default());
+    let wish = EncoderConfig::for_fmtp(fmtp);
+    let default = EncoderConfig::default();
     let said = |value: u32, default: u32| if value == default { 0 } else { value };
     (wish != default).then(|| OpusWish {
         max_average_bitrate: said(wish.bitrate, default.bitrate),

@@ -104,7 +104,8 @@ impl Turn<'_> {
     /// Keeps the router open for a call on a flow that its phone has not registered on. The call does not turn
     /// to a registered flow instead: its device is only a guess, and another one would end it with 481.
     pub(super) fn keep_phone_flow_open(&mut self) {
-        let (flow, now) = (self.half.leg.sip.flow, self.now);
+        let flow = self.half.leg.sip.flow;
+        let now = self.now;
         let Some(phone) = &mut self.half.leg.sip.phone else { return };
         if phone.token.is_some() || flow.transport != Transport::Udp || is_relayed(&flow) {
             phone.keep_alive_at = None;
@@ -146,7 +147,8 @@ impl Session {
         let contact = turn.resources.contact_in(&self.dialog, None, &new);
         // Media is taken only from the host that the last offer and answer went to.
         let is_news = contact != self.dialog.contact || new.remote.ip() != old.remote.ip();
-        (self.dialog.contact, self.dialog.mapped) = (contact, Some(new.remote));
+        self.dialog.contact = contact;
+        self.dialog.mapped = Some(new.remote);
         if !way.path.is_empty() {
             self.dialog.route_set.clone_from(&way.path);
         }

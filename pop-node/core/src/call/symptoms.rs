@@ -21,7 +21,8 @@ const LARGE_BYTES: usize = 1_300;
 impl Half {
     /// Returns what is wrong with the media of an answered leg, by its latest report.
     pub(crate) fn media_symptom(&self) -> Option<(Symptom, Evidence)> {
-        let (answered, report) = (self.record.answered?, self.leg.measured.quality.as_ref()?);
+        let answered = self.record.answered?;
+        let report = self.leg.measured.quality.as_ref()?;
         let (symptom, label, value) = match report.trouble {
             Some(Trouble::UnknownKeys(number)) => {
                 (Symptom::KeysLost, "its keys have payload type", number.to_string())

@@ -61,7 +61,8 @@ pub(super) fn read(request: &Request, parts: &[Part], caller: &mut Caller) {
 
 /// A location names its owner, so it goes only to a peer that `may_see_all`.
 pub(super) fn write(request: &mut Request, call: &Introduction<'_>, may_see_all: bool) {
-    let (caller, options) = (call.caller, options(call.trunk));
+    let caller = call.caller;
+    let options = options(call.trunk);
     if options.send_sos_urn {
         let is_general = call.called.short_code().is_some_and(|code| GENERAL_CODES.contains(&code));
         let service = if caller.service.is_empty() && is_general {

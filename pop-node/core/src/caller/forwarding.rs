@@ -35,7 +35,8 @@ fn by_reason(reason: &str) -> (&'static str, &'static str) {
 
 /// The earliest comes first. Of the two headers the one that tells more counts, and privacy from both.
 pub(super) fn read(headers: &Headers, plan: DialPlan<'_>, hides_all: bool) -> Vec<Forwarding> {
-    let (mut steps, mut others) = (read_diversion(headers, plan), read_history(headers, plan));
+    let mut steps = read_diversion(headers, plan);
+    let mut others = read_history(headers, plan);
     if others.len() > steps.len() {
         std::mem::swap(&mut steps, &mut others);
     }

@@ -69,7 +69,8 @@ fn choose(
     is_screened: bool,
     caller: &mut Caller,
 ) -> Option<E164> {
-    let (options, plan) = (options(trunk), DialPlan::of(trunk));
+    let options = options(trunk);
+    let plan = DialPlan::of(trunk);
     let party = |address: &NameAddr| {
         let number = plan.read_caller(&address.uri)?;
         let is_allowed = !is_screened || owns(options, number.as_str());

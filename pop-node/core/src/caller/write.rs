@@ -25,7 +25,8 @@ impl Introduction<'_> {
     /// From must hold our address and tag.
     pub fn write(&self, request: &mut Request) {
         let Some(mut from) = request.headers.from() else { return };
-        let (caller, options) = (self.caller, options(self.trunk));
+        let caller = self.caller;
+        let options = options(self.trunk);
         let home = match options.from_domain.as_str() {
             "" => from.uri.clone(),
             domain => Uri::sip_host(None, domain, None),
@@ -73,7 +74,8 @@ impl Introduction<'_> {
     }
 
     fn write_identity(&self, headers: &mut Headers, uri: &dyn Fn(&E164) -> Uri) {
-        let (caller, options) = (self.caller, options(self.trunk));
+        let caller = self.caller;
+        let options = options(self.trunk);
         if caller.withheld && !self.is_confidant() {
             return;
         }

@@ -82,7 +82,8 @@ fn is_surge(habit: &CallingHabit) -> bool {
 }
 
 fn to_change(rules: &DestinationRules, destination: &str, is_surge: bool) -> SuddenChange {
-    let (subject, destination) = (rules.subject.clone(), destination.to_owned());
+    let subject = rules.subject.clone();
+    let destination = destination.to_owned();
     SuddenChange { subject, destination, is_surge, ..SuddenChange::default() }
 }
 
@@ -182,8 +183,8 @@ impl Habits {
             let portion = if tally.talk.calls == 0 { 1 } else { PORTION_SECONDS };
             if seconds >= portion && report.talked.len() < CAPS_MAX {
                 tally.reported += seconds;
-                let (Relation { subject, destination }, seconds) =
-                    (relation.clone(), narrow(seconds));
+                let Relation { subject, destination } = relation.clone();
+                let seconds = narrow(seconds);
                 report.talked.push(CallingHabit {
                     subject,
                     destination,
@@ -206,9 +207,11 @@ impl Habits {
             noticed.revision.get_or_insert(answer.revision);
         }
         for habit in answer.habits {
-            let (subject, destination) = (habit.subject.clone(), habit.destination.clone());
+            let subject = habit.subject.clone();
+            let destination = habit.destination.clone();
             if let Some(tally) = self.tallies.get_mut(&Relation { subject, destination }) {
-                (tally.habit, tally.counted) = (Some(habit), tally.reported);
+                tally.habit = Some(habit);
+                tally.counted = tally.reported;
             }
         }
     }

@@ -15,7 +15,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// They come sooner while calls are refused, or a share is to be given back.
 const URGENT_INTERVAL: Duration = Duration::from_millis(200);
 /// A report without an answer is followed by another after this.
-pub const REPORT_PATIENCE: Duration = Duration::from_secs(3);
+pub const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 /// On long ways the lease of the heartbeats lapses for moments, which mean nothing.
 const LAPSE: Duration = Duration::from_secs(1);
 
@@ -53,7 +53,8 @@ impl Caps {
     /// A registration begins without shares.
     pub(crate) fn set_epoch(&mut self, epoch: Epoch, at: Moment<'_>) {
         if self.lease.epoch != epoch.0 {
-            (self.lease.epoch, self.lease.awaited) = (epoch.0, None);
+            self.lease.epoch = epoch.0;
+            self.lease.awaited = None;
             self.shares.clear();
             self.tickets.values_mut().for_each(|ticket| ticket.shares.clear());
             self.follow_view(at);
@@ -62,7 +63,8 @@ impl Caps {
 
     pub(crate) fn handle_heartbeat(&mut self, safe_until: Instant, now: Instant) {
         if safe_until > now {
-            (self.lease.safe_until, self.lease.cut_off_since) = (safe_until, None);
+            self.lease.safe_until = safe_until;
+            self.lease.cut_off_since = None;
         }
     }
 
@@ -78,7 +80,7 @@ impl Caps {
             lease.heard_ms = lease.answered_ms;
         }
         let pause = match (&lease.awaited, lease.is_urgent) {
-            (Some(_), _) => REPORT_PATIENCE,
+            (Some(_), _) => REPORT_TIMEOUT,
             (None, true) => URGENT_INTERVAL,
             (None, false) => INTERVAL,
         };
@@ -97,7 +99,8 @@ impl Caps {
         self.habits.fill(&mut report, at);
         let is_empty =
             report.uses.is_empty() && report.talked.is_empty() && report.changes.is_empty();
-        (lease.sent, lease.is_urgent) = (at.now, false);
+        lease.sent = at.now;
+        lease.is_urgent = false;
         lease.awaited = (!is_empty).then_some(report);
         lease.awaited.clone()
     }
@@ -108,7 +111,8 @@ impl Caps {
             report.epoch == answer.epoch && report.sequence == answer.sequence
         };
         let Some(report) = lease.awaited.take_if(is_meant) else { return };
-        (lease.answered_ms, lease.answered_revision) = (answer.log_time_ms, answer.revision);
+        lease.answered_ms = answer.log_time_ms;
+        lease.answered_revision = answer.revision;
         // No two caps were written at the same revision.
         for grant in &answer.grants {
             let said = report.uses.iter().find(|said| said.revision == grant.revision);

@@ -18,6 +18,8 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
+pub use alarms::{Alarm, AlarmKind};
+pub use lease::REPORT_TIMEOUT;
 use proto::call::CallCharge;
 use proto::caps::SECONDS;
 use proto::control::{Cap, DestinationRules};
@@ -31,9 +33,6 @@ use self::habits::{Habits, Relation, is_closed};
 use self::lease::Lease;
 use self::share::Share;
 use crate::view::View;
-
-pub use alarms::{Alarm, AlarmKind};
-pub use lease::REPORT_PATIENCE;
 
 /// Calls in progress are looked at this often, well within the second of talk that each has in reserve.
 const REVIEW: Duration = Duration::from_millis(500);
@@ -97,7 +96,8 @@ impl Ticket {
         if to.is_empty() {
             return Vec::new();
         }
-        let (mut rules, own) = (Vec::new(), || format!("trunk/{source_trunk}"));
+        let mut rules = Vec::new();
+        let own = || format!("trunk/{source_trunk}");
         if view.has_destination_rules() {
             for subject in [format!("tenant/{tenant}"), own()] {
                 rules.extend(view.destination_rules(&subject).map(Cow::Borrowed));
@@ -261,7 +261,8 @@ impl Caps {
                 self.enter(key, ticket, at.now);
             }
         }
-        (self.lease.is_urgent, self.have_rules_changed) = (true, true);
+        self.lease.is_urgent = true;
+        self.have_rules_changed = true;
         if at.view.has_destination_rules() && !self.tickets.is_empty() {
             self.next_review.get_or_insert(at.now);
         }

@@ -66,7 +66,8 @@ impl Share {
         while self.setups.front().is_some_and(|at| now.since(*at) >= SECOND) {
             self.setups.pop_front();
         }
-        let (age, [latest, _]) = (now.since(self.refused_since), self.refused);
+        let age = now.since(self.refused_since);
+        let [latest, _] = self.refused;
         if age >= SECOND {
             self.refused = [[0; 3], if age < 2 * SECOND { latest } else { [0; 3] }];
             self.refused_since = now;
@@ -113,7 +114,8 @@ impl Share {
             let refused = self.refused.iter().filter_map(|second| second.get(meter)).max();
             used.saturating_add(refused.copied().unwrap_or(0))
         };
-        let (calls, setups) = (self.calls, self.recent_setups());
+        let calls = self.calls;
+        let setups = self.recent_setups();
         let seconds = want(SECONDS, calls).saturating_mul(SECONDS_AHEAD);
         let meters = [
             CapMeter { used: calls, limit: self.calls_limit, wanted: want(CALLS, calls) },
@@ -136,7 +138,8 @@ impl Share {
         let gives_back = calls < self.calls_limit || setups < self.setups_limit;
         let moved_since =
             u32::try_from(self.moved_calls.saturating_sub(said.moved_calls)).unwrap_or(u32::MAX);
-        (self.calls_limit, self.setups_limit) = (calls.saturating_sub(moved_since), setups);
+        self.calls_limit = calls.saturating_sub(moved_since);
+        self.setups_limit = setups;
         self.seconds_limit =
             self.cap.minutes_per_day.map(|_| said.spent_seconds + u64::from(seconds));
         gives_back

@@ -16,7 +16,8 @@ impl Talk {
 
     /// So many more calls talk from now on, or fewer.
     pub(super) fn add_calls(&mut self, calls: i32, now: Instant) {
-        (self.total, self.until) = (self.total(now), now);
+        self.total = self.total(now);
+        self.until = now;
         self.calls = self.calls.saturating_add_signed(calls);
     }
 }

@@ -43,12 +43,14 @@ impl Office {
 
     fn publish(&mut self) {
         let resources = vec![Resource { kind: Some(Kind::Destinations(self.rules.clone())) }];
-        let (cluster_id, revision) = ("c".into(), Revision(self.view.revision().0 + 1));
+        let cluster_id = "c".into();
+        let revision = Revision(self.view.revision().0 + 1);
         self.view.apply(ViewUpdate::Snapshot { cluster_id, revision, resources }).unwrap();
     }
 
     fn report(&mut self) {
-        let (pop, unix_ms) = (PopId::new("fra1").unwrap(), ORIGIN_MS + self.now_ms);
+        let pop = PopId::new("fra1").unwrap();
+        let unix_ms = ORIGIN_MS + self.now_ms;
         let Some(report) = self.caps.poll_report(&pop, moment(&self.view, self.now_ms)) else {
             return;
         };
@@ -110,7 +112,8 @@ fn find_mistakes(seed: u64) -> Vec<&'static str> {
             wanted += attempt.seconds * 1_000;
             got += office.talked_ms.get(&key).unwrap_or(&0);
         }
-        let (name, alarm) = (pattern.name, office.caps.poll_alarm().map(|alarm| alarm.kind));
+        let name = pattern.name;
+        let alarm = office.caps.poll_alarm().map(|alarm| alarm.kind);
         println!("seed {seed}: {name}: {} of {} min, {alarm:?}", got / 60_000, wanted / 60_000);
         assert!(alarm.is_some() || !is_abuse, "seed {seed}: no alarm for {name}");
         let is_wrong = if is_abuse { got > wanted / 10 } else { got < wanted };

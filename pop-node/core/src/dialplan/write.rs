@@ -31,7 +31,8 @@ impl DialPlan<'_> {
 
     /// Puts the called number into an INVITE that is addressed to the peer's host.
     pub fn address(self, request: &mut Request, called: &E164) {
-        let (options, user) = (self.options, self.write_called(called));
+        let options = self.options;
+        let user = self.write_called(called);
         if let Some(to) = request.headers.to() {
             let to = NameAddr::new(self.with_number(to.uri, &user));
             request.headers.set(HeaderName::To, &to);

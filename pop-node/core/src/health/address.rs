@@ -68,8 +68,10 @@ impl Address {
             Sign::CallFailed { fault, .. } => self.fall(fault, rules, now),
             Sign::RetryAfter(time) => (self.heard, self.rests_until) = (Some(now), now + time),
             Sign::PingAnswered => {
-                (self.pings, self.answered_at) = (Pings::Answered, now);
-                (self.answered, self.failed) = (self.answered.saturating_add(1), 0);
+                self.pings = Pings::Answered;
+                self.answered_at = now;
+                self.answered = self.answered.saturating_add(1);
+                self.failed = 0;
                 if self.answered >= rules.up_after {
                     self.fault = None;
                 }
@@ -77,7 +79,8 @@ impl Address {
             // With a short interval pings overlap, and a later one may be answered first.
             Sign::PingFailed { sent, .. } if self.answered_at > sent => {}
             Sign::PingFailed { fault, .. } => {
-                (self.answered, self.failed) = (0, self.failed.saturating_add(1));
+                self.answered = 0;
+                self.failed = self.failed.saturating_add(1);
                 if self.pings == Pings::NeverAnswered && self.heard.is_some() {
                     self.pings = Pings::Ignored;
                 }

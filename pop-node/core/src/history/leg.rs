@@ -140,7 +140,8 @@ impl LegHistory {
             tallies.count(self, Tally::add_delay);
         }
         if step.status >= 200 {
-            (self.answered, self.outcome) = (Some(step.at), Some(Outcome::Answered));
+            self.answered = Some(step.at);
+            self.outcome = Some(Outcome::Answered);
             tallies.count(self, Tally::add_attempt);
         }
     }

@@ -75,7 +75,8 @@ impl History {
             && self.legs.get(&before).is_some_and(|before| before.call_id.is_none())
             && let Some(challenged) = self.legs.remove(&before)
         {
-            (leg.steps, leg.peers) = (challenged.steps, challenged.peers);
+            leg.steps = challenged.steps;
+            leg.peers = challenged.peers;
             // Otherwise each call of a trunk that logs in would push a refused one out.
             if let Some(place) = self.refused.iter().rposition(|refused| *refused == before) {
                 self.refused.remove(place);
@@ -257,7 +258,8 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_and_refusals_push_no_call_out() {
-        let (mut history, at) = (History::default(), Instant::from_millis(1));
+        let mut history = History::default();
+        let at = Instant::from_millis(1);
         let end = End { at, cause: "rejected", status: 404 };
         let leg = |number: usize| LegHistory {
             call_id: Some(CallId([0; 16])),
@@ -280,7 +282,8 @@ mod tests {
 
     #[test]
     fn a_carrier_has_figures_of_its_own_after_a_thousand_phones_have_called() {
-        let (mut history, at) = (History::default(), Instant::from_millis(1));
+        let mut history = History::default();
+        let at = Instant::from_millis(1);
         let leg = |trunk: &str| LegHistory {
             call_id: Some(CallId([0; 16])),
             trunk: TrunkId::new(trunk).ok(),
@@ -297,7 +300,8 @@ mod tests {
 
     #[test]
     fn challenges_that_were_met_push_no_refused_call_out() {
-        let (mut history, at) = (History::default(), Instant::from_millis(1));
+        let mut history = History::default();
+        let at = Instant::from_millis(1);
         let end = End { at, cause: "auth_challenge", status: 407 };
         let challenged = |name: &str| LegHistory::new(Direction::In, name, at);
         let call = |name: &str| LegHistory { call_id: Some(CallId([0; 16])), ..challenged(name) };

@@ -42,14 +42,16 @@ pub(crate) struct Sources {
 
 impl Sources {
     pub(crate) fn note(&mut self, flow: &Flow, bytes: &[u8], now: Instant) {
-        let (address, transport) = (flow.remote.ip().to_canonical(), flow.transport);
+        let address = flow.remote.ip().to_canonical();
+        let transport = flow.transport;
         let new =
             UnknownSource { address, transport, count: 0, invites: 0, last: now, nearest: None };
         let source = self.recent.entry(address);
         let source = source.or_insert_with(|| self.earlier.remove(&address).unwrap_or(new));
         source.count += 1;
         source.invites += u64::from(bytes.starts_with(b"INVITE "));
-        (source.transport, source.last) = (transport, now);
+        source.transport = transport;
+        source.last = now;
         if self.recent.len() >= SOURCES_MAX {
             self.earlier = std::mem::take(&mut self.recent);
         }

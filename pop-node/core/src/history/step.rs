@@ -49,7 +49,8 @@ impl Step {
         let mut lines = text.trim_start_matches(['\r', '\n', '\0']).lines();
         let (mut method, rest) = lines.next()?.split_once(' ')?;
         let status = if method.starts_with("SIP/") { rest.get(..3)?.parse().ok()? } else { 0 };
-        let (mut call_id, mut sequence) = ("", None::<u32>);
+        let mut call_id = "";
+        let mut sequence = None::<u32>;
         for line in lines.take_while(|line| !line.is_empty()) {
             if !line.starts_with(['C', 'c', 'I', 'i']) {
                 continue;
@@ -69,7 +70,8 @@ impl Step {
         }
         let has_sdp = !text.ends_with("Length: 0\r\n\r\n") && text.contains("\nv=0");
         let method = METHODS.iter().position(|known| *known == method).unwrap_or(METHODS.len());
-        let (method, sequence) = (method as u8, sequence.unwrap_or(0) as u16);
+        let method = method as u8;
+        let sequence = sequence.unwrap_or(0) as u16;
         Some((Self { at, status, sequence, is_sent, has_sdp, method, peer: 0 }, call_id))
     }
 

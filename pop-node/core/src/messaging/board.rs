@@ -81,7 +81,8 @@ impl Board {
 
     /// Asks about new subjects; and about all that are `wanted` when that is due, or POPs have come or gone.
     pub(super) fn renew<'a>(&mut self, wanted: impl Iterator<Item = &'a str>, desk: &mut Desk<'_>) {
-        let (resources, now) = (&*desk.resources, desk.now);
+        let resources = &*desk.resources;
+        let now = desk.now;
         let pops = resources.view.pops().filter(|(id, _)| !resources.is_out_of_reach(id));
         let pops: Vec<_> = pops.map(|(id, pop)| (id.clone(), pop.epoch)).collect();
         if self.next_renewal <= now || pops != self.asked {
@@ -100,7 +101,8 @@ impl Board {
             self.watchers.values_mut().for_each(|pops| pops.retain(|_, until| *until > now));
             self.watchers.retain(|_, pops| !pops.is_empty());
             self.unasked = self.heard.keys().cloned().collect();
-            (self.asked, self.next_renewal) = (pops, now + RENEWAL);
+            self.asked = pops;
+            self.next_renewal = now + RENEWAL;
         }
         for watched in std::mem::take(&mut self.unasked).chunks(BATCH) {
             let bulletin = Bulletin { watched: watched.to_vec(), ..Bulletin::default() };
@@ -113,7 +115,8 @@ impl Board {
     pub(super) fn publish(&mut self, calls: &Calls, desk: &mut Desk<'_>) {
         let mut lines = BTreeMap::<String, u64>::new();
         for call in calls.values() {
-            let (half, is_caller) = (&call.half, call.half.side == Side::Ingress);
+            let half = &call.half;
+            let is_caller = call.half.side == Side::Ingress;
             let line = match call.phase() {
                 Phase::SettingUp if is_caller => Line::Calling,
                 Phase::SettingUp => Line::Ringing,
@@ -157,7 +160,8 @@ impl Board {
     }
 
     pub(super) fn read(&mut self, from: &PopId, bulletin: Bulletin, desk: &mut Desk<'_>) {
-        let (until, mut states) = (desk.now + LIFETIME, Vec::new());
+        let until = desk.now + LIFETIME;
+        let mut states = Vec::new();
         for subject in bulletin.watched {
             let has_room =
                 self.watchers.len() < WATCHED_MAX || self.watchers.contains_key(&subject);

@@ -28,7 +28,7 @@ const BODY_BYTES_MAX: usize = 8_192;
 const UNDER_WAY_MAX: usize = 1_024;
 const PER_SENDER_MAX: usize = 64;
 /// The sender gets a response before its own transaction ends (RFC 4320 §4.2).
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Default)]
 pub(super) struct Letters {
@@ -64,9 +64,10 @@ impl Letters {
 
     /// Hands a request to a POP of its addressee. The error is the status of the response.
     pub(super) fn accept(&mut self, asked: &Asked, desk: &mut Desk<'_>) -> Result<(), u16> {
-        let (request, resources) = (&asked.request, &mut *desk.resources);
-        let (is_summary, id) =
-            (request.method == Method::Notify, u64::from_be_bytes(resources.ids.unguessable()));
+        let request = &asked.request;
+        let resources = &mut *desk.resources;
+        let is_summary = request.method == Method::Notify;
+        let id = u64::from_be_bytes(resources.ids.unguessable());
         let sender = resources.view.trunk(&asked.trunk).ok_or(403_u16)?;
         match request.headers.event().as_deref() {
             _ if !is_summary => {}
@@ -107,14 +108,16 @@ impl Letters {
             max_forwards: u32::from(request.headers.max_forwards().unwrap_or(70)).saturating_sub(1),
         };
         if is_summary && to.is_desk {
-            let (subject, rank) = (mailbox_of(&to.trunk), resources.router.unix_ms(desk.now));
+            let subject = mailbox_of(&to.trunk);
+            let rank = resources.router.unix_ms(desk.now);
             let mailboxes = vec![SubjectState { subject, rank, body: letter.body.clone() }];
             let bulletin = Bulletin { mailboxes, ..Bulletin::default() };
             desk.bulletins.extend(pops.into_iter().map(|pop| (pop, bulletin.clone())));
             resources.respond(asked.tx, plain(request, 200), desk.now);
         } else {
-            let (request, sender, until) =
-                (request.clone(), asked.trunk.clone(), desk.now + PATIENCE);
+            let request = request.clone();
+            let sender = asked.trunk.clone();
+            let until = desk.now + TIMEOUT;
             self.accepted.insert(
                 id,
                 Accepted { tx: asked.tx, request, sender, courier: courier.clone(), until },
@@ -169,7 +172,8 @@ impl Letters {
             }
             return self.report(origin, letter.id, 480, desk);
         }
-        let (transport, port) = (Transport::of(&trunk), u16::try_from(trunk.port).unwrap_or(0));
+        let transport = Transport::of(&trunk);
+        let port = u16::try_from(trunk.port).unwrap_or(0);
         match trunk.host.trim_matches(['[', ']']).parse() {
             Ok(ip) => {
                 let address =
@@ -267,15 +271,14 @@ fn write(
     if letter.body.len() > BODY_BYTES_MAX || letter.content_type.contains(char::is_control) {
         return None;
     }
-    let (plan, own) = (DialPlan::of(trunk), resources.own_uri(Some("anonymous"), flow));
+    let plan = DialPlan::of(trunk);
+    let own = resources.own_uri(Some("anonymous"), flow);
     let from = E164::parse(&letter.from)
         .ok()
         .map(|from| plan.caller_uri(&from, &own.host, own.port))
         .unwrap_or(own);
-    let (method, to) = (
-        if letter.is_summary { Method::Notify } else { Method::Message },
-        Uri::sip(letter.to.is_empty().then_some(trunk.trunk_id.as_str()), flow.remote),
-    );
+    let method = if letter.is_summary { Method::Notify } else { Method::Message };
+    let to = Uri::sip(letter.to.is_empty().then_some(trunk.trunk_id.as_str()), flow.remote);
     let mut request = Request::new(method.clone(), to.clone().with_transport(flow.transport));
     let headers = &mut request.headers;
     headers.push(HeaderName::MaxForwards, letter.max_forwards.min(70));

@@ -205,7 +205,8 @@ fn is_desk(trunk: &Trunk) -> bool {
 /// Finds whom a request names, by a number or by the name of an account. Those of other tenants are as unknown
 /// as those who do not exist.
 fn find_addressee(uri: &Uri, asker: &TrunkId, view: &View) -> Option<Addressee> {
-    let (sender, dialled) = (view.trunk(asker)?, Dialled::of(uri));
+    let sender = view.trunk(asker)?;
+    let dialled = Dialled::of(uri);
     let find =
         |name: &str| view.trunk(&TrunkId::new(name).ok()?).filter(|trunk| takes_messages(trunk));
     let (number, trunk) = match DialPlan::of(sender).resolve(&dialled, view, Some(asker), None) {

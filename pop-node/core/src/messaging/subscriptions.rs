@@ -58,7 +58,8 @@ impl Subscriptions {
         board: &mut Board,
         desk: &mut Desk<'_>,
     ) -> Result<(), u16> {
-        let (request, own) = (&asked.request, self.all.entry(asked.trunk.clone()).or_default());
+        let request = &asked.request;
+        let own = self.all.entry(asked.trunk.clone()).or_default();
         let one = if let Some(tag) = request.headers.to_tag() {
             let one = own
                 .get_mut(&tag)
@@ -90,7 +91,8 @@ impl Subscriptions {
         };
         let seconds =
             request.headers.expires().map_or(EXPIRES_MAX_S, |wish| wish.min(EXPIRES_MAX_S));
-        (one.flow, one.until) = (asked.flow, desk.now + Duration::from_secs(seconds.into()));
+        one.flow = asked.flow;
+        one.until = desk.now + Duration::from_secs(seconds.into());
         if let Some(contact) = request.headers.contact() {
             one.dialog.remote_target = contact.uri;
         }
@@ -104,7 +106,9 @@ impl Subscriptions {
 
     /// Sends what is owed, and forgets those that are over.
     pub(super) fn notify(&mut self, board: &mut Board, desk: &mut Desk<'_>) {
-        let (changed, now, mut room) = (std::mem::take(&mut board.changed), desk.now, BURST_MAX);
+        let changed = std::mem::take(&mut board.changed);
+        let now = desk.now;
+        let mut room = BURST_MAX;
         let is_closed = desk.resources.closed().is_some();
         for (trunk, own) in &mut self.all {
             own.retain(|tag, one| {
@@ -158,7 +162,8 @@ fn find_subject(
 
 impl Subscription {
     fn begin(asked: &Asked, tag: &Text, desk: &Desk<'_>) -> Result<Self, u16> {
-        let (request, package) = (&asked.request, Package::of(&asked.request).ok_or(489_u16)?);
+        let request = &asked.request;
+        let package = Package::of(&asked.request).ok_or(489_u16)?;
         let types = request.headers.tokens(&HeaderName::Accept);
         let fits = |kind: &Text| {
             kind.contains('*') || kind.to_ascii_lowercase().starts_with(package.content_type())

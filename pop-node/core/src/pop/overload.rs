@@ -36,7 +36,8 @@ impl Pop {
         {
             let trunk = self.resources.view.acl().trunk(flow.remote.ip());
             let goes_first = self.lobby.note_offer(trunk, now);
-            let (fingerprint, ticket) = (invite.fingerprint(), invite.ticket());
+            let fingerprint = invite.fingerprint();
+            let ticket = invite.ticket();
             let call = Waiting { flow, bytes: bytes.clone(), fingerprint, ticket, since: now };
             let is_free = self.lobby.deadline().is_none() && self.resources.pace.next_turn() <= now;
             match is_free && backlog < BACKLOG {
@@ -132,7 +133,8 @@ impl Pop {
 
     fn shed(&mut self, call: &Waiting, now: Instant) {
         let resources = &self.resources;
-        let (host, is_of_phone) = (call.flow.remote.ip(), resources.is_phone_flow(&call.flow));
+        let host = call.flow.remote.ip();
+        let is_of_phone = resources.is_phone_flow(&call.flow);
         let is_hidden = || is_of_phone || is_behind_nat(&resources.view, host);
         // A copy of it may have been let in meanwhile.
         let invite =

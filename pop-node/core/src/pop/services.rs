@@ -73,7 +73,8 @@ impl Pop {
             return self.resources.close_stream(stream);
         };
         self.resources.index.add(Handle::Stream(stream.clone()), key);
-        let (link, said) = (Link::Remote(stream), Some(Box::new(Kind::Transfer(said))));
+        let link = Link::Remote(stream);
+        let said = Some(Box::new(Kind::Transfer(said)));
         self.deliver(key, Input::Link(LinkInput::Aside { link, said }), now);
     }
 }

@@ -105,7 +105,8 @@ impl Pop {
             return self.resources.reject(Link::Remote(stream), 503, Refusal::FalseClaim.name());
         }
         let resources = &mut self.resources;
-        let (key, leg) = (resources.ids.new_key(), resources.ids.new_leg(Lane(lane)));
+        let key = resources.ids.new_key();
+        let leg = resources.ids.new_leg(Lane(lane));
         resources.index.add(Handle::Stream(stream.clone()), key);
         let back = Link::Remote(stream);
         let begin = Begin { key, back, leg, peer_leg: None, call_id, setup };

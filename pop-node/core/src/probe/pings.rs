@@ -107,7 +107,8 @@ impl Prober<'_> {
 
     fn begin_round(&mut self, id: TrunkId, now: Instant) {
         let Some(trunk) = self.resources.view.trunk(&id) else { return };
-        let (transport, port) = (Transport::of(trunk), u16::try_from(trunk.port).unwrap_or(0));
+        let transport = Transport::of(trunk);
+        let port = u16::try_from(trunk.port).unwrap_or(0);
         if let Ok(ip) = trunk.host.parse() {
             let port = if port == 0 { transport.default_port() } else { port };
             self.ping_found(&id, vec![SocketAddr::new(ip, port)], now);
@@ -159,8 +160,8 @@ impl Prober<'_> {
     ) -> Option<()> {
         let resources = &mut *self.resources;
         let trunk = resources.view.trunk(id).filter(|_| self.pings.under_way() < PINGS_MAX)?;
-        let patience = first_response_time(failover::options(Some(trunk)));
-        let deadline = now + patience.unwrap_or(resources.config.timing.first_response);
+        let timeout = first_response_time(failover::options(Some(trunk)));
+        let deadline = now + timeout.unwrap_or(resources.config.timing.first_response);
         let port = u16::try_from(trunk.port).ok().filter(|port| *port != 0);
         let to = match trunk.host.parse::<IpAddr>() {
             Ok(_) => Uri::sip(None, address),

@@ -35,7 +35,8 @@ impl Registrar<'_> {
             })
         {
             account.remove(|copy| copy.token == ours.token);
-            (ours.token, ours.flow.trunk) = (self.new_token(), TrunkTag::of(name));
+            ours.token = self.new_token();
+            ours.flow.trunk = TrunkTag::of(name);
             if ours.keep_alive_at <= self.now {
                 ours.keep_alive_at =
                     self.now + self.spread(self.resources.keep_alive_interval(name));

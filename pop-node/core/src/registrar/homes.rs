@@ -121,7 +121,8 @@ impl Registrar<'_> {
                 continue;
             };
             if let Some(known) = before.iter().find(|known| known.token == copy.token) {
-                (copy.standby, copy.keep_alive_at) = (known.standby, known.keep_alive_at);
+                copy.standby = known.standby;
+                copy.keep_alive_at = known.keep_alive_at;
             }
             account.bindings.reserve_exact(1);
             account.bindings.push(copy);

@@ -25,7 +25,8 @@ impl Registrar<'_> {
     }
 
     pub(super) fn send_keep_alives(&mut self, name: &TrunkId, account: &mut Account) {
-        let (interval, now) = (self.resources.keep_alive_interval(name), self.now);
+        let interval = self.resources.keep_alive_interval(name);
+        let now = self.now;
         for binding in &mut account.bindings {
             if !binding.needs_keep_alive() || binding.keep_alive_at > now {
                 continue;
@@ -65,8 +66,8 @@ impl Registrar<'_> {
                 && copy.flow.remote.ip() == flow.remote.ip()
         });
         if let Some(copy) = copy.filter(|_| flow.transport == Transport::Udp) {
-            (copy.standby, copy.keep_alive_at) =
-                (Some(flow), self.now + self.resources.keep_alive_interval(&name));
+            copy.standby = Some(flow);
+            copy.keep_alive_at = self.now + self.resources.keep_alive_interval(&name);
         }
         self.resources.phones.table.keep(&name, account);
         true

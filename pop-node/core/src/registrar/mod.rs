@@ -65,7 +65,8 @@ impl Registrar<'_> {
         for name in names.into_iter().flatten().filter(|_| flow.connection != 0) {
             let mut account = self.take(&name);
             for binding in account.bindings.iter_mut().filter(|one| one.flow.is_hit_by(flow)) {
-                (binding.is_closed, account.has_news) = (true, true);
+                binding.is_closed = true;
+                account.has_news = true;
             }
             self.keep(&name, account);
         }
@@ -103,8 +104,8 @@ impl Registrar<'_> {
 
     /// Puts an account back, and tells those whom its changes concern.
     fn keep(&mut self, name: &TrunkId, mut account: Account) {
-        let (homes, terms) =
-            (self.resources.homes(name), self.resources.account(name).map(terms_of));
+        let homes = self.resources.homes(name);
+        let terms = self.resources.account(name).map(terms_of);
         self.adopt(name, &mut account, &homes);
         account.bindings.iter_mut().for_each(|binding| binding.terms = terms);
         self.tell(name, &mut account, homes);

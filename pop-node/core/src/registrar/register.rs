@@ -255,7 +255,8 @@ impl Registrar<'_> {
         let mut bindings: Vec<&Binding> =
             known.filter(|one| self.resources.is_usable(one)).collect();
         bindings.sort_by_key(|one| (one.flow != asked.flow, Reverse(one.renewed)));
-        let (mut response, mut seen) = (plain(request, 200), BTreeSet::new());
+        let mut response = plain(request, 200);
+        let mut seen = BTreeSet::new();
         let headers = &mut response.headers;
         for binding in bindings.into_iter().filter(|one| seen.insert((one.device, one.reg_id))) {
             let seconds = binding.expires.since(self.now).as_secs().max(1);

@@ -53,7 +53,8 @@ impl Registrar<'_> {
     }
 
     fn may_answer(&mut self, flow: &Flow) -> bool {
-        let (phones, host) = (&mut self.resources.phones, flow.remote.ip());
+        let phones = &mut self.resources.phones;
+        let host = flow.remote.ip();
         flow.transport.is_reliable()
             || phones.table.knows(host)
             || phones.strangers.may_answer(host, self.now)

@@ -29,7 +29,8 @@ pub(crate) struct Ids {
 
 impl Ids {
     pub(super) fn new(config: &PopConfig) -> Self {
-        let (seed, keys) = (config.seed, KeySource::new(config.secret.0));
+        let seed = config.seed;
+        let keys = KeySource::new(config.secret.0);
         // The pad keeps ids apart from the keys, which come from the same secret.
         let names = KeySource::new(config.secret.0.map(|byte| byte ^ b'I'));
         Self { seed, random: splitmix(seed), keys, names, next: 0, guard_streams: 0 }

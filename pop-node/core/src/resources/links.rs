@@ -79,7 +79,8 @@ impl Resources {
         match link {
             Link::Local(key) => self.mail.push_back(Mail::Message(*key, kind)),
             Link::Remote(stream) => {
-                let (stream, message) = (stream.clone(), CallMessage { kind: Some(kind) });
+                let stream = stream.clone();
+                let message = CallMessage { kind: Some(kind) };
                 self.commands.push_back(PopCommand::SendCall { stream, message });
             }
         }

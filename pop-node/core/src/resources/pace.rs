@@ -69,7 +69,9 @@ impl Pace {
         } else {
             self.gap = Duration::ZERO;
         }
-        (self.round_began, self.taken, self.late_looks) = (now, 0, 0);
+        self.round_began = now;
+        self.taken = 0;
+        self.late_looks = 0;
     }
 }
 
@@ -79,8 +81,8 @@ mod tests {
 
     #[test]
     fn calls_that_are_taken_out_of_turn_do_not_close_the_pop_for_long() {
-        let (mut pace, now) =
-            (Pace { gap: GAP_MAX, ..Pace::default() }, Instant::from_millis(1_000));
+        let mut pace = Pace { gap: GAP_MAX, ..Pace::default() };
+        let now = Instant::from_millis(1_000);
         for _ in 0..1_000 {
             pace.take(now);
         }

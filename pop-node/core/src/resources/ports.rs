@@ -33,13 +33,15 @@ fn unused(threads: u8) -> Vec<usize> {
 impl Ports {
     pub(crate) fn new(range: &RangeInclusive<u16>, quarantine: Duration, threads: u8) -> Self {
         let pairs = range.clone().filter(|port| port % 2 == 0 && range.contains(&(port | 1)));
-        let (free, resting) = (pairs.collect(), VecDeque::new());
+        let free = pairs.collect();
+        let resting = VecDeque::new();
         Self { free, resting, quarantine, used: unused(threads), shared: None }
     }
 
     /// All legs of the first media thread get this one, those of the next the next pair.
     pub(crate) fn shared(port: u16, threads: u8) -> Self {
-        let (free, resting) = (VecDeque::new(), VecDeque::new());
+        let free = VecDeque::new();
+        let resting = VecDeque::new();
         Self {
             free,
             resting,

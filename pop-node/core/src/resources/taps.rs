@@ -38,7 +38,8 @@ impl Ordered {
 
     fn flowing(&self) -> Option<Tap> {
         let CallTap { inbound, outbound, paused, .. } = self.order;
-        let (stream, node) = (self.media.filter(|_| !paused)?, self.node.clone());
+        let stream = self.media.filter(|_| !paused)?;
+        let node = self.node.clone();
         // Only the taps of recorders have a purpose.
         let is_live = self.order.purpose.is_empty();
         Some(Tap { node, stream, inbound, outbound, is_live, age: self.age, since: self.since })
@@ -88,12 +89,14 @@ impl Resources {
         now: Instant,
     ) {
         let mut old = self.taps.legs.remove(&leg).unwrap_or_default();
-        let (flowed, mut taps) = (flowing(&old), Vec::<Ordered>::new());
+        let flowed = flowing(&old);
+        let mut taps = Vec::<Ordered>::new();
         for (n, order) in orders.iter().enumerate() {
             if let Some(known) = old.iter().position(|tap| tap.order.tap == order.tap) {
                 let mut tap = old.remove(known);
                 if tap.order.paused != order.paused {
-                    (tap.order.paused, tap.since) = (order.paused, now);
+                    tap.order.paused = order.paused;
+                    tap.since = now;
                     self.send_tap_state(&tap, now);
                 }
                 taps.push(tap);
@@ -101,8 +104,8 @@ impl Resources {
                 // All recorders of a recording count from the same beginning.
                 let twin = old.iter().chain(&taps).find(|tap| tap.order.purpose == order.purpose);
                 let was = Duration::from_millis(ages_ms.get(n).copied().unwrap_or(0));
-                let (age, order) =
-                    (twin.map_or(Age { was, then: now }, |tap| tap.age), order.clone());
+                let age = twin.map_or(Age { was, then: now }, |tap| tap.age);
+                let order = order.clone();
                 let mut tap =
                     Ordered { call, order, node, age, since: now, stream: None, media: None };
                 self.open_tap(leg, &mut tap, now);
@@ -195,7 +198,8 @@ impl Resources {
             self.taps.retry.get_or_insert(now + RETRY);
             return;
         }
-        let (peer, number) = (tap.node.clone(), self.ids.number());
+        let peer = tap.node.clone();
+        let number = self.ids.number();
         let stream = CallStream { peer, number, initiator: Initiator::Local };
         self.command(PopCommand::OpenStream { stream: stream.clone() });
         self.taps.streams.insert(stream.clone(), leg);

@@ -127,7 +127,8 @@ impl Gauges {
             let floor = Some(figure.floor(policy)).filter(|floor| *floor > 0)?;
             let gauge =
                 self.0.get(&Subject { route: route.into(), trunk: trunk.clone(), figure })?;
-            let (mean, left) = (gauge.last_mean, gauge.begins.since(now));
+            let mean = gauge.last_mean;
+            let left = gauge.begins.since(now);
             (mean < u64::from(floor) && !left.is_zero()).then_some(Shortfall { figure, mean, left })
         })
     }

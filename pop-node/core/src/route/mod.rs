@@ -23,18 +23,17 @@ mod short;
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub use apps::Target;
+pub(crate) use apps::rank_nodes;
+pub use floor::{Demotion, Shortfall};
+pub(crate) use homes::homes_of;
+pub(crate) use permission::may_leave;
 use proto::call::CallRate;
 use proto::control::{NumberState, Route, RouteCandidate};
 use proto::e164::E164;
 use proto::id::{PopId, TrunkId};
 use proto::profile::phone;
 use proto::time::{Duration, Instant};
-
-pub use apps::Target;
-pub(crate) use apps::rank_nodes;
-pub use floor::{Demotion, Shortfall};
-pub(crate) use homes::homes_of;
-pub(crate) use permission::may_leave;
 pub(crate) use registrant::registrant;
 pub use short::short_code;
 
@@ -182,8 +181,10 @@ impl Router {
         way: &RouteCandidate,
         query: Query<'_>,
     ) -> Option<Way> {
-        let (target, policy) = (Target::of(way)?, view.policy(route));
-        let (priority, weight) = (way.priority, way.weight);
+        let target = Target::of(way)?;
+        let policy = view.policy(route);
+        let priority = way.priority;
+        let weight = way.weight;
         let Some(trunk) = target.trunk() else {
             let left_out = view.app_nodes().next().is_none().then_some(LeftOut::NoNode);
             return Some(Way { target, priority, weight, rate: None, left_out, shortfall: None });

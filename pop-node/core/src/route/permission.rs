@@ -46,7 +46,8 @@ mod tests {
 
     fn view() -> View {
         let candidates = vec![RouteCandidate { trunk_id: "telco".into(), ..<_>::default() }];
-        let (trunk_ids, destinations) = (vec!["pbx".into()], vec!["+49".into()]);
+        let trunk_ids = vec!["pbx".into()];
+        let destinations = vec!["+49".into()];
         let kinds = [
             Kind::Pop(Pop { pop_id: "fra1".into(), ..Pop::default() }),
             Kind::Route(Route {
@@ -64,7 +65,8 @@ mod tests {
             }),
         ];
         let resources = kinds.map(|kind| Resource { kind: Some(kind) }).into();
-        let (mut view, cluster_id) = (View::default(), "c".to_owned());
+        let mut view = View::default();
+        let cluster_id = "c".to_owned();
         view.apply(ViewUpdate::Snapshot { cluster_id, revision: Revision(1), resources }).unwrap();
         view
     }

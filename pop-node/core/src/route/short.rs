@@ -22,7 +22,8 @@ pub fn short_code(
     // Country codes have three digits at most, and there may be far more routes than that.
     let routes =
         (1..1_000).filter_map(|country| view.route_by_prefix(&format!("{country}{dialled}")));
-    let (mut own, mut others) = (Vec::new(), Vec::new());
+    let mut own = Vec::new();
+    let mut others = Vec::new();
     for route in routes {
         let code = E164::parse_called(&format!("+{}", route.prefix)).ok();
         let code = code.filter(|code| code.short_code() == Some(dialled));

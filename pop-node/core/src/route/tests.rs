@@ -29,14 +29,16 @@ fn route(prefix: &str, candidates: Vec<RouteCandidate>) -> Kind {
 }
 
 fn number(e164: &str, state: NumberState, candidates: Vec<RouteCandidate>) -> Kind {
-    let (e164, state) = (e164.to_owned(), i32::from(state));
+    let e164 = e164.to_owned();
+    let state = i32::from(state);
     Kind::Number(Number { e164, state, candidates, ..Number::default() })
 }
 
 fn view(kinds: Vec<Kind>) -> View {
     let mut view = View::default();
     let resources = kinds.into_iter().map(|kind| Resource { kind: Some(kind) }).collect();
-    let (cluster_id, revision) = ("c".to_owned(), Revision(1));
+    let cluster_id = "c".to_owned();
+    let revision = Revision(1);
     view.apply(ViewUpdate::Snapshot { cluster_id, revision, resources }).unwrap();
     view
 }
@@ -126,7 +128,8 @@ fn a_short_code_gets_a_country_only_where_that_is_clear() {
         ("12", "de", berlin, None),
         ("", "de", "", None),
     ] {
-        let (id, caller) = (TrunkId::new(trunk).unwrap(), E164::parse(from).ok());
+        let id = TrunkId::new(trunk).unwrap();
+        let caller = E164::parse(from).ok();
         let found = short_code(&mesh, dialled, &id, caller.as_ref());
         assert_eq!(found.as_ref().map(E164::as_str), expected, "{dialled} {trunk} {from}");
     }
@@ -183,7 +186,8 @@ fn market(policy: &RoutePolicy, lists: &[PriceList]) -> View {
 
 /// Returns the names of the trunks, so many seconds after Thursday, 1 January 1970 began.
 fn tried(router: &Router, view: &View, to: &str, second: u64) -> String {
-    let (to, local) = (&E164::parse_called(to).unwrap(), &PopId::new("fra1").unwrap());
+    let to = &E164::parse_called(to).unwrap();
+    let local = &PopId::new("fra1").unwrap();
     let now = Instant::from_millis(second * 1_000);
     let plan = router.plan(view, Query { to, local, random: 0, unix_ms: router.unix_ms(now), now });
     plan.candidates.iter().map(|candidate| candidate.target.trunk_name()).collect()
@@ -199,7 +203,8 @@ fn least_cost_orders_a_priority_by_what_a_call_costs() {
         list("c", &[rate("49", "0.03"), rate("4930", "0.019"), by_minute, blocked]),
         list("d", &[rate("49", "0.001")]),
     ];
-    let (router, mesh) = (&Router::default(), market(&policy, &lists));
+    let router = &Router::default();
+    let mesh = market(&policy, &lists);
     assert_eq!(tried(router, &mesh, BERLIN, 0), "cbad");
     assert_eq!(tried(router, &mesh, "+498912345678", 0), "bcad");
     assert_eq!(tried(router, &mesh, "+494012345678", 0), "bcad", "whole minutes cost more");
@@ -263,8 +268,9 @@ fn shares_come_before_priority_and_price() {
 #[test]
 fn a_trunk_below_a_floor_rests_and_comes_back() {
     let policy = RoutePolicy { min_mos_hundredths: 360, min_answer_percent: 30, ..<_>::default() };
-    let (mesh, to, a) =
-        (market(&policy, &[]), E164::parse(BERLIN).unwrap(), TrunkId::new("a").unwrap());
+    let mesh = market(&policy, &[]);
+    let to = E164::parse(BERLIN).unwrap();
+    let a = TrunkId::new("a").unwrap();
     for (bad, good) in
         [(Sample::Unanswered, Sample::Answered), (Sample::Mos(3.5), Sample::Mos(3.6))]
     {

@@ -80,7 +80,8 @@ impl Hearing {
 impl Peer {
     fn add(&mut self, reception: &Reception, now: Instant) {
         let pause = reception.paused.saturating_sub(self.paused).min(PAUSE_MAX);
-        (self.is_seen, self.paused) = (reception.is_seen, reception.paused);
+        self.is_seen = reception.is_seen;
+        self.paused = reception.paused;
         self.pauses.retain(|(at, _)| now.since(*at) < WINDOW);
         if !pause.is_zero() {
             self.pauses.push_back((now, pause));
@@ -119,7 +120,8 @@ impl Path {
     fn loss(&self, looks: usize) -> Option<u32> {
         let (mut all, mut missing) = (0, 0);
         for (received, lost) in self.looks.iter().take(looks) {
-            (all, missing) = (all + received + lost, missing + lost);
+            all = all + received + lost;
+            missing = missing + lost;
             if all >= ENOUGH {
                 break;
             }

@@ -67,10 +67,12 @@ fn first() -> Vec<PopId> {
 }
 
 fn hear(ways: &[Way], looks: u64) -> Heard {
-    let (mut hearing, mut heard) = (Hearing::default(), Heard::default());
+    let mut hearing = Hearing::default();
+    let mut heard = Heard::default();
     for look in 1..=looks {
         let reception = |(number, way): (usize, &Way)| {
-            let (received, lost) = (way.received * look, way.lost * look);
+            let received = way.received * look;
+            let lost = way.lost * look;
             let totals = LinkStats { received, lost, bursts: lost / 100, ..LinkStats::default() };
             Reception {
                 peer: PopId::new(&format!("p{number}")).unwrap(),

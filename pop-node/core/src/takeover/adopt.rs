@@ -96,7 +96,8 @@ impl Takeover<'_> {
         for halves in calls {
             self.take_call(halves, now);
         }
-        let (guard, view) = (&mut self.guard, &self.resources.view);
+        let guard = &mut self.guard;
+        let view = &self.resources.view;
         guard
             .feeds
             .retain(|id, feed| feed.is_open() || view.pop(id).is_some_and(|pop| !pop.fenced));
@@ -116,7 +117,8 @@ impl Takeover<'_> {
     /// Leaves the halves of which we are the heir, and whose other half is lost before it heard so: others
     /// guard both.
     fn leave_unjoined(&mut self, peer: &PopId, now: Instant) {
-        let (view, own) = (&self.resources.view, &self.resources.config.id);
+        let view = &self.resources.view;
+        let own = &self.resources.config.id;
         let is_others = |call: &Call| {
             let (_, guardians) = call.unjoined().filter(|(of, _)| *of == peer)?;
             Some(successor(view, guardians, Some(peer)).is_some_and(|(id, _)| id != own))
@@ -140,7 +142,8 @@ impl Takeover<'_> {
         // All that a POP guards may be of one trunk.
         let halves = u32::try_from(self.guard.held_max).unwrap_or(u32::MAX);
         let forget = FORGET + self.resources.config.limits.reinvite_gap() * halves;
-        let (guard, view) = (&mut self.guard, &self.resources.view);
+        let guard = &mut self.guard;
+        let view = &self.resources.view;
         let mut lost = Vec::new();
         guard.retain(|owner, held| {
             if !is_lost(view, &owner.pop, owner.epoch) {
@@ -163,14 +166,16 @@ impl Takeover<'_> {
         let ours = first.is_some_and(|(id, epoch)| {
             *id == self.resources.config.id && *epoch == self.resources.config.epoch
         });
-        let (over, said) = (held.over, held.at);
+        let over = held.over;
+        let said = held.at;
         ours.then_some(Due { owner, restored, over, said })
     }
 
     /// Takes both halves of one call, or the one that was at the lost POP.
     fn take_call(&mut self, halves: Vec<Due>, now: Instant) {
         let mut here: Vec<LocalHalf> = Vec::new();
-        let (mut over, mut due) = (None, Vec::new());
+        let mut over = None;
+        let mut due = Vec::new();
         for half in halves {
             self.guard.held.remove(&half.owner.name);
             over = over.or(half.over);
@@ -247,8 +252,10 @@ impl Takeover<'_> {
         How { lane, at, asked, until, far, place }: How,
         now: Instant,
     ) -> Option<LocalHalf> {
-        let (key, leg) = (self.resources.ids.new_key(), self.resources.ids.new_leg(lane));
-        let (from, peer) = (owner.pop, far.clone());
+        let key = self.resources.ids.new_key();
+        let leg = self.resources.ids.new_leg(lane);
+        let from = owner.pop;
+        let peer = far.clone();
         let taking = Taking { key, leg, from: from.clone(), at, asked, until, far, place };
         self.resources.counters.halves_taken += 1;
         match Call::adopt(restored.clone(), taking, self.resources, self.guard, now) {
@@ -258,8 +265,11 @@ impl Takeover<'_> {
             }
             None if asked => {
                 self.resources.index.forget(key);
-                let (took, last) = (Duration::ZERO, until.is_some());
-                let (name, status, guardians) = (restored.name, 503, Vec::new());
+                let took = Duration::ZERO;
+                let last = until.is_some();
+                let name = restored.name;
+                let status = 503;
+                let guardians = Vec::new();
                 self.guard.arrivals.push(Arrival {
                     name,
                     from,
@@ -316,7 +326,8 @@ impl Takeover<'_> {
     /// Handles what came of taking halves over.
     pub(super) fn handle_arrivals(&mut self, now: Instant) {
         for arrived in std::mem::take(&mut self.guard.arrivals) {
-            let (asked, status) = (arrived.asked, arrived.status);
+            let asked = arrived.asked;
+            let status = arrived.status;
             let counters = &mut self.resources.counters;
             if status == 200 {
                 let took = u64::try_from(arrived.took.as_millis()).unwrap_or(u64::MAX);

@@ -174,13 +174,15 @@ mod tests {
 
     fn with(pops: &[(&str, &str)], change: impl Fn(&mut Pop)) -> View {
         let resource = |(id, region): &(&str, &str)| {
-            let (pop_id, region) = ((*id).to_owned(), (*region).to_owned());
+            let pop_id = (*id).to_owned();
+            let region = (*region).to_owned();
             let mut pop = Pop { pop_id, region, epoch: 3, ..Pop::default() };
             change(&mut pop);
             Resource { kind: Some(Kind::Pop(pop)) }
         };
         let resources = pops.iter().map(resource).collect();
-        let (cluster_id, revision) = ("c".to_owned(), Revision(1));
+        let cluster_id = "c".to_owned();
+        let revision = Revision(1);
         let mut view = View::default();
         view.apply(ViewUpdate::Snapshot { cluster_id, revision, resources }).unwrap();
         view
@@ -249,7 +251,8 @@ mod tests {
     #[test]
     fn an_heir_comes_first_unless_it_leaves() {
         let chosen = |view: &View, heir: &str, peer: Option<&str>| -> Vec<String> {
-            let (heir, peer) = (pop(heir), peer.map(pop));
+            let heir = pop(heir);
+            let peer = peer.map(pop);
 
             let chosen = guardians(
                 view,
@@ -292,10 +295,12 @@ mod tests {
             ("alone", &["fra1"]),
             ("abroad", &["fra1", "iad2"]),
         ];
-        let (changes, mut view) = (trunks.map(|(id, pops)| put(id, pops)).into(), view(MESH, ""));
+        let changes = trunks.map(|(id, pops)| put(id, pops)).into();
+        let mut view = view(MESH, "");
         view.apply(ViewUpdate::Event(Event { prev_revision: 1, revision: 2, changes })).unwrap();
         let chosen = |peer: Option<&str>, trunks: &[&str], call| -> Vec<String> {
-            let (own, peer) = (pop("fra1"), peer.map(pop));
+            let own = pop("fra1");
+            let peer = peer.map(pop);
             let trunks: Vec<_> = trunks.iter().map(|id| TrunkId::new(id).unwrap()).collect();
             let call = CallId([call; 16]);
             let chosen = guardians(

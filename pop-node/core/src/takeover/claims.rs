@@ -175,7 +175,8 @@ impl Takeover<'_> {
             // The capsule is the proof when the sender joins our half.
             return;
         }
-        let (view, own) = (&self.resources.view, &self.resources.config.id);
+        let view = &self.resources.view;
+        let own = &self.resources.config.id;
         // A guardian before us could as well fail to take over. One after us is not believed while
         // `from` can speak for itself.
         let is_believed = self.guard.capsules(name).any(|((pop, epoch), held)| {

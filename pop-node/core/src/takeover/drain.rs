@@ -21,7 +21,7 @@ const ROUND: Duration = Duration::from_millis(20);
 const AT_ONCE_SICK: usize = 96;
 const ROUND_SICK: Duration = Duration::from_millis(100);
 /// A guardian that says nothing has not taken the half.
-const PATIENCE: Duration = Duration::from_secs(100);
+const TIMEOUT: Duration = Duration::from_secs(100);
 /// A half that could not be handed over is offered again after this.
 pub(super) const AGAIN: Duration = Duration::from_secs(30);
 /// This replaces [`AGAIN`] for a process that stops, if the peer was not even asked: it has no time to wait.
@@ -59,7 +59,7 @@ impl Takeover<'_> {
         let own = &self.guard.own;
         self.guard.handing.retain(|name, handing| match handing {
             _ if !own.contains_key(name) => false,
-            Handing::Offered(at, _) => now.since(*at) < PATIENCE,
+            Handing::Offered(at, _) => now.since(*at) < TIMEOUT,
             Handing::Last(..) => true,
             Handing::Refused(until) => *until > now,
         });
@@ -122,7 +122,8 @@ impl Takeover<'_> {
 
     /// A guardian that was to take halves of ours is lost: their peers may have followed it there.
     pub(super) fn take_back(&mut self, now: Instant) {
-        let (guard, view) = (&self.guard, &self.resources.view);
+        let guard = &self.guard;
+        let view = &self.resources.view;
         let is_lost = |pop: &PopId| view.pop(pop).is_none_or(|known| known.fenced);
         let offered = |(name, handing): (&Name, &Handing)| match handing {
             Handing::Offered(_, to) if is_lost(to) => Some(*name),

@@ -1,7 +1,7 @@
 //! Guardians keep the capsule of a billed call until its record has a second copy. Should this POP be
 //! lost before, one of them writes a record with the same call id.
 //!
-//! This holds only the calls that end within [`PATIENCE`].
+//! This holds only the calls that end within [`TIMEOUT`].
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,7 +13,7 @@ use crate::call::Name;
 use crate::resources::CallKey;
 
 /// Guardians forget the call after this in any case: the record that they would write grows ever longer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
 pub(super) struct Ended {
@@ -30,7 +30,7 @@ impl Ended {
         if self.is_on && !self.calls.contains_key(&call) {
             self.calls.insert(call, key);
             self.untold.insert(key, Vec::new());
-            self.deadlines.push_back((now + PATIENCE, call));
+            self.deadlines.push_back((now + TIMEOUT, call));
         }
     }
 

@@ -114,7 +114,8 @@ impl<'a> Takeover<'a> {
         self.resources.set_fenced(true);
         self.disinherit_all();
         self.guard.registered = false;
-        let (guard, own) = (&self.guard, &self.resources.config.id);
+        let guard = &self.guard;
+        let own = &self.resources.config.id;
         let kept = |call: &Call| {
             let name = Name::of(&call.half);
             guard.is_kept(name) || guard.waiting.contains_key(&name) || call.is_others(own)

@@ -210,7 +210,9 @@ impl Takeover<'_> {
         let own = &self.guard.own;
         let theirs = own.iter().filter(|(_, own)| own.is_guarded_by(guardian));
         feed.pending = theirs.map(|(name, _)| *name).collect();
-        (feed.in_flight, feed.window, feed.synced) = (0, 0, false);
+        feed.in_flight = 0;
+        feed.window = 0;
+        feed.synced = false;
         if feed.pending.is_empty() && feed.gone.is_empty() {
             return;
         }
@@ -261,7 +263,8 @@ impl Takeover<'_> {
             epoch: state.epoch.0,
         };
         capsule.guardians = own.guardians.iter().map(guardian).collect();
-        (capsule.version, capsule.now_ms) = (own.version, now.as_millis());
+        capsule.version = own.version;
+        capsule.now_ms = now.as_millis();
         Some(capsule)
     }
 
@@ -330,7 +333,8 @@ impl Takeover<'_> {
         trunks: &[TrunkId],
         mut had: Vec<GuardianState>,
     ) -> Vec<GuardianState> {
-        let (view, config) = (&self.resources.view, &self.resources.config);
+        let view = &self.resources.view;
+        let config = &self.resources.config;
         let at_home =
             config.residency && choose::is_safe_at_home(view, &config.id, peer.as_ref(), trunks);
         let own = choose::Chooser { id: &config.id, heir: config.heir.as_ref(), at_home };
@@ -575,7 +579,8 @@ mod tests {
     #[test]
     fn a_capsule_that_is_too_long_leaves_its_place_out() {
         let fits = |rest: usize| {
-            let (remote, local) = ("x".repeat(rest), "192.0.2.1:5060".to_owned());
+            let remote = "x".repeat(rest);
+            let local = "192.0.2.1:5060".to_owned();
             let capsule = Capsule { remote, local, theirs: vec![1; 1_500], ..Capsule::default() };
             let sent = Capsule::decode(fit(capsule)?.as_slice()).ok()?;
             Some((sent.local.len(), sent.theirs.len()))

@@ -23,7 +23,8 @@ impl Takeover<'_> {
         let restored = held.and_then(|held| {
             RestoredHalf::read(Capsule::decode(held.bytes.clone()).ok()?, held.at)
         });
-        let (name, from) = (owner.name, owner.pop.clone());
+        let name = owner.name;
+        let from = owner.pop.clone();
         if self.guard.has_come(name, &from) {
             return self.answer_handover(&from, name, 200);
         }
@@ -160,7 +161,8 @@ impl Takeover<'_> {
 
     fn answer_handover(&mut self, pop: &PopId, name: Name, status: u16) {
         let Some(stream) = self.guard.incoming_of(pop) else { return };
-        let (half, status) = (Some(name.write()), u32::from(status));
+        let half = Some(name.write());
+        let status = u32::from(status);
         say(&stream, Guarding::Taken(HandoverResult { half, status }), self.resources);
     }
 }

@@ -119,8 +119,10 @@ impl Takeover<'_> {
         now: Instant,
     ) {
         let capsule = Capsule::decode(bytes.as_slice()).unwrap_or_default();
-        let (half, version) = (capsule.half.clone(), capsule.version);
-        let (bytes, limit) = (Bytes::from(bytes), bytes_max(&capsule));
+        let half = capsule.half.clone();
+        let version = capsule.version;
+        let bytes = Bytes::from(bytes);
+        let limit = bytes_max(&capsule);
         let refused = match RestoredHalf::read(capsule, now) {
             None => Err(Refusal::BadCapsule),
             Some(_) if bytes.len() > limit => Err(Refusal::CapsuleTooLong),

@@ -55,7 +55,8 @@ impl Takeover<'_> {
                 }
                 tally.awaited.pop();
             }
-            let (saved, gone) = (tally.saved, tally.gone);
+            let saved = tally.saved;
+            let gone = tally.gone;
             self.resources.notice(Notice::TookOver { from: from.clone(), saved, gone });
             false
         });

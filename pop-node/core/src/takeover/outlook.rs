@@ -117,7 +117,8 @@ impl super::Guard {
         calls: &Calls,
         resources: &Resources,
     ) -> Vec<Guardian> {
-        let (config, trunks) = (&resources.config, trunks(calls, call.half.key));
+        let config = &resources.config;
+        let trunks = trunks(calls, call.half.key);
         // An heir goes on at our address, unless it has to tell the carrier of a new key or port.
         let other = self.halves.get(&Name::of(&call.half).other());
         let other = other.and_then(|key| calls.get(key));
@@ -147,7 +148,8 @@ impl super::Guard {
             Phase::Ending => return None,
             Phase::Answered => {}
         }
-        let (taker, trunks) = (self.taker(name, true), trunks(calls, call.half.key));
+        let taker = self.taker(name, true);
+        let trunks = trunks(calls, call.half.key);
         let next = taker.as_ref().or(call.half.peer()).or(guardians.first().map(|one| &one.pop));
         let refused =
             next.filter(|pop| Accepted::by_all(&resources.view, &trunks, pop) == Accepted::No);

@@ -55,7 +55,8 @@ impl Takeover<'_> {
         }
         self.resources.begin_closing();
         let guard = &mut self.guard;
-        (guard.stop, guard.stop_at) = (Some(Stop::Draining { until: now + limit }), Some(now));
+        guard.stop = Some(Stop::Draining { until: now + limit });
+        guard.stop_at = Some(now);
         // A peer that did not follow in an earlier drain gets a last chance.
         guard.handing.retain(|_, handing| !matches!(handing, Handing::Refused(_)));
         let streams: Vec<CallStream> = guard.incoming.keys().cloned().collect();
@@ -85,12 +86,14 @@ impl Takeover<'_> {
     pub(crate) fn finish_stop_round(&mut self, round: StopRound, now: Instant) {
         match round {
             StopRound::First { calls } if calls > 0 => {
-                let (left, quorum) = (self.calls.active(), self.has_quorum(now));
+                let left = self.calls.active();
+                let quorum = self.has_quorum(now);
                 let ended = calls.saturating_sub(left);
                 self.resources.notice(Notice::NotDrained { left, ended, quorum });
             }
             StopRound::Later { until } if until <= now || self.has_said_all() => {
-                (self.guard.stop, self.guard.stop_at) = (Some(Stop::Stopped), None);
+                self.guard.stop = Some(Stop::Stopped);
+                self.guard.stop_at = None;
             }
             StopRound::First { .. } | StopRound::Later { .. } => {}
         }

@@ -107,7 +107,8 @@ mod tests {
         let copy = [MARK.as_slice(), Sha256::digest(&content).as_slice(), &content].concat();
         let mut view = View::decode(&copy).unwrap();
         assert!(View::decode(&view.encode()).unwrap().is_from_other_release());
-        let (cluster_id, revision) = ("c".into(), Revision(7));
+        let cluster_id = "c".into();
+        let revision = Revision(7);
         view.apply(ViewUpdate::Snapshot { cluster_id, revision, resources: Vec::new() }).unwrap();
         assert!(!View::decode(&view.encode()).unwrap().is_from_other_release());
     }

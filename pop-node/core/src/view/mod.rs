@@ -83,7 +83,8 @@ impl View {
     }
 
     fn event(&mut self, event: Event) -> Result<(), Gap> {
-        let (held, follows) = (self.revision, Revision(event.prev_revision));
+        let held = self.revision;
+        let follows = Revision(event.prev_revision);
         if Revision(event.revision) <= held {
             // The event was seen already: a watch may begin with what we have.
             return Ok(());
@@ -365,7 +366,8 @@ mod tests {
     fn the_disk_copy_round_trips_and_damage_is_seen() {
         let mut view = View::default();
         view.apply(snapshot(7)).unwrap();
-        let (principal, revoked_ms) = ("pop/sin1".into(), 9);
+        let principal = "pop/sin1".into();
+        let revoked_ms = 9;
         let revocation = proto::control::Revocation { principal, revoked_ms, ..<_>::default() };
         view.apply(event(7, 8, vec![put(ResourceKind::Revocation(revocation))])).unwrap();
         assert!(view.revoked().covers("pop/sin1", 8));

@@ -49,7 +49,8 @@ struct Row {
 
 impl Table {
     fn new(list: PriceList) -> Self {
-        let (mut terms, mut rows) = (Vec::new(), Vec::new());
+        let mut terms = Vec::new();
+        let mut rows = Vec::new();
         for rate in list.rates() {
             if terms.last() != Some(&rate.terms) {
                 terms.push(rate.terms);

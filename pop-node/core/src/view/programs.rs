@@ -100,7 +100,8 @@ mod tests {
     /// Returns the view as a node has it that started from its disk.
     fn view_of(kinds: Vec<Kind>) -> View {
         let resources = kinds.into_iter().map(|kind| Resource { kind: Some(kind) }).collect();
-        let (mut view, cluster_id) = (View::default(), "c".to_owned());
+        let mut view = View::default();
+        let cluster_id = "c".to_owned();
         view.apply(ViewUpdate::Snapshot { cluster_id, revision: Revision(1), resources }).unwrap();
         View::decode(&view.encode()).unwrap()
     }
@@ -110,7 +111,8 @@ mod tests {
         let number = |e164: &str, tenant: &str| {
             Kind::Number(Number { e164: e164.into(), tenant: tenant.into(), ..Number::default() })
         };
-        let (trunk_ids, destinations) = (vec!["pbx".into()], vec!["+49".into()]);
+        let trunk_ids = vec!["pbx".into()];
+        let destinations = vec!["+49".into()];
         let grants = Kind::Grants(TenantGrants { tenant: "acme".into(), trunk_ids, destinations });
         let view = view_of(vec![number("+331", "acme"), number("+332", "other"), grants]);
         let rights = |tenant| {

@@ -108,7 +108,8 @@ mod tests {
 
     /// Looks once a second, and returns how routes are after each, if that is known.
     fn story(looks: &[(u32, Option<(Standing, u64)>)]) -> Vec<(u32, Announcement)> {
-        let (mut announcer, mut now) = (Announcer::default(), Instant::from_millis(1_000_000));
+        let mut announcer = Announcer::default();
+        let mut now = Instant::from_millis(1_000_000);
         let mut told: Vec<(u32, Announcement)> = Vec::new();
         for (seconds, said) in looks {
             for _ in 0..*seconds {

@@ -144,7 +144,8 @@ fn peer_header(body: &mut Bytes) -> Result<PeerHeader, FrameError> {
         return Err(FrameError::NoPeer);
     }
     let mut header = body.split_to(PEER_HEADER_BYTES);
-    let (kind, flags) = (header.get_u8(), header.get_u8());
+    let kind = header.get_u8();
+    let flags = header.get_u8();
     let distinguisher = header.get_u64();
     let address = header.get_u128();
     let flag = |bit: u8| flags & bit != 0;

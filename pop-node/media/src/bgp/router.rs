@@ -135,7 +135,8 @@ impl NeighborState {
             self.downs += 1;
             self.since = now;
         }
-        (self.told, self.unconfirmed) = (true, None);
+        self.told = true;
+        self.unconfirmed = None;
         self.tables_mut().into_iter().for_each(|table| table.withdraw_all(now));
     }
 }
@@ -244,17 +245,22 @@ impl Router {
     }
 
     pub(super) fn connect(&mut self, session: Session, now: Instant) {
-        (self.session, self.since, self.began) = (Some(session), now, now);
-        (self.introduced, self.ask) = (false, None);
+        self.session = Some(session);
+        self.since = now;
+        self.began = now;
+        self.introduced = false;
+        self.ask = None;
         for neighbor in self.neighbors.values_mut() {
-            (neighbor.told, neighbor.own_asn) = (false, None);
+            neighbor.told = false;
+            neighbor.own_asn = None;
             neighbor.unconfirmed.get_or_insert(now);
             neighbor.tables_mut().into_iter().for_each(Table::begin);
         }
     }
 
     pub(super) fn disconnect(&mut self, now: Instant) {
-        (self.session, self.since) = (None, now);
+        self.session = None;
+        self.since = now;
         for neighbor in self.neighbors.values_mut() {
             neighbor.unconfirmed.get_or_insert(now);
             neighbor.tables_mut().into_iter().for_each(Table::begin);
@@ -370,8 +376,11 @@ impl Router {
             What::Up(own_asn) => {
                 // Everything comes anew, even twice in a row.
                 neighbor.tables_mut().into_iter().for_each(Table::begin);
-                (neighbor.since, neighbor.distrust) = (now, None);
-                (neighbor.own_asn, neighbor.told, neighbor.asn) = (Some(own_asn), true, peer.asn);
+                neighbor.since = now;
+                neighbor.distrust = None;
+                neighbor.own_asn = Some(own_asn);
+                neighbor.told = true;
+                neighbor.asn = peer.asn;
             }
             // This also comes again and again for a neighbor that never was up; then nothing is new.
             What::Down => {
@@ -416,7 +425,8 @@ impl Router {
             let waited = neighbor.unconfirmed.map_or(Duration::ZERO, |since| now - since);
             let retold = connected && waited >= RETOLD;
             let gone = !connected && waited >= HELD;
-            let (upstream, lost) = (neighbor.upstream, gone || retold && !neighbor.told);
+            let upstream = neighbor.upstream;
+            let lost = gone || retold && !neighbor.told;
             let mut confirmed = false;
             for table in neighbor.tables_mut() {
                 if let Some(forgotten) = table.settle(now) {

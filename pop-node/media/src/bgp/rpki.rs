@@ -96,7 +96,8 @@ impl Vrps {
     }
 
     fn of(&self, prefix: Prefix) -> impl Iterator<Item = &Vrp> {
-        let (first, last) = (Vrp { prefix, max_length: 0, asn: 0 }, u8::MAX);
+        let first = Vrp { prefix, max_length: 0, asn: 0 };
+        let last = u8::MAX;
         self.all.range(first..=Vrp { prefix, max_length: last, asn: u32::MAX })
     }
 }

@@ -226,12 +226,17 @@ impl Rtr {
     pub fn connect(&mut self, cache: usize, now: Instant) {
         if cache != self.cache {
             // Another's serial numbers mean nothing to it.
-            (self.cache, self.version, self.old, self.state) = (cache, 1, None, None);
+            self.cache = cache;
+            self.version = 1;
+            self.old = None;
+            self.state = None;
         }
         if self.version == 0 && now - *self.old.get_or_insert(now) >= OLD_FOR {
-            (self.version, self.old) = (1, None);
+            self.version = 1;
+            self.old = None;
         }
-        (self.agreed, self.notified) = (false, None);
+        self.agreed = false;
+        self.notified = None;
         let query = match self.state {
             Some(state) if !self.vrps.lacks(&self.interest) => Query::Since(state),
             _ => Query::All,
@@ -241,7 +246,8 @@ impl Rtr {
 
     /// The connection is gone, for that reason. What is known stays until it expires.
     pub fn disconnect(&mut self, why: Leave) {
-        (self.phase, self.query) = (Phase::Away, None);
+        self.phase = Phase::Away;
+        self.query = None;
         match why {
             Leave::Version => self.version = 0,
             // The query may have been the cause.
@@ -256,7 +262,8 @@ impl Rtr {
         }
         // What is told of from now on is newer than the answer, or in it.
         self.notified = None;
-        (self.phase, self.query) = (Phase::Asked { query, since: now }, Some(query));
+        self.phase = Phase::Asked { query, since: now };
+        self.query = Some(query);
     }
 
     /// Asks for what is missing, if nothing is owed and it is time.
@@ -287,7 +294,8 @@ impl Rtr {
         }
         match (std::mem::replace(&mut self.phase, Phase::Away), pdu) {
             (phase, Pdu::Notify(state)) => {
-                (self.phase, self.notified) = (phase, Some(state));
+                self.phase = phase;
+                self.notified = Some(state);
                 self.catch_up(now);
             }
             (Phase::Told { vrps, session, begun, .. }, Pdu::Other) => {
@@ -330,7 +338,8 @@ impl Rtr {
             _ if self.agreed && version != self.version => Err(Leave::Unexpected),
             _ if version > self.version => Err(Leave::Unexpected),
             _ => {
-                (self.agreed, self.version) = (true, version);
+                self.agreed = true;
+                self.version = version;
                 Ok(true)
             }
         }
@@ -347,7 +356,9 @@ impl Rtr {
     }
 
     fn end(&mut self, vrps: Vrps, state: State, timing: Timing, now: Instant) -> bool {
-        (self.phase, self.state, self.timing) = (Phase::Idle, Some(state), timing);
+        self.phase = Phase::Idle;
+        self.state = Some(state);
+        self.timing = timing;
         self.fresh = Some(now);
         let changed = *self.vrps != vrps;
         if changed {
@@ -361,7 +372,9 @@ impl Rtr {
     pub fn expire(&mut self, now: Instant) -> bool {
         let expired = self.expires().is_some_and(|at| at <= now);
         if expired {
-            (self.fresh, self.state, self.vrps) = (None, None, Arc::default());
+            self.fresh = None;
+            self.state = None;
+            self.vrps = Arc::default();
         }
         expired
     }

@@ -145,7 +145,9 @@ impl Sense {
     pub(super) fn roll(&mut self, now: Instant) -> bool {
         let over = self.window.is_none_or(|since| now - since >= WINDOW);
         if over {
-            (self.window, self.changes, self.next_look) = (Some(now), 0, 0);
+            self.window = Some(now);
+            self.changes = 0;
+            self.next_look = 0;
         }
         over
     }

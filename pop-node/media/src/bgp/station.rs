@@ -331,7 +331,8 @@ impl Bgp {
             .collect();
         for (upstream, outlook) in (0..).zip(&outlooks) {
             let way = self.ways.entry((address, upstream)).or_default();
-            let (changed, gone) = (way.changed, way.gone);
+            let changed = way.changed;
+            let gone = way.gone;
             way.follow(outlook, &self.routers, now);
             way.validity = outlook.validity(address, &self.vrps);
             self.route_changes += u64::from(way.changed != changed);

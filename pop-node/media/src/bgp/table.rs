@@ -102,7 +102,8 @@ impl Route {
     fn withdraw(&mut self, now: Instant) -> bool {
         let there = self.present;
         if there {
-            (self.present, self.since) = (false, now);
+            self.present = false;
+            self.since = now;
             self.withdrawals = self.withdrawals.wrapping_add(1);
         }
         self.stale = false;
@@ -157,7 +158,8 @@ impl Table {
     /// Everything comes anew: what is known is held until it did.
     pub(super) fn begin(&mut self) {
         self.routes.values_mut().for_each(|route| route.stale = route.present);
-        (self.dump, self.sense) = (Dump::Awaited, Sense::default());
+        self.dump = Dump::Awaited;
+        self.sense = Sense::default();
         self.recount();
     }
 
@@ -185,7 +187,9 @@ impl Table {
             let moved = route.path.hash != path.hash;
             let same = route.present && !moved;
             if !same {
-                (route.path, route.present, route.since) = (path.clone(), true, now);
+                route.path = path.clone();
+                route.present = true;
+                route.since = now;
             }
             if std::mem::take(&mut route.stale) {
                 self.stale -= 1;

@@ -84,7 +84,8 @@ impl Outlook {
             .filter(|(_, (_, neighbor))| neighbor.upstream == upstream);
         let (mut best, mut gone, mut settled): (Option<(Place, &Route)>, _, _) = (None, None, true);
         for (router, (key, neighbor)) in neighbors {
-            let (table, post) = (neighbor.table(), neighbor.is_post());
+            let table = neighbor.table();
+            let post = neighbor.is_post();
             settled &= table.is_settled();
             for (nlri, route) in table.covering(address) {
                 if !route.present {
@@ -104,7 +105,8 @@ impl Outlook {
         }
         match (best, gone) {
             (Some((place, route)), _) => {
-                let (path, withdrawals) = (route.path.clone(), route.withdrawals);
+                let path = route.path.clone();
+                let withdrawals = route.withdrawals;
                 Self::Routed { place, path, withdrawals, settled }
             }
             (None, Some(since)) => Self::Withdrawn { since },
@@ -130,7 +132,9 @@ impl Outlook {
 impl Way {
     /// Nothing is known of it any more: what comes next is no change.
     pub(super) fn forget(&mut self) {
-        (self.hash, self.gone, self.used) = (None, None, None);
+        self.hash = None;
+        self.gone = None;
+        self.used = None;
     }
 
     /// `routers` are those that `outlook` is of.
@@ -147,21 +151,25 @@ impl Way {
         match outlook {
             Outlook::Unknown => {
                 self.forget();
-                (self.path, self.prefix) = (None, None);
+                self.path = None;
+                self.prefix = None;
             }
             Outlook::Withdrawn { since } => self.gone = Some(*since),
             // Until all is told, what is there may be half of it.
             Outlook::Routed { settled: false, path, place, .. } => {
                 if self.path.is_none() {
-                    (self.path, self.prefix) = (Some(path.clone()), Some(place.nlri.prefix));
+                    self.path = Some(path.clone());
+                    self.prefix = Some(place.nlri.prefix);
                 }
             }
             Outlook::Routed { path, place, .. } => {
                 if self.hash.is_some_and(|hash| hash != path.hash) {
                     self.changed = Some(now);
                 }
-                (self.hash, self.gone) = (Some(path.hash), None);
-                (self.path, self.prefix) = (Some(path.clone()), Some(place.nlri.prefix));
+                self.hash = Some(path.hash);
+                self.gone = None;
+                self.path = Some(path.clone());
+                self.prefix = Some(place.nlri.prefix);
             }
         }
     }

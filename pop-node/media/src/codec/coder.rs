@@ -142,7 +142,8 @@ impl Decoder {
             concealer.conceal(out);
         } else if let Decoding::Opus(decoder) = &mut self.decoding {
             // libopus makes up multiples of 2.5 ms, at most 120 ms at a time.
-            let (unit, most) = (self.rate as usize / 400, self.rate as usize * 120 / 1_000);
+            let unit = self.rate as usize / 400;
+            let most = self.rate as usize * 120 / 1_000;
             let mut next = next.filter(|p| !p.is_empty());
             while out.len() >= unit {
                 let n = (out.len() / unit * unit).min(most);

@@ -129,7 +129,8 @@ fn pitch(history: &[i16], rate: usize) -> usize {
     let best = |lags: &mut dyn Iterator<Item = usize>| {
         lags.map(|lag| (lag, score(lag))).max_by(|a, b| a.1.total_cmp(&b.1)).map_or(0, |b| b.0)
     };
-    let (low, high) = (rate / 400, rate * 3 / 200);
+    let low = rate / 400;
+    let high = rate * 3 / 200;
     let coarse = best(&mut (low..=high).step_by(2)).max(low);
     best(&mut (coarse.saturating_sub(1).max(low)..=(coarse + 1).min(high))).max(low)
 }

@@ -175,7 +175,8 @@ mod tests {
 
     /// Returns SNR and delay, which is 15 to 30 ms.
     fn aligned(clean: &[i16], out: &[i16], rate: u32) -> (f64, usize) {
-        let (from, to) = (rate as usize * 15 / 1_000, rate as usize * 30 / 1_000);
+        let from = rate as usize * 15 / 1_000;
+        let to = rate as usize * 30 / 1_000;
         let (snr, delay) = snr(clean, &out[from..], to - from);
         (snr, delay + from)
     }

@@ -221,7 +221,8 @@ mod tests {
         };
         let clean = decoded(false, false);
         let (with, without) = (decoded(true, true), decoded(false, true));
-        let (with, without) = (snr(&clean, &with, 1).0, snr(&clean, &without, 1).0);
+        let with = snr(&clean, &with, 1).0;
+        let without = snr(&clean, &without, 1).0;
         assert!(with > without + 1.0, "with copies {with} dB, without {without} dB");
     }
 

@@ -35,7 +35,8 @@ impl Filter {
         let past = &self.history[self.at..self.at + self.taps.len()];
         // There are eight sums, so that they can be made at once.
         let mut sums = [0.0_f32; 8];
-        let (taps, past) = (self.taps.chunks(8), past.chunks(8));
+        let taps = self.taps.chunks(8);
+        let past = past.chunks(8);
         for (taps, past) in taps.zip(past) {
             for ((sum, tap), sample) in sums.iter_mut().zip(taps).zip(past) {
                 *sum += tap * sample;
@@ -138,7 +139,8 @@ mod tests {
     #[test]
     fn speech_band_passes_flat_and_aliases_do_not() {
         for hz in [100.0, 1_000.0, 3_000.0, 3_400.0] {
-            let (mut up, mut down) = (Vec::new(), Vec::new());
+            let mut up = Vec::new();
+            let mut down = Vec::new();
             Up::default().process(&tone(hz, 8_000.0, 4_000), &mut up);
             assert!(level_db(&up[200..]).abs() < 0.2, "{hz} up {}", level_db(&up[200..]));
             Down::default().process(&up, &mut down);

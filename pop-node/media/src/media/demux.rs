@@ -83,7 +83,8 @@ impl Asked {
     /// May so many be asked for this stream? An error says why not, or what it was found to be.
     fn allow(&mut self, stream: StreamKey, legs: usize, now: Instant) -> Result<(), DropReason> {
         if now - self.since >= Duration::from_secs(1) {
-            (self.since, self.count) = (now, 0);
+            self.since = now;
+            self.count = 0;
         }
         let before = self.strangers.get(Self::place(stream)).copied().flatten();
         let told = before.filter(|(of, at, _)| *of == stream && now - *at < ASKED_AGAIN);

@@ -53,7 +53,8 @@ impl Media {
                 self.send_fax(to, packet)?;
             }
             Some(FarEnd::Stream(end)) if end.stream.codec == Codec::T38 => {
-                let (stream, key) = (end.stream.send, end.link.clone());
+                let stream = end.stream.send;
+                let key = end.link.clone();
                 let frame = Frame {
                     stream,
                     sequence: 0,

@@ -69,7 +69,8 @@ impl Player {
         self.due = Some(now + Duration::from_millis(PACKET_MS.into()));
         if self.played_ms >= length + END_REPEATS * PACKET_MS {
             self.waiting.pop_front();
-            (self.played_ms, self.count) = (0, self.count.wrapping_add(1));
+            self.played_ms = 0;
+            self.count = self.count.wrapping_add(1);
             self.due = Some(now + PAUSE);
         }
         Some(packet)
@@ -139,7 +140,8 @@ impl Media {
         now: Instant,
     ) -> Result<bool, DropReason> {
         let leg = self.legs.get_mut(&id).ok_or(DropReason::NotConnected)?;
-        let (keys, code) = (leg.keys.get_or_insert_default(), packet.event.code);
+        let keys = leg.keys.get_or_insert_default();
+        let code = packet.event.code;
         if code <= Key::FLASH && leg.params.as_ref().is_some_and(|params| params.keys_by_info) {
             for key in keys.collector.collect(packet, now).into_iter().flatten() {
                 if keys.collector.admit(now) {

@@ -213,7 +213,8 @@ impl Leg {
 
     /// Returns what the payload type says a packet is, and the codec of the audio it belongs to.
     fn kind(&self, Packet { header, payload }: &Packet<'_>) -> Option<(Kind, Codec)> {
-        let (params, spoken) = (self.params.as_ref()?, self.spoken?);
+        let params = self.params.as_ref()?;
+        let spoken = self.spoken?;
         let number = header.payload_type;
         // An answer may name other numbers than our offer, and what comes may have either
         // (RFC 3264 §6.1). Where one number has two meanings, the peer's holds for all but keys.
@@ -287,7 +288,8 @@ impl Leg {
         if let Some(silence) = self.heard.and_then(|heard| self.monitor.silence(heard, now)) {
             self.monitor.count_silence(silence, now);
         }
-        (self.heard, self.spoken) = (Some(now), Some(codec));
+        self.heard = Some(now);
+        self.spoken = Some(codec);
         let packet_ms = if kind == Kind::Audio { codec.packet_ms(packet.payload) } else { None };
         let change = self.count(&packet.header, packet_ms);
         if !matches!(kind, Kind::Event(..)) {
@@ -386,7 +388,8 @@ impl Leg {
 
     /// Returns what of both was not told yet.
     pub(super) fn new_silences(&mut self, now: Instant) -> [Option<Silence>; 2] {
-        let (peer, stream) = (self.silence(now), self.stream_silence(now));
+        let peer = self.silence(now);
+        let stream = self.stream_silence(now);
         let stream = match &mut self.far {
             Some(FarEnd::Stream(end)) => end.monitor.news(stream),
             Some(FarEnd::Leg(_)) | None => None,
@@ -408,14 +411,16 @@ impl Leg {
 
     /// Returns how what the leg received rates, from the beginning.
     pub(super) fn path(&self) -> PathQuality {
-        let (totals, jitter) = (self.reception.totals(), self.reception.jitter());
+        let totals = self.reception.totals();
+        let jitter = self.reception.jitter();
         let loss = loss(totals, self.monitor.late, self.monitor.frames.recovered);
         self.surroundings().rate(loss, totals.burst_ratio(), jitter)
     }
 
     pub(super) fn quality(&self) -> QualityReport {
-        let (totals, jitter, around) =
-            (self.reception.totals(), self.reception.jitter(), self.surroundings());
+        let totals = self.reception.totals();
+        let jitter = self.reception.jitter();
+        let around = self.surroundings();
         let late = self.monitor.late;
         let path = self.path();
         QualityReport {

@@ -133,7 +133,8 @@ impl Link {
     /// are too long for the path by now.
     pub(super) fn burst(&mut self, now: Instant, leave: &mut Vec<(By, Bytes)>) -> u64 {
         self.repeat(now, leave);
-        (self.due, self.unhurried) = (None, None);
+        self.due = None;
+        self.unhurried = None;
         self.flushed = Some(now);
         self.busy = self.packing.full() >= BUSY;
         // What the second hop takes of what another POP passes on, only that POP knows.
@@ -352,7 +353,8 @@ mod tests {
     fn only_what_takes_direct_paths_uses_all_of_their_room() {
         let mut link = new();
         link.room = Some(1_400);
-        let (direct, via) = (hop(0, 1), Hop::via("iad1".parse().unwrap()));
+        let direct = hop(0, 1);
+        let via = Hop::via("iad1".parse().unwrap());
         for (primary, copy, datagrams) in [
             (direct.clone(), None, 2),
             (direct.clone(), Some(hop(1, 1)), 2),
@@ -371,7 +373,8 @@ mod tests {
 
     #[test]
     fn copies_and_repeats_differ_in_their_headers_and_count_once() {
-        let (mut link, mut far) = (new(), new());
+        let mut link = new();
+        let mut far = new();
         let again = Some(Duration::from_millis(20));
         let copy = Some(Hop::via("iad1".parse().unwrap()));
         link.route = Route { primary: hop(0, 1), copy, again, direct: None };
@@ -395,7 +398,8 @@ mod tests {
 
     #[test]
     fn a_restarted_peer_may_count_from_anywhere() {
-        let (mut link, mut far) = (new(), new());
+        let mut link = new();
+        let mut far = new();
         link.route.primary = hop(0, 1);
         for round in 0..2 {
             // The second process happens to use the numbers of the first.

@@ -260,7 +260,8 @@ impl Media {
             && end.stream.receive == stream.receive
         {
             end.outgoing.set_clock_rate(clock_rate);
-            (end.stream, end.format) = (stream.clone(), format);
+            end.stream = stream.clone();
+            end.format = format;
             return;
         }
         self.disconnect(id);
@@ -355,7 +356,8 @@ impl Media {
     }
 
     fn next_report(&mut self, now: Instant) -> Instant {
-        let (next, grid) = (now + self.random.around(REPORT_INTERVAL), REPORT_GRID.as_nanos());
+        let next = now + self.random.around(REPORT_INTERVAL);
+        let grid = REPORT_GRID.as_nanos();
         let grid = u64::try_from(grid).unwrap_or(1);
         Instant::from_nanos(next.as_nanos().next_multiple_of(grid))
     }

@@ -187,11 +187,14 @@ impl Monitor {
         if let Some(silence) = silence {
             self.count_silence(silence, now);
         }
-        let (totals, late, frames) = (reception.totals(), self.late, self.frames);
+        let totals = reception.totals();
+        let late = self.late;
+        let frames = self.frames;
         let (totals_before, late_before, frames_before) =
             std::mem::replace(&mut self.before, (totals, late, frames));
         let part = totals.since(totals_before);
-        let (late, jitter) = (late - late_before, reception.jitter());
+        let late = late - late_before;
+        let jitter = reception.jitter();
         let recovered = frames.recovered - frames_before.recovered;
         let rated = (part.expected > 0)
             .then(|| around.rate(loss(part, late, recovered), part.burst_ratio(), jitter));

@@ -104,7 +104,8 @@ impl Outgoing {
         // The sequence stays far from the first wrap, as at the beginning.
         self.sequence &= 0x7fff;
         self.source = None;
-        (self.ssrc_packets, self.ssrc_octets) = (0, 0);
+        self.ssrc_packets = 0;
+        self.ssrc_octets = 0;
     }
 
     pub(super) const fn clock_rate(&self) -> u32 {
@@ -188,7 +189,9 @@ impl Outgoing {
         let timestamp =
             if fresh { self.time(now) } else { self.timestamp.wrapping_add(self.units) };
         self.sequence = self.sequence.wrapping_add(1);
-        (self.timestamp, self.units, self.sent_at) = (timestamp, units, Some(now));
+        self.timestamp = timestamp;
+        self.units = units;
+        self.sent_at = Some(now);
         Placed { sequence: self.sequence, timestamp, fresh }
     }
 

@@ -66,7 +66,8 @@ pub(super) struct Probe {
 impl Probe {
     /// Returns the next `ms` of beeps and pauses, encoded.
     fn play(&mut self, format: &Format, ms: u32, now: Instant) -> Result<Vec<u8>, CodecError> {
-        let (codec, rate) = (format.codec, format.codec.sample_rate());
+        let codec = format.codec;
+        let rate = format.codec.sample_rate();
         let turn = (self.played_ms / PERIOD_MS) as usize % PITCHES_HZ.len();
         let at_ms = self.played_ms % PERIOD_MS;
         self.played_ms = self.played_ms.wrapping_add(ms);
@@ -98,7 +99,8 @@ impl Probe {
             Some(decoder) if decoder.codec() == codec => decoder,
             _ => Decoder::new(codec, codec.sample_rate())?,
         };
-        let (mut pcm, mut meter) = (Vec::new(), Meter::default());
+        let mut pcm = Vec::new();
+        let mut meter = Meter::default();
         self.decoder.insert(decoder).decode(payload, &mut pcm)?;
         meter.add_pcm(&pcm);
         if meter.is_silent() {

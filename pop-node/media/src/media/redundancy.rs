@@ -54,7 +54,8 @@ impl Before {
         // The format is used also without a copy: who plays it knows from the first packet that copies will
         // come.
         red::write(&mut self.joined, format.payload_type, copy.into_iter(), payload);
-        (self.sequence, self.timestamp) = (header.sequence, header.timestamp);
+        self.sequence = header.sequence;
+        self.timestamp = header.timestamp;
         self.payload.clear();
         self.payload.extend_from_slice(payload);
         (header, &self.joined)

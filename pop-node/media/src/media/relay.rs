@@ -153,7 +153,8 @@ impl Media {
         match &leg.far {
             None => self.hear_probe(id, arrival, parsed.payload, now),
             Some(FarEnd::Leg(to)) => {
-                let (to, payload) = (*to, parsed.payload_range(packet));
+                let to = *to;
+                let payload = parsed.payload_range(packet);
                 self.relay_to_leg(id, to, arrival, InPlace { received, payload }, now)
             }
             Some(FarEnd::Stream(_)) => {
@@ -592,7 +593,8 @@ fn bridge_push(
     payload: &[u8],
     now: Instant,
 ) -> Result<(), DropReason> {
-    let (from, is_noisy) = (arrival.codec, arrival.is_noisy);
+    let from = arrival.codec;
+    let is_noisy = arrival.is_noisy;
     if !bridge.as_ref().is_some_and(|transcoder| transcoder.fits(from, to, is_noisy)) {
         let transcoder =
             Transcoder::new(from, to, effort, is_noisy).map_err(|_| DropReason::CodecFailed)?;

@@ -154,7 +154,8 @@ impl Media {
             self.counters.silence(cause);
             self.events.push(MediaEvent::Silent { leg: id, since, cause });
         }
-        let (around, silence) = (leg.surroundings(), leg.silence(now));
+        let around = leg.surroundings();
+        let silence = leg.silence(now);
         leg.monitor.end_point(&mut leg.reception, &around, silence, now);
         let mut report = leg.quality();
         let round_trip = match &leg.far {
@@ -187,16 +188,19 @@ impl Media {
     /// peer says it lost of it.
     pub(super) fn heard(&self, id: LegId) -> Option<HeardReport> {
         let leg = self.legs.get(&id)?;
-        let (remote_lost, sent) = (leg.feedback.lost?, leg.outgoing.packets);
+        let remote_lost = leg.feedback.lost?;
+        let sent = leg.outgoing.packets;
         let (around, totals, (late, recovered), jitter) = match leg.far.as_ref()? {
             FarEnd::Leg(far) => {
                 let far = self.legs.get(far)?;
-                let (totals, jitter) = (far.reception.totals(), far.reception.jitter());
+                let totals = far.reception.totals();
+                let jitter = far.reception.jitter();
                 let fixed = (far.monitor.late, far.monitor.frames.recovered);
                 (far.surroundings(), totals, fixed, jitter)
             }
             FarEnd::Stream(end) => {
-                let (totals, jitter) = (end.reception.totals(), end.reception.jitter());
+                let totals = end.reception.totals();
+                let jitter = end.reception.jitter();
                 let round_trip = self.links.get(&end.stream.peer).and_then(|l| l.round_trip);
                 let around = stream_surroundings(leg, end, round_trip);
                 (around, totals, (end.monitor.late, 0), jitter)
@@ -270,7 +274,8 @@ fn end_stream_point(
     let Some(FarEnd::Stream(end)) = &mut leg.far else { return None };
     let StreamEnd { reception, monitor, stream, .. } = &mut **end;
     monitor.end_point(reception, &around, silence, now);
-    let (totals, jitter) = (reception.totals(), reception.jitter());
+    let totals = reception.totals();
+    let jitter = reception.jitter();
     let path = around.rate(monitor::loss(totals, monitor.late, 0), totals.burst_ratio(), jitter);
     Some(StreamReport {
         peer: stream.peer.clone(),

@@ -34,7 +34,8 @@ pub(super) struct Secure {
 
 impl Secure {
     fn new(keys: &SrtpKeys) -> Self {
-        let (inbound, outbound) = (Inbound::new(&keys.receive), Outbound::new(&keys.send));
+        let inbound = Inbound::new(&keys.receive);
+        let outbound = Outbound::new(&keys.send);
         Self { keys: keys.clone(), inbound, outbound, old: None, retired: Vec::new() }
     }
 
@@ -44,7 +45,8 @@ impl Secure {
             let old = self.old.take().filter(|old| old.key == keys.receive);
             let inbound = old.map_or_else(|| Inbound::new(&keys.receive), |old| old.inbound);
             let inbound = std::mem::replace(&mut self.inbound, inbound);
-            let (key, until) = (self.keys.receive.clone(), now + OLD_KEY_LIVES);
+            let key = self.keys.receive.clone();
+            let until = now + OLD_KEY_LIVES;
             self.old = Some(Box::new(Old { key, inbound, until }));
         }
         if self.keys.send != keys.send {

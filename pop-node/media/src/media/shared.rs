@@ -24,7 +24,8 @@ impl Media {
         now: Instant,
     ) -> Verdict {
         let packet = packet.into();
-        let (is_report, ssrc) = (is_rtcp(packet.packet()), ssrc(packet.packet(), 8));
+        let is_report = is_rtcp(packet.packet());
+        let ssrc = ssrc(packet.packet(), 8);
         let known = ssrc.filter(|_| !is_report).and_then(|ssrc| self.demux.known(source, ssrc));
         if known.is_none()
             && let Some(leg) = self.find_fax(source)

@@ -140,14 +140,17 @@ impl Clock {
                 late if late < -PACKET => at -= SET_BACK,
                 _ => {}
             }
-            (self.window_end, self.least_late) = (now + WINDOW, now - at);
+            self.window_end = now + WINDOW;
+            self.least_late = now - at;
         }
         self.newest = Some((header, at));
         at
     }
 
     fn restart(&mut self, header: Header, at: i64) -> i64 {
-        (self.newest, self.window_end, self.least_late) = (Some((header, at)), at + WINDOW, 0);
+        self.newest = Some((header, at));
+        self.window_end = at + WINDOW;
+        self.least_late = 0;
         at
     }
 }

@@ -187,7 +187,8 @@ mod tests {
     /// The upper bound is one hour of ten paths to each of 200 POPs, in rings of a power of two.
     #[test]
     fn an_hour_of_a_large_mesh_takes_few_megabytes() {
-        let (look, entry) = (size_of::<Look>(), size_of::<Entry>());
+        let look = size_of::<Look>();
+        let entry = size_of::<Entry>();
         assert_eq!((look, entry), (16, 8));
         let looks = LOOKS_MAX.next_power_of_two() * look;
         let entries = (LOOKS_MAX * 10).next_power_of_two() * entry;

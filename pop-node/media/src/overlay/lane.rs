@@ -20,7 +20,8 @@ impl LaneWindow {
             self.begin(sequence);
             return true;
         };
-        let (ahead, behind) = (sequence.wrapping_sub(newest), newest.wrapping_sub(sequence));
+        let ahead = sequence.wrapping_sub(newest);
+        let behind = newest.wrapping_sub(sequence);
         if (1..=DROPOUT_MAX).contains(&ahead) {
             if ahead >= REMEMBERED {
                 self.seen = [0; WORDS];

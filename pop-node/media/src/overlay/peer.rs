@@ -25,8 +25,8 @@ const WINDOWS: [Duration; 4] = [
 /// This many datagrams are enough: some 500 packets, or a few probes when there is nothing else.
 const ENOUGH: u32 = 100;
 /// Probes may come later than announced by this share, and by what follows.
-const PATIENCE: f64 = 1.4;
-const PATIENCE_MIN: Duration = Duration::from_millis(25);
+const PROBE_TIMEOUT_FACTOR: f64 = 1.4;
+const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(25);
 /// A report this much younger than our own suspicion refutes it.
 const REFUTES: Duration = Duration::from_millis(150);
 /// Heard so lately a path is there. Beside a suspect all are probed several times as often, and a
@@ -96,7 +96,9 @@ impl Path {
 
     /// The connection is new: nothing that was measured on the one before counts.
     pub(super) fn renew(&mut self, now: Instant) {
-        let (hop, against, media) = (self.hop.clone(), self.against.clone(), self.media);
+        let hop = self.hop.clone();
+        let against = self.against.clone();
+        let media = self.media;
         let health = self.health.clone();
         *self = Self { against, media_before: media, media, health, ..Self::new(hop, now) };
     }
@@ -152,8 +154,9 @@ impl Path {
     /// Should the next probe have come by now?
     pub(super) fn due(&self) -> Option<Instant> {
         let jitter = self.probes.stats().jitter;
-        let patience = self.expected_within.mul_f64(PATIENCE) + jitter * 4 + PATIENCE_MIN;
-        Some(self.heard_at? + patience)
+        let timeout =
+            self.expected_within.mul_f64(PROBE_TIMEOUT_FACTOR) + jitter * 4 + PROBE_TIMEOUT_MIN;
+        Some(self.heard_at? + timeout)
     }
 
     /// What came is late because we were: nobody is to blame.

@@ -67,7 +67,8 @@ impl PeerReport {
                 span(DOWN_AFTER),
             ),
             (Some(next), _) => {
-                let (primary, silence) = (name(&route.primary), span(DOWN_AFTER));
+                let primary = name(&route.primary);
+                let silence = span(DOWN_AFTER);
                 let begins = |copies: &Hop| {
                     format!("If {primary} does not answer in time, copies go by {}", name(copies))
                 };
@@ -89,7 +90,8 @@ impl PeerReport {
         if let Some((hop, at)) = &self.contender {
             let returns = route.primary.via.is_some() && hop.via.is_none();
             let how = if returns { "direct and no worse" } else { "better" };
-            let (hop, wait) = (capital(&name(hop)), span(*at - now));
+            let hop = capital(&name(hop));
+            let wait = span(*at - now);
             return format!("{hop} is {how}: media moves there in {wait} if it stays so.");
         }
         let direct = match route.primary.via {
@@ -169,13 +171,15 @@ fn figures(path: &Candidate) -> String {
     let rtt = path.rtt.map_or("no round trip yet".to_owned(), |rtt| {
         format!("round trip {:.0} ms", milliseconds(rtt))
     });
-    let (jitter, loss) = (milliseconds(path.jitter), path.loss * 100.0);
+    let jitter = milliseconds(path.jitter);
+    let loss = path.loss * 100.0;
     format!("{rtt}, jitter {jitter:.0} ms, loss {loss:.1} %, R {:.0}", path.r_factor())
 }
 
 /// Describes a change without its time.
 fn told(change: &Change) -> String {
-    let (route, primary) = (&change.route, &change.route.primary);
+    let route = &change.route;
+    let primary = &change.route.primary;
     let from = change.before.as_ref().map(|before| format!(" from {}", name(&before.primary)));
     let copied = change.before.as_ref().is_some_and(is_repaired);
     let moved = || {
@@ -202,7 +206,9 @@ fn moved_because(change: &Change) -> String {
         return "that was the first to answer".to_owned();
     };
     let find = |hop: &Hop| change.candidates.iter().find(|candidate| candidate.hop == *hop);
-    let (left, taken, from) = (find(from), find(to), name(from));
+    let left = find(from);
+    let taken = find(to);
+    let from = name(from);
     let percent = left.map_or(0.0, |left| left.loss * 100.0);
     match change.why {
         Why::First => format!("{from} had not answered yet"),

@@ -68,7 +68,8 @@ impl Bursts {
         // The last gap is not over yet.
         now.c11 += expected.saturating_sub(self.at);
         let Self { c11, c13, c14, c22, c23, c33, .. } = now;
-        let (c31, c32) = (c13, c23);
+        let c31 = c13;
+        let c32 = c23;
         let share = |part: u64, all: u64| if all == 0 { 0.0 } else { part as f64 / all as f64 };
         let density = |share: f64| (256.0 * share).min(255.0) as u8;
         let p32 = share(c32, c31 + c32 + c33);

@@ -143,8 +143,10 @@ impl Reception {
         }
         self.expected_before = self.expected();
         self.source = Some(Source { ssrc, base: sequence, highest: sequence, cycles: 0 });
-        (self.transit, self.run) = (None, 0);
-        (self.least, self.first) = (None, None);
+        self.transit = None;
+        self.run = 0;
+        self.least = None;
+        self.first = None;
         false
     }
 
@@ -172,9 +174,11 @@ impl Reception {
             self.clock_rate = clock_rate;
             self.jitter = 0;
             self.transit = None;
-            (self.least, self.first) = (None, None);
+            self.least = None;
+            self.first = None;
         }
-        let (nanos, rate) = (now.as_nanos(), u64::from(clock_rate));
+        let nanos = now.as_nanos();
+        let rate = u64::from(clock_rate);
         // This takes two steps, because it is done for each packet and a division of 128 bits is slow.
         let units = (nanos / 1_000_000_000)
             .wrapping_mul(rate)
@@ -210,7 +214,8 @@ impl Reception {
     }
 
     pub fn totals(&self) -> Totals {
-        let (received, expected) = (self.received, self.expected());
+        let received = self.received;
+        let expected = self.expected();
         Totals { received, expected, runs: self.runs, missed: self.missed }
     }
 
@@ -247,7 +252,8 @@ impl Reception {
 
     /// Returns the loss since the last call.
     pub fn interval(&mut self) -> Interval {
-        let (expected, received) = (self.expected(), self.received);
+        let expected = self.expected();
+        let received = self.received;
         let narrow = |n: u64| u32::try_from(n).unwrap_or(u32::MAX);
         let interval = Interval {
             expected: narrow(expected - self.reported_expected),

@@ -131,7 +131,8 @@ impl Cipher {
             master.derive(first_label + 2, &mut salt);
             return Self::galois(&key, profile.key_bytes(), salt);
         }
-        let (mut salt, mut auth) = ([0; 14], [0; 20]);
+        let mut salt = [0; 14];
+        let mut auth = [0; 20];
         master.derive(first_label + 2, &mut salt);
         master.derive(first_label + 1, &mut auth);
         Self::counter(Aes::new(&key, profile.key_bytes()), salt, &auth, tag_bytes)

@@ -117,7 +117,8 @@ impl Inbound {
     pub fn open(&mut self, packet: &mut [u8]) -> Result<usize, SrtpError> {
         let packet = self.choose_key(packet, self.key.rtp.tag_bytes())?;
         let (header, body) = Header::read(packet).map_err(|_| SrtpError::Malformed)?;
-        let (ssrc, sequence) = (header.ssrc, header.sequence);
+        let ssrc = header.ssrc;
+        let sequence = header.sequence;
         let known = match self.streams.window(ssrc) {
             None => None,
             Some(window) => {

@@ -36,11 +36,13 @@ impl MasterKey {
     /// Makes a master key from key and salt in one piece, as `inline:` has them; `None` if the length is
     /// another.
     pub fn new(profile: Profile, bytes: &[u8]) -> Option<Self> {
-        let (key_bytes, salt_bytes) = (profile.key_bytes(), profile.salt_bytes());
+        let key_bytes = profile.key_bytes();
+        let salt_bytes = profile.salt_bytes();
         if bytes.len() != key_bytes + salt_bytes {
             return None;
         }
-        let (mut key, mut salt) = ([0; 32], [0; 14]);
+        let mut key = [0; 32];
+        let mut salt = [0; 14];
         key.get_mut(..key_bytes)?.copy_from_slice(bytes.get(..key_bytes)?);
         salt.get_mut(..salt_bytes)?.copy_from_slice(bytes.get(key_bytes..)?);
         Some(Self { profile, key, salt, mki: None })
@@ -96,7 +98,8 @@ impl KeySource {
 
     /// No key is given twice.
     pub fn next(&mut self, profile: Profile) -> MasterKey {
-        let (key, rest) = (self.block(), self.block());
+        let key = self.block();
+        let rest = self.block();
         let mut salt = [0; 14];
         salt.iter_mut().take(profile.salt_bytes()).zip(rest).for_each(|(to, from)| *to = from);
         MasterKey { profile, key: shortened(key, profile.key_bytes()), salt, mki: None }

@@ -38,7 +38,8 @@ impl Crypto {
         let mut key = keys.next()??;
         for spare in keys {
             // Several keys in one line need identifiers of one length.
-            let (spare, mki) = (spare?, key.mki.as_mut()?);
+            let spare = spare?;
+            let mki = key.mki.as_mut()?;
             if spare.identifier().len() != mki.bytes.len() || mki.spares.len() == SPARES_MAX {
                 return None;
             }

@@ -112,7 +112,8 @@ fn gcm_reports_are_those_of_rfc_7714() {
           e0476f1b6fad1d1eb30c4446839f57ff6f6cb26ac3be",
         ),
     ];
-    let (place, index) = (Place { ssrc: 0x4d61_7273, index: 0x5d4 }, [0x80, 0, 5, 0xd4]);
+    let place = Place { ssrc: 0x4d61_7273, index: 0x5d4 };
+    let index = [0x80, 0, 5, 0xd4];
     for (length, key, sealed) in keys {
         let cipher = Cipher::galois(&key_32(key), length, salt);
         let mut body = text.clone();
@@ -157,7 +158,8 @@ fn open(inbound: &mut Inbound, sealed: &[u8]) -> Result<Vec<u8>, SrtpError> {
 fn a_call_of_each_profile_wraps_its_sequence_number_and_loses_packets() {
     for profile in Profile::ALL {
         let key = master(profile, 3);
-        let (mut out, mut inbound) = (Outbound::new(&key), Inbound::new(&key));
+        let mut out = Outbound::new(&key);
+        let mut inbound = Inbound::new(&key);
         let twice_around = profile == Profile::AesCm128HmacSha1Tag80;
         for n in 0..if twice_around { 140_000 } else { 5_000_u32 } {
             #[allow(clippy::cast_possible_truncation, reason = "sequence numbers wrap")]
@@ -198,7 +200,8 @@ fn a_stream_that_began_long_ago_is_found() {
 #[test]
 fn reordered_packets_open_and_old_ones_do_not() {
     let key = master(Profile::AesCm128HmacSha1Tag80, 3);
-    let (mut out, mut inbound) = (Outbound::new(&key), Inbound::new(&key));
+    let mut out = Outbound::new(&key);
+    let mut inbound = Inbound::new(&key);
     let sealed: Vec<_> = (65_400..65_536_u32)
         .chain(0..200)
         .map(|n| protect(&mut out, &packet(u16::try_from(n).unwrap(), b"voice")).unwrap())
@@ -269,14 +272,16 @@ fn rtcp_is_protected_numbered_and_opened_once() {
     let plain = [0x81, 201, 0, 7, 0, 0, 0, 7, 1, 2, 3, 4, 5, 6, 7, 8];
     for profile in Profile::ALL {
         let key = master(profile, 2);
-        let (mut out, mut inbound) = (Outbound::new(&key), Inbound::new(&key));
+        let mut out = Outbound::new(&key);
+        let mut inbound = Inbound::new(&key);
         for n in 0..200 {
             let mut buffer = plain.to_vec();
             buffer.resize(plain.len() + 4 + 16, 0);
             let length = out.protect_rtcp(&mut buffer, plain.len()).unwrap();
             buffer.truncate(length);
             assert_ne!(buffer[8..16], plain[8..]);
-            let (mut again, mut changed) = (buffer.clone(), buffer.clone());
+            let mut again = buffer.clone();
+            let mut changed = buffer.clone();
             *changed.last_mut().unwrap() ^= 1;
             assert!(inbound.open_rtcp(&mut changed).is_err());
             assert_eq!(inbound.open_rtcp(&mut buffer), Ok(plain.len()), "{} {n}", profile.name());

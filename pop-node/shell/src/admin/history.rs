@@ -54,7 +54,8 @@ fn describe_trunk(pop: &Pop, trunk: &TrunkId, window: Duration, now: Instant) ->
     let since = now.before(window).max(history.horizon().unwrap_or(Instant::ZERO));
     let legs = history.begun_after(trunk, since);
     let ways = [Direction::In, Direction::Out].map(|direction| {
-        let (mut tally, mut delays) = (Tally::default(), Vec::new());
+        let mut tally = Tally::default();
+        let mut delays = Vec::new();
         for leg in legs.iter().filter(|leg| leg.direction == direction) {
             tally.add_attempt(leg);
             tally.add_end(leg);
@@ -113,12 +114,14 @@ pub(super) async fn on_legs(
     if !(1..=CALLS_MAX).contains(&about.limit) {
         return Err(format!("limit is {}: give 1 to {CALLS_MAX}", about.limit));
     }
-    let (wall, mut search) = (clock.read_wall(), Search::of(&about.text));
+    let wall = clock.read_wall();
+    let mut search = Search::of(&about.text);
     if !about.trunk_id.is_empty() {
         search.trunk = Some(parse_trunk(&about.trunk_id)?);
     }
     let moment = |unix_ms: u64| (unix_ms > 0).then(|| wall.to_instant(unix_ms));
-    (search.from, search.until) = (moment(about.from_ms), moment(about.until_ms));
+    search.from = moment(about.from_ms);
+    search.until = moment(about.until_ms);
     search.only_failed = about.only_failed;
     let limit = about.limit as usize;
     let most = if about.with_steps { LADDERS_MAX } else { LEGS_MAX };

@@ -320,7 +320,8 @@ impl Page {
 
     /// The table is long when there are many calls, so it is read beside the runtime.
     pub(crate) async fn count_socket_drops(&self) {
-        let (sockets, drops) = (self.socket_drops.clone(), self.drops.clone());
+        let sockets = self.socket_drops.clone();
+        let drops = self.drops.clone();
         let look = move || sockets.lock().map_or(Ok(()), |mut sockets| sockets.count(&drops));
         // No answer means that the runtime is ending.
         if let Ok(Err(error)) = tokio::task::spawn_blocking(look).await {

@@ -72,7 +72,8 @@ pub(super) fn moment_words(peer: &str, moment: &Moment, now: Instant) -> String 
             0 => "no round trip yet".to_owned(),
             us => format!("round trip {:.1} ms", f64::from(*us) / 1_000.0),
         };
-        let (loss, r) = (f64::from(*loss) / 100.0, f64::from(*r) / 2.0);
+        let loss = f64::from(*loss) / 100.0;
+        let r = f64::from(*r) / 2.0;
         let state = match *state {
             "good" if against.contains(&"withdrawn") => "still answered",
             "suspect" => "silent",

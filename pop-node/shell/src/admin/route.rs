@@ -22,7 +22,8 @@ pub(super) async fn explain(
     signaling: &mpsc::Sender<StatusRequest>,
 ) -> Result<PopAnswer, String> {
     let ExplainRouteRequest { dialled, trunk_id, caller, at_ms, .. } = request;
-    let (trunk, unix_ms) = (TrunkId::new(&trunk_id).ok(), (at_ms > 0).then_some(at_ms));
+    let trunk = TrunkId::new(&trunk_id).ok();
+    let unix_ms = (at_ms > 0).then_some(at_ms);
     let question = RouteQuestion { trunk, dialled, caller, unix_ms };
     Ok(tell(&ask(signaling, |answer| StatusRequest::Route(question, answer)).await?))
 }
@@ -35,10 +36,12 @@ fn tell(answer: &RouteAnswer) -> PopAnswer {
     let mut lines = vec![format!("{} at POP {pop}, {at}", to.as_str())];
     lines.extend(refusal.map(|(name, why)| format!("refused ({name}): {why}")));
     lines.extend(rule(answer, &policy));
-    let (mut tried, mut left_out) = (Vec::new(), Vec::new());
+    let mut tried = Vec::new();
+    let mut left_out = Vec::new();
     for (place, prospect) in (1..).zip(prospects) {
-        let (trunk, pop, sent) =
-            (&prospect.candidate.target, &prospect.candidate.pop, &prospect.sent);
+        let trunk = &prospect.candidate.target;
+        let pop = &prospect.candidate.pop;
+        let sent = &prospect.sent;
         let Some(way) = plan.ways.iter().find(|way| way.target == *trunk) else { continue };
         let why = [of_way(way, &policy, plan.compared), of_prospect(prospect)].concat();
         lines.push(format!("  {place}. {trunk} at {pop}, as {sent}: {}", why.join("; ")));
@@ -109,8 +112,11 @@ fn rule(answer: &RouteAnswer, policy: &RoutePolicy) -> Option<String> {
 fn of_way(way: &Way, policy: &RoutePolicy, compared: Option<Duration>) -> Vec<String> {
     let mut all = vec![format!("priority {}, weight {}", way.priority, way.weight)];
     if let Some(rate) = &way.rate {
-        let (currency, first, next) = (&rate.currency, rate.first_seconds, rate.next_seconds);
-        let (price, prefix) = (Amount(rate.per_minute), &rate.prefix);
+        let currency = &rate.currency;
+        let first = rate.first_seconds;
+        let next = rate.next_seconds;
+        let price = Amount(rate.per_minute);
+        let prefix = &rate.prefix;
         all.push(format!("{price} {currency}/min {first}/{next} for +{prefix}"));
         all.extend(compared.map(|length| format!("costs {}", rate.cost(length))));
     } else if policy.least_cost {

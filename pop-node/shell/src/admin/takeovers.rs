@@ -35,7 +35,8 @@ pub(super) async fn abort(
     };
     let ended = ask(signaling, |answer| StatusRequest::AbortTakeover(trunk, answer)).await?;
     let ended = ended.ok_or("this POP stood still, and may have been given up: ask again")?;
-    let (by, trunk) = (&wanted.principal, &wanted.trunk_id);
+    let by = &wanted.principal;
+    let trunk = &wanted.trunk_id;
     tracing::warn!(by, trunk, legs = ended, "an operator aborted a takeover");
     let document = json!({ "ended": ended }).to_string();
     Ok(PopAnswer { document, ..PopAnswer::default() })

@@ -46,14 +46,17 @@ pub(super) async fn run(
 }
 
 fn done(report: &TestReport, clock: &Clock) -> PopAnswer {
-    let (verdict, (finding, fix)) = (report.verdict(), explain(report));
-    let (trunk, works) = (&report.order.trunk.trunk_id, verdict == TestVerdict::Works);
+    let verdict = report.verdict();
+    let (finding, fix) = explain(report);
+    let trunk = &report.order.trunk.trunk_id;
+    let works = verdict == TestVerdict::Works;
     let outcome = match verdict {
         TestVerdict::Works => "works",
         TestVerdict::NotTested => "was not tested",
         _ => "failed the test",
     };
-    let (pop, to) = (&report.pop, report.order.to.as_str());
+    let pop = &report.pop;
+    let to = report.order.to.as_str();
     let lines = [
         Some(format!("trunk {trunk} {outcome}: {finding}")),
         fix.map(|fix| format!("fix: {fix}")),
@@ -93,11 +96,15 @@ fn done(report: &TestReport, clock: &Clock) -> PopAnswer {
 }
 
 fn audio(report: &TestReport) -> Option<String> {
-    let (quality, heard) = (report.quality.as_ref()?, report.heard?);
+    let quality = report.quality.as_ref()?;
+    let heard = report.heard?;
     let codec = quality.codec.map_or("no codec", Codec::name);
-    let (sent, received, lost) = (quality.sent, heard.packets, quality.lost);
+    let sent = quality.sent;
+    let received = heard.packets;
+    let lost = quality.lost;
     let sound = heard.level.map_or(String::new(), |level| {
-        let (jitter_ms, seconds) = (quality.jitter.as_secs_f64() * 1e3, heard.sound.as_secs_f64());
+        let jitter_ms = quality.jitter.as_secs_f64() * 1e3;
+        let seconds = heard.sound.as_secs_f64();
         format!(", jitter {jitter_ms:.1} ms, {seconds:.1} s of sound at {:.0} dBov", level.rms_dbov)
     });
     Some(format!("audio: {codec}, {sent} packets sent, {received} received, {lost} lost{sound}"))
@@ -171,7 +178,8 @@ fn hindered(report: &TestReport) -> (String, &'static str) {
 }
 
 fn not_reached(report: &TestReport) -> (String, &'static str) {
-    let (host, pop) = (&report.order.trunk.host, &report.pop);
+    let host = &report.order.trunk.host;
+    let pop = &report.pop;
     match (report.unresolved, report.flow) {
         (Some(ResolveError::NotFound), _) => {
             (format!("the name {host} does not resolve"), "correct the trunk's --host")

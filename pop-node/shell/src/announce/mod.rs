@@ -80,7 +80,8 @@ pub async fn run(options: Options) -> Result<()> {
     ensure!(!options.prefixes.is_empty(), "no --prefix to announce");
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    let (clock, mut announcer) = (Clock::start(), Announcer::default());
+    let clock = Clock::start();
+    let mut announcer = Announcer::default();
     let (told, to_verify) = watch::channel(verify::Told::new());
     let mut ended = match &options.router {
         Router::ExaBgp(_) => Some(input_ended()),

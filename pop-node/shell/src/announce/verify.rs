@@ -76,7 +76,8 @@ fn judge(prefix: Prefix, wanted: Announcement, route: &Value) -> Finding {
     let to = valid.and_then(|path| route.get("advertisedTo").or(path.get("advertisedTo")));
     let to = to.and_then(Value::as_object).into_iter().flat_map(|to| to.keys().cloned());
     let to = to.collect::<Vec<_>>().join(", ");
-    let (family, ip) = (family(&prefix), if prefix.is_ipv6() { "ipv6" } else { "ip" });
+    let family = family(&prefix);
+    let ip = if prefix.is_ipv6() { "ipv6" } else { "ip" };
     match (wanted, to.is_empty()) {
         (Announcement::Withdrawn, true) => Ok("is withdrawn".into()),
         (Announcement::Withdrawn, false) => Err(format!(

@@ -82,7 +82,8 @@ impl Decoder {
             return Err(Malformed);
         }
         body.advance(PEER_UP_BYTES);
-        let (sent, received) = (open(&mut body)?, open(&mut body)?);
+        let sent = open(&mut body)?;
+        let received = open(&mut body)?;
         if self.add_path.len() >= NEIGHBORS_MAX {
             self.add_path.clear();
         }

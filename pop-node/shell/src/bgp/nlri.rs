@@ -107,7 +107,8 @@ impl Section<'_> {
         add_path: bool,
         mut visit: impl FnMut(Nlri),
     ) -> Result<u32, Malformed> {
-        let (mut rest, mut count) = (self.routes, 0);
+        let mut rest = self.routes;
+        let mut count = 0;
         while !rest.is_empty() {
             let path_id = if add_path { u32::from_be_bytes(*array(&mut rest)?) } else { 0 };
             let [length] = *array::<1>(&mut rest)?;

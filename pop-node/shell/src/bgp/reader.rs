@@ -37,7 +37,8 @@ impl Reader {
         inputs: mpsc::Sender<Input>,
         counters: Arc<Counters>,
     ) -> Self {
-        let (stream, decoder) = (Reassembly::default(), Decoder::default());
+        let stream = Reassembly::default();
+        let decoder = Decoder::default();
         Self { socket, session, interest, inputs, counters, stream, decoder }
     }
 

@@ -198,9 +198,11 @@ impl Client {
 
     /// Tells the station and the admin page what is new.
     async fn publish(&mut self) {
-        let (vrps, report) = (self.rtr.vrps().clone(), self.rtr.report());
+        let vrps = self.rtr.vrps().clone();
+        let report = self.rtr.report();
         if !Arc::ptr_eq(&vrps, &self.published) {
-            let (before, records) = (self.published.len(), report.records);
+            let before = self.published.len();
+            let records = report.records;
             tracing::info!(before, records, "RPKI caches told who may originate routes");
             self.published = vrps.clone();
             self.lost.fill(false);

@@ -28,7 +28,7 @@ const WAITING_MAX: usize = 4_096;
 const AGE_MAX: Duration = Duration::from_secs(60);
 /// Records gather so long between two batches, which saves the receiver most syncs.
 const GATHER: Duration = Duration::from_millis(50);
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// A POP that failed to take a batch is not asked for so long.
 const SHUN: Duration = Duration::from_secs(5);
 
@@ -93,7 +93,9 @@ impl Copies {
 
     /// Keeps what a POP of the view sends on this connection, for as long as that lasts.
     pub fn receive(&self, peer: PopId, connection: Connection) {
-        let (store, pops, drops) = (self.store.clone(), self.pops.subscribe(), self.drops.clone());
+        let store = self.store.clone();
+        let pops = self.pops.subscribe();
+        let drops = self.drops.clone();
         tokio::spawn(async move {
             while let Ok(stream) = connection.accept_uni().await {
                 let is_pop = pops.borrow().contains_key(&peer);
@@ -187,7 +189,8 @@ impl Sender {
 
     /// Sends the oldest records, and names their calls if they were stored.
     async fn copy(&mut self, pop: &PopId, connection: &Connection) -> Vec<CallId> {
-        let (mut lines, mut count) = (String::new(), 0);
+        let mut lines = String::new();
+        let mut count = 0;
         for record in &self.waiting {
             if lines.len() + record.line.len() > BATCH_BYTES_MAX {
                 break;
@@ -195,7 +198,7 @@ impl Sender {
             lines.push_str(&record.line);
             count += 1;
         }
-        let sent = timeout(PATIENCE, send_batch(connection, &lines)).await;
+        let sent = timeout(TIMEOUT, send_batch(connection, &lines)).await;
         if let Err(error) = sent.unwrap_or_else(|late| Err(late.into())) {
             tracing::info!(%pop, %error, "a POP took no copies of call records");
             self.shunned.insert(pop.clone(), Instant::now());

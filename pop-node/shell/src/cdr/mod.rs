@@ -60,7 +60,8 @@ impl Writer {
         let path = data_dir.join("cdr.jsonl");
         let (queue, records) = sync_channel(QUEUE_MAX);
         let thread = std::thread::Builder::new().name("cdr".into()).spawn({
-            let (drops, outbox) = (drops.clone(), outbox.clone());
+            let drops = drops.clone();
+            let outbox = outbox.clone();
             move || write_all(&path, &records, &drops, &outbox)
         })?;
         Ok(Self {
@@ -139,7 +140,8 @@ fn lost(record: &str, drops: &Drops) {
 /// renamed file (logrotate) is followed by a new one.
 fn write_all(path: &Path, records: &Receiver<Entry>, drops: &Drops, outbox: &Outbox) {
     while let Ok(first) = records.recv() {
-        let (mut batch, mut events) = (Vec::new(), Vec::new());
+        let mut batch = Vec::new();
+        let mut events = Vec::new();
         for entry in std::iter::once(first).chain(records.try_iter().take(BATCH_MAX)) {
             batch.extend(Some(entry.line).filter(|line| !line.is_empty()));
             events.extend(entry.event);

@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 
 /// Returns what a call cost, or `None` if its trunk has no rate for it.
 pub(super) fn of_call(cdr: &Cdr) -> Option<Value> {
-    let (rate, talked) = (cdr.details.rate.as_ref()?, cdr.answered.map(|at| cdr.ended.since(at)));
+    let rate = cdr.details.rate.as_ref()?;
+    let talked = cdr.answered.map(|at| cdr.ended.since(at));
     Some(to_json(rate, talked))
 }
 

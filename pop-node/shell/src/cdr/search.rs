@@ -129,9 +129,13 @@ fn list_files(data_dir: &Path) -> Vec<Unread> {
 
 /// Reads all files backwards, side by side in time, until nothing newer can come.
 pub(crate) fn find(data_dir: &Path, about: &LegsQuestion) -> Found {
-    let (began, search, limit) = (Instant::now(), Search::of(&about.text), about.limit as usize);
-    let (clues, mut files) = (search.clues(), list_files(data_dir));
-    let (mut records, mut floor) = (Vec::<Record>::new(), to_text(about.from_ms));
+    let began = Instant::now();
+    let search = Search::of(&about.text);
+    let limit = about.limit as usize;
+    let clues = search.clues();
+    let mut files = list_files(data_dir);
+    let mut records = Vec::<Record>::new();
+    let mut floor = to_text(about.from_ms);
     let unread_before = loop {
         files.retain(|file| file.bytes > 0 && file.newest >= floor);
         let Some(file) = files.iter_mut().max_by(|a, b| a.newest.cmp(&b.newest)) else {
@@ -163,8 +167,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("cdr.jsonl.1"), format!("{record}\n").repeat(2_000) + "{\"torn")
             .unwrap();
-        let (mut file, mut lines, record) =
-            (list_files(dir.path()).remove(0), 0, record.to_string());
+        let mut file = list_files(dir.path()).remove(0);
+        let mut lines = 0;
+        let record = record.to_string();
         assert!(file.bytes > 2 * BLOCK_BYTES);
         while file.bytes > 0 {
             lines += file.read_back().unwrap().lines().filter(|line| *line == record).count();

@@ -53,7 +53,8 @@ impl Store {
         if !directory.exists() {
             durable::create_dir(&directory, 0o750)?;
         }
-        let (today, days) = (file_of(&directory, now), list_days(&directory)?);
+        let today = file_of(&directory, now);
+        let days = list_days(&directory)?;
         let mut bytes = days.iter().map(|(_, length)| length).sum::<u64>() + lines.len() as u64;
         for (path, length) in days {
             if bytes > POP_BYTES_MAX && path < today {

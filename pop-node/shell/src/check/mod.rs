@@ -191,7 +191,8 @@ fn deaf(config: &Config) -> Option<String> {
     let is_deaf = |listen: &&SipListen| media.of_family(listen.address.ip()).is_none();
     let listen = config.sip.iter().find(is_deaf)?;
     let family = if listen.address.is_ipv4() { "IPv4" } else { "IPv6" };
-    let (own, other) = (media.first(), listen.address.ip());
+    let own = media.first();
+    let other = listen.address.ip();
     Some(format!(
         "[media] address has no {family} address for the calls of [sip] listen {listen}, which \
          would be silent; write one of each family: address = [\"{own}\", \"{other}\"]"

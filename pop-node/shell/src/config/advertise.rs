@@ -46,7 +46,8 @@ impl Config {
     /// Returns where carriers reach the POP, for the mesh's DNS.
     pub fn public_sip_addresses(&self) -> Vec<String> {
         let public = |listen: &SipListen| {
-            let (local, port) = (listen.address.ip(), listen.address.port());
+            let local = listen.address.ip();
+            let port = listen.address.port();
             let ip = advertised_address(&self.advertise.sip, local).unwrap_or(local);
             SipListen { address: SocketAddr::new(ip, port), ..*listen }
         };

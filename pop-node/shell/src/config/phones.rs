@@ -56,7 +56,8 @@ impl Config {
     /// Returns where phones reach the POP. `[sip] advertise` holds for the addresses that `[sip]` listens on.
     pub fn public_phone_addresses(&self) -> Vec<String> {
         let public = |listen: &SipListen| {
-            let (local, port) = (listen.address.ip(), listen.address.port());
+            let local = listen.address.ip();
+            let port = listen.address.port();
             let is_shared = self.sip.iter().any(|sip| sip.address.ip() == local);
             let told = advertised_address(&self.advertise.sip, local).filter(|_| is_shared);
             SipListen { address: SocketAddr::new(told.unwrap_or(local), port), ..*listen }

@@ -89,7 +89,8 @@ async fn beat(
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut last = tokio::time::Instant::now();
-    let (mut unseen, mut checkup) = (shared.unseen.clone(), shared.checkup.subscribe());
+    let mut unseen = shared.unseen.clone();
+    let mut checkup = shared.checkup.subscribe();
     // What does not fit yet leaves when the one before has, and says the newest.
     let mut due = false;
     let mut answered: Vec<PopAnswer> = Vec::new();

@@ -61,7 +61,8 @@ impl Members {
 
     async fn run(mut self) {
         let mut endpoints = self.shared.endpoints.subscribe();
-        let (mut answered, mut saved) = (Answered::new(), self.roster.clone());
+        let mut answered = Answered::new();
+        let mut saved = self.roster.clone();
         while !self.shared.is_fenced() {
             self.endpoints = endpoints.borrow_and_update().clone();
             answered = self.ask_all(self.roster.to_ask(&self.endpoints, &answered)).await;
@@ -92,7 +93,8 @@ impl Members {
             Some((at, tokio::spawn(ask(channel, self.roster.members.clone()))))
         };
         let asked: Vec<_> = addresses.into_iter().filter_map(begin).collect();
-        let (mut answered, mut news) = (Answered::new(), None);
+        let mut answered = Answered::new();
+        let mut news = None;
         for (at, answer) in asked {
             if let Ok(Some((id, members))) = answer.await {
                 answered.insert(at, id);
@@ -134,7 +136,8 @@ impl Members {
             let Some(node) = self.node(&at) else { continue };
             self.open.entry(at).or_insert_with(|| {
                 let seed = u64::from_ne_bytes(self.credentials.random());
-                let (shared, events) = (self.shared.clone(), self.events.clone());
+                let shared = self.shared.clone();
+                let events = self.events.clone();
                 let beats = heartbeat::run(shared, node.clone(), self.pop_id.clone(), events, seed);
                 (node.clone(), tokio::spawn(beats).abort_handle())
             });
@@ -145,7 +148,8 @@ impl Members {
     }
 
     async fn save(&self) -> io::Result<()> {
-        let (file, bytes) = (self.file.clone(), serde_json::to_vec(&self.roster)?);
+        let file = self.file.clone();
+        let bytes = serde_json::to_vec(&self.roster)?;
         tokio::task::spawn_blocking(move || mesh_host::files::write(&file, &bytes, 0o644)).await?
     }
 }

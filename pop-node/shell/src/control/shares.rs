@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use pop_core::caps::REPORT_PATIENCE;
+use pop_core::caps::REPORT_TIMEOUT;
 use proto::control::caps_client::CapsClient;
 use tokio::sync::mpsc;
 
@@ -11,7 +11,8 @@ use super::{Event, Shared, said};
 /// Sends only the latest report, and none twice: the POP makes a new one if it gets no answer.
 pub(super) async fn run(shared: Arc<Shared>, events: mpsc::Sender<Event>) {
     let mut reports = shared.cap_report.subscribe();
-    let (mut node, mut is_failing) = (None::<Arc<super::Node>>, false);
+    let mut node = None::<Arc<super::Node>>;
+    let mut is_failing = false;
     while reports.changed().await.is_ok() {
         let report = reports.borrow_and_update().clone();
         if is_failing || node.as_ref().is_none_or(|node| shared.is_cut_off(node)) {
@@ -19,7 +20,7 @@ pub(super) async fn run(shared: Arc<Shared>, events: mpsc::Sender<Event>) {
         }
         let Some(node) = &node else { continue };
         let mut client = CapsClient::new(node.channel.clone());
-        let why = match tokio::time::timeout(REPORT_PATIENCE, client.lease(report)).await {
+        let why = match tokio::time::timeout(REPORT_TIMEOUT, client.lease(report)).await {
             Ok(Ok(answer)) => {
                 is_failing = false;
                 if events.send(Event::CapGrants(answer.into_inner())).await.is_err() {

@@ -188,7 +188,8 @@ impl Watch {
             Some(Kind::Snapshot(part)) => self.snapshot(message.cluster_id, part).await,
             Some(Kind::Event(event)) => self.apply(ViewUpdate::Event(event)).await,
             Some(Kind::Progress(progress)) => {
-                let (ours, theirs) = (self.view.revision(), Revision(progress.revision));
+                let ours = self.view.revision();
+                let theirs = Revision(progress.revision);
                 if theirs > ours {
                     return Err(Left::Behind { ours, theirs });
                 }
@@ -205,7 +206,8 @@ impl Watch {
         if !part.last {
             return Ok(());
         }
-        let (ours, theirs) = (self.view.revision(), Revision(part.revision));
+        let ours = self.view.revision();
+        let theirs = Revision(part.revision);
         if cluster_id == self.view.cluster_id() && theirs < ours {
             return Err(Left::Older { ours, theirs });
         }
@@ -261,7 +263,8 @@ impl Watch {
             return;
         }
         self.save_at = None;
-        let (copy, view) = (self.copy.clone(), self.view.clone());
+        let copy = self.copy.clone();
+        let view = self.view.clone();
         self.saving = Some(tokio::task::spawn_blocking(move || copy.save(&view)));
     }
 

@@ -18,7 +18,8 @@ pub(super) fn mask(line: &mut [u8], number: &E164) -> Option<Found> {
     }
     let text =
         |at: &Range<usize>| String::from_utf8_lossy(line.get(at.clone()).unwrap_or_default());
-    let (mut masked, mut is_party) = (Vec::new(), false);
+    let mut masked = Vec::new();
+    let mut is_party = false;
     for party in ["from", "to"] {
         let all = values(line, party);
         // Trunks write a party in any form, so one certain value condemns the others.

@@ -64,8 +64,9 @@ impl Eraser {
         }
         let number = E164::parse(&wanted.e164).map_err(|error| format!("e164 {error}"))?;
         let job = Job { key, report: Arc::default() };
-        let (dir, outbox, report) =
-            (self.data_dir.clone(), self.outbox.clone(), job.report.clone());
+        let dir = self.data_dir.clone();
+        let outbox = self.outbox.clone();
+        let report = job.report.clone();
         let only_finds = wanted.validate_only;
         let started = std::thread::Builder::new().name("erase".into()).spawn(move || {
             let found =
@@ -140,7 +141,9 @@ impl Pass<'_> {
         if !matches!(reader.fill_buf()?.first(), None | Some(b'{' | b'\n' | 0)) {
             return Err(io::Error::other("it is not JSON lines: unpack it or remove it"));
         }
-        let (mut line, mut offset, mut writer) = (Vec::new(), 0, None);
+        let mut line = Vec::new();
+        let mut offset = 0;
+        let mut writer = None;
         while reader.read_until(b'\n', &mut line)? > 0 {
             if let Some(found) = mask::mask(&mut line, self.number) {
                 self.count(found.call);
@@ -182,7 +185,8 @@ mod tests {
     #[test]
     fn rotated_files_and_old_queues_are_erased_and_a_packed_file_is_named() {
         let dir = tempfile::tempdir().unwrap();
-        let (dir, number) = (dir.path(), E164::parse("+4930123456").unwrap());
+        let dir = dir.path();
+        let number = E164::parse("+4930123456").unwrap();
         let text = "{\"to\":\"+4930999999\"}\n{\"to\":\"+4930123456\"}\n{\"from\":\"+4930123456";
         let names = ["cdr.jsonl", "cdr.jsonl.1", "outbox/old/000000000001.jsonl"];
         fs::create_dir_all(dir.join("outbox/old")).unwrap();

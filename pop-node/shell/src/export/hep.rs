@@ -50,7 +50,8 @@ pub(super) async fn run(
         let Ok(page) = inspect(&signaling, read).await else { return };
         if let Some(page) = page {
             count("hep", false, page.dropped.saturating_sub(dropped));
-            (cursor, dropped) = (page.cursor, page.dropped);
+            cursor = page.cursor;
+            dropped = page.dropped;
             let wall = clock.read_wall();
             for message in &page.messages {
                 let sent = socket.send_to(&encode(message, &pop, wall), collector).await;

@@ -19,7 +19,7 @@ use crate::signaling::StatusRequest;
 
 /// A leg also waits so long for the last messages after its end.
 const INTERVAL: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const SPANS_MAX: usize = 256;
 const SLOW: Duration = Duration::from_secs(5);
 /// Of the other calls, one in so many is sent. The id decides, so all POPs choose the same.
@@ -39,7 +39,9 @@ pub(super) async fn run(
     signaling: mpsc::Sender<StatusRequest>,
     clock: Clock,
 ) {
-    let (client, mut since, mut works) = (mesh_storage::http::client(PATIENCE), clock.now(), true);
+    let client = mesh_storage::http::client(TIMEOUT);
+    let mut since = clock.now();
+    let mut works = true;
     loop {
         let until = clock.now();
         tokio::time::sleep(INTERVAL).await;
@@ -68,7 +70,7 @@ pub(super) async fn run(
 async fn post(client: &HttpClient, url: &Uri, body: String) -> Result<()> {
     let request =
         Request::post(url).header("content-type", "application/json").body(body.into())?;
-    let status = tokio::time::timeout(PATIENCE, client.execute(request)).await??.status();
+    let status = tokio::time::timeout(TIMEOUT, client.execute(request)).await??.status();
     ensure!(status.is_success(), "it answers {status}");
     Ok(())
 }
@@ -87,10 +89,12 @@ fn encode(legs: &[LegHistory], pop: &PopId, wall: Wall) -> String {
 }
 
 fn to_span(leg: &LegHistory, wall: Wall) -> Option<Value> {
-    let (call, end) = (leg.call_id?.to_string(), leg.end?);
+    let call = leg.call_id?.to_string();
+    let end = leg.end?;
     let time = |at| wall.to_unix_ns(at).to_string();
     // Every POP can name the span of the caller's leg without being told.
-    let (root, is_in) = (call.get(..16)?, leg.direction == Direction::In);
+    let root = call.get(..16)?;
+    let is_in = leg.direction == Direction::In;
     let is_root = is_in && leg.moved_from.is_none();
     let own = format!("{:016x}", wall.to_unix_ns(leg.steps.first().map_or(end.at, |step| step.at)));
     let events = leg.steps.iter().map(|step| {

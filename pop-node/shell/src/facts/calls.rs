@@ -128,7 +128,8 @@ fn add_standing(
     // and what bars the user of an account.
     for ban in pop.bans(now) {
         let Some(id) = banned_trunk(pop, &ban) else { continue };
-        let (bans, left) = (&mut trunks.entry(id).or_default().bans, ban.until.since(now));
+        let bans = &mut trunks.entry(id).or_default().bans;
+        let left = ban.until.since(now);
         if bans.len() < LISTED_MAX {
             bans.push(format!(
                 "{} for {} s more: {}",

@@ -162,7 +162,8 @@ impl Gatherer {
     }
 
     fn complete(&self, mut facts: PopFacts, from: Instant) -> PopFacts {
-        let (now, looks) = (self.page.clock.now(), &self.looks);
+        let now = self.page.clock.now();
+        let looks = &self.looks;
         for (name, (_, tally)) in &self.counters {
             if let Some(last) = tally.last().filter(|last| *last >= from) {
                 let counted = Counted {

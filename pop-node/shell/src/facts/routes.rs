@@ -56,7 +56,8 @@ fn ip_of(held: &InterfaceAddress) -> Option<IpAddr> {
 
 /// Returns the index of the outgoing interface, if there is a route.
 fn route_from(source: IpAddr) -> Option<u32> {
-    let (family, kind) = (AddressFamily::Netlink, SockType::Raw);
+    let family = AddressFamily::Netlink;
+    let kind = SockType::Raw;
     let kernel = socket(family, kind, SockFlag::SOCK_CLOEXEC, SockProtocol::NetlinkRoute).ok()?;
     send(kernel.as_raw_fd(), &request(source)?, MsgFlags::empty()).ok()?;
     // The kernel has answered by the time `send` returns.

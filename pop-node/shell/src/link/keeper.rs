@@ -216,7 +216,8 @@ impl Keeper {
         let (process, known) =
             self.connected.entry(peer.clone()).or_insert_with(|| (instance, BTreeMap::new()));
         if *process != instance {
-            (*process, *known) = (instance, BTreeMap::new());
+            *process = instance;
+            *known = BTreeMap::new();
             self.paths.handle_restart(peer, now);
         }
         for path in known.keys().filter(|path| !ids.contains_key(path)) {

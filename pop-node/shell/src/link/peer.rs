@@ -128,7 +128,8 @@ pub(super) async fn dial(
         match connect(&context, &peer, upstreams, &target).await {
             Ok(linked) => {
                 let since = std::time::Instant::now();
-                let (path, connection) = (linked.path, linked.connection.clone());
+                let path = linked.path;
+                let connection = linked.connection.clone();
                 tokio::select! {
                     () = serve(&context, linked) => {
                         // An older POP welcomes a child before it refuses it.
@@ -232,7 +233,8 @@ async fn connect_to(
         if version != VERSION {
             return Err(LinkError::Version(version));
         }
-        let (peer, connection) = (peer.clone(), connection.clone());
+        let peer = peer.clone();
+        let connection = connection.clone();
         Ok(Linked { peer, path, instance, keys, connection })
     };
     match tokio::time::timeout(HANDSHAKE, welcome).await {

@@ -46,7 +46,8 @@ impl Lateness {
     /// Returns the longest delay since the last look. A hiccup must not seem to be two, so one that
     /// is seen while it goes on is not reported again when it ends.
     pub(super) fn take_longest(&self, now: Instant) -> Duration {
-        let (due, ongoing) = (self.due.load(Relaxed), self.overdue(now));
+        let due = self.due.load(Relaxed);
+        let ongoing = self.overdue(now);
         if ongoing > PULSE_BUSY {
             self.reported.store(due, Relaxed);
         }
@@ -67,7 +68,9 @@ mod tests {
 
     #[test]
     fn audible_delays_count_once_whether_they_are_over_or_not() {
-        let (lateness, at, ms) = (Lateness::default(), Instant::from_millis, Duration::from_millis);
+        let lateness = Lateness::default();
+        let at = Instant::from_millis;
+        let ms = Duration::from_millis;
         lateness.note_turn(at(1_000), ms(20));
         lateness.note_turn(at(1_050), ms(20));
         assert_eq!(
@@ -81,7 +84,9 @@ mod tests {
 
     #[test]
     fn one_hiccup_is_seen_by_one_look() {
-        let (lateness, at, ms) = (Lateness::default(), Instant::from_millis, Duration::from_millis);
+        let lateness = Lateness::default();
+        let at = Instant::from_millis;
+        let ms = Duration::from_millis;
         lateness.note_turn(at(1_000), ms(20));
         assert_eq!(lateness.take_longest(at(1_100)), ms(80));
         lateness.note_turn(at(1_101), ms(20));

@@ -276,7 +276,8 @@ pub fn start_facing(
 ) -> io::Result<(Handle, Threads)> {
     let numbers = 0..faces.threads.max(1);
     let cores = if faces.pinned { cores::last(numbers.len()) } else { Vec::new() };
-    let (mut inlets, mut threads) = (Vec::new(), Vec::new());
+    let mut inlets = Vec::new();
+    let mut threads = Vec::new();
     for number in numbers {
         let output = thread::Output { events: events.clone(), drops: drops.clone() };
         let core = cores.get(usize::from(number)).copied();

@@ -51,7 +51,8 @@ mod tests {
     #[test]
     fn a_thread_that_is_behind_loses_the_oldest_datagrams_and_they_are_counted() {
         let (_poll, waker) = Poll::new().unwrap();
-        let (pending, turns) = (AtomicBool::new(false), AtomicU64::new(0));
+        let pending = AtomicBool::new(false);
+        let turns = AtomicU64::new(0);
         let wake = Arc::new(Wake { waker, pending, turns, lateness: <_>::default() });
         let (orders, _orders_in) = sync_channel(1);
         let (datagrams, thread) = queue(3);

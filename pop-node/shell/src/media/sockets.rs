@@ -41,7 +41,8 @@ pub(super) fn bind(local: SocketAddr, dscp: u8) -> io::Result<(UdpSocket, UdpSoc
 
 /// The DSCP is the upper six bits of what was TOS and traffic class (RFC 2474 §3).
 fn mark(socket: &UdpSocket, dscp: u8) -> io::Result<()> {
-    let (socket2, class) = (socket2::SockRef::from(socket), u32::from(dscp) << 2);
+    let socket2 = socket2::SockRef::from(socket);
+    let class = u32::from(dscp) << 2;
     if socket.local_addr()?.is_ipv6() {
         socket2.set_tclass_v6(class)
     } else {

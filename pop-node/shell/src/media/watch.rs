@@ -80,7 +80,8 @@ mod tests {
 
     #[test]
     fn a_thread_that_stands_still_is_found_and_one_that_turns_is_not() {
-        let (mut now, mut threads) = (Instant::ZERO, Watch::default());
+        let mut now = Instant::ZERO;
+        let mut threads = Watch::default();
         let found = watch(&mut threads, &mut now, Duration::from_secs(10));
         let at = |time| Instant::ZERO + LOOK + time;
         assert_eq!(found, [(Finding::Stalled(1), at(STALLED)), (Finding::Hung(1), at(HUNG))]);
@@ -88,7 +89,8 @@ mod tests {
 
     #[test]
     fn a_thread_that_goes_on_is_as_good_as_new() {
-        let (mut now, mut threads) = (Instant::ZERO, Watch::default());
+        let mut now = Instant::ZERO;
+        let mut threads = Watch::default();
         for _ in 0..5 {
             let found = watch(&mut threads, &mut now, HUNG - LOOK);
             assert!(matches!(found.as_slice(), [(Finding::Stalled(1), _)]), "{found:?}");
@@ -98,7 +100,8 @@ mod tests {
 
     #[test]
     fn a_process_that_stood_still_does_not_blame_its_threads() {
-        let (mut now, mut threads) = (Instant::ZERO, Watch::default());
+        let mut now = Instant::ZERO;
+        let mut threads = Watch::default();
         watch(&mut threads, &mut now, LOOK);
         // The process is stopped for an hour, then hardly ever on a core.
         now += Duration::from_secs(3_600);

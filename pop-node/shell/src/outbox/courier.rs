@@ -61,7 +61,8 @@ impl Courier {
 
     /// Waits for a batch and delivers it. Says how long to let the next one grow.
     async fn deliver_next(&mut self) -> Result<Option<Duration>> {
-        let (queue, target) = (&self.queue, &self.queue.settings.target);
+        let queue = &self.queue;
+        let target = &self.queue.settings.target;
         let batch = loop {
             let batch = queue.spool().peek(target.batch_max()).context("cannot read the queue")?;
             match batch {

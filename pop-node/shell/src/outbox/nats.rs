@@ -10,7 +10,7 @@ use super::Event;
 use super::config::read_secret;
 
 /// A connection, and a whole batch, may take so long.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Nats {
     context: jetstream::Context,
@@ -32,7 +32,7 @@ impl Nats {
                 None => options.token(secret),
             };
         }
-        let connected = tokio::time::timeout(PATIENCE, options.connect(url)).await;
+        let connected = tokio::time::timeout(TIMEOUT, options.connect(url)).await;
         let client = connected.context("NATS does not answer")??;
         Ok(Self { context: jetstream::new(client), subject: subject.to_owned() })
     }
@@ -57,7 +57,7 @@ impl Nats {
             }
             anyhow::Ok(())
         };
-        tokio::time::timeout(PATIENCE, publish).await.context("NATS does not answer")?
+        tokio::time::timeout(TIMEOUT, publish).await.context("NATS does not answer")?
     }
 
     pub(super) async fn probe(&self, kinds: &[String]) -> Result<()> {

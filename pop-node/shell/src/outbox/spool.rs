@@ -89,7 +89,8 @@ impl Spool {
     /// Appends as many events as keep the pending bytes within `limit`, and says how many that were.
     pub(super) fn append(&mut self, events: &[Event], limit: u64) -> io::Result<usize> {
         let room = limit.saturating_sub(self.pending_bytes());
-        let (mut lines, mut taken) = (Vec::new(), 0);
+        let mut lines = Vec::new();
+        let mut taken = 0;
         for event in events {
             if (lines.len() + event.line.len()) as u64 > room {
                 break;
@@ -144,7 +145,9 @@ impl Spool {
             self.segments.iter().find(|(number, length)| self.delivered(**number) < **length);
         let Some((&segment, &length)) = waiting else { return Ok(None) };
         let start = self.delivered(segment);
-        let (mut events, mut damaged, mut offset) = (Vec::new(), 0, start);
+        let mut events = Vec::new();
+        let mut damaged = 0;
+        let mut offset = start;
         let mut reader = match File::open(self.path(segment)) {
             Ok(mut file) => {
                 file.seek(SeekFrom::Start(start))?;
@@ -160,7 +163,8 @@ impl Spool {
             }
             if line.is_empty() {
                 // Somebody removed or shortened the file.
-                (offset, self.file) = (length, None);
+                offset = length;
+                self.file = None;
             }
             match Event::read(line) {
                 Some(event) => events.push(event),

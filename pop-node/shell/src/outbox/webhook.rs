@@ -16,7 +16,7 @@ use super::Event;
 use super::sink::Refused;
 
 /// A whole request may take so long.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 /// This is the least that the specification allows.
 const SECRET_BYTES_MIN: usize = 24;
@@ -32,7 +32,7 @@ impl Webhook {
         Self {
             url: url.clone(),
             secret_file: secret_file.to_owned(),
-            client: mesh_storage::http::client(PATIENCE),
+            client: mesh_storage::http::client(TIMEOUT),
         }
     }
 
@@ -49,7 +49,8 @@ impl Webhook {
                 .header("webhook-timestamp", now)
                 .header("webhook-signature", sign(&keys, &event.id, now, &event.line))
                 .body(HttpRequestBody::from(event.line.clone()))?;
-            let (client, event) = (self.client.clone(), event.clone());
+            let client = self.client.clone();
+            let event = event.clone();
             posts.spawn(async move { (event, send(&client, request).await) });
         }
         // No answer is a refusal, too: one event that crashes its handler must not hold up all behind it.
@@ -72,7 +73,7 @@ impl Webhook {
 }
 
 async fn send(client: &HttpClient, request: HttpRequest) -> Result<StatusCode> {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     let answer = tokio::time::timeout_at(deadline, client.execute(request)).await;
     let (head, body) = answer.context("the webhook does not answer")??.into_parts();
     // The body is read only so that the connection can be used again.

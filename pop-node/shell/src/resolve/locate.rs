@@ -31,7 +31,8 @@ type Found = Result<Vec<SocketAddr>, ResolveError>;
 
 /// Returns the addresses of a name, in the order in which they are to be tried.
 pub(super) async fn locate(dns: &Records, query: &Query) -> Found {
-    let (host, deadline) = (absolute(&query.host), Instant::now() + TIMEOUT);
+    let host = absolute(&query.host);
+    let deadline = Instant::now() + TIMEOUT;
     if query.port != 0 {
         return find_addresses(dns, vec![(host, query.port)], deadline).await;
     }
@@ -105,7 +106,8 @@ pub(super) fn draw(mut servers: Vec<SRV>, mut random: impl FnMut() -> u64) -> Ve
         && drawn.len() < SERVERS_MAX
     {
         let equals = servers.iter().take_while(|server| server.priority == best);
-        let (lot, mut sum) = (random() % equals.map(lots).sum::<u64>(), 0);
+        let lot = random() % equals.map(lots).sum::<u64>();
+        let mut sum = 0;
         let winner = servers.iter().position(|server| {
             sum += lots(server);
             lot < sum
@@ -120,11 +122,13 @@ async fn find_addresses(dns: &Records, servers: Vec<(String, u16)>, deadline: In
     let mut asked = Vec::new();
     for (name, port) in servers {
         for kind in [RecordType::AAAA, RecordType::A] {
-            let (dns, name) = (dns.clone(), name.clone());
+            let dns = dns.clone();
+            let name = name.clone();
             asked.push((tokio::spawn(async move { dns.get(&name, kind, LIMIT).await }), port));
         }
     }
-    let (mut found, mut failure) = (Vec::<SocketAddr>::new(), ResolveError::NotFound);
+    let mut found = Vec::<SocketAddr>::new();
+    let mut failure = ResolveError::NotFound;
     for (answer, port) in asked {
         let Ok(Ok(Some(records))) = tokio::time::timeout_at(deadline, answer).await else {
             failure = ResolveError::Timeout;

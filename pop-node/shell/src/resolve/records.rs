@@ -10,7 +10,7 @@ use hickory_resolver::proto::rr::{RData, RecordType};
 use tokio::time::{Instant, timeout};
 
 /// A caller waits so long for a new answer when there is an old one.
-const PATIENCE: Duration = Duration::from_millis(400);
+const TIMEOUT: Duration = Duration::from_millis(400);
 /// A question that found no answer is not asked again for so long.
 const RECHECK: Duration = Duration::from_secs(30);
 /// The pause is so long if there is no old answer either.
@@ -54,7 +54,8 @@ impl Records {
         kind: RecordType,
         limit: Duration,
     ) -> Option<Vec<RData>> {
-        let (question, now) = ((name.to_owned(), kind), Instant::now());
+        let question = (name.to_owned(), kind);
+        let now = Instant::now();
         let known = match self.last().get_mut(&question).filter(|last| now < last.at + KEPT) {
             Some(last) if now < last.held_until => return last.records.clone(),
             Some(last) => {
@@ -65,7 +66,7 @@ impl Records {
         };
         // It goes on when we stop waiting: a late answer serves the next call.
         let asking = tokio::spawn(self.clone().ask(question.clone()));
-        if let Ok(Ok(Some(records))) = timeout(if known { PATIENCE } else { limit }, asking).await {
+        if let Ok(Ok(Some(records))) = timeout(if known { TIMEOUT } else { limit }, asking).await {
             return Some(records);
         }
         let mut all = self.last();

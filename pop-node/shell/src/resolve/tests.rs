@@ -57,7 +57,8 @@ impl Zone {
     fn answer(&mut self, packet: &[u8]) -> Option<Message> {
         let mut message = Message::from_vec(packet).ok()?.into_response();
         let question = message.queries[0].clone();
-        let (name, kind) = (question.name().to_ascii(), question.query_type());
+        let name = question.name().to_ascii();
+        let kind = question.query_type();
         let named: Vec<_> = self.records.iter().filter(|(owner, _)| *owner == name).collect();
         if self.failing.contains(&kind) {
             message.metadata.response_code = ResponseCode::ServFail;
@@ -224,7 +225,8 @@ async fn many_addresses_of_one_family_leave_room_for_the_other() {
 
 #[tokio::test]
 async fn what_was_found_serves_when_the_time_is_over() {
-    let ((resolver, zone), (answers, mut answered)) = (serve().await, mpsc::channel(1));
+    let (resolver, zone) = serve().await;
+    let (answers, mut answered) = mpsc::channel(1);
     // The name is known before, so that a busy machine cannot make this answer late, too.
     let dns = resolver.system.get().unwrap();
     dns.get("sbc.example.", RecordType::A, Duration::from_secs(60)).await.unwrap();

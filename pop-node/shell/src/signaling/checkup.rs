@@ -28,7 +28,8 @@ impl Signaling {
         if passed < INTERVAL {
             return;
         }
-        let (outputs, heard) = (&self.outputs, self.outputs.links.heard());
+        let outputs = &self.outputs;
+        let heard = self.outputs.links.heard();
         let stalled: Vec<Duration> = outputs.media.stalled(now).collect();
         let late =
             stalled.iter().zip(&self.examined.stalled).map(|(is, was)| is.saturating_sub(*was));

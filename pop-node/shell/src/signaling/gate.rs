@@ -46,7 +46,8 @@ impl Gate {
 
     pub(super) fn tick(&self, is_shedding: bool) {
         let mut known = self.lock();
-        (known.strangers, known.is_shedding) = (Some(STRANGERS_PER_TICK), is_shedding);
+        known.strangers = Some(STRANGERS_PER_TICK);
+        known.is_shedding = is_shedding;
     }
 
     pub(super) fn is_shedding(&self) -> bool {

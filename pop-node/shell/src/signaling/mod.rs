@@ -278,7 +278,8 @@ impl Signaling {
     /// Waits for the next event, most urgent first. SIP is last: it is the one source strangers can flood.
     async fn next(&mut self) -> Event {
         let wake = self.wake();
-        let (stopping, speaks) = (self.pop.is_stopping(), self.hushed.is_none());
+        let stopping = self.pop.is_stopping();
+        let speaks = self.hushed.is_none();
         let leisure = self.pop.poll_leisure().map(|at| self.clock.deadline(at));
         let inputs = &mut self.inputs;
         tokio::select! {

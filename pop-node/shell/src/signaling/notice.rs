@@ -7,7 +7,8 @@ use pop_core::route::Demotion;
 pub(super) fn log(notice: Notice) {
     match notice {
         Notice::Banned(ban) => {
-            let (source, offence) = (ban.source, ban.offence.name());
+            let source = ban.source;
+            let offence = ban.offence.name();
             tracing::warn!(%source, offence, "logins are banned: see meshctl bans list");
         }
         Notice::Health(Change { trunk, address, fault: Some(fault) }) => {

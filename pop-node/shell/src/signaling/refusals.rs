@@ -44,7 +44,8 @@ impl RefusalLog {
                     count = total - *told,
                     "messages were refused"
                 );
-                (*at, *told) = (now, total);
+                *at = now;
+                *told = total;
             }
         }
         if now.since(self.sources_told) >= INTERVAL {
@@ -59,7 +60,8 @@ impl RefusalLog {
         let chosen = sources.iter().max_by_key(|source| (source.nearest.is_some(), source.invites));
         let Some(source) = chosen else { return };
         self.sources_told = now;
-        let (address, others) = (source.address, sources.len() - 1);
+        let address = source.address;
+        let others = sources.len() - 1;
         let what = "an address of no trunk gets no answer: see `meshctl trunks unknown`";
         match &source.nearest {
             Some(nearest) => {

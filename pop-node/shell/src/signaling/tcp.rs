@@ -39,7 +39,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(30);
 const READ_BYTES: usize = 8 << 10;
 /// There is so much time to connect, to shake hands, and to write what the peer should read: Timer B is not
 /// much longer.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// A peer that never sent a whole message is given so long.
 const STRANGER_IDLE: Duration = Duration::from_secs(60);
 /// Carriers keep connections for a long time, and may be silent for as long.
@@ -88,7 +88,8 @@ impl Tcp {
         events: mpsc::Sender<SipEvent>,
         drops: Drops,
     ) -> io::Result<Self> {
-        let (connections, by_remote) = (BTreeMap::new(), BTreeMap::new());
+        let connections = BTreeMap::new();
+        let by_remote = BTreeMap::new();
         let waiting = BTreeMap::new();
         let mut tcp = Self {
             connections,
@@ -291,7 +292,7 @@ fn tune(socket: &TcpStream) -> io::Result<()> {
     // Messages are written whole: waiting for more would only delay them.
     socket.set_nodelay(true)?;
     let socket = SockRef::from(socket);
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEP_ALIVE).with_interval(PATIENCE))?;
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEP_ALIVE).with_interval(TIMEOUT))?;
     socket.set_tcp_user_timeout(Some(2 * KEEP_ALIVE))
 }
 
@@ -301,8 +302,8 @@ trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}
 
 async fn write(wire: &mut Box<dyn Wire>, bytes: &[u8]) -> io::Result<()> {
-    timeout(PATIENCE, wire.write_all(bytes)).await??;
-    timeout(PATIENCE, wire.flush()).await?
+    timeout(TIMEOUT, wire.write_all(bytes)).await??;
+    timeout(TIMEOUT, wire.flush()).await?
 }
 
 struct Talk {
@@ -347,7 +348,7 @@ impl Talk {
             Some(socket) => socket,
             None => {
                 self.report(flow, Progress::Connecting).await;
-                timeout(PATIENCE, connect(flow.local, flow.remote)).await.ok()?.ok()?
+                timeout(TIMEOUT, connect(flow.local, flow.remote)).await.ok()?.ok()?
             }
         };
         // The connection works without it.
@@ -355,7 +356,7 @@ impl Talk {
         let Some(handshake) = self.handshake.take() else { return Some(Box::new(socket)) };
         self.report(flow, Progress::Begun).await;
         // The future is boxed, or the task of each plain connection would be as large as a handshake.
-        let done = timeout(PATIENCE, Box::pin(handshake.perform(socket))).await;
+        let done = timeout(TIMEOUT, Box::pin(handshake.perform(socket))).await;
         match done
             .unwrap_or_else(|late| Err(late.into()))
             .map(|(stream, session)| (Box::new(stream), session))
@@ -456,7 +457,7 @@ impl Talk {
 mod tests {
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(30);
+    const TIMEOUT: Duration = Duration::from_secs(30);
 
     fn start(max: usize) -> (Tcp, SocketAddr, mpsc::Receiver<SipEvent>, Drops) {
         let listener = crate::sockets::tcp("127.0.45.1:0".parse().unwrap()).unwrap();
@@ -468,7 +469,7 @@ mod tests {
     }
 
     async fn next(events: &mut mpsc::Receiver<SipEvent>) -> SipEvent {
-        timeout(PATIENCE, events.recv()).await.unwrap().unwrap()
+        timeout(TIMEOUT, events.recv()).await.unwrap().unwrap()
     }
 
     #[tokio::test]
@@ -505,7 +506,7 @@ mod tests {
         let flow = Flow::tcp(local, peer.local_addr().unwrap());
         assert!(tcp.send(flow, Bytes::from_static(b"one "), None));
         assert!(tcp.send(flow, Bytes::from_static(b"two"), None));
-        let (mut socket, source) = timeout(PATIENCE, peer.accept()).await.unwrap().unwrap();
+        let (mut socket, source) = timeout(TIMEOUT, peer.accept()).await.unwrap().unwrap();
         assert_eq!(source.ip(), local.ip(), "not from the address carriers know");
         let mut read = [0; 7];
         socket.read_exact(&mut read).await.unwrap();
@@ -527,8 +528,8 @@ mod tests {
         let mut burst =
             |messages| (0..messages).all(|_| tcp.send(flow, Bytes::from_static(&[0; 1_000]), None));
         assert!(burst(2_000));
-        let (mut socket, _) = timeout(PATIENCE, peer.accept()).await.unwrap().unwrap();
-        timeout(PATIENCE, socket.read_exact(&mut vec![0; 2_000_000])).await.unwrap().unwrap();
+        let (mut socket, _) = timeout(TIMEOUT, peer.accept()).await.unwrap().unwrap();
+        timeout(TIMEOUT, socket.read_exact(&mut vec![0; 2_000_000])).await.unwrap().unwrap();
         assert!(burst(2_000), "what was read makes room");
         assert!(!burst(100));
         assert_eq!(drops.get(Reason::TcpOutboxFull), 1);
@@ -540,7 +541,8 @@ mod tests {
         assert!(!tcp.send(Flow::new(Transport::Tls, local, local), Bytes::from_static(b"x"), None));
         let certificates = crate::sip_tls::Certificates::load(&[]).unwrap();
         let handshake = Handshake::Server { certificates, asks: false };
-        let (mut peers, mut accepted) = (Vec::new(), Vec::new());
+        let mut peers = Vec::new();
+        let mut accepted = Vec::new();
         for _ in 0..=HANDSHAKES_MAX {
             peers.push(TcpStream::connect(local).await.unwrap());
             accepted.push(next(&mut events).await);

@@ -56,7 +56,9 @@ impl Udp {
         }
         let socket = Arc::new(UdpSocket::from_std(socket)?);
         let local = socket.local_addr()?;
-        let (events, gate, drops) = (self.events.clone(), self.gate.clone(), self.drops.clone());
+        let events = self.events.clone();
+        let gate = self.gate.clone();
+        let drops = self.drops.clone();
         let reader = tokio::spawn(read(socket.clone(), local, events, gate, drops));
         self.sockets.insert(local, (socket, reader.abort_handle()));
         Ok(())
@@ -144,7 +146,8 @@ mod tests {
         let bind = |ip| std::net::UdpSocket::bind((ip, 0)).unwrap();
         let (own, carrier, stranger) = (bind("127.0.0.1"), bind("127.0.0.2"), bind("127.0.0.3"));
         own.set_nonblocking(true).unwrap();
-        let (local, drops) = (own.local_addr().unwrap(), Drops::default());
+        let local = own.local_addr().unwrap();
+        let drops = Drops::default();
         let (events, mut queue) = mpsc::channel(STRANGERS_MAX + 1);
         let udp = Udp::start(vec![own], &events, drops.clone()).unwrap();
         udp.follow_trunks(&View::default());

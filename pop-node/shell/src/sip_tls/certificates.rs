@@ -92,7 +92,8 @@ impl Certificates {
 
     fn publish(&self) {
         for (files, own) in self.files.iter().zip(&self.loaded().own) {
-            let (file, left) = (files.cert.display().to_string(), own.subject.seconds_left());
+            let file = files.cert.display().to_string();
+            let left = own.subject.seconds_left();
             telemetry::SIP_CERTIFICATE_LEFT.set_of("file", file, left as f64);
         }
     }
@@ -104,7 +105,8 @@ impl Certificates {
         let expiring =
             all.filter(|(_, own)| !own.subject.is_valid() || own.subject.seconds_left() < SOON);
         let describe = |(files, own): (&CertificateFiles, &Own)| {
-            let (path, state) = (files.cert.display(), own.subject.describe_validity());
+            let path = files.cert.display();
+            let state = own.subject.describe_validity();
             format!(
                 "[[sip.certificate]] cert {path} {state}; replace the file, which needs no restart"
             )

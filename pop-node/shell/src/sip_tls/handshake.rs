@@ -63,7 +63,8 @@ impl Progress {
             Self::Done(session) => {
                 let subject = Subject::read(session.chain.first()?)?;
                 let version = if session.is_tls13 { "1.3" } else { "1.2" };
-                let (names, state) = (subject.list_names(), subject.describe_validity());
+                let names = subject.list_names();
+                let state = subject.describe_validity();
                 Ok(format!(
                     "TLS {version}; the certificate for {names}, signed by {}, {state}",
                     subject.issuer

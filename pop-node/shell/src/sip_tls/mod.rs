@@ -63,7 +63,8 @@ pub(crate) struct Review {
 
 impl SipTls {
     pub fn new(certificates: Arc<Certificates>) -> Self {
-        let (policies, peers) = (BTreeMap::new(), BTreeMap::new());
+        let policies = BTreeMap::new();
+        let peers = BTreeMap::new();
         Self { certificates, policies, peers, logged: BTreeSet::new(), logged_since: Instant::ZERO }
     }
 
@@ -115,7 +116,8 @@ impl SipTls {
             return None;
         }
         let Peer { session, verdicts: before, .. } = self.peers.remove(&flow.connection)?;
-        let (mut verdicts, mut certified) = (Vec::<Verdict>::new(), Vec::new());
+        let mut verdicts = Vec::<Verdict>::new();
+        let mut certified = Vec::new();
         for id in mutual_trunks(view, flow.remote.ip()) {
             let Some(policy) = self.policy(TrunkTag::of(id), view) else { continue };
             let known = verdicts.iter().chain(&before).find(|known| known.policy == policy);

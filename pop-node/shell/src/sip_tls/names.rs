@@ -76,7 +76,9 @@ fn now() -> i64 {
 
 /// DNS names count only where there is no `sip:` URI of a domain (§7.1).
 fn alternative_names(all: &[GeneralName<'_>]) -> Vec<String> {
-    let (mut domains, mut hosts, mut addresses) = (Vec::new(), Vec::new(), Vec::new());
+    let mut domains = Vec::new();
+    let mut hosts = Vec::new();
+    let mut addresses = Vec::new();
     for name in all {
         match name {
             GeneralName::URI(text) => {

@@ -23,7 +23,8 @@ fn params(common_name: &str, names: &str) -> CertificateParams {
 }
 
 fn authority(name: &str) -> (rcgen::Certificate, Issuer<'static, KeyPair>) {
-    let (mut params, key) = (params(name, ""), KeyPair::generate().unwrap());
+    let mut params = params(name, "");
+    let key = KeyPair::generate().unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     (params.self_signed(&key).unwrap(), Issuer::new(params, key))
 }
@@ -37,7 +38,8 @@ fn policy(roots: &str, settings: &str) -> Policy {
 
 #[test]
 fn rfc5922_a_certificate_must_name_the_domain_of_its_trunk() {
-    let ((root, issuer), key) = (authority("root"), KeyPair::generate().unwrap());
+    let (root, issuer) = authority("root");
+    let key = KeyPair::generate().unwrap();
     for (names, settings, verdict) in [
         ("SIP.A.example", "", "good"),
         ("sip:sip.a.example", "", "good"),
@@ -97,7 +99,8 @@ fn a_certificate_must_be_valid_and_lead_to_the_roots() {
 
 #[test]
 fn our_own_files_are_explained() {
-    let (dir, key) = (tempfile::tempdir().unwrap(), KeyPair::generate().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let key = KeyPair::generate().unwrap();
     let mut params = params("pop", "pop.example");
     params.not_after = rcgen::date_time_ymd(2020, 1, 1);
     let other = KeyPair::generate().unwrap().serialize_pem();

@@ -338,7 +338,8 @@ fn check_validity(
     };
     let validity = certificate.validity();
     let (from, until) = (at(validity.not_before.timestamp()), at(validity.not_after.timestamp()));
-    let (path, clock) = (path.to_path_buf(), rfc3339(wall));
+    let path = path.to_path_buf();
+    let clock = rfc3339(wall);
     if wall < from {
         return Err(TlsError::NotYetValid { field, path, from: rfc3339(from), clock });
     }

@@ -132,7 +132,8 @@ fn origin(value: &str) -> Option<Origin> {
     let username = words.next()?.to_owned();
     // Numeric, but some peers exceed 64 bits; only equality and growth matter to us.
     let mut number = || words.next().map(|word| word.parse().unwrap_or(u64::MAX));
-    let (id, version) = (number()?, number()?);
+    let id = number()?;
+    let version = number()?;
     let address = words.nth(2)?.to_owned();
     Some(Origin { username, id, version, address })
 }

@@ -92,7 +92,8 @@ fn answer(input: &str) -> String {
     let ptime_ms = remote.ptime_ms.unwrap_or(20);
     let telephone_event = !remote.telephone_events.is_empty();
     let comfort_noise = true;
-    let (opus, redundant) = (EncoderConfig::default(), false);
+    let opus = EncoderConfig::default();
+    let redundant = false;
     let what = Description {
         codecs,
         telephone_event,
@@ -172,7 +173,8 @@ fn payload_types_and_sections_keep_their_meaning() {
 fn agreed(ours: Policy, theirs: Policy) -> Result<Option<Profile>, NegotiationError> {
     let other = Security::new(theirs, KeySource::new([8; 32]));
     let mut other = LocalSession::new(5, "192.0.2.1".parse().unwrap(), 30_000, other);
-    let (mut session, what) = (session_of(ours), all(Direction::SendRecv));
+    let mut session = session_of(ours);
+    let what = all(Direction::SendRecv);
     let mut found = None;
     // The second time around is a re-INVITE: keys stay.
     for round in 0..2 {
@@ -181,7 +183,8 @@ fn agreed(ours: Policy, theirs: Policy) -> Result<Option<Profile>, NegotiationEr
         let answer = SessionDescription::parse(&other.answer(&offer, &remote, &what)).unwrap();
         let remote = RemoteMedia::from_answer(&answer, session.section())?;
         session.accept(&remote)?;
-        let (here, there) = (session.security().keys().cloned(), other.security().keys().cloned());
+        let here = session.security().keys().cloned();
+        let there = other.security().keys().cloned();
         let swapped = there.map(|keys| (keys.receive, keys.send));
         assert_eq!(here.clone().map(|keys| (keys.send, keys.receive)), swapped);
         assert!(round == 0 || found == here);

@@ -45,7 +45,8 @@ impl<'a> Glance<'a> {
                 return None;
             }
             let (name, value) = lex::split_once(line, b':')?;
-            let (name, value) = (name.trim_ascii(), value.trim_ascii());
+            let name = name.trim_ascii();
+            let value = value.trim_ascii();
             let is = |wanted: &str| name.eq_ignore_ascii_case(wanted.as_bytes());
             if is("via") || is("v") {
                 glance.vias.extend(lex::list(value));

@@ -151,7 +151,8 @@ fn collect(whole: &Part, depth: usize, parts: &mut Vec<Part>) {
 /// Returns what stands between the delimiters. Bare line feeds and a missing last delimiter are tolerated.
 fn split<'a>(body: &'a [u8], boundary: &[u8]) -> Vec<&'a [u8]> {
     let mut pieces = Vec::new();
-    let (mut start, mut at) = (None, 0);
+    let mut start = None;
+    let mut at = 0;
     for line in body.split_inclusive(|byte| *byte == b'\n') {
         let rest = line.strip_prefix(b"--").and_then(|line| line.strip_prefix(boundary));
         if let Some(rest @ (b"" | b"--")) = rest.map(lex::trim) {

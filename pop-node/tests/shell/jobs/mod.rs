@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use url::Url;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Node {
     jobs: Jobs,
@@ -27,7 +27,8 @@ struct Node {
 impl Node {
     /// For an app at `url`.
     fn new(url: &Url, directory: &Path, speech: &str) -> Self {
-        let (speech, cache) = (toml::from_str(speech).unwrap(), directory.join("cache"));
+        let speech = toml::from_str(speech).unwrap();
+        let cache = directory.join("cache");
         let (jobs, reports) =
             Jobs::new(Settings { speech, prompts: Some(directory.into()), cache });
         let access = Access {
@@ -47,7 +48,7 @@ impl Node {
     }
 
     async fn next(&mut self) -> Report {
-        tokio::time::timeout(PATIENCE, self.reports.recv()).await.unwrap().unwrap().report
+        tokio::time::timeout(TIMEOUT, self.reports.recv()).await.unwrap().unwrap().report
     }
 
     /// Each time for another call.
@@ -82,7 +83,7 @@ async fn listen(scheme: &str) -> (TcpListener, Url) {
 async fn until(what: &str, holds: impl Fn() -> bool) {
     let began = std::time::Instant::now();
     while !holds() {
-        assert!(began.elapsed() < PATIENCE, "never: {what}");
+        assert!(began.elapsed() < TIMEOUT, "never: {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

@@ -23,7 +23,8 @@ async fn a_prompt_is_fetched_once_for_all_and_again_when_it_has_changed() {
         answer(&head(304), ""),
         answer(&head(200), encode_wav(&[2])),
     ];
-    let (server, directory) = (Server::start(answers).await, tempfile::tempdir().unwrap());
+    let server = Server::start(answers).await;
+    let directory = tempfile::tempdir().unwrap();
     let mut node = Node::new(&server.url, directory.path(), "");
     let load = Job::Load(Prompt::Url(server.url.clone()));
     (0..20).for_each(|job| node.start(JobId(job), load.clone()));

@@ -9,7 +9,8 @@ pub fn judge(host: &Host, conntrack_drops: Counted) -> Vec<Finding> {
     found.extend(interrupts(host));
     found.extend(conntrack(host, conntrack_drops));
     for way in host.ways.iter().filter(|way| way.leaves_by != way.interface) {
-        let (address, interface) = (&way.address, &way.interface);
+        let address = &way.address;
+        let interface = &way.interface;
         let sentence =
             format!("What is sent from {address} leaves by another upstream than its own.");
         let fix = format!(
@@ -50,7 +51,8 @@ fn interrupts(host: &Host) -> Option<Finding> {
 }
 
 fn conntrack(host: &Host, drops: Counted) -> Option<Finding> {
-    let (count, max) = (host.conntrack_count, host.conntrack_max);
+    let count = host.conntrack_count;
+    let max = host.conntrack_max;
     (drops.count > 0 || (max > 0 && count >= max - max / 10)).then(|| {
         let fix = format!(
             "Exempt the SIP and media ports with notrack, or: sysctl -w net.netfilter.nf_conntrack_max={}",

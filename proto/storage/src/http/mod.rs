@@ -37,21 +37,21 @@ const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Connector {
     /// For a connection to be made, and for its next byte.
-    pub(crate) patience: Duration,
+    pub(crate) timeout: Duration,
 }
 
 impl HttpConnector for Connector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(client(self.patience))
+        Ok(client(self.timeout))
     }
 }
 
 /// A client that waits so long for a connection, and for its next byte. It follows no redirection.
-pub fn client(patience: Duration) -> HttpClient {
+pub fn client(timeout: Duration) -> HttpClient {
     let pool = legacy::Client::builder(TokioExecutor::new())
         .pool_max_idle_per_host(IDLE_MAX)
-        .pool_idle_timeout(patience / 2)
-        .build(Connector { patience });
+        .pool_idle_timeout(timeout / 2)
+        .build(Connector { timeout });
     HttpClient::new(Client(pool))
 }
 
@@ -65,10 +65,10 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let patience = self.patience;
+        let timeout = self.timeout;
         Box::pin(async move {
-            let io = tokio::time::timeout(patience, connect(&uri)).await??;
-            Ok(TokioIo::new(Watched::new(io, patience)))
+            let io = tokio::time::timeout(timeout, connect(&uri)).await??;
+            Ok(TokioIo::new(Watched::new(io, timeout)))
         })
     }
 }
@@ -134,7 +134,7 @@ mod tests {
     /// Puts so many bytes to a server that does `serve` after the head: the length of the answer.
     async fn put(
         bytes: usize,
-        patience: Duration,
+        timeout: Duration,
         serve: impl AsyncFnOnce(&mut BufReader<TcpStream>),
     ) -> anyhow::Result<usize> {
         let socket = TcpSocket::new_v4()?;
@@ -143,7 +143,7 @@ mod tests {
         let listener = socket.listen(1)?;
         let request = hyper::Request::put(format!("http://{}/x", listener.local_addr()?));
         let request = request.body(HttpRequestBody::from(vec![0u8; bytes]))?;
-        let client = Connector { patience }.connect(&ClientOptions::new())?;
+        let client = Connector { timeout }.connect(&ClientOptions::new())?;
         let server = async {
             let mut stream = BufReader::new(listener.accept().await.unwrap().0);
             while stream.read_line(&mut String::new()).await.unwrap() > 2 {}
@@ -159,11 +159,11 @@ mod tests {
 
     #[tokio::test]
     async fn silence_ends_a_request_wherever_it_begins() {
-        let patience = Duration::from_secs(1);
+        let timeout = Duration::from_secs(1);
         let (sending, waiting, receiving) = tokio::join!(
-            put(100 * PIECE, patience, async |_| ()),
-            put(1, patience, async |_| ()),
-            put(1, patience, async |stream| stream.write_all(HEAD).await.unwrap()),
+            put(100 * PIECE, timeout, async |_| ()),
+            put(1, timeout, async |_| ()),
+            put(1, timeout, async |stream| stream.write_all(HEAD).await.unwrap()),
         );
         for ended in [sending, waiting, receiving] {
             let said = format!("{:#}", ended.unwrap_err());
@@ -173,8 +173,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_slow_link_takes_as_long_as_it_needs() {
-        let (patience, pause) = (Duration::from_secs(4), Duration::from_millis(170));
-        let up = put(30 * PIECE, patience, async |stream| {
+        let timeout = Duration::from_secs(4);
+        let pause = Duration::from_millis(170);
+        let up = put(30 * PIECE, timeout, async |stream| {
             let mut piece = vec![0; PIECE];
             for _ in 0..30 {
                 tokio::time::sleep(pause).await;
@@ -183,7 +184,7 @@ mod tests {
             stream.write_all(HEAD).await.unwrap();
             stream.write_all(&[0; 30]).await.unwrap();
         });
-        let down = put(1, patience, async |stream| {
+        let down = put(1, timeout, async |stream| {
             stream.write_all(HEAD).await.unwrap();
             for _ in 0..30 {
                 tokio::time::sleep(pause).await;

@@ -17,13 +17,13 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
 /// See the module. One task reads and writes it.
 pub(crate) struct Watched {
     io: Box<dyn Io>,
-    patience: Duration,
+    timeout: Duration,
     deadline: Pin<Box<Sleep>>,
 }
 
 impl Watched {
-    pub(super) fn new(io: Box<dyn Io>, patience: Duration) -> Self {
-        Self { io, patience, deadline: Box::pin(tokio::time::sleep(patience)) }
+    pub(super) fn new(io: Box<dyn Io>, timeout: Duration) -> Self {
+        Self { io, timeout, deadline: Box::pin(tokio::time::sleep(timeout)) }
     }
 
     /// A read or write that is ready is progress.
@@ -33,7 +33,7 @@ impl Watched {
         polled: Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         if polled.is_ready() {
-            self.deadline.as_mut().reset(Instant::now() + self.patience);
+            self.deadline.as_mut().reset(Instant::now() + self.timeout);
         }
         self.in_time(cx, polled)
     }
@@ -47,7 +47,7 @@ impl Watched {
             return polled;
         }
         ready!(self.deadline.as_mut().poll(cx));
-        let why = format!("no byte moved for {:?}", self.patience);
+        let why = format!("no byte moved for {:?}", self.timeout);
         Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, why)))
     }
 }

@@ -124,7 +124,8 @@ pub struct Opened {
 
 impl Store {
     async fn list_folder(&self, folder: &str) -> Result<Vec<Listed>> {
-        let (mut paths, mut all) = (self.paths(folder).await?, BTreeMap::new());
+        let mut paths = self.paths(folder).await?;
+        let mut all = BTreeMap::new();
         paths.sort();
         for path in paths {
             enter(&path, &mut all);
@@ -158,7 +159,8 @@ impl Store {
     }
 
     pub async fn read(&self, listed: &Listed, keys: &[PrivateKey]) -> Result<Opened> {
-        let (mut parts, mut faults) = (Vec::new(), Vec::new());
+        let mut parts = Vec::new();
+        let mut faults = Vec::new();
         for stored in &listed.parts {
             let sound = self.unseal(listed, stored.name.clone() + SOUND, keys).await?;
             let marks = self.unseal(listed, stored.name.clone() + MARKS, keys).await?;
@@ -170,7 +172,8 @@ impl Store {
             let lines = String::from_utf8_lossy(&marks.content);
             let (whole_lines, _) = lines.rsplit_once('\n').unwrap_or_default();
             let marks = whole_lines.lines().filter(|line| !line.is_empty()).filter_map(Mark::parse);
-            let (node, from_ms) = (stored.node.clone(), stored.from_ms);
+            let node = stored.node.clone();
+            let from_ms = stored.from_ms;
             parts.push(Part { node, from_ms, wav: sound.content, marks: marks.collect() });
         }
         let failed = || format!("{} cannot be opened", listed.id);
@@ -187,7 +190,8 @@ impl Store {
         if !listed.objects.contains(&name) {
             return Ok(Unsealed { content, fault: Some(Broken::Changed) });
         }
-        let (sealed, keys) = (self.get(&name).await?, keys.to_vec());
+        let sealed = self.get(&name).await?;
+        let keys = keys.to_vec();
         let open = move || {
             let opener = Opener::new(&keys, name.as_bytes(), sealed.as_slice());
             let error = opener.and_then(|mut opener| opener.read_to_end(&mut content)).err();

@@ -47,7 +47,8 @@ impl Store {
 
     /// Whole and durably, or not at all.
     pub async fn put(&self, name: &str, bytes: Vec<u8>) -> Result<()> {
-        let (path, failed) = (self.path(name), || format!("{self} does not take {name}"));
+        let path = self.path(name);
+        let failed = || format!("{self} does not take {name}");
         if let Some(bucket) = &self.bucket {
             return bucket.put(&path.into(), bytes.into()).await.map(|_| ()).with_context(failed);
         }
@@ -60,7 +61,8 @@ impl Store {
     }
 
     pub(super) async fn get(&self, name: &str) -> Result<Vec<u8>> {
-        let (path, failed) = (self.path(name), || format!("{self} does not give {name}"));
+        let path = self.path(name);
+        let failed = || format!("{self} does not give {name}");
         let Some(bucket) = &self.bucket else {
             return tokio::fs::read(path).await.with_context(failed);
         };
@@ -69,7 +71,8 @@ impl Store {
     }
 
     pub(super) async fn remove(&self, name: &str) -> Result<()> {
-        let (path, failed) = (self.path(name), || format!("{self} does not delete {name}"));
+        let path = self.path(name);
+        let failed = || format!("{self} does not delete {name}");
         match &self.bucket {
             Some(bucket) => bucket.delete(&path.into()).await.with_context(failed),
             None => tokio::fs::remove_file(path).await.with_context(failed),
@@ -78,7 +81,8 @@ impl Store {
 
     /// The whole paths of all objects below a folder.
     pub(super) async fn paths(&self, folder: &str) -> Result<Vec<String>> {
-        let (path, failed) = (self.path(folder), || format!("{self} cannot be listed"));
+        let path = self.path(folder);
+        let failed = || format!("{self} cannot be listed");
         let mut paths = Vec::new();
         let Some(bucket) = &self.bucket else {
             // A directory that is not mounted here must not look like one without recordings.

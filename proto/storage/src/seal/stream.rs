@@ -40,7 +40,8 @@ impl Segments {
     }
 
     fn nonce(&self, is_last: bool) -> Nonce {
-        let ([a, b, c, d, e, f, g], [h, i, j, k]) = (self.prefix, self.next.to_be_bytes());
+        let [a, b, c, d, e, f, g] = self.prefix;
+        let [h, i, j, k] = self.next.to_be_bytes();
         Nonce::assume_unique_for_key([a, b, c, d, e, f, g, h, i, j, k, u8::from(is_last)])
     }
 
@@ -68,7 +69,9 @@ pub struct Sealer<W> {
 
 impl<W: Write> Sealer<W> {
     pub fn new(key: &PublicKey, context: &[u8], mut sink: W) -> io::Result<Self> {
-        let (secret, salt, prefix) = (random::<32>()?, random()?, random()?);
+        let secret = random::<32>()?;
+        let salt = random()?;
+        let prefix = random()?;
         let segments = Segments::new(&secret, &salt, prefix, context)?;
         let wrapped = key.encrypt(&[KEYSET_START, &secret, KEYSET_END].concat());
         let wrapped = wrapped.ok_or_else(|| io::Error::other("the public key does not encrypt"))?;
@@ -163,7 +166,8 @@ impl<R: Read> Opener<R> {
         };
         let used = sealed.len();
         self.sealed.drain(..used);
-        (self.content, self.end) = (io::Cursor::new(content), end);
+        self.content = io::Cursor::new(content);
+        self.end = end;
         self.segments.advance()
     }
 }

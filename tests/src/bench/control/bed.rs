@@ -78,7 +78,8 @@ impl Bed {
         for index in 0..spots.len() {
             std::fs::create_dir(directory.path().join(format!("disk-{index}")))?;
         }
-        let (processes, disks) = (Vec::new(), Vec::new());
+        let processes = Vec::new();
+        let disks = Vec::new();
         Ok(Self { processes, disks, spots, certs, operator, pop, directory })
     }
 
@@ -239,15 +240,15 @@ fn gateway(client: IpAddr) -> Option<IpAddr> {
 /// Polls until it answers, or fails with the last reason.
 pub(super) async fn until<T>(
     what: &str,
-    patience: Duration,
+    timeout: Duration,
     mut attempt: impl AsyncFnMut() -> Result<T>,
 ) -> Result<T> {
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     loop {
         match attempt().await {
             Ok(value) => return Ok(value),
             Err(why) if Instant::now() >= deadline => {
-                bail!("{what} did not happen within {patience:?}: {why:#}")
+                bail!("{what} did not happen within {timeout:?}: {why:#}")
             }
             Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
         }

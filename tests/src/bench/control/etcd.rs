@@ -151,7 +151,8 @@ pub(super) struct EtcdSession {
 
 impl EtcdSession {
     fn new(channel: Channel) -> Self {
-        let (kv, watch) = (KvClient::new(channel.clone()), WatchClient::new(channel.clone()));
+        let kv = KvClient::new(channel.clone());
+        let watch = WatchClient::new(channel.clone());
         Self { kv, watch, lease: LeaseClient::new(channel) }
     }
 

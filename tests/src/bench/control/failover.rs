@@ -97,7 +97,8 @@ impl<S: System> Stage<S> {
                 for unique in first.. {
                     ticks.tick().await;
                     while writes.try_join_next().is_some() {}
-                    let (session, acks) = (session.clone(), acks.clone());
+                    let session = session.clone();
+                    let acks = acks.clone();
                     writes.spawn(async move {
                         let begun = Instant::now();
                         let write = session.write(unique % 1_000, unique);

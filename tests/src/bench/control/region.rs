@@ -23,7 +23,7 @@ const TTL_SECONDS: i64 = 5;
 /// etcd's own client renews a lease three times in its life.
 const RENEW: Duration = Duration::from_millis(1_666);
 /// Long enough for leases, elections and what comes after.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 const KILLS: usize = 100;
 
@@ -41,7 +41,7 @@ async fn etcd(rtt: Duration) -> Result<f64> {
     pop.abort();
     let at = Instant::now();
     etcd.bed_mut().process(leader)?.signal(Signal::KILL)?;
-    tokio::time::timeout(PATIENCE, gone).await.context("etcd: the lease never expired")???;
+    tokio::time::timeout(TIMEOUT, gone).await.context("etcd: the lease never expired")???;
     Ok(at.elapsed().as_secs_f64())
 }
 
@@ -53,7 +53,7 @@ async fn pop(ours: &Ours, leader: usize) -> Result<JoinSet<()>> {
         beats.spawn(ours.beat(node, epoch)?);
     }
     let session = ours.session(leader)?;
-    until("the POP's first heartbeat", PATIENCE, async || match session.pop_heard().await? {
+    until("the POP's first heartbeat", TIMEOUT, async || match session.pop_heard().await? {
         true => Ok(()),
         false => anyhow::bail!("the POP is not heard"),
     })
@@ -73,7 +73,7 @@ async fn ours(rtt: Duration) -> Result<f64> {
     drop(beats);
     let at = Instant::now();
     ours.bed_mut().process(leader)?.signal(Signal::KILL)?;
-    tokio::time::timeout(PATIENCE, gone).await.context("ours: the POP never expired")???;
+    tokio::time::timeout(TIMEOUT, gone).await.context("ours: the POP never expired")???;
     Ok(at.elapsed().as_secs_f64())
 }
 
@@ -86,7 +86,7 @@ async fn false_expiries(kills: usize) -> Result<f64> {
     let _beats = pop(&ours, leader).await?;
     let mut wrong = 0_usize;
     for kill in 0..kills {
-        let leader = until("a leader", PATIENCE, async || ours.leader().await).await?;
+        let leader = until("a leader", TIMEOUT, async || ours.leader().await).await?;
         let mut load = JoinSet::new();
         for client in 0..16_u64 {
             let session = ours.session((leader + 1) % NODES)?;
@@ -113,7 +113,7 @@ async fn false_expiries(kills: usize) -> Result<f64> {
         process.restart()?;
         // The restarted node hears the POP again before it can be asked to judge.
         let back = ours.session(leader)?;
-        until("the POP's heartbeat at the node that came back", PATIENCE, async || {
+        until("the POP's heartbeat at the node that came back", TIMEOUT, async || {
             match back.pop_heard().await? {
                 true => Ok(()),
                 false => anyhow::bail!("not heard"),

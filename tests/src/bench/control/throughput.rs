@@ -58,7 +58,8 @@ impl Pair {
         FO: Fn(<Ours as System>::Session, u64) -> O + Copy + Send + 'static,
         O: Future<Output = Result<Got, Status>> + Send + 'static,
     {
-        let (mut theirs, mut own) = (Vec::new(), Vec::new());
+        let mut theirs = Vec::new();
+        let mut own = Vec::new();
         let load = Load { time: options.round(), ..load };
         for _ in 0..options.rounds() {
             let node = self.etcd.leader().await?;

@@ -67,7 +67,8 @@ async fn measure<S: System>(mut system: S) -> Result<Seen> {
         let session = system.session(node)?;
         living += if node == leader { 0 } else { WATCHERS_PER_CONNECTION };
         for _ in 0..WATCHERS_PER_CONNECTION {
-            let (session, log) = (session.clone(), Arc::clone(&log));
+            let session = session.clone();
+            let log = Arc::clone(&log);
             // A watcher of the killed node ends with it.
             watchers.spawn(async move { session.watch(|key| log.seen(key, node, leader)).await });
         }

@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use chaos::lab::{Node, SIP_PORT, bin_dir};
 use proto::control::{Transport, Trunk};
 
-use super::{PATIENCE, PEER, POP, cpu_time, figure, isolate, pop, start_mesh};
+use super::{PEER, POP, TIMEOUT, cpu_time, figure, isolate, pop, start_mesh};
 use crate::bench::Target::{AtLeast, AtMost, Told};
 use crate::bench::{Table, percentile};
 use crate::peers::config::Values;
@@ -123,7 +123,7 @@ async fn start_pop(programs: &Path) -> Result<Scene> {
         ..Trunk::default()
     };
     scene.mesh.client().put_trunk(trunk).await?;
-    scene.mesh.in_view(scene.route("49", &[POP]).await?, PATIENCE).await?;
+    scene.mesh.in_view(scene.route("49", &[POP]).await?, TIMEOUT).await?;
     Ok(scene)
 }
 
@@ -153,14 +153,16 @@ async fn place_calls(through: IpAddr, pids: &[u32], load: Load) -> Result<Carrie
     let _callee = callee.start(dir.path())?;
     let bound = format!(":{:04X} ", CALLEE.port());
     let listens = async || Ok(std::fs::read_to_string("/proc/net/udp")?.find(&bound));
-    eventually("sipp listens", PATIENCE, listens).await?;
+    eventually("sipp listens", TIMEOUT, listens).await?;
 
-    let (local, remote) = ((CARRIER, 5080).into(), (through, SIP_PORT).into());
+    let local = (CARRIER, 5080).into();
+    let remote = (through, SIP_PORT).into();
     let caller = Sipp::caller("uac", local, remote, FRA, load.calls);
     let caller = Sipp { rate: load.rate, hold: HOLD, more, ..caller };
-    let patience = Duration::from_secs((load.calls / load.rate).into()) * 2 + PATIENCE;
-    let (began, before) = (Instant::now(), cpu_time(pids)?);
-    let outcome = caller.start(dir.path())?.finish(patience).await?;
+    let timeout = Duration::from_secs((load.calls / load.rate).into()) * 2 + TIMEOUT;
+    let began = Instant::now();
+    let before = cpu_time(pids)?;
+    let outcome = caller.start(dir.path())?.finish(timeout).await?;
     let successful = outcome.successful as f64;
     Ok(Carried {
         rate: successful / began.elapsed().saturating_sub(HOLD).as_secs_f64(),

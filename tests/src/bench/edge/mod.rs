@@ -21,7 +21,7 @@ const GROUPS: [&str; 4] = ["cost", "earlier", "load", "options"];
 const POP: &str = "fra1";
 /// Where Asterisk and Kamailio listen.
 const PEER: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 1, 0, 1));
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 pub(super) async fn run(arguments: &[String]) -> Result<Table> {
     let quick = arguments.iter().any(|argument| argument == "--quick");
@@ -86,8 +86,8 @@ async fn start_mesh(programs: &std::path::Path, pops: usize) -> Result<Scene> {
     let program = std::mem::replace(&mut recipe.program, "taskset".into()).display().to_string();
     recipe.args.splice(..0, ["-c".into(), cpu::CORE_TESTED.to_string(), program]);
     mesh.launch()?;
-    mesh.ready(PATIENCE).await?;
-    mesh.linked(PATIENCE).await?;
+    mesh.ready(TIMEOUT).await?;
+    mesh.linked(TIMEOUT).await?;
     Ok(Scene { mesh, revision: 0 })
 }
 

@@ -12,7 +12,7 @@ use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::{PATIENCE, PEER, POP, cpu_time, figure, isolate, pop, start_mesh};
+use super::{PEER, POP, TIMEOUT, cpu_time, figure, isolate, pop, start_mesh};
 use crate::bench::Table;
 use crate::bench::Target::{AtLeast, AtMost, Told};
 use crate::peers::config::Values;
@@ -35,7 +35,9 @@ pub(super) async fn watch_trunks(table: &mut Table, quick: bool) -> Result<()> {
     let idle = measure_share(&ours, Duration::from_secs(5)).await?;
 
     let (tell, mut told) = mpsc::channel(100_000);
-    let (mut gateways, mut list, mut revision) = (JoinSet::new(), String::new(), 0);
+    let mut gateways = JoinSet::new();
+    let mut list = String::new();
+    let mut revision = 0;
     for number in 0..trunks {
         let address = Ipv4Addr::from_bits(FIRST_GATEWAY.to_bits() + number);
         gateways.spawn(answer(UdpSocket::bind((address, SIP_PORT)).await?, tell.clone()));
@@ -51,7 +53,7 @@ pub(super) async fn watch_trunks(table: &mut Table, quick: bool) -> Result<()> {
         };
         revision = scene.mesh.client().put_trunk(trunk).await?;
     }
-    scene.mesh.in_view(revision, PATIENCE).await?;
+    scene.mesh.in_view(revision, TIMEOUT).await?;
     let file = scene.mesh.dir().join("gateways");
     std::fs::write(&file, list)?;
     let values = Values::default().with("list", file.display()).with("seconds", seconds);
@@ -71,7 +73,8 @@ pub(super) async fn watch_trunks(table: &mut Table, quick: bool) -> Result<()> {
     let name = format!("OPTIONS to {trunks} trunks every {seconds} s: CPU of the whole POP");
     table.add(figure(&name, Some(theirs), ours, AtMost(1.0), "%"));
     table.add(figure("… of the POP without trunks", None, idle, Told, "%"));
-    let (by_us, nearly_all) = (count(scene.sip(POP)?.ip()), AtLeast(0.9 * f64::from(trunks)));
+    let by_us = count(scene.sip(POP)?.ip());
+    let nearly_all = AtLeast(0.9 * f64::from(trunks));
     table.add(figure("… trunks asked in that time", Some(count(PEER)), by_us, nearly_all, ""));
     table.note("The peer is Kamailio's dispatcher.");
     Ok(())
@@ -79,7 +82,8 @@ pub(super) async fn watch_trunks(table: &mut Table, quick: bool) -> Result<()> {
 
 /// The share of a core that processes take for a while, in %.
 async fn measure_share(pids: &[u32], window: Duration) -> Result<f64> {
-    let (began, before) = (Instant::now(), cpu_time(pids)?);
+    let began = Instant::now();
+    let before = cpu_time(pids)?;
     tokio::time::sleep(window).await;
     Ok(100.0 * (cpu_time(pids)? - before).div_duration_f64(began.elapsed()))
 }

@@ -68,7 +68,9 @@ impl Bed {
     }
 
     async fn offer(&mut self, name: &'static str, load: Load) -> Result<(Outcome, Heard)> {
-        let (carrier, pop, length) = (self.scene.carrier(POP)?, self.scene.sip(POP)?, self.length);
+        let carrier = self.scene.carrier(POP)?;
+        let pop = self.scene.sip(POP)?;
+        let length = self.length;
         let calls = spawn_blocking(move || offer(name, carrier, pop, load, length));
         let heard = self.talk.listen(length).await?;
         let outcome = calls.await??;
@@ -123,7 +125,8 @@ pub(super) async fn overload(table: &mut Table, quick: bool) -> Result<()> {
 fn send_junk(sip: SocketAddr, legs: &[SocketAddr], length: Duration) -> Result<f64> {
     let sockets = (1..=50).map(|host| UdpSocket::bind(SocketAddr::from(([127, 66, 0, host], 0))));
     let sockets = sockets.collect::<Result<Vec<_>, _>>()?;
-    let (began, mut sent) = (Instant::now(), 0.0);
+    let began = Instant::now();
+    let mut sent = 0.0;
     let turns = sockets.iter().cycle().zip(legs.iter().cycle());
     for (socket, leg) in turns.take_while(|_| began.elapsed() < length) {
         socket.send_to(JUNK, sip)?;
@@ -144,16 +147,20 @@ struct Littered {
 }
 
 async fn litter(sheds: bool, quick: bool) -> Result<Littered> {
-    let (mut bed, load) = (Bed::start(sheds, 100, quick).await?, Load::PerSecond(20.0));
+    let mut bed = Bed::start(sheds, 100, quick).await?;
+    let load = Load::PerSecond(20.0);
     let calm_ms = percentile(&bed.offer("calm", load).await?.0.setups_ms, 0.99);
-    let (sip, legs, length) = (bed.scene.sip(POP)?, bed.talk.legs.clone(), bed.length);
+    let sip = bed.scene.sip(POP)?;
+    let legs = bed.talk.legs.clone();
+    let length = bed.length;
     let junk = spawn_blocking(move || send_junk(sip, &legs, length));
     let (outcome, heard) = bed.offer("junk", load).await?;
     Ok(Littered { rate: junk.await??, calm_ms, outcome, heard })
 }
 
 pub(super) async fn junk(table: &mut Table, quick: bool) -> Result<()> {
-    let (on, off) = (litter(true, quick).await?, litter(false, quick).await?);
+    let on = litter(true, quick).await?;
+    let off = litter(false, quick).await?;
     let mut add = |name: &str, of: fn(&Littered) -> f64, target, unit| {
         table.add(Figure { name: name.into(), peer: Some(of(&off)), ours: of(&on), target, unit });
     };

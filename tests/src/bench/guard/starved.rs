@@ -14,7 +14,8 @@ const REPETITIONS: u32 = 3;
 pub(super) async fn run(table: &mut Table, quick: bool) -> Result<()> {
     let mut drill = drill::find("pop-starved")?;
     if quick {
-        (drill.load.calls, drill.verdict.two_way) = (20, Duration::from_secs(3));
+        drill.load.calls = 20;
+        drill.verdict.two_way = Duration::from_secs(3);
         drill.faults.iter_mut().for_each(|fault| fault.lasts = Some(Duration::from_secs(10)));
     }
     let without = perform(Drill { sickness: false, ..drill.clone() }, 1).await?;
@@ -26,7 +27,8 @@ pub(super) async fn run(table: &mut Table, quick: bool) -> Result<()> {
         let figure = |outcome: &Outcome| {
             outcome.rows.iter().find(|one| one.name.starts_with(row)).map(|one| one.ours)
         };
-        let (peer, ours) = (figure(&without), figure(&with).unwrap_or(f64::NAN));
+        let peer = figure(&without);
+        let ours = figure(&with).unwrap_or(f64::NAN);
         table.add(Figure { name: format!("starved POP: {name}"), peer, ours, target, unit });
     }
     Ok(())

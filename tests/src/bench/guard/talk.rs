@@ -14,7 +14,7 @@ use crate::scene::FRA;
 
 const PTIME: Duration = Duration::from_millis(20);
 /// A packet that takes longer is lost.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// All callers and callees share one socket.
 pub(super) struct Talk {
@@ -35,7 +35,8 @@ impl Talk {
         setsockopt(&socket, sockopt::RcvBufForce, &(8 << 20)).context("this needs root")?;
         let carriers =
             Carriers::new((carrier, 6060).into(), (carrier, SIP_PORT).into(), pop).await?;
-        let (own, mut legs) = (socket.local_addr()?, Vec::new());
+        let own = socket.local_addr()?;
+        let mut legs = Vec::new();
         for number in 0..calls {
             let call = carriers.call(number, FRA, own, own).await?;
             legs.extend([call.media, call.far.context("the callee got no offer")?]);
@@ -45,10 +46,13 @@ impl Talk {
 
     /// Each packet carries the time at which it was sent.
     pub(super) async fn listen(&mut self, length: Duration) -> Result<Heard> {
-        let (began, mut sent, mut delays) = (Instant::now(), 0_u32, Vec::new());
+        let began = Instant::now();
+        let mut sent = 0_u32;
+        let mut delays = Vec::new();
         let mut ticks = tokio::time::interval(PTIME / u32::try_from(self.legs.len())?);
-        let (mut legs, mut buffer) = ((1_u32..).zip(&self.legs).cycle(), [0; 1_500]);
-        while began.elapsed() < length + PATIENCE {
+        let mut legs = (1_u32..).zip(&self.legs).cycle();
+        let mut buffer = [0; 1_500];
+        while began.elapsed() < length + TIMEOUT {
             tokio::select! {
                 _ = ticks.tick() => {
                     let Some((ssrc, leg)) = legs.next().filter(|_| began.elapsed() < length) else { continue };
@@ -69,7 +73,7 @@ impl Talk {
                 }
             }
         }
-        delays.retain(|delay| (0.0..PATIENCE.as_secs_f64()).contains(delay));
+        delays.retain(|delay| (0.0..TIMEOUT.as_secs_f64()).contains(delay));
         delays.sort_by(f64::total_cmp);
         Ok(Heard {
             loss_percent: 100.0 - 100.0 * delays.len() as f64 / f64::from(sent),

@@ -97,7 +97,8 @@ pub(super) fn offer(
         format!("Content-Type: application/sdp\r\nContent-Length: {}\r\n\r\n{sdp}", sdp.len());
     let (calls, timers, outcome) = Default::default();
     let mut traffic = Traffic { socket, own, pop, name, sdp, calls, timers, pending: 0, outcome };
-    let (began, mut buffer) = (Instant::now(), [0; 4_096]);
+    let began = Instant::now();
+    let mut buffer = [0; 4_096];
     while began.elapsed() < length + IN_TIME + HOLD {
         if began.elapsed() < length {
             traffic.place_due(load, began.elapsed())?;
@@ -131,8 +132,9 @@ impl Traffic {
     }
 
     fn place(&mut self, called: &'static str) -> Result<()> {
-        let (number, since, to) =
-            (self.calls.len(), Instant::now(), format!("<sip:{called}@mesh>"));
+        let number = self.calls.len();
+        let since = Instant::now();
+        let to = format!("<sip:{called}@mesh>");
         self.calls.push(Call { called, to, stage: Stage::Calling, since, due: since + T1 });
         self.timers.insert((since + T1, number));
         self.pending += 1;
@@ -185,7 +187,8 @@ impl Traffic {
         let Some(number) = header(text, "Call-ID")?.strip_prefix(self.name) else { return Ok(()) };
         let (number, outcome): (usize, _) = (number.parse()?, &mut self.outcome);
         let call = self.calls.get_mut(number).context("no such call")?;
-        let (took, is_ok) = (call.since.elapsed(), status == "200");
+        let took = call.since.elapsed();
+        let is_ok = status == "200";
         let served = u32::from(is_ok && took <= IN_TIME);
         if header(text, "CSeq")?.ends_with("BYE") {
             if std::mem::replace(&mut call.stage, Stage::Over) == Stage::Ending {

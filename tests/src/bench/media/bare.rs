@@ -65,7 +65,8 @@ impl Forwarder {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()?;
-        let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
+        let stdin = child.stdin.take();
+        let stdout = child.stdout.take();
         let forwarder = Self(child);
         let mut stdin = stdin.context("no stdin")?;
         for call in 0..calls {
@@ -77,7 +78,8 @@ impl Forwarder {
         let mut lines = BufReader::new(stdout.context("no stdout")?).lines();
         let mut next = || lines.next().context("the bare forwarder ended")?.context("its address");
         for _ in 0..calls {
-            let (caller, callee) = (next()?.parse()?, next()?.parse()?);
+            let caller = next()?.parse()?;
+            let callee = next()?.parse()?;
             targets.push(Target { caller, callee, srtp: None });
         }
         cpu::isolate(forwarder.pid());

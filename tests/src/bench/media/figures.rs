@@ -12,7 +12,9 @@ pub(super) async fn relay(table: &mut Table, turns: usize, calls: usize, way: Wa
         Way::SharedPort | Way::TwoThreads => (Kind::OnePort, "one port", 0.5),
         Way::OnePop | Way::Encrypted | Way::TwoPops => (Kind::PortPerLeg, "port per leg", 0.6),
     };
-    let (mut peer, mut bare, mut ours) = (Turns::default(), Turns::default(), Turns::default());
+    let mut peer = Turns::default();
+    let mut bare = Turns::default();
+    let mut ours = Turns::default();
     for _ in 0..turns {
         rtpengine_turn(calls, false, &mut peer).await?;
         bare_turn(kind, calls, &mut bare).await?;
@@ -53,7 +55,8 @@ fn tail(table: &mut Table, what: &str, peer: Option<&Turns>, ours: &Turns) {
 
 /// SRTP on the caller's leg, RTP on the callee's.
 pub(super) async fn srtp(table: &mut Table, turns: usize, calls: usize) -> Result<()> {
-    let (mut peer, mut ours) = (Turns::default(), Turns::default());
+    let mut peer = Turns::default();
+    let mut ours = Turns::default();
     for _ in 0..turns {
         rtpengine_turn(calls, true, &mut peer).await?;
         pop_turn(calls, Way::Encrypted, &mut ours).await?;
@@ -82,7 +85,8 @@ pub(super) async fn srtp(table: &mut Table, turns: usize, calls: usize) -> Resul
 /// share the other one: what a second core would bring is what one packet still costs, and how
 /// evenly the calls are spread.
 pub(super) async fn threads(table: &mut Table, turns: usize, calls: usize) -> Result<()> {
-    let (mut one, mut two) = (Turns::default(), Turns::default());
+    let mut one = Turns::default();
+    let mut two = Turns::default();
     for _ in 0..turns {
         pop_turn(calls, Way::SharedPort, &mut one).await?;
         pop_turn(calls, Way::TwoThreads, &mut two).await?;

@@ -188,7 +188,8 @@ pub(super) fn run(sockets: &Sockets, targets: &[Target], run: &Run) -> Result<Re
     let leg = |target, keys: Option<&SrtpKeys>| Leg {
         target,
         srtp: keys.map(|keys| {
-            let (outbound, inbound) = (Outbound::new(&keys.send), Inbound::new(&keys.receive));
+            let outbound = Outbound::new(&keys.send);
+            let inbound = Inbound::new(&keys.receive);
             Box::new(Srtp { outbound, inbound })
         }),
         sent: run.first,
@@ -370,7 +371,8 @@ impl Generator<'_> {
         if sent < self.window.0 || sent >= self.window.1 {
             return;
         }
-        let (word, bit) = (number as usize / 64, 1_u64 << (number % 64));
+        let word = number as usize / 64;
+        let bit = 1_u64 << (number % 64);
         if leg.seen.len() <= word {
             leg.seen.resize(word + 1, 0);
         }

@@ -26,7 +26,8 @@ pub(super) async fn memory(table: &mut Table) -> Result<()> {
     let mut engine = Rtpengine::start(dir.path()).await?;
     let sockets = Sockets::bind(PHONES.into(), PHONES.into())?;
     let mut up = Calls::ready(CALLS.1, Way::OnePop).await?;
-    let (mut theirs, mut kib) = (Vec::new(), Vec::new());
+    let mut theirs = Vec::new();
+    let mut kib = Vec::new();
     for calls in [CALLS.0, CALLS.1] {
         up.grow(calls - theirs.len()).await?;
         for call in theirs.len()..calls {
@@ -45,7 +46,8 @@ pub(super) async fn memory(table: &mut Table) -> Result<()> {
     up.end().await?;
     if let [few, many] = kib[..] {
         let more = f64::from(u32::try_from(CALLS.1 - CALLS.0)?);
-        let (peer, ours) = ((many.0 - few.0) / more, (many.1 - few.1) / more);
+        let peer = (many.0 - few.0) / more;
+        let ours = (many.1 - few.1) / more;
         let name = format!("memory of a call more, from {} to {}", CALLS.0, CALLS.1);
         add(table, name, Some(peer), ours, 20.0, "KiB");
     }

@@ -35,7 +35,8 @@ async fn search(way: Way) -> Result<f64> {
     let (mut carried, mut missed) = (0, false);
     for run in 0..RUNS_MAX {
         if is_carried(&mut up, run).await? {
-            (carried, missed) = (up.targets.len(), false);
+            carried = up.targets.len();
+            missed = false;
             up.grow(STEP).await?;
         } else if missed {
             break;
@@ -54,7 +55,8 @@ async fn is_carried(up: &mut Calls, run: usize) -> Result<bool> {
     let calls = up.targets.len();
     // Not from the same number again: that would look like a replay.
     let first = 1_000 * u32::try_from(run)?;
-    let (pids, core) = (up.pids.clone(), Some(cpu::CORE_GENERATOR));
+    let pids = up.pids.clone();
+    let core = Some(cpu::CORE_GENERATOR);
     let spare = Sockets::bind(PHONES.into(), PHONES.into())?;
     let sockets = std::mem::replace(&mut up.sockets, spare);
     let run = Run { warm: WARM, window: WINDOW, first, pids, core };

@@ -83,7 +83,8 @@ impl Calls {
             .map(chaos::lab::process::Process::pid)
             .collect();
         pids.iter().for_each(|pid| cpu::isolate(*pid));
-        let (here, there) = (scene.carrier("fra1")?, scene.carrier(far)?);
+        let here = scene.carrier("fra1")?;
+        let there = scene.carrier(far)?;
         let sip = scene.sip("fra1")?;
         let carriers = Carriers::new((here, 6_070).into(), (there, SIP_PORT).into(), sip).await?;
         let carriers = carriers.encrypted((way == Way::Encrypted).then_some(KEY));
@@ -112,7 +113,8 @@ impl Calls {
 
     async fn set_up(&mut self, call: usize) -> Result<()> {
         let (caller, callee) = self.sockets.addresses(call)?;
-        let (here, there) = ((caller, ssrc(2 * call)?), (callee, ssrc(2 * call + 1)?));
+        let here = (caller, ssrc(2 * call)?);
+        let there = (callee, ssrc(2 * call + 1)?);
         let up = self.carriers.call(call, self.number, here, there).await?;
         let callee = up.far.context("the INVITE had no SDP")?;
         let srtp = up.key.as_deref().map(keys).transpose()?;
@@ -128,7 +130,8 @@ impl Calls {
 
     /// Sets up and hangs up call after call, with these numbers.
     pub(super) async fn come_and_go(&mut self, calls: std::ops::Range<usize>) -> Result<()> {
-        let (begun, first) = (std::time::Instant::now(), calls.start);
+        let begun = std::time::Instant::now();
+        let first = calls.start;
         for call in calls {
             // A transaction is remembered for 32 s (RFC 3261 §17.2.2): faster than this there would be
             // no room for more.

@@ -15,7 +15,7 @@ use crate::peers::eventually;
 
 const HERE: Ipv4Addr = super::PEER;
 const CONTROL: u16 = 2_223;
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A running rtpengine.
 pub(in crate::bench) struct Rtpengine {
@@ -49,7 +49,7 @@ impl Rtpengine {
             Ok(engine.command(&[("command", "ping")]).ok())
         })
         .await?;
-        engine.socket.set_read_timeout(Some(PATIENCE))?;
+        engine.socket.set_read_timeout(Some(TIMEOUT))?;
         cpu::isolate(engine.pid());
         Ok(engine)
     }
@@ -61,7 +61,9 @@ impl Rtpengine {
     /// Offer and answer of one call.
     pub(super) fn call(&mut self, sockets: &Sockets, call: usize, srtp: bool) -> Result<Target> {
         let (caller, callee) = sockets.addresses(call)?;
-        let (id, from, to) = (format!("bench-{call}"), format!("f{call}"), format!("t{call}"));
+        let id = format!("bench-{call}");
+        let from = format!("f{call}");
+        let to = format!("t{call}");
         let offer = sdp(caller, srtp.then_some(KEY));
         let offered = self.command(&[
             ("ICE", "remove"),
@@ -120,7 +122,8 @@ pub(in crate::bench) fn string(text: &str) -> String {
 }
 
 fn sdp(media: SocketAddr, key: Option<&str>) -> String {
-    let (ip, port) = (media.ip(), media.port());
+    let ip = media.ip();
+    let port = media.port();
     let (profile, crypto) = match key {
         Some(key) => ("RTP/SAVP", format!("a=crypto:1 {}{key}\r\n", sip::SDES)),
         None => ("RTP/AVP", String::new()),

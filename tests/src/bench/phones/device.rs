@@ -182,7 +182,8 @@ impl Flow<'_> {
 
     async fn transact(&mut self, request: &mut Request, own: SocketAddr) -> Result<Response> {
         *self.cseq += 1;
-        let (number, transport) = (*self.cseq, self.phone.kind.transport());
+        let number = *self.cseq;
+        let transport = self.phone.kind.transport();
         let branch = format!("z9hG4bK{}-{}-{number}", self.phone.index, self.reg_id);
         request.headers.set(
             HeaderName::Via,

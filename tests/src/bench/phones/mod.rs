@@ -34,7 +34,7 @@ const HOME: &str = "fra1";
 const NEXT: &str = "iad1";
 /// Calls come in at a POP where no phone is registered.
 const FAR: &str = "sin1";
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const DEADLINE: Duration = Duration::from_secs(10);
 /// The sample is called within this time, and the last call has one more second to arrive.
 const CALLING: Duration = Duration::from_secs(3);
@@ -91,9 +91,10 @@ async fn measure_crowd(table: &mut Table, quick: bool) -> Result<()> {
     isolate(&[pop.pid()])?;
     let empty = pop.rss_bytes()?;
     let _running = switch_on(&phones, mesh.site(HOME)?, mesh.site(NEXT)?);
-    mesh.site(HOME)?.wait_for_phones(phones.len(), PATIENCE).await?;
+    mesh.site(HOME)?.wait_for_phones(phones.len(), TIMEOUT).await?;
 
-    let (began, before) = (Instant::now(), cpu_time(&[pop.pid()])?);
+    let began = Instant::now();
+    let before = cpu_time(&[pop.pid()])?;
     sleep(Duration::from_secs(window)).await;
     let share = 100.0 * (cpu_time(&[pop.pid()])? - before).div_duration_f64(began.elapsed());
     table.add(figure(
@@ -165,8 +166,8 @@ async fn provision(mesh: &Mesh, phones: &[Arc<Phone>]) -> Result<()> {
         try_join_all(trunks.map(|trunk| client.put_trunk(trunk))).await?;
     }
     for phone in phones.iter().step_by(SAMPLE_STEP) {
-        let (prefix, candidates) =
-            (phone.number().replace('+', ""), vec![RouteCandidate::new(&phone.name(), 1, 1)]);
+        let prefix = phone.number().replace('+', "");
+        let candidates = vec![RouteCandidate::new(&phone.name(), 1, 1)];
         client
             .put_route(Route { route_id: phone.name(), prefix, candidates, policy: None })
             .await?;
@@ -178,11 +179,12 @@ async fn provision(mesh: &Mesh, phones: &[Arc<Phone>]) -> Result<()> {
         transport: Transport::Udp.into(),
         ..Trunk::default()
     };
-    mesh.in_view(client.put_trunk(carrier).await?, PATIENCE).await
+    mesh.in_view(client.put_trunk(carrier).await?, TIMEOUT).await
 }
 
 fn switch_on(phones: &[Arc<Phone>], home: &Site, next: &Site) -> JoinSet<()> {
-    let (mut running, began) = (JoinSet::new(), Instant::now());
+    let mut running = JoinSet::new();
+    let began = Instant::now();
     for phone in phones {
         let start = began + SWITCH_ON_EVERY * phone.index;
         if phone.kind == Kind::TwoFlows {
@@ -201,7 +203,9 @@ async fn call_sample(phones: &[Arc<Phone>], caller: &Agent, by: &Site) {
     for phone in phones.iter().step_by(SAMPLE_STEP) {
         sleep_until(began + CALLING.mul_f64(f64::from(phone.index) / phones.len() as f64)).await;
         phone.has_rung.store(false, Relaxed);
-        let (from, to, codecs) = (SIN.to_owned(), phone.number(), vec![Codec::Pcmu]);
+        let from = SIN.to_owned();
+        let to = phone.number();
+        let codecs = vec![Codec::Pcmu];
         caller.dial(Dial {
             proxy: by.sip,
             from,

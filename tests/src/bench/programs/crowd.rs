@@ -64,12 +64,14 @@ impl Crowd {
 
 /// A twentieth of the callers speaks in each millisecond.
 fn run(socket: &UdpSocket, notes: &Weak<Mutex<Notes>>) {
-    let (began, mut buffer) = (Instant::now(), [0; 1_500]);
+    let began = Instant::now();
+    let mut buffer = [0; 1_500];
     for ms in 0_u32.. {
         std::thread::sleep(Duration::from_millis(ms.into()).saturating_sub(began.elapsed()));
         let Some(notes) = notes.upgrade() else { return };
         let mut notes = lock(&notes);
-        let (frame, mut packet) = (ms / 20, Vec::new());
+        let frame = ms / 20;
+        let mut packet = Vec::new();
         Header {
             marker: false,
             payload_type: 0,

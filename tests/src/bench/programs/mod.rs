@@ -38,7 +38,8 @@ pub(super) async fn run(arguments: &[String]) -> Result<Table> {
         "the groups are {}",
         GROUPS.join(", ")
     );
-    let (mut table, share) = (Table::new("programs"), if quick { 10 } else { 1 });
+    let mut table = Table::new("programs");
+    let share = if quick { 10 } else { 1 };
     for group in GROUPS.into_iter().filter(|group| chosen.is_empty() || chosen.contains(group)) {
         let measured = match group {
             "menus" => menus(&mut table, MENUS / share).await,
@@ -102,9 +103,11 @@ impl Stage {
 
     /// An app that always answers with these verbs.
     async fn serve(&self, verbs: &str) -> Result<WebServer> {
-        let (file, replies) = (self.mesh.dir().join("tone.wav"), self.replies.clone());
+        let file = self.mesh.dir().join("tone.wav");
+        let replies = self.replies.clone();
         write_wav(&file, 8_000, tone(440, 8_000))?;
-        let (sound, document) = (std::fs::read(file)?, format!("<Response>{verbs}</Response>"));
+        let sound = std::fs::read(file)?;
+        let document = format!("<Response>{verbs}</Response>");
         let pages = move |request: &Request| {
             if request.path.ends_with(".wav") {
                 return sound.clone();
@@ -150,7 +153,8 @@ impl Stage {
     async fn watch(&self, id: &str, time: Duration) -> Result<Window> {
         let pid = self.pid(id)?;
         let received = self.crowd.notes().received;
-        let (began, before) = (Instant::now(), cpu::of(pid)?);
+        let began = Instant::now();
+        let before = cpu::of(pid)?;
         sleep(time).await;
         let packets = (self.crowd.notes().received - received) as f64;
         let seconds = began.elapsed().as_secs_f64();
@@ -162,7 +166,8 @@ impl Stage {
     async fn weigh_packet(&self, called: &str, calls: usize) -> Result<f64> {
         cpu::isolate(self.pid(POP)?);
         let _carriers = self.call(called, calls).await?;
-        let (mut costs, mut packets) = (Vec::new(), 0.0);
+        let mut costs = Vec::new();
+        let mut packets = 0.0;
         for _ in 0..5 {
             let window = self.watch(POP, Duration::from_secs(1)).await?;
             costs.push(window.cpu_seconds * 1e6 / window.packets);
@@ -184,7 +189,8 @@ async fn menus(table: &mut Table, calls: usize) -> Result<()> {
     cpu::isolate(node);
     let _carriers = stage.call(FRA, calls).await?;
     let window = stage.watch(NODES[0], WINDOW).await?;
-    let (notes, replies) = (stage.crowd.notes(), lock(&stage.replies));
+    let notes = stage.crowd.notes();
+    let replies = lock(&stage.replies);
     ensure!(replies.len() == calls, "{calls} calls asked the app {} times", replies.len());
     ensure!(
         notes.first_sound.len() == calls,
@@ -262,7 +268,8 @@ async fn weigh_dial(calls: usize, records: bool) -> Result<f64> {
 }
 
 async fn recorded(table: &mut Table, calls: usize) -> Result<()> {
-    let (plain, ours) = (weigh_dial(calls, false).await?, weigh_dial(calls, true).await?);
+    let plain = weigh_dial(calls, false).await?;
+    let ours = weigh_dial(calls, true).await?;
     let name =
         format!("CPU of the POP a packet, {calls} calls to two recorders (peer: not recorded)");
     table.add(Figure { name, peer: Some(plain), ours, target: (plain + 2.0).into(), unit: "µs" });

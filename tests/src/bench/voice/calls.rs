@@ -152,7 +152,8 @@ fn set_up(
 }
 
 fn sdp(media: SocketAddr, payload_type: u8, map: &str) -> String {
-    let (ip, port) = (media.ip(), media.port());
+    let ip = media.ip();
+    let port = media.port();
     format!(
         "v=0\r\no=- 1 1 IN IP4 {ip}\r\ns=-\r\nc=IN IP4 {ip}\r\nt=0 0\r\n\
          m=audio {port} RTP/AVP {payload_type}\r\na=rtpmap:{payload_type} {map}\r\n\

@@ -138,7 +138,8 @@ async fn there_and_back(table: &mut Table) -> Result<()> {
     let ends: [(&str, End); 2] =
         [("PCMU to Opus", |(_, callee)| callee), ("Opus to PCMU", |(caller, _)| caller)];
     for (way, end) in ends {
-        let (peer, ours) = (score_of(&theirs, end)?, score_of(&there, end)?);
+        let peer = score_of(&theirs, end)?;
+        let ours = score_of(&there, end)?;
         let name = format!("{way}, 24 kb/s, clean: PESQ (peer: rtpengine)");
         add(table, &name, Some(peer), ours, Target::AtLeast(peer - SAME), "");
     }
@@ -175,7 +176,8 @@ fn crowd(at: std::net::IpAddr, count: u64) -> Result<Vec<Pair>> {
             tape::encode_as(voice, Codec::Opus, 8_000, OPUS_24K)?.into(),
         )
     };
-    let (english, spanish) = (opus(Voice::English)?, opus(Voice::Spanish)?);
+    let english = opus(Voice::English)?;
+    let spanish = opus(Voice::Spanish)?;
     let pair = |call: u64| {
         let back = if call.is_multiple_of(2) { &spanish } else { &english };
         let frames = tape::frames(voice_of(call), Codec::Pcmu)?;
@@ -194,7 +196,8 @@ const BUSY: u64 = 100;
 
 /// CPU of PCMU ↔ Opus, beside rtpengine.
 async fn compared(table: &mut Table) -> Result<()> {
-    let (mut few, mut peer) = (Vec::new(), Vec::new());
+    let mut few = Vec::new();
+    let mut peer = Vec::new();
     for _ in 0..TURNS {
         let dir = tempfile::tempdir()?;
         let speakers = crowd(std::net::Ipv4Addr::LOCALHOST.into(), COMPARED)?;
@@ -210,7 +213,8 @@ async fn compared(table: &mut Table) -> Result<()> {
 
 /// CPU and memory of the same in a busy POP.
 async fn busy(table: &mut Table) -> Result<()> {
-    let (mut cpu, mut kib) = (Vec::new(), Vec::new());
+    let mut cpu = Vec::new();
+    let mut kib = Vec::new();
     for _ in 0..TURNS {
         let ours = transcoded(BUSY, 10).await?;
         cpu.push(ours.cost.us_per_packet()?);

@@ -67,7 +67,8 @@ impl Speaker {
 
     #[allow(clippy::cast_precision_loss, reason = "53 random bits")]
     fn speak(&mut self) {
-        let (number, target) = (self.sent, self.target);
+        let number = self.sent;
+        let target = self.target;
         self.sent += 1;
         let lost = (self.rng.next_u64() >> 11) as f64 / (1_u64 << 53) as f64;
         let (Some(target), true) = (target, lost >= self.loss) else { return };

@@ -6,7 +6,8 @@ use crate::linear::Reserved;
 const ID: &str = "res-1";
 
 fn reserve(count: usize) -> Request {
-    let (tenant, pool) = ("acme".into(), "p".into());
+    let tenant = "acme".into();
+    let pool = "p".into();
     Request::Reserve { tenant, pool, e164: Vec::new(), count, duration_ms: 5 }
 }
 

@@ -1,10 +1,11 @@
 //! Small histories, good and bad.
 
+use proto::control::{Event, NumberState};
+use proto::raft::Reason;
+
 use super::search::{Call, Model, Stuck, linearize};
 use super::*;
 use crate::linear::history::NEVER;
-use proto::control::{Event, NumberState};
-use proto::raft::Reason;
 
 mod held;
 
@@ -126,7 +127,8 @@ struct Script {
 }
 
 fn number(state: NumberState, tenant: &str, generation: u64, until_ms: u64) -> Held {
-    let (e164, tenant) = ("+4930".into(), tenant.into());
+    let e164 = "+4930".into();
+    let tenant = tenant.into();
     Held { e164, state: state.into(), tenant, generation, until_ms, ..Held::default() }
 }
 

@@ -98,7 +98,8 @@ pub fn command(request: &Request, request_id: &str) -> Option<Command> {
             Kind::ImportNumbers(ImportNumbers { pool, e164 })
         }
         Request::Import { pool, e164, block: true } => {
-            let (first, count) = (e164.first().cloned().unwrap_or_default(), e164.len() as u64);
+            let first = e164.first().cloned().unwrap_or_default();
+            let count = e164.len() as u64;
             let block = Block { first, count, shelf: shelf(pool), ..Block::default() };
             Kind::ImportBlocks(ImportBlocks { blocks: vec![block] })
         }
@@ -134,7 +135,8 @@ pub fn command(request: &Request, request_id: &str) -> Option<Command> {
         Request::DeleteTrunk { id } => Kind::DeleteTrunk(id),
         Request::Get { .. } | Request::GetTrunk { .. } => return None,
     };
-    let (request_id, principal) = (request_id.to_owned(), "operator/anna".to_owned());
+    let request_id = request_id.to_owned();
+    let principal = "operator/anna".to_owned();
     Some(Command { request_id, principal, kind: Some(kind) })
 }
 

@@ -57,7 +57,8 @@ impl Change {
 /// Where a node is.
 pub fn member(node: usize) -> ClusterMember {
     let node_id = node_id(node).0;
-    let (address, region) = (format!("10.0.0.{node_id}:7000"), "eu".into());
+    let address = format!("10.0.0.{node_id}:7000");
+    let region = "eu".into();
     ClusterMember { node_id, address, region, ..ClusterMember::default() }
 }
 

@@ -100,8 +100,8 @@ impl World {
     fn register(&mut self, pop: usize, before: u64) {
         let pop_id = POPS[pop];
         let kind = Kind::RegisterPop(Pop { pop_id: pop_id.into(), ..Pop::default() });
-        let (request_id, principal) =
-            (format!("register-{pop_id}-{before}"), format!("pop/{pop_id}"));
+        let request_id = format!("register-{pop_id}-{before}");
+        let principal = format!("pop/{pop_id}");
         let command = Command { request_id, principal, kind: Some(kind) };
         for node in 0..self.plan.nodes {
             let wall_ms = self.wall_ms(node);
@@ -243,7 +243,8 @@ impl World {
         };
         let hearing = self.pops.heard.iter().filter(|heard| hears(*heard)).count();
         if hearing * 2 > self.plan.nodes && !self.was_dead(pop) {
-            let (name, nodes) = (POPS[pop], self.plan.nodes);
+            let name = POPS[pop];
+            let nodes = self.plan.nodes;
             let what =
                 format!("node {node} let {name} {what}, which {hearing} of {nodes} nodes hear");
             self.complain(Rule::Liveness, what);

@@ -11,7 +11,8 @@ const RUNS_MAX: usize = 150;
 
 /// The smallest plan found that breaks `rule`, and runs spent.
 pub fn shrink(plan: &Plan, rule: Rule) -> (Plan, usize) {
-    let (mut best, mut runs) = (plan.clone(), 0);
+    let mut best = plan.clone();
+    let mut runs = 0;
     let mut tries = |candidate: &Plan| {
         runs += 1;
         runs <= RUNS_MAX && run(candidate, false).complaints.iter().any(|c| c.rule == rule)

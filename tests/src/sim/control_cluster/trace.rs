@@ -22,7 +22,8 @@ impl Trace {
             self.digest = mixed ^ (mixed >> 27);
         }
         if let Some(lines) = &mut self.lines {
-            let (ms, us) = (now / 1_000, now % 1_000);
+            let ms = now / 1_000;
+            let us = now % 1_000;
             lines.push(format!("{ms:>6}.{us:03} {}", line()));
         }
     }

@@ -28,7 +28,7 @@ const TICK: Micros = 25 * MS;
 /// Unix time at the beginning.
 const EPOCH_MS: u64 = 1_790_000_000_000;
 /// After everything healed, all is answered within this.
-const PATIENCE: Micros = 40 * SECOND;
+const TIMEOUT: Micros = 40 * SECOND;
 /// More is a run that never ends.
 const STEPS_MAX: u64 = 2_000_000;
 
@@ -260,7 +260,7 @@ impl World {
         {
             self.now = self.now.max(at);
             self.steps += 1;
-            if self.now > self.plan.load + PATIENCE || self.steps > STEPS_MAX {
+            if self.now > self.plan.load + TIMEOUT || self.steps > STEPS_MAX {
                 self.complain(Rule::Progress, self.what_is_open());
                 return;
             }
@@ -427,7 +427,8 @@ impl World {
         }
         let Some(Taken { rows, .. }) = taken else { return };
         for due in arrive {
-            let (message, rows) = (message.clone(), rows.clone());
+            let message = message.clone();
+            let rows = rows.clone();
             self.push(due, Due::Tables { from, to: index_of(to), message, at, rows });
         }
     }
@@ -531,7 +532,8 @@ impl World {
     fn write(&mut self, node: usize, persist: Persist) {
         let takes = 50 + self.rng.below(self.plan.conditions.disk);
         let place = &mut self.nodes[node];
-        let (life, number) = (place.life, persist.number);
+        let life = place.life;
+        let number = persist.number;
         place.writing.push_back(persist);
         if self.plan.mutant == Some(Mutant::AckBeforeDurable) {
             if let Some(replica) = &mut place.replica {
@@ -551,7 +553,8 @@ impl World {
             return;
         }
         let operation = &self.history.operations[known.operation];
-        let (request, request_id) = (operation.request.clone(), operation.request_id.clone());
+        let request = operation.request.clone();
+        let request_id = operation.request_id.clone();
         self.trace.note(self.now, &[5, node as u64, attempt], || {
             format!("node {node} is asked (try {attempt}): {request:?}")
         });

@@ -46,7 +46,8 @@ impl World {
     }
 
     fn poll_report(&mut self, region: usize) {
-        let (now, mutation) = (self.now, self.plan.mutation);
+        let now = self.now;
+        let mutation = self.plan.mutation;
         let is_apart = |region: usize| {
             self.cut_off
                 .get(&region)

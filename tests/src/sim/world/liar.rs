@@ -62,8 +62,10 @@ impl World {
             return;
         };
         let Some(node) = self.pops.get_mut(liar) else { return };
-        let (epoch, feed) = (node.epoch, node.named(wire, owner));
-        let (half, taken_from) = (capsule.half.clone(), pop_id(owner).to_string());
+        let epoch = node.epoch;
+        let feed = node.named(wire, owner);
+        let half = capsule.half.clone();
+        let taken_from = pop_id(owner).to_string();
         let HalfName { call_id, egress } = half.clone().unwrap_or_default();
 
         // It tells the owner that the half has moved.

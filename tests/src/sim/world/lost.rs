@@ -35,11 +35,14 @@ impl World {
     /// A new process.
     pub(super) fn restart_pop(&mut self, region: usize) {
         let Some(node) = self.pops.get_mut(region) else { return };
-        let (connections, life) = (node.connections, node.life + 1);
+        let connections = node.connections;
+        let life = node.life + 1;
         let next_node = node.next_node;
         // Records on disk are on disk; all else is gone.
         *node = PopNode::new(region, self.plan.seed.wrapping_add(life));
-        (node.connections, node.life, node.next_node) = (connections, life, next_node);
+        node.connections = connections;
+        node.life = life;
+        node.next_node = next_node;
         for other in (0..REGIONS).filter(|other| *other != region) {
             if let Some(node) = self.pops.get_mut(other) {
                 node.forget_streams_of(region);

@@ -30,7 +30,7 @@ use super::trace::Trace;
 const EPOCH_MS: u64 = 1_790_000_000_000;
 /// A run that is not quiet so long after its plan's end never will be: more than Timer B or C's
 /// cleaning up, less than a ring limit.
-const PATIENCE: Duration = Duration::from_secs(150);
+const TIMEOUT: Duration = Duration::from_secs(150);
 /// Steps without time passing; more is a machine that never gets what it waits for.
 const STEPS_MAX: u64 = 10_000;
 /// A watch that ended is begun anew after this.
@@ -201,7 +201,7 @@ impl World {
 
     /// Runs until nothing is left to do, at most until the plan's end and some patience.
     pub fn run(&mut self) {
-        let end = self.plan.ends() + PATIENCE;
+        let end = self.plan.ends() + TIMEOUT;
         while self.now < end && !(self.now > self.plan.ends() && self.is_quiet()) {
             self.step();
         }

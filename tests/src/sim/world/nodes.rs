@@ -130,7 +130,8 @@ impl World {
             return;
         };
         node.proposals += 1;
-        let (life, proposal) = (node.life, node.proposals);
+        let life = node.life;
+        let proposal = node.proposals;
         match replica.propose(proposal, command, wall_ms) {
             Ok(()) => self.operator.taken(index, life, proposal, now),
             Err(ProposeError::NotLeader { leader }) => {
@@ -155,7 +156,8 @@ impl World {
                 if node.epoch == epoch || !node.is_up || epoch <= node.known {
                     continue;
                 }
-                (node.epoch, node.known) = (epoch, epoch);
+                node.epoch = epoch;
+                node.known = epoch;
                 self.on_pop(region, |node| node.pop.set_epoch(Epoch(epoch), now));
             }
         }

@@ -74,7 +74,9 @@ fn field<'a>(message: &'a str, start: &str) -> &'a str {
 
 impl Switch {
     fn run(mut self, orders: &Receiver<Order>) -> Result<()> {
-        let (began, mut calls, mut packets) = (Instant::now(), 0, 0_u16);
+        let began = Instant::now();
+        let mut calls = 0;
+        let mut packets = 0_u16;
         let mut buffer = [0; 4_096];
         loop {
             match orders.try_recv() {
@@ -145,7 +147,8 @@ impl Switch {
     /// `dialog` is any text with its From, To and Call-ID.
     fn head(&self, method: &str, cseq: u8, dialog: &str) -> String {
         let [from, to, id] = ["From: ", "To: ", "Call-ID: "].map(|name| field(dialog, name));
-        let (ip, uri) = (self.ip, to.split(['<', '>']).nth(1).unwrap_or_default());
+        let ip = self.ip;
+        let uri = to.split(['<', '>']).nth(1).unwrap_or_default();
         format!(
             "{method} {uri} SIP/2.0\r\nVia: SIP/2.0/UDP {ip}:5060;branch=z9hG4bK{id}-{cseq}\r\n\
              Max-Forwards: 70\r\nFrom: {from}\r\nTo: {to}\r\nCall-ID: {id}\r\nCSeq: {cseq} {method}\r\n"
@@ -212,7 +215,8 @@ impl Switch {
     fn answer(&mut self, request: &str, pop: SocketAddr) -> Result<()> {
         let [via, from, to, id, cseq] =
             ["Via: ", "From: ", "To: ", "Call-ID: ", "CSeq: "].map(|name| field(request, name));
-        let (mut status, mut direction) = ("200 OK", None);
+        let mut status = "200 OK";
+        let mut direction = None;
         match request.split(' ').next() {
             Some("ACK") => return Ok(()),
             Some("BYE") => _ = self.streams.remove(id),

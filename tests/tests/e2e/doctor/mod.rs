@@ -18,7 +18,7 @@ use self::carrier::{ELSEWHERE, Habit};
 use self::ward::{Ward, shell};
 use crate::run;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Each of these harms within a minute, in any order and beside any other.
 const CAUSES: &str = "ack_missing cut_on_hold interrupts_on_one_core large_invite_lost private_address \
@@ -53,7 +53,8 @@ async fn search(mesh: &Mesh, words: &str) -> Result<BTreeMap<String, Value>> {
 
 /// Waits until exactly these are found.
 async fn finds(mesh: &Mesh, words: &str, planted: &[String]) -> Result<BTreeMap<String, Value>> {
-    let (began, planted) = (Instant::now(), planted.iter().collect::<BTreeSet<_>>());
+    let began = Instant::now();
+    let planted = planted.iter().collect::<BTreeSet<_>>();
     loop {
         let failed = |why: anyhow::Error| BTreeMap::from([(why.to_string(), Value::Null)]);
         let found = search(mesh, words).await.unwrap_or_else(failed);
@@ -66,14 +67,14 @@ async fn finds(mesh: &Mesh, words: &str, planted: &[String]) -> Result<BTreeMap<
             return Ok(found);
         }
         println!("{words}: not yet right: {wrong:?}");
-        ensure!(began.elapsed() < PATIENCE, "{}", meshctl(mesh, words).await?.1);
+        ensure!(began.elapsed() < TIMEOUT, "{}", meshctl(mesh, words).await?.1);
         tokio::time::sleep(Duration::from_secs(2)).await;
     }
 }
 
 async fn says(mesh: &Mesh, words: &str, code: i32, parts: &[&str]) -> Result<()> {
     // On a busy machine a node may be missing from one answer.
-    eventually(&format!("it says {parts:?} and exits with {code}"), PATIENCE, async || {
+    eventually(&format!("it says {parts:?} and exits with {code}"), TIMEOUT, async || {
         let (ended, said) = meshctl(mesh, words).await?;
         println!("$ meshctl {words}\n{said}");
         Ok((ended == Some(code) && parts.iter().all(|part| said.contains(part))).then_some(()))
@@ -102,7 +103,8 @@ fn faults_of_carriers_are_named_until_they_are_mended() {
         let mesh = &ward.mesh;
         let found = finds(mesh, "doctor", &planted).await?;
         let bundle = mesh.dir().join("ticket.json");
-        let (fix, offer) = (format!("trunks set t1 sources+={ELSEWHERE}"), "GSM/8000");
+        let fix = format!("trunks set t1 sources+={ELSEWHERE}");
+        let offer = "GSM/8000";
         let parts = [fix.as_str(), offer, "trunk t2 at fra1, calls hurt: 2", "192.0.2.77"];
         says(mesh, &format!("doctor fra1 --bundle {}", bundle.display()), 1, &parts).await?;
         let bundle = std::fs::read_to_string(bundle)?;
@@ -133,7 +135,7 @@ fn long_each_cause_is_named_and_none_on_a_healthy_mesh() {
         let mut ward = Ward::large().await?;
         // This call is healthy for a minute, until its session expires.
         let mut planted = vec![format!("session_timeout {}", ward.plant("session_timeout").await?)];
-        eventually("the sound of healthy calls is rated", PATIENCE, async || {
+        eventually("the sound of healthy calls is rated", TIMEOUT, async || {
             let (_, said) = meshctl(&ward.mesh, "top --output json").await?;
             tokio::time::sleep(Duration::from_secs(1)).await;
             Ok(said.contains("rated_intervals").then_some(()))
@@ -150,7 +152,8 @@ fn long_each_cause_is_named_and_none_on_a_healthy_mesh() {
             ["it sees us at 127.8.0.1", "payload type: 96", "of another key", "leaves by up1"];
         says(&ward.mesh, "doctor", 1, &evidence).await?;
 
-        let (programs, dir) = (ward.mesh.bin_dir().display(), ward.mesh.dir().display());
+        let programs = ward.mesh.bin_dir().display();
+        let dir = ward.mesh.dir().display();
         ward.at_fra1(&format!(
             "{programs}/pop-node check --config {dir}/fra1.toml 2> {dir}/notes"
         ))?;
@@ -173,11 +176,13 @@ fn long_each_cause_is_named_and_none_on_a_healthy_mesh() {
 #[test]
 fn long_a_search_names_ten_faults_that_it_does_not_know_within_a_minute() {
     let seed = std::env::var("FIRST_SEED").map_or(1, |seed| seed.parse().expect("a number"));
-    let (mut rng, mut causes) = (Rng::new(seed), CAUSES.split(' ').collect::<Vec<_>>());
+    let mut rng = Rng::new(seed);
+    let mut causes = CAUSES.split(' ').collect::<Vec<_>>();
     causes.sort_by_cached_key(|_| rng.next_u64());
     run_apart(async {
         let mut ward = Ward::large().await?;
-        let (began, mut planted) = (Instant::now(), Vec::new());
+        let began = Instant::now();
+        let mut planted = Vec::new();
         for code in &causes[..10] {
             planted.push(format!("{code} {}", ward.plant(code).await?));
         }

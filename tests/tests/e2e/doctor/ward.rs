@@ -14,7 +14,7 @@ use chaos::lab::process::{Process, Recipe, Signal};
 use chaos::lab::{Mesh, Node, Topology, bin_dir};
 use proto::control::{Route, RouteCandidate};
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use super::carrier::{Carrier, Habit};
 
 /// fra1 has an address on the first of two upstreams, which lead nowhere.
@@ -96,8 +96,8 @@ impl Ward {
         let program = std::mem::replace(&mut recipe.program, "unshare".into());
         recipe.args.splice(..0, ["--mount".to_owned(), program.display().to_string()]);
         mesh.launch()?;
-        mesh.ready(PATIENCE).await?;
-        mesh.linked(PATIENCE).await?;
+        mesh.ready(TIMEOUT).await?;
+        mesh.linked(TIMEOUT).await?;
         Self::open(mesh).await
     }
 
@@ -114,7 +114,8 @@ impl Ward {
 
     async fn line(&mut self, pop: &str, habit: Habit, flags: &str) -> Result<Line> {
         let line = Line(self.carriers.len().try_into()?);
-        let (name, ip) = (line.name(), line.ip());
+        let name = line.name();
+        let ip = line.ip();
         self.carriers.push(Carrier::start(ip, habit)?);
         self.order(&format!("trunks put {name} --pop {pop} --host {ip} --source {ip} {flags}"))
             .await?;
@@ -130,7 +131,7 @@ impl Ward {
             candidates,
             policy: None,
         };
-        self.mesh.in_view(self.mesh.client().put_route(route).await?, PATIENCE).await
+        self.mesh.in_view(self.mesh.client().put_route(route).await?, TIMEOUT).await
     }
 
     /// Returns the name of the line that calls.
@@ -181,10 +182,8 @@ impl Ward {
                 shell(&format!(
                     "nft add rule ip lab wall ip daddr {ip} udp dport 20000-29999 drop"
                 ))?;
-                let (one, other) = (
-                    self.line("lon1", Habit::None, "").await?,
-                    self.line("lon1", Habit::None, "").await?,
-                );
+                let one = self.line("lon1", Habit::None, "").await?;
+                let other = self.line("lon1", Habit::None, "").await?;
                 self.call(one, "lon1", other, 1).await.map(|_| "lon1".to_owned())
             }
             "media_ports_used_up" => {
@@ -214,7 +213,8 @@ impl Ward {
     /// The carrier of these does nothing wrong.
     async fn plant_around_trunk(&mut self, code: &str) -> Result<String> {
         let line = self.line("fra1", Habit::None, "").await?;
-        let (name, ip) = (line.name(), line.ip());
+        let name = line.name();
+        let ip = line.ip();
         let (rule, order) = match code {
             "private_address" => {
                 (format!("router ip daddr {ip} udp dport 5060 snat to 127.8.0.1"), None)
@@ -241,7 +241,8 @@ impl Ward {
     }
 
     async fn plant_by_order(&self, code: &str, line: Line) -> Result<String> {
-        let (name, old) = (line.name(), format!("127.9.{}.2", line.0));
+        let name = line.name();
+        let old = format!("127.9.{}.2", line.0);
         let account = "outbound_auth.username=anna outbound_auth.password=secret";
         let order = match code {
             "unknown_source" => format!("trunks set {name} host={old} sources={old}"),
@@ -275,8 +276,10 @@ impl Ward {
             }
             "socket_drops" => {
                 // More comes than the socket holds while the process stands still for a moment.
-                let (socket, pop) = (UdpSocket::bind("127.8.0.3:0")?, Node::pop("fra1"));
-                let (to, datagram) = (self.mesh.site("fra1")?.overlay, vec![0; 60_000]);
+                let socket = UdpSocket::bind("127.8.0.3:0")?;
+                let pop = Node::pop("fra1");
+                let to = self.mesh.site("fra1")?.overlay;
+                let datagram = vec![0; 60_000];
                 self.mesh.signal(&pop, Signal::STOP)?;
                 (0..1_000).try_for_each(|_| socket.send_to(&datagram, to).map(drop))?;
                 self.mesh.signal(&pop, Signal::CONT)?;
@@ -304,8 +307,8 @@ impl Ward {
     async fn slow_disk(&mut self) -> Result<String> {
         let pid = self.mesh.process(&Node::Control(3)).context("no control-3")?.pid();
         let args = format!("-f -p {pid} -e trace=fdatasync -e inject=fdatasync:delay_exit=200000");
-        let (args, log) =
-            (args.split(' ').map(str::to_owned).collect(), self.mesh.dir().join("strace.log"));
+        let args = args.split(' ').map(str::to_owned).collect();
+        let log = self.mesh.dir().join("strace.log");
         let recipe = Recipe {
             name: "strace".into(),
             program: "strace".into(),
@@ -314,7 +317,7 @@ impl Ward {
             log: log.clone(),
         };
         self.tracer = Some(Process::start(recipe)?);
-        tests::peers::eventually("writes are delayed", PATIENCE, async || {
+        tests::peers::eventually("writes are delayed", TIMEOUT, async || {
             self.route(GOOD).await?;
             Ok((fs::read_to_string(&log)?.matches("DELAYED").count() >= 4)
                 .then(|| "control-3".to_owned()))

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use tests::peers::asterisk::Pbx;
 
 use super::{ANNA, ANNOUNCEMENT, Stage, hear, receive_media, reinvite};
-use crate::machine::{PATIENCE, logged};
+use crate::machine::{TIMEOUT, logged};
 use crate::run;
 
 /// How a fax machine answers (CED, ITU-T T.30).
@@ -23,20 +23,20 @@ fn early_media_keys_hold_fax_and_forward_over_tls_with_srtp() {
         let said = || std::fs::read_to_string(&log).unwrap_or_default();
         call_pbx(&mut stage, &mut pbx).await.with_context(said)?;
         stage.call_forwarded().await.with_context(said)?;
-        stage.scene.idle(PATIENCE).await
+        stage.scene.idle(TIMEOUT).await
     });
 }
 
 async fn call_pbx(stage: &mut Stage, pbx: &mut Pbx) -> Result<()> {
     stage.dial("+12025550101").await?;
     let anna = &mut stage.anna;
-    anna.event("CALL_PROGRESS", PATIENCE).await?;
+    anna.event("CALL_PROGRESS", TIMEOUT).await?;
     hear(anna, ANNOUNCEMENT).await.context("early media")?;
     ensure!(anna.count("SIP/2.0 200 ") == 0, "answered too soon");
 
     let channel = &pbx.event("Newchannel").await?["Channel"];
     pbx.redirect(channel, "echo").await?;
-    anna.event("CALL_ESTABLISHED", PATIENCE).await?;
+    anna.event("CALL_ESTABLISHED", TIMEOUT).await?;
     hear(anna, ANNA).await.context("the echo")?;
     let fields = [("Channel", channel.as_str()), ("Variable", "CHANNEL(rtp,secure)")];
     assert_eq!(pbx.act("Getvar", &fields).await?["Value"], "1");
@@ -58,5 +58,5 @@ async fn call_pbx(stage: &mut Stage, pbx: &mut Pbx) -> Result<()> {
     receive_media(anna).await.context("the echo after hold")?;
 
     pbx.act("Hangup", &[("Channel", channel)]).await?;
-    anna.closed(PATIENCE).await
+    anna.closed(TIMEOUT).await
 }

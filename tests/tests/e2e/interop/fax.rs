@@ -6,7 +6,7 @@ use tests::peers::config::Values;
 use tests::scene::IAD;
 
 use super::{Stage, connect, flags, words};
-use crate::machine::PATIENCE;
+use crate::machine::TIMEOUT;
 use crate::run;
 
 /// Returns a short striped page as an uncompressed TIFF, 1,728 dots wide at 204 by 98 to the inch.
@@ -41,7 +41,8 @@ fn draw_page() -> Vec<u8> {
 fn a_page_crosses_two_pops_by_t38() {
     run(async {
         let stage = Stage::start().await?;
-        let (scene, dir) = (&stage.scene, stage.scene.mesh.dir());
+        let scene = &stage.scene;
+        let dir = stage.scene.mesh.dir();
         connect(
             scene,
             "fax",
@@ -56,8 +57,8 @@ fn a_page_crosses_two_pops_by_t38() {
             Values::default().with("next", scene.sip("fra1")?),
         )
         .await?;
-        let (page, channel) =
-            (dir.join("page.tiff").display().to_string(), format!("PJSIP/{IAD}@mesh"));
+        let page = dir.join("page.tiff").display().to_string();
+        let channel = format!("PJSIP/{IAD}@mesh");
         std::fs::write(&page, draw_page())?;
         pbx.act("Originate", &[("Channel", &channel), ("Application", "SendFAX"), ("Data", &page)])
             .await?;
@@ -66,6 +67,6 @@ fn a_page_crosses_two_pops_by_t38() {
         let received = received.with_context(|| log.clone())?;
         ensure!(received["PagesTransferred"] == "1", "{received:?}\n{log}");
         ensure!(log.matches("udptl t38").count() >= 4, "it went as sound:\n{log}");
-        scene.idle(PATIENCE).await
+        scene.idle(TIMEOUT).await
     });
 }

@@ -7,14 +7,15 @@ use tests::peers::kamailio::Kamailio;
 use tests::scene::{FRA, IAD};
 
 use super::{BERT, Stage, beside};
-use crate::machine::{PATIENCE, logged};
+use crate::machine::{TIMEOUT, logged};
 use crate::run;
 
 #[test]
 fn options_hold_and_forward_follow_its_route_over_tls_with_srtp() {
     run(async {
         let mut stage = Stage::start().await?;
-        let (dir, subscriber) = (stage.scene.mesh.dir(), beside(stage.peer));
+        let dir = stage.scene.mesh.dir();
+        let subscriber = beside(stage.peer);
         let values = Values::of_certificate(&stage.certificate);
         let values = values.with("pop", stage.pop).with("subscriber", subscriber);
         let proxy = Kamailio::start(dir, "carrier", stage.peer, values).await?;
@@ -32,6 +33,6 @@ fn options_hold_and_forward_follow_its_route_over_tls_with_srtp() {
         logged(proxy.log(), &format!("BYE by tls from {pop}")).await?;
         stage.call_forwarded().await.with_context(said)?;
         logged(proxy.log(), &format!("OPTIONS by tls from {pop} for sip:{}", stage.peer)).await?;
-        stage.scene.idle(PATIENCE).await
+        stage.scene.idle(TIMEOUT).await
     });
 }

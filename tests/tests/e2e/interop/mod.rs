@@ -16,7 +16,7 @@ use tests::peers::baresip::{Baresip, Phone};
 use tests::peers::{eventually, tone};
 use tests::scene::{FRA, SIN, Scene};
 
-use crate::machine::PATIENCE;
+use crate::machine::TIMEOUT;
 
 /// The tone of each party, in Hz.
 const ANNA: u16 = 400;
@@ -44,7 +44,8 @@ impl Stage {
         plan.pops.truncate(2);
         plan.sip_tls = true;
         let scene = Scene { mesh: Mesh::start(&plan).await?, revision: 0 };
-        let (home, peer) = (scene.carrier("fra1")?, scene.carrier("iad1")?);
+        let home = scene.carrier("fra1")?;
+        let peer = scene.carrier("iad1")?;
         connect(&scene, "anna", FRA, &flags("fra1", home)).await?;
         let anna = Phone { number: FRA, tone: Some(ANNA), ..Phone::new("anna", home, 40_000) };
         Ok(Self {
@@ -119,11 +120,11 @@ async fn connect(scene: &Scene, name: &str, prefix: &str, flags: &[String]) -> R
     put.extend(flags.iter().map(String::as_str));
     scene.mesh.meshctl(&put).await?;
     let revision = scene.route(prefix.trim_start_matches('+'), &[name]).await?;
-    scene.mesh.in_view(revision, PATIENCE).await
+    scene.mesh.in_view(revision, TIMEOUT).await
 }
 
 async fn hear(phone: &Baresip, hz: u16) -> Result<()> {
-    tone::hear(phone, hz, PATIENCE).await.with_context(|| phone.log())
+    tone::hear(phone, hz, TIMEOUT).await.with_context(|| phone.log())
 }
 
 /// A dialled call is answered, each side holds and resumes it, and the callee hangs up.
@@ -133,13 +134,13 @@ async fn converse(
     callee: &mut Baresip,
     callees_tone: u16,
 ) -> Result<()> {
-    caller.event("CALL_ESTABLISHED", PATIENCE).await?;
-    callee.event("CALL_ESTABLISHED", PATIENCE).await?;
+    caller.event("CALL_ESTABLISHED", TIMEOUT).await?;
+    callee.event("CALL_ESTABLISHED", TIMEOUT).await?;
     tokio::try_join!(hear(caller, callees_tone), hear(callee, callers_tone))?;
     hold_and_resume(caller, callee).await.context("the caller holds")?;
     hold_and_resume(callee, caller).await.context("the callee holds")?;
     callee.hang_up().await?;
-    caller.closed(PATIENCE).await
+    caller.closed(TIMEOUT).await
 }
 
 async fn hold_and_resume(holder: &mut Baresip, held: &mut Baresip) -> Result<()> {
@@ -155,7 +156,7 @@ async fn hold_and_resume(holder: &mut Baresip, held: &mut Baresip) -> Result<()>
 async fn receive_media(phone: &mut Baresip) -> Result<()> {
     let enough = phone.packets_received().await? + 25;
     let arrived = async || Ok((phone.packets_received().await? >= enough).then_some(()));
-    let arrived = eventually("media flows again", PATIENCE, arrived).await;
+    let arrived = eventually("media flows again", TIMEOUT, arrived).await;
     arrived.with_context(|| phone.log())
 }
 
@@ -170,5 +171,5 @@ async fn reinvite(phone: &mut Baresip, command: &str) -> Result<()> {
 async fn wait_for_ack(phone: &Baresip, from: usize, line: &str) -> Result<()> {
     let news = || phone.log().split_off(from);
     let settled = async || Ok(news().split_once(line).and_then(|(_, rest)| rest.find("ACK sip:")));
-    eventually(line, PATIENCE, settled).await.map(drop).with_context(news)
+    eventually(line, TIMEOUT, settled).await.map(drop).with_context(news)
 }

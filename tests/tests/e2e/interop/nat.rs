@@ -12,7 +12,7 @@ use tests::peers::baresip::{Baresip, Phone};
 use tests::scene::{FRA, IAD, Scene};
 
 use super::{ANNA, BERT, connect, converse, words};
-use crate::machine::{PATIENCE, prepare, run_apart, set, sh};
+use crate::machine::{TIMEOUT, prepare, run_apart, set, sh};
 
 /// The test's own namespace is the cloud. The office router changes every port, and forwards one
 /// to the phone for calls from outside.
@@ -66,14 +66,14 @@ fn a_phone_behind_a_router_and_a_pop_in_a_cloud() {
         anna.dial(&format!("sip:{IAD}@203.0.113.1")).await?;
         converse(&mut anna, ANNA, &mut bert, BERT).await.context("from the office")?;
         anna.logs("received=198.51.100.1", 0).await?;
-        scene.idle(PATIENCE).await?;
+        scene.idle(TIMEOUT).await?;
 
         // The router forgets the mapping of the first call, as it does after some minutes.
         sh("ip netns exec router conntrack --flush")?;
         bert.dial(&format!("sip:{FRA}@203.0.113.1")).await?;
         converse(&mut bert, BERT, &mut anna, ANNA).await.context("to the office")?;
         assert_eq!(bert.count("10.0.0.2"), 0, "the POP's private address in:\n{}", bert.log());
-        scene.idle(PATIENCE).await
+        scene.idle(TIMEOUT).await
     });
 }
 
@@ -88,7 +88,7 @@ async fn start_cloud() -> Result<Scene> {
     }
     std::fs::write(file, text)?;
     mesh.launch()?;
-    mesh.ready(PATIENCE).await?;
+    mesh.ready(TIMEOUT).await?;
     Ok(Scene { mesh, revision: 0 })
 }
 

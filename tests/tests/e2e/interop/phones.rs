@@ -8,7 +8,7 @@ use tests::peers::sipp::{Scenario, Sipp};
 use tests::scene::{FRA, IAD, SIN};
 
 use super::{ANNA, ANNOUNCEMENT, BERT, Stage, beside, connect, flags, hear, words};
-use crate::machine::PATIENCE;
+use crate::machine::TIMEOUT;
 use crate::run;
 
 const ANNOUNCES: Scenario = Scenario::Text(include_str!("../../../scenarios/announces.xml"));
@@ -32,7 +32,7 @@ fn baresip_holds_over_tls_with_srtp_and_sipp_plays_early_media_and_asks_for_fax(
         std::fs::write(stage.scene.mesh.dir().join("announcement.ulaw"), sound)?;
         call_gateway(&mut stage, ANNOUNCES, ANNOUNCEMENT).await.context("early media")?;
         call_gateway(&mut stage, FAX, ANNA).await.context("fax")?;
-        stage.scene.idle(PATIENCE).await
+        stage.scene.idle(TIMEOUT).await
     });
 }
 
@@ -46,6 +46,6 @@ async fn call_gateway(stage: &mut Stage, scenario: Scenario, hz: u16) -> Result<
     stage.dial(SIN).await?;
     hear(&stage.anna, hz).await.with_context(|| gateway.words())?;
     stage.anna.hang_up().await?;
-    ensure!(gateway.finish(PATIENCE).await?.successful == 1, "{}", stage.anna.log());
+    ensure!(gateway.finish(TIMEOUT).await?.successful == 1, "{}", stage.anna.log());
     Ok(())
 }

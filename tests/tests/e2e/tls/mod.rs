@@ -19,7 +19,7 @@ use tokio::process::{Child, Command};
 
 use crate::run;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// What an INVITE gets that was admitted, since its number has no route.
 const ADMITTED: &str = "SIP/2.0 404 Not Found";
 const REFUSED: &str = "SIP/2.0 403 Forbidden";
@@ -51,7 +51,7 @@ fn carriers_speak_tls() {
         assert_eq!(stage.agent.live().iter().filter(|live| live.to == FRA).count(), 2);
         stage.agent.hang_up(call);
         let mut ends = Vec::new();
-        eventually("the call ends", PATIENCE, async || {
+        eventually("the call ends", TIMEOUT, async || {
             let reports = stage.agent.reports()?.into_iter();
             ends.extend(reports.filter(|report| report.to == FRA).map(|report| report.end));
             Ok((ends.len() == 2).then_some(()))
@@ -119,7 +119,8 @@ async fn certificates_change_under_calls(stage: &Stage) -> Result<()> {
 /// The server takes one connection at a time, shows the right certificate only if it is asked for it, and
 /// wants the POP's second one.
 async fn a_callee_is_checked_and_its_connection_reused(stage: &Stage) -> Result<()> {
-    let (mesh, peer) = (&stage.scene.mesh, stage.peer);
+    let mesh = &stage.scene.mesh;
+    let peer = stage.peer;
     let usual = show(&mesh.carrier_certificate("usual", &["other.test"])?, "");
     let named = format!("-servername peer.test {}", show(&stage.files, "2"));
     let wants = "-tls1_2 -Verify 1 -verify_hostname second.test";
@@ -152,7 +153,7 @@ async fn open_connections_follow_their_trunk(stage: &Stage) -> Result<()> {
         stage.scene.mesh.meshctl_command(&["trunks", "test", "carrier-agent"]).output().await?;
     assert!(String::from_utf8_lossy(&said.stdout).contains("not for moved.test"), "{said:?}");
     stage.dial(FRA);
-    eventually("the agent is refused", PATIENCE, async || {
+    eventually("the agent is refused", TIMEOUT, async || {
         Ok(stage
             .agent
             .reports()?
@@ -165,7 +166,8 @@ async fn open_connections_follow_their_trunk(stage: &Stage) -> Result<()> {
 }
 
 async fn rfc3581_check_compares_with_what_a_peer_sees(stage: &Stage) -> Result<()> {
-    let (mesh, peer) = (&stage.scene.mesh, SocketAddr::new(stage.peer, 5070));
+    let mesh = &stage.scene.mesh;
+    let peer = SocketAddr::new(stage.peer, 5070);
     let _server = Agent::start(Config::new(peer))?;
     let text = std::fs::read_to_string(mesh.config(&Node::pop("fra1")))?;
     let file = mesh.dir().join("checked.toml");
@@ -194,7 +196,7 @@ fn show(files: &Files, which: &str) -> String {
 async fn read_lines(openssl: &mut Child, beginning: &str, mut count: usize) -> Result<String> {
     let mut lines = BufReader::new(openssl.stdout.as_mut().context("no output")?).lines();
     loop {
-        let line = tokio::time::timeout(PATIENCE, lines.next_line()).await.ok().transpose()?;
+        let line = tokio::time::timeout(TIMEOUT, lines.next_line()).await.ok().transpose()?;
         let line = line.flatten().with_context(|| format!("OpenSSL did not get {beginning}"))?;
         count -= usize::from(line.starts_with(beginning));
         if count == 0 {
@@ -209,14 +211,15 @@ impl Stage {
         let mut plan = Topology { sip_tls: true, ..Topology::three_regions(&bin_dir()?) };
         plan.control.truncate(1);
         plan.pops.truncate(1);
-        let (mut mesh, node) = (Mesh::prepare(&plan)?, Node::pop("fra1"));
+        let mut mesh = Mesh::prepare(&plan)?;
+        let node = Node::pop("fra1");
         let Files { ca, cert, key } = mesh.carrier_certificate("second", &["second.test"])?;
         let text = std::fs::read_to_string(mesh.config(&node))?;
         let text = format!("{text}\n[[sip.certificate]]\ncert = {cert:?}\nkey = {key:?}\n");
         std::fs::write(mesh.config(&node), text)?;
         mesh.recipe_mut(&node)?.env.push(("SSL_CERT_FILE".into(), ca.display().to_string()));
         mesh.launch()?;
-        mesh.ready(PATIENCE).await?;
+        mesh.ready(TIMEOUT).await?;
         let site = mesh.site("fra1")?.clone();
         let tls = Some(mesh.carrier_certificate("agent", &[&site.carrier.to_string()])?);
         let stage = Self {
@@ -230,7 +233,7 @@ impl Stage {
             scene: Scene { mesh, revision: 0 },
         };
         stage.put("agent", site.carrier, "tls.mutual=true").await?;
-        stage.scene.mesh.in_view(stage.scene.route("4930", &["agent"]).await?, PATIENCE).await?;
+        stage.scene.mesh.in_view(stage.scene.route("4930", &["agent"]).await?, TIMEOUT).await?;
         Ok(stage)
     }
 
@@ -244,11 +247,13 @@ impl Stage {
         // A trunk without a profile would keep the stored one.
         trunk.profile.get_or_insert_default();
         let mesh = &self.scene.mesh;
-        mesh.in_view(mesh.client().put_trunk(trunk).await?, PATIENCE).await
+        mesh.in_view(mesh.client().put_trunk(trunk).await?, TIMEOUT).await
     }
 
     fn dial(&self, to: &str) -> u64 {
-        let (from, to, codecs) = ("+493023125000".into(), to.into(), vec![Codec::Pcmu]);
+        let from = "+493023125000".into();
+        let to = to.into();
+        let codecs = vec![Codec::Pcmu];
         self.agent.dial(Dial {
             proxy: self.pop,
             from,
@@ -287,7 +292,7 @@ impl Stage {
 
     async fn wait_for(&self, what: &str, metric: &str, holds: fn(f64) -> bool) -> Result<()> {
         let node = Node::pop("fra1");
-        eventually(what, PATIENCE, async || {
+        eventually(what, TIMEOUT, async || {
             Ok(holds(self.scene.metric(&node, metric).await?).then_some(()))
         })
         .await
@@ -295,7 +300,7 @@ impl Stage {
 
     async fn wait_for_log(&self, words: &str) -> Result<()> {
         let log = self.scene.mesh.dir().join("log/fra1.log");
-        eventually(words, PATIENCE, async || {
+        eventually(words, TIMEOUT, async || {
             Ok(std::fs::read_to_string(&log)?.contains(words).then_some(()))
         })
         .await

@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWriteExt, BufReader};
 use tokio::net::TcpSocket;
 
-use super::{PATIENCE, Stage};
+use super::{Stage, TIMEOUT};
 
 /// The answers of a user agent that is no registrar and has none of these users. `clerr` and `baddn` are
 /// left out: on a stream they have not ended yet.
@@ -86,7 +86,8 @@ fn options(id: &str, host: &str, via: &str) -> Vec<u8> {
 }
 
 async fn ask(stage: &Stage, transport: &str, message: &[u8]) -> Result<String> {
-    let (pop, peer) = (stage.pop, stage.peer);
+    let pop = stage.pop;
+    let peer = stage.peer;
     if transport == "tls" {
         let mut client =
             stage.openssl(&format!("s_client -quiet -bind {peer}:0 -connect {pop}"))?;
@@ -103,7 +104,7 @@ async fn ask(stage: &Stage, transport: &str, message: &[u8]) -> Result<String> {
 async fn read_final_status(from: impl AsyncRead + Unpin) -> Result<String> {
     let mut lines = BufReader::new(from).lines();
     loop {
-        let line = tokio::time::timeout(PATIENCE, lines.next_line()).await??.context("closed")?;
+        let line = tokio::time::timeout(TIMEOUT, lines.next_line()).await??.context("closed")?;
         if line.starts_with("SIP/2.0 ") && !line.starts_with("SIP/2.0 1") {
             return Ok(line);
         }

@@ -10,7 +10,7 @@ use tests::peers::tone::hear;
 use tests::scene::IAD;
 
 use self::stage::{ANNA, NUMBER, PROMPT, Stage, page, requests, script, tool};
-use crate::machine::PATIENCE;
+use crate::machine::TIMEOUT;
 use crate::run;
 
 const BERT: u16 = 600;
@@ -61,9 +61,9 @@ async fn call_sales(stage: &mut Stage) -> Result<()> {
         stage.hear_words("Hello. Press one for sales.").await?;
         stage.anna.command("sndcode", key).await?;
     }
-    tokio::try_join!(stage.hear(BERT), hear(&bert, ANNA, 2 * PATIENCE))?;
+    tokio::try_join!(stage.hear(BERT), hear(&bert, ANNA, 2 * TIMEOUT))?;
     bert.hang_up().await?;
-    stage.anna.closed(PATIENCE).await
+    stage.anna.closed(TIMEOUT).await
 }
 
 async fn hear_fallback(stage: &mut Stage, app: &Process, reason: &str, words: &str) -> Result<()> {
@@ -110,7 +110,7 @@ fn long_all_keys_of_200_callers_arrive() {
         );
         let scenario = Scenario::Text(include_str!("../../../scenarios/keys.xml"));
         let callers = Sipp { scenario, rate: 10, ..callers }.start(stage.mesh.dir())?;
-        assert_eq!(callers.finish(2 * PATIENCE).await?.successful, 200, "{}", stage.log());
+        assert_eq!(callers.finish(2 * TIMEOUT).await?.successful, 200, "{}", stage.log());
         let typed = requests(&app, 200, |request| request["path"] == "keys").await?;
         let digits: Vec<_> = typed.iter().map(|request| request["Digits"].as_str()).collect();
         assert_eq!(digits, [Some("1234567890*1155"); 200]);
@@ -123,11 +123,14 @@ fn long_all_keys_of_200_callers_arrive() {
 fn long_pipecat_talks_is_interrupted_listens_and_leaves() {
     run(async {
         let mut stage = Stage::start().await?;
-        let (host, files) = (stage.host.to_string(), &stage.certificate);
-        let (python, proxy) = (tool("pipecat/bin/python")?, format!("{host}:8443"));
-        let (cert, key) =
-            (format!("CERT={}", files.cert.display()), format!("KEY={}", files.key.display()));
-        let (variable, bot) = (format!("HOST={host}"), script("pipecat_bot.py"));
+        let host = stage.host.to_string();
+        let files = &stage.certificate;
+        let python = tool("pipecat/bin/python")?;
+        let proxy = format!("{host}:8443");
+        let cert = format!("CERT={}", files.cert.display());
+        let key = format!("KEY={}", files.key.display());
+        let variable = format!("HOST={host}");
+        let bot = script("pipecat_bot.py");
         let _bot = stage
             .serve(
                 7860,
@@ -152,7 +155,7 @@ fn long_pipecat_talks_is_interrupted_listens_and_leaves() {
             stage.hear(hz).await?;
             stage.anna.command("sndcode", key).await?;
         }
-        stage.anna.closed(PATIENCE).await?;
+        stage.anna.closed(TIMEOUT).await?;
         assert!(!stage.log().contains("wss://"), "the stream failed: {}", stage.log());
         Ok(())
     });

@@ -13,7 +13,7 @@ use tests::peers::baresip::{Baresip, Phone};
 use tests::peers::eventually;
 use tests::scene::FRA;
 
-use crate::machine::PATIENCE;
+use crate::machine::TIMEOUT;
 
 pub(super) const NUMBER: &str = "+493055500100";
 /// The tones of Anna, and of what trials.py plays.
@@ -58,7 +58,7 @@ impl Stage {
         let trust = ("SSL_CERT_FILE".to_owned(), certificate.ca.display().to_string());
         mesh.recipe_mut(&Node::pop("fra1"))?.env.push(trust);
         mesh.launch()?;
-        mesh.ready(PATIENCE).await?;
+        mesh.ready(TIMEOUT).await?;
         mesh.client().import("berlin", &[NUMBER.to_owned()]).await?;
         let anna = Phone { number: FRA, tone: Some(ANNA), ..Phone::new("anna", carrier, 40_000) };
         let anna = anna.start(mesh.dir()).await?;
@@ -83,7 +83,7 @@ impl Stage {
     pub(super) async fn put(&self, line: &str) -> Result<()> {
         let said: Value =
             serde_json::from_str(&self.meshctl(&format!("--output json {line}")).await?)?;
-        self.mesh.in_view(said["revision"].as_u64().context("no revision")?, PATIENCE).await
+        self.mesh.in_view(said["revision"].as_u64().context("no revision")?, TIMEOUT).await
     }
 
     /// Starts a server. The command may begin with variables.
@@ -91,7 +91,7 @@ impl Stage {
         let mut args = vec![format!("SECRET={}", self.secret)];
         args.extend(command.iter().map(|word| (*word).to_owned()));
         let mut process = start_in(self.mesh.dir(), &format!("app-{port}"), "env", args)?;
-        eventually("the app listens", 2 * PATIENCE, async || {
+        eventually("the app listens", 2 * TIMEOUT, async || {
             process.check()?;
             Ok(tokio::net::TcpStream::connect((self.host, port)).await.ok())
         })
@@ -116,7 +116,7 @@ impl Stage {
 
     pub(super) async fn call(&mut self) -> Result<()> {
         self.anna.dial(&format!("sip:{NUMBER}@{}", self.mesh.site("fra1")?.sip)).await?;
-        self.anna.event("CALL_ESTABLISHED", PATIENCE).await.map(drop).with_context(|| self.log())
+        self.anna.event("CALL_ESTABLISHED", TIMEOUT).await.map(drop).with_context(|| self.log())
     }
 
     pub(super) fn log(&self) -> String {
@@ -124,19 +124,20 @@ impl Stage {
     }
 
     pub(super) async fn hear(&self, hz: u16) -> Result<()> {
-        tests::peers::tone::hear(&self.anna, hz, PATIENCE).await.with_context(|| self.log())
+        tests::peers::tone::hear(&self.anna, hz, TIMEOUT).await.with_context(|| self.log())
     }
 
     /// Waits until Anna has heard, from now on, a second of what espeak-ng makes of this text. The
     /// two are compared by their loudness over time.
     pub(super) async fn hear_words(&self, text: &str) -> Result<()> {
         let heard = || std::fs::read(self.anna.heard().unwrap_or_default()).unwrap_or_default();
-        let (before, file) = (heard().len() / 2, self.mesh.dir().join("words.wav"));
+        let before = heard().len() / 2;
+        let file = self.mesh.dir().join("words.wav");
         let speak = "espeak-ng -v en --stdout \"$0\" | sox -V1 -t wav - -r 8000 \"$1\"";
         ensure!(Command::new("sh").args(["-c", speak, text]).arg(&file).status()?.success());
         let words = envelope(&read_wav(&file)?);
         let second = &words[20..120];
-        eventually(&format!("'{text}' is heard"), PATIENCE, async || {
+        eventually(&format!("'{text}' is heard"), TIMEOUT, async || {
             tokio::time::sleep(std::time::Duration::from_millis(200)).await;
             let samples: Vec<_> = heard()
                 .as_chunks()
@@ -178,7 +179,7 @@ pub(super) async fn requests(
     count: usize,
     fits: impl Fn(&Value) -> bool,
 ) -> Result<Vec<Value>> {
-    eventually("the app is asked", PATIENCE, async || {
+    eventually("the app is asked", TIMEOUT, async || {
         let log = app.log_tail(usize::MAX);
         let found: Vec<Value> =
             log.lines().filter_map(|line| serde_json::from_str(line).ok()).filter(&fits).collect();

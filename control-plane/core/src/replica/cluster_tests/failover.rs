@@ -97,7 +97,8 @@ const LONG: u64 = 2_500;
 #[test]
 fn leadership_goes_home_when_all_is_calm_and_stays_there() {
     let (mut sim, leader) = settled();
-    let (home, third) = (others(leader).next().unwrap(), others(leader).last().unwrap());
+    let home = others(leader).next().unwrap();
+    let third = others(leader).last().unwrap();
     let member = |id| {
         let priority = if id == home { 10 } else { 0 };
         ClusterMember { node_id: id, priority, ..ClusterMember::default() }

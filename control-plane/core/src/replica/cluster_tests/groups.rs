@@ -156,7 +156,8 @@ fn a_reservation_is_found_by_its_id_alone() {
     let mut mesh = Mesh::new(10);
     mesh.send(block("+441632960000", 10, "GB")).unwrap();
     mesh.settle();
-    let (tenant, pick) = ("acme".to_owned(), any_of("GB"));
+    let tenant = "acme".to_owned();
+    let pick = any_of("GB");
     let reserve = ReserveNumbers { tenant: tenant.clone(), pick, duration_ms: 0 };
     let sent = mesh.send(Kind::ReserveNumbers(reserve)).unwrap();
     mesh.settle();

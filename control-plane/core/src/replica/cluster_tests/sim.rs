@@ -580,7 +580,8 @@ impl Sim {
     fn read(&mut self) {
         let id = NODES[self.rng.below(3) as usize];
         self.sequence += 1;
-        let (read, floor) = (self.sequence, self.acknowledged);
+        let read = self.sequence;
+        let floor = self.acknowledged;
         let Some(replica) = self.nodes.get_mut(&id).and_then(|n| n.replica.as_mut()) else {
             return;
         };

@@ -52,7 +52,8 @@ impl<S: Store> State<S> {
         edit: &DestinationEdit,
         step: &mut Step,
     ) -> Answer {
-        let (subject, now_ms) = (&edit.subject, self.log_time_ms());
+        let subject = &edit.subject;
+        let now_ms = self.log_time_ms();
         let stored = self.tables.get::<DestinationRules>(subject);
         if edit.delete {
             if stored.is_none() {

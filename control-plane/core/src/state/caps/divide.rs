@@ -13,7 +13,8 @@ pub(super) fn divide(total: u32, wants: &[u32]) -> Vec<u32> {
         spare -= *part;
     }
     let even = spare / 2 / count.max(1);
-    let (weighted, weights) = (spare - even * count, parts.iter().sum::<u64>() + count);
+    let weighted = spare - even * count;
+    let weights = parts.iter().sum::<u64>() + count;
     for part in &mut parts {
         let more = even + weighted * (*part + 1) / weights;
         *part += more;

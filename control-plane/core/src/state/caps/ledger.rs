@@ -46,13 +46,16 @@ impl Lease<'_> {
     /// Enters the report, and returns the POP's new limits.
     pub(super) fn settle(&self, ledger: &mut CapLedger) -> Vec<u32> {
         if ledger.day < self.now_ms / DAY_MS {
-            (ledger.day, ledger.spent_seconds) = (self.now_ms / DAY_MS, 0);
+            ledger.day = self.now_ms / DAY_MS;
+            ledger.spent_seconds = 0;
         }
         self.park_lost_shares(ledger);
         let mut own = self.take_own_share(ledger);
         let counted_ms = ledger.parked_ms.saturating_add(PARKED_MS);
         if ledger.shares.iter().chain([&own]).all(|share| share.heard_ms >= counted_ms) {
-            (ledger.parked_calls, ledger.parked_setups, ledger.parked_ms) = (0, 0, 0);
+            ledger.parked_calls = 0;
+            ledger.parked_setups = 0;
+            ledger.parked_ms = 0;
         }
         let mut limits = Vec::new();
         for (meter, most) in self.cap.limits().into_iter().enumerate() {
@@ -90,8 +93,8 @@ impl Lease<'_> {
         ledger.spent_seconds = ledger.spent_seconds.saturating_add(spent);
         if said.moved_calls > old.moved_calls {
             let moved = narrow(said.moved_calls - old.moved_calls);
-            (ledger.parked_calls, ledger.parked_ms) =
-                (ledger.parked_calls.saturating_add(moved), now_ms);
+            ledger.parked_calls = ledger.parked_calls.saturating_add(moved);
+            ledger.parked_ms = now_ms;
         }
         let wants_more = said
             .meters
@@ -124,7 +127,8 @@ impl Lease<'_> {
     }
 
     fn fair_part(&self, others: &CapLedger, own: &CapShare, meter: usize, mut total: u32) -> u32 {
-        let (none, mut sharers) = (CapShare::default(), Vec::new());
+        let none = CapShare::default();
+        let mut sharers = Vec::new();
         for pop in self.pops {
             let share = others.shares.iter().chain([own]).find(|share| share.pop_id == pop.pop_id);
             let share = share.unwrap_or(&none);

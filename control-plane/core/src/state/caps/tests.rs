@@ -27,7 +27,8 @@ impl Run {
 
     fn apply(&mut self, kind: Kind) -> outcome::Kind {
         self.now_ms += 1;
-        let (request_id, principal) = (self.now_ms.to_string(), "operator/anna".into());
+        let request_id = self.now_ms.to_string();
+        let principal = "operator/anna".into();
         let command = Command { request_id, principal, kind: Some(kind) };
         self.state.apply(self.now_ms, &command).outcome.kind.unwrap()
     }
@@ -156,7 +157,8 @@ fn the_first_call_of_an_account_gives_it_rules_that_notice_later_changes() {
     run.apply(Kind::PutTrunk(account("desk")));
     run.apply(Kind::PutTrunk(super::Trunk { profile: None, ..account("telco") }));
     for (trunk, to) in [("telco", "DE"), ("gone", "DE"), ("desk", "DE"), ("desk", "LV")] {
-        let (subject, destination) = (format!("trunk/{trunk}"), to.to_owned());
+        let subject = format!("trunk/{trunk}");
+        let destination = to.to_owned();
         let changes = vec![SuddenChange { subject, destination, ..<_>::default() }];
         run.apply(Kind::LeaseCaps(CapReport { changes, ..run.report("a", [0; 3]) }));
         run.now_ms += 8 * DAY_MS;

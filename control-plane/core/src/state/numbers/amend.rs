@@ -26,7 +26,9 @@ impl<S: Store> State<S> {
         from: u64,
         now_ms: u64,
     ) -> Result<(Vec<KnownNumbers>, Option<u64>), Rejected> {
-        let (mut known, mut work, nowhere) = (Vec::new(), 0, Shelf::default());
+        let mut known = Vec::new();
+        let mut work = 0;
+        let nowhere = Shelf::default();
         for run in sorted(blocks, &nowhere)?.iter().filter(|run| run.last >= from) {
             for part in self.parts(run.first.max(from), run.last) {
                 if work >= WORK_MAX {
@@ -136,7 +138,8 @@ impl<S: Store> State<S> {
     /// Returns the blocks in a range, cut to it.
     fn parts(&self, first: u64, last: u64) -> impl Iterator<Item = Block> + '_ {
         self.blocks_in(first, last).map(move |block| {
-            let (first, last) = (first.max(block.first), last.min(block.last));
+            let first = first.max(block.first);
+            let last = last.min(block.last);
             Block { first, last, record: BlockRecord { count: last - first + 1, ..block.record } }
         })
     }

@@ -69,7 +69,8 @@ impl<S: Store> State<S> {
         };
         let mut near = Vec::new();
         for digits in 1..=15 {
-            let (low, high) = (10u64.pow(digits - 1), 10u64.pow(digits) - 1);
+            let low = 10u64.pow(digits - 1);
+            let high = 10u64.pow(digits) - 1;
             let at = resized(destination, digits);
             let below = owners.highest(head, low..=at);
             let above = owners.lowest(head, at + 1..=high);

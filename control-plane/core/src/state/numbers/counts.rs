@@ -105,7 +105,8 @@ impl<S: Store> State<S> {
         if again == self.index {
             return Ok(());
         }
-        let (is, should) = (format!("{:?}", self.index), format!("{again:?}"));
+        let is = format!("{:?}", self.index);
+        let should = format!("{again:?}");
         let differ = is.bytes().zip(should.bytes()).take_while(|(a, b)| a == b).count();
         let part = |text: &str| {
             let shown = text.get(differ.saturating_sub(80)..).unwrap_or_default();

@@ -18,7 +18,8 @@ impl<S: Store> State<S> {
         step: &mut Step,
     ) -> Answer {
         let numbers = run(&block.e164, block.count)?;
-        let (mut present, mut absent) = (Vec::new(), Vec::new());
+        let mut present = Vec::new();
+        let mut absent = Vec::new();
         for number in numbers.clone() {
             match self.current(number, now_ms, step) {
                 Ok(found) => {

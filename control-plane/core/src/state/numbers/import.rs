@@ -89,7 +89,8 @@ impl<S: Store> State<S> {
         };
         let mut again = Vec::new();
         for block in self.blocks_in(run.first, run.last) {
-            let (from, to) = (run.first.max(block.first), run.last.min(block.last));
+            let from = run.first.max(block.first);
+            let to = run.last.min(block.last);
             let mut next = from;
             for (number, record) in self.touched_in(from, to) {
                 let found = super::store::found(number, &block.record, Some(record));

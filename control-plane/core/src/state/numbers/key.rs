@@ -54,7 +54,8 @@ pub(crate) fn windows(prefix: &str) -> Vec<RangeInclusive<u64>> {
 
 /// Returns how many digits two numbers have in common at the beginning.
 pub(crate) fn common_prefix(a: u64, b: u64) -> u32 {
-    let (mut a, mut b) = (a, b);
+    let mut a = a;
+    let mut b = b;
     let (long_a, long_b) = (length(a), length(b));
     a /= 10u64.pow(long_a.saturating_sub(long_b));
     b /= 10u64.pow(long_b.saturating_sub(long_a));

@@ -20,7 +20,8 @@ impl Ranges {
         if first > last {
             return;
         }
-        let (mut first, mut last) = (first, last);
+        let mut first = first;
+        let mut last = last;
         // Whatever begins up to just after the end and reaches our beginning melts in.
         while let Some((&start, &end)) = self.map.range(..=last.saturating_add(1)).next_back() {
             if end.saturating_add(1) < first {

@@ -148,13 +148,15 @@ impl<S: Store> State<S> {
     fn list_blocks(&self, page: &mut Page<'_>) -> Option<String> {
         let from = page.query.after.and_then(|after| after.parse().ok()).unwrap_or(1u64);
         for window in key::windows(page.query.prefix.unwrap_or_default()) {
-            let (first, last) = (from.max(*window.start()), *window.end());
+            let first = from.max(*window.start());
+            let last = *window.end();
             if first > last {
                 continue;
             }
             for block in self.blocks_in(first, last) {
                 page.work += 1;
-                let (first, last) = (first.max(block.first), last.min(block.last));
+                let first = first.max(block.first);
+                let last = last.min(block.last);
                 let shelf = self.index.numbers.shelf(block.record.shelf);
                 if shelf.is_some_and(|shelf| shelf.fits(&page.shelf))
                     && let Some(next) = self.list_block(page, &block, first, last)

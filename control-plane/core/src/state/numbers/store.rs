@@ -170,7 +170,8 @@ impl<S: Store> State<S> {
             record.generation = record.generation.saturating_add(1);
         }
         record.version = old.record.version.saturating_add(1);
-        let (number, shelf) = (old.number, old.shelf);
+        let number = old.number;
+        let shelf = old.shelf;
         if old.touched {
             self.index.remove_number(number, shelf, &old.record);
         }
@@ -300,7 +301,8 @@ impl<S: Store> State<S> {
     pub(crate) fn carve(&mut self, first: u64, last: u64) {
         let blocks: Vec<Block> = self.blocks_in(first, last).collect();
         for block in blocks {
-            let (from, to) = (first.max(block.first), last.min(block.last));
+            let from = first.max(block.first);
+            let to = last.min(block.last);
             self.tables.delete::<BlockRecord>(key::bytes(block.first));
             self.index.numbers.shrink(block.record.shelf, to - from + 1);
             self.index.numbers.blocks = self.index.numbers.blocks.saturating_sub(1);

@@ -118,7 +118,8 @@ where
 {
     fn step(&mut self, back: bool) -> Option<(Seen<'a, B>, Seen<'a, B>)> {
         loop {
-            let (below, written) = (self.below.next(back), self.written.next(back));
+            let below = self.below.next(back);
+            let written = self.written.next(back);
             let order = match (&*below, &*written) {
                 (None, None) => return None,
                 (Some(_), None) => Ordering::Less,

@@ -45,7 +45,10 @@ enum Op {
 
 fn ops() -> impl Strategy<Value = Vec<Op>> {
     // The range crosses from 99 to 100, where numbers get another digit.
-    let (n, t, p, id) = (|| 92u64..106, || 0u8..3, || 0u8..2, || 1u64..6);
+    let n = || 92u64..106;
+    let t = || 0u8..3;
+    let p = || 0u8..2;
+    let id = || 1u64..6;
     let few = || proptest::collection::btree_set(n(), 1..4);
     let wait =
         prop_oneof![Just(1), Just(20 * 60_000), Just(DAY), Just(29 * DAY), Just(QUARANTINE_MS)];
@@ -126,7 +129,8 @@ fn command(op: &Op) -> Option<Kind> {
     let count = |count: u64| u32::try_from(count).unwrap();
     Some(match op.clone() {
         Op::Import(first, count, p) => {
-            let (first, shelf) = (e164(first), shelf(p));
+            let first = e164(first);
+            let shelf = shelf(p);
             let block = Block { first, count, shelf, ..Block::default() };
             Kind::ImportBlocks(ImportBlocks { blocks: vec![block] })
         }
@@ -142,11 +146,13 @@ fn command(op: &Op) -> Option<Kind> {
         }),
         Op::TakeReserved(t, id, shown) => allocate(t, None, Some(id), shown),
         Op::Extend(t, id) => {
-            let (reservation_id, tenant) = (format!("res-{id}"), tenant(t));
+            let reservation_id = format!("res-{id}");
+            let tenant = tenant(t);
             Kind::ExtendReservation(ExtendReservation { reservation_id, tenant, duration_ms: 0 })
         }
         Op::Cancel(t, id) => {
-            let (reservation_id, tenant) = (format!("res-{id}"), tenant(t));
+            let reservation_id = format!("res-{id}");
+            let tenant = tenant(t);
             Kind::CancelReservation(CancelReservation { reservation_id, tenant })
         }
         Op::Release(t, n, generation) => {
@@ -164,7 +170,8 @@ fn command(op: &Op) -> Option<Kind> {
             ..TransferNumber::default()
         }),
         Op::Activate(t, n) => {
-            let (e164, compliance) = (e164(n), shows(&format!("b-{t}")));
+            let e164 = e164(n);
+            let compliance = shows(&format!("b-{t}"));
             let activate = ActivateNumber { e164, tenant: tenant(t), compliance, expect: None };
             Kind::ActivateNumber(activate)
         }
@@ -174,21 +181,26 @@ fn command(op: &Op) -> Option<Kind> {
             bundle(&format!("b-{t}"), &tenant(t), status)
         }
         Op::Block(n, c, p) => {
-            let (e164, count, shelf) = (e164(n), count(c), shelf(p));
+            let e164 = e164(n);
+            let count = count(c);
+            let shelf = shelf(p);
             Kind::BlockNumbers(BlockNumbers { e164, count, shelf, ..BlockNumbers::default() })
         }
         Op::Unblock(n, c) => {
-            let (e164, count) = (e164(n), count(c));
+            let e164 = e164(n);
+            let count = count(c);
             Kind::UnblockNumbers(UnblockNumbers { e164, count, expect: None })
         }
         Op::Decommission(n, c) => {
-            let (e164, count) = (e164(n), count(c));
+            let e164 = e164(n);
+            let count = count(c);
             Kind::DecommissionNumbers(DecommissionNumbers { e164, count, expect: None })
         }
         Op::PortIn(t, numbers, p) => port(t, PortDirection::In, &numbers, Some(p)),
         Op::PortOut(t, numbers) => port(t, PortDirection::Out, &numbers, None),
         Op::Event(id, event, foc_ms) => {
-            let (port_order_id, rest) = (format!("port-{id}"), RecordPortEvent::default());
+            let port_order_id = format!("port-{id}");
+            let rest = RecordPortEvent::default();
             Kind::RecordPortEvent(RecordPortEvent { port_order_id, event, foc_ms, ..rest })
         }
         Op::Wait(_) | Op::Again(_) => return None,
@@ -265,8 +277,8 @@ fn compare(state: &State, paper: &Paper) {
     assert_eq!(listed, paper.lines.keys().map(|n| e164(*n)).collect::<Vec<_>>());
     for (number, line) in page.numbers.into_iter().zip(paper.lines.values()) {
         let is = (number.state(), number.tenant.as_str(), number.generation, number.pool.as_str());
-        let (owner, pool) =
-            (line.tenant.map(tenant).unwrap_or_default(), format!("pool-{}", line.pool));
+        let owner = line.tenant.map(tenant).unwrap_or_default();
+        let pool = format!("pool-{}", line.pool);
         assert_eq!(is, (line.state, owner.as_str(), line.generation, pool.as_str()), "{number:?}");
         let until = match line.state {
             NumberState::Reserved => paper.held[&line.paper].until,

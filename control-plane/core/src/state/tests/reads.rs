@@ -9,7 +9,9 @@ use super::*;
 
 /// Returns the numbers of all pages of a query, and how many pages there were.
 fn all(state: &State, query: NumberQuery<'_>) -> (Vec<String>, usize) {
-    let (mut found, mut pages, mut after) = (Vec::new(), 0, None::<String>);
+    let mut found = Vec::new();
+    let mut pages = 0;
+    let mut after = None::<String>;
     loop {
         let page = state.numbers(NumberQuery { after: after.as_deref(), ..query });
         assert!(page.numbers.len() <= query.limit);

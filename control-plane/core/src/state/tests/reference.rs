@@ -95,7 +95,8 @@ impl Paper {
         if owner(line.state, line.tenant) != owner(state, tenant) {
             line.generation += 1;
         }
-        let (generation, pool) = (line.generation, line.pool);
+        let generation = line.generation;
+        let pool = line.pool;
         *line = Line { state, tenant, generation, until: 0, pool, paper: 0, shows: false };
     }
 
@@ -164,7 +165,8 @@ impl Paper {
         numbers.iter().try_for_each(|n| self.line(*n).map(|_| ()))?;
         for number in numbers {
             let line = self.line(*number)?;
-            let (state, own) = (line.state, line.tenant == Some(t));
+            let state = line.state;
+            let own = line.tenant == Some(t);
             if in_use(state) {
                 return Err(Reason::NumberAllocated);
             }
@@ -194,7 +196,8 @@ impl Paper {
         let numbers = self.lowest(pool, count)?;
         self.quota(t, 0, count)?;
         self.papers += 1;
-        let (paper, until) = (self.papers, self.now + RESERVATION_MS);
+        let paper = self.papers;
+        let until = self.now + RESERVATION_MS;
         let all = numbers.iter().copied().collect();
         self.held.insert(paper, Held { tenant: t, numbers: all, until, extended: 0 });
         for number in &numbers {
@@ -254,7 +257,8 @@ impl Paper {
     }
 
     fn rest(&mut self, number: u64) {
-        let (tenant, until) = (self.lines[&number].tenant, self.now + QUARANTINE_MS);
+        let tenant = self.lines[&number].tenant;
+        let until = self.now + QUARANTINE_MS;
         self.set(number, Quarantine, tenant);
         self.change(number, |l| l.until = until);
     }
@@ -305,7 +309,8 @@ impl Paper {
         self.approved.insert(t);
         for line in self.lines.values_mut() {
             if line.state == Pending && line.tenant == Some(t) && line.shows {
-                (line.state, line.until) = (Active, 0);
+                line.state = Active;
+                line.until = 0;
             }
         }
     }

@@ -159,7 +159,8 @@ fn reservations_end_are_extended_twice_and_are_allocated_in_part() {
     let outcome = run.apply(Kind::AllocateNumbers(part));
     assert_eq!(reason(&outcome), Some(Reason::IllegalTransition), "not held any more");
     let extend = |duration_ms| {
-        let (reservation_id, tenant) = ("res-1".into(), "acme".into());
+        let reservation_id = "res-1".into();
+        let tenant = "acme".into();
         Kind::ExtendReservation(ExtendReservation { reservation_id, tenant, duration_ms })
     };
     assert_eq!(reason(&run.apply(extend(8 * DAY))), Some(Reason::Invalid));
@@ -292,7 +293,8 @@ fn ports_follow_the_carriers() {
     let state = |run: &Run| run.state.port_order(id).unwrap().state();
     let foc = |foc_ms| {
         let event = PortEvent::FocConfirmed.into();
-        let (port_order_id, rest) = (id.into(), RecordPortEvent::default());
+        let port_order_id = id.into();
+        let rest = RecordPortEvent::default();
         Kind::RecordPortEvent(RecordPortEvent { port_order_id, event, foc_ms, ..rest })
     };
     assert_eq!(

@@ -81,7 +81,8 @@ pub(super) fn named(e164: &str) -> Option<NumberPick> {
 
 fn from_reservation(tenant: &str) -> Kind {
     let reservation_id = "res-1".into();
-    let (tenant, all) = (tenant.into(), AllocateNumbers::default());
+    let tenant = tenant.into();
+    let all = AllocateNumbers::default();
     Kind::AllocateNumbers(AllocateNumbers { tenant, reservation_id, ..all })
 }
 
@@ -98,7 +99,8 @@ fn order(direction: PortDirection) -> Kind {
 
 pub(super) fn event(id: &str, event: PortEvent) -> Kind {
     let event = event.into();
-    let (port_order_id, rest) = (id.into(), RecordPortEvent::default());
+    let port_order_id = id.into();
+    let rest = RecordPortEvent::default();
     Kind::RecordPortEvent(RecordPortEvent { port_order_id, event, ..rest })
 }
 
@@ -144,14 +146,16 @@ fn block() -> Kind {
 }
 
 fn reserve() -> Kind {
-    let (tenant, pick) = ("acme".into(), named(IT));
+    let tenant = "acme".into();
+    let pick = named(IT);
     Kind::ReserveNumbers(ReserveNumbers { tenant, pick, duration_ms: 0 })
 }
 
 /// Builds a mesh whose number is in this state, of acme where it is somebody's.
 fn world(state: NumberState) -> Run {
     let mut run = Run::new();
-    let (import, allocate) = (import_block(IT, 1, "p"), allocate("acme", IT));
+    let import = import_block(IT, 1, "p");
+    let allocate = allocate("acme", IT);
     let (port_in, port_out) = (order(PortDirection::In), order(PortDirection::Out));
     let submitted = event("port-1", PortEvent::Submitted);
     let steps = match state {
@@ -181,7 +185,8 @@ fn world(state: NumberState) -> Run {
 
 fn command(name: &str) -> Kind {
     let e164 = || IT.to_owned();
-    let (acme, bob) = (|| "acme".to_owned(), || "bob".to_owned());
+    let acme = || "acme".to_owned();
+    let bob = || "bob".to_owned();
     let activate = |compliance| {
         Kind::ActivateNumber(ActivateNumber {
             e164: e164(),

@@ -33,7 +33,9 @@ impl Calls<'_> {
     }
 
     fn media(&self) -> Vec<Finding> {
-        let (id, common, mut found) = (self.id, self.trunk.examined.div_ceil(COMMON), Vec::new());
+        let id = self.id;
+        let common = self.trunk.examined.div_ceil(COMMON);
+        let mut found = Vec::new();
         let fix = "See that the carrier can reach the address in our SDP, and that no firewall drops its media.";
         let finding =
             Finding::new("no_audio", "Its calls are answered, but no media comes from it.", fix);
@@ -78,7 +80,9 @@ impl Calls<'_> {
     }
 
     fn setup(&self, is_cordoned: bool) -> Vec<Finding> {
-        let (id, common, mut found) = (self.id, self.trunk.examined.div_ceil(COMMON), Vec::new());
+        let id = self.id;
+        let common = self.trunk.examined.div_ceil(COMMON);
+        let mut found = Vec::new();
         let fix =
             format!("Make both sides agree: meshctl trunks set {id} codecs=… media_encryption=…");
         let sentence = "Calls fail with 488: the two sides share no codec, or differ on SRTP.";
@@ -118,7 +122,8 @@ impl Calls<'_> {
     }
 
     fn timers(&self) -> Vec<Finding> {
-        let (id, mut found) = (self.id, Vec::new());
+        let id = self.id;
+        let mut found = Vec::new();
         let fix = "See that the peer can reach our Contact; behind NAT, set [sip] advertise.";
         let finding = Finding::new(
             "ack_missing",
@@ -174,7 +179,8 @@ impl Calls<'_> {
 
     /// Makes the finding if the symptom showed at least so often, and is not mended.
     fn often(&self, symptom: Symptom, least: u64, finding: Finding) -> Option<Finding> {
-        let (seen, examined) = (self.seen(symptom)?, self.trunk.examined);
+        let seen = self.seen(symptom)?;
+        let examined = self.trunk.examined;
         let gap = examined.saturating_sub(seen.calls_since).checked_div(seen.count)?.max(1);
         if self.only.is_none() && (seen.count < least || seen.calls_since / MENDED >= gap) {
             return None;

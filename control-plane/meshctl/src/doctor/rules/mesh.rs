@@ -40,7 +40,8 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
         found.push(finding.because(format!("its POPs: {}", pops.join(", "))).of_trunk(id));
     }
     for change in &facts.changes {
-        let (subject, destination) = (&change.subject, &change.destination);
+        let subject = &change.subject;
+        let destination = &change.destination;
         let what = if change.is_surge { "far more minutes than usual" } else { "its first call" };
         let flag = subject.replace('/', " ");
         let fix = format!(

@@ -30,7 +30,8 @@ pub(super) fn judge(site: &Site, facts: &Facts) -> Vec<Finding> {
     }
     let Some(told) = &site.facts else { return found };
     for (id, of) in &told.trunks {
-        let (is_account, only) = (facts.accounts.contains(id), facts.call.as_deref());
+        let is_account = facts.accounts.contains(id);
+        let only = facts.call.as_deref();
         let mut own = Calls { id, trunk: of, is_account, only }.judge(site.is_cordoned);
         trunk::judge(id, of, &mut own);
         found.extend(own.into_iter().map(|one| one.of_trunk(id)));
@@ -147,7 +148,8 @@ fn sound(told: &PopFacts) -> Vec<Finding> {
             .last_seen(drops.last_seconds_ago),
         );
     }
-    let (bad, rated) = (told.count(RATED_BAD), told.count(RATED).count);
+    let bad = told.count(RATED_BAD);
+    let rated = told.count(RATED).count;
     if bad.count >= 12 && bad.count >= rated / 10 {
         let fix = "meshctl call list, then meshctl call show ID: it tells the carrier's side from the path between POPs.";
         found.push(
@@ -184,8 +186,8 @@ fn risks(told: &PopFacts, facts: &Facts) -> Vec<Finding> {
         add("view_stale", "It routes by old data.", fix, vec![evidence.to_owned()]);
     }
     if let Some(free) = told.host.disk_free_bytes.filter(|free| *free < DISK_LOW_BYTES) {
-        let (fix, evidence) =
-            ("Make room on the disk of [pop] data_dir.", format!("{} are free", bytes(free)));
+        let fix = "Make room on the disk of [pop] data_dir.";
+        let evidence = format!("{} are free", bytes(free));
         add("disk_low", "Call records will soon find no room.", fix, vec![evidence]);
     }
     let living =

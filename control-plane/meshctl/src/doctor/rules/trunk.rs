@@ -76,7 +76,8 @@ fn addresses(id: &str, echo: &Reflection) -> Option<Finding> {
         );
     }
     let seen = echo.seen.filter(|seen| Some(*seen) != echo.local)?;
-    let (mut tables, mut evidence) = (Vec::new(), vec![format!("it sees us at {seen}")]);
+    let mut tables = Vec::new();
+    let mut evidence = vec![format!("it sees us at {seen}")];
     for (table, place, told) in
         [("[sip]", "Contact", &echo.told_sip), ("[media]", "SDP", &echo.told_media)]
     {

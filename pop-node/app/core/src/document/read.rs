@@ -147,7 +147,8 @@ impl Reader<'_> {
             }
             "Say" => {
                 let text = flatten(verb).split_whitespace().collect::<Vec<_>>().join(" ");
-                let (voice, language) = (take_name(verb, "voice")?, take_name(verb, "language")?);
+                let voice = take_name(verb, "voice")?;
+                let language = take_name(verb, "language")?;
                 match text.chars().count() {
                     0 => return Ok(Output::Pause { frames: 0 }),
                     1..=TEXT_CHARS_MAX => Prompt::Say(Phrase { text, voice, language }),

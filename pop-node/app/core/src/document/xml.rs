@@ -33,14 +33,16 @@ impl Place {
     fn advance(&mut self, xml: &str, offset: usize) {
         for (at, byte) in xml.bytes().enumerate().take(offset).skip(self.offset) {
             if byte == b'\n' {
-                (self.lines_before, self.line_start) = (self.lines_before + 1, at + 1);
+                self.lines_before = self.lines_before + 1;
+                self.line_start = at + 1;
             }
         }
         self.offset = self.offset.max(offset);
     }
 
     fn blame(self, reason: Reason, what: &str) -> Fault {
-        let (line, column) = (self.lines_before + 1, self.offset - self.line_start + 1);
+        let line = self.lines_before + 1;
+        let column = self.offset - self.line_start + 1;
         reason.because(format_args!("line {line}, column {column}: {what}"))
     }
 }
@@ -55,7 +57,8 @@ pub(super) fn parse(xml: &str) -> Result<Element, Fault> {
 fn read(xml: &str, place: &mut Place) -> Result<Element, String> {
     let mut reader = Reader::from_str(xml);
     reader.config_mut().expand_empty_elements = true;
-    let (mut current, mut parents) = (Element::default(), Vec::new());
+    let mut current = Element::default();
+    let mut parents = Vec::new();
     loop {
         place.advance(xml, reader.buffer_position() as usize);
         match reader.read_event().map_err(|error| error.to_string())? {
@@ -144,7 +147,8 @@ impl Element {
         let Some(text) = self.take(name) else { return Ok(None) };
         let number = text.parse().ok().filter(|number| range.contains(number));
         number.map(Some).ok_or_else(|| {
-            let (least, most) = (range.start(), range.end());
+            let least = range.start();
+            let most = range.end();
             self.refuse(&format!("{name}=\"{text}\": write a whole number from {least} to {most}"))
         })
     }

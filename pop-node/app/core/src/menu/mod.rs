@@ -68,7 +68,8 @@ impl<'a> Visit<'a> {
 
     /// Returns the verbs of the first step from this one on that does something.
     fn enter(&mut self, mut name: &'a str) -> Result<String, String> {
-        (self.tried, self.typed) = (0, String::new());
+        self.tried = 0;
+        self.typed = String::new();
         for _ in 0..=self.menu.steps.len() {
             if name.is_empty() {
                 return Ok(HANGUP.into());
@@ -105,7 +106,8 @@ impl<'a> Visit<'a> {
             return self.enter(&key.step);
         }
         if digits.is_empty() || self.count_missing_keys(step).is_none() {
-            (self.tried, self.typed) = (self.tried.saturating_add(1), String::new());
+            self.tried = self.tried.saturating_add(1);
+            self.typed = String::new();
         }
         if self.tried >= or_default(step.tries, TRIES) {
             return self.enter(&step.next);
@@ -133,8 +135,8 @@ impl<'a> Visit<'a> {
             let seconds = or_default(step.seconds, RING_S);
             format!("{prompt}<Dial action='{action}' timeout='{seconds}'>{targets}</Dial>")
         } else if !step.voicemail.is_empty() {
-            let (to, seconds) =
-                (quick_xml::escape::escape(&step.voicemail), or_default(step.seconds, MESSAGE_S));
+            let to = quick_xml::escape::escape(&step.voicemail);
+            let seconds = or_default(step.seconds, MESSAGE_S);
             // A Record that hears nothing goes on with the next verb.
             format!(
                 "{prompt}<Record action='{action}' sendTo='{to}' maxLength='{seconds}'/>\

@@ -103,7 +103,8 @@ impl Record {
     }
 
     pub(super) fn describe(&self) -> Value {
-        let (account, kept) = (account(&self.tenant), &self.kept);
+        let account = account(&self.tenant);
+        let kept = &self.kept;
         let seconds =
             |end: u64| end.saturating_sub(self.answered_unix_ms.unwrap_or(end)).div_ceil(1_000);
         json!({

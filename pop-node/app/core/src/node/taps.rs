@@ -104,7 +104,8 @@ impl Node {
     /// A recording of so many milliseconds is in its store, or did not get there in time.
     pub fn handle_stored(&mut self, awaited: &Awaited, stored: Result<u32, String>, now: Instant) {
         let &Awaited { id, call, ref app, .. } = awaited;
-        let (number, length_ms) = (id.number(), stored.as_ref().ok().copied());
+        let number = id.number();
+        let length_ms = stored.as_ref().ok().copied();
         let seconds = length_ms.unwrap_or_default().div_ceil(1_000);
         let (kind, status, input) = match stored {
             Ok(_) => (RECORDING_STORED, "completed", Input::RecordingStored { number, seconds }),

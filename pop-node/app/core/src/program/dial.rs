@@ -45,10 +45,12 @@ impl Program {
     /// The callee's answer answers the caller, too.
     pub(super) fn bridge(&mut self) {
         let Stage::Dialling(verb) = &self.stage else { return };
-        let (recording, now) = (verb.recording.clone(), self.unix_ms());
+        let recording = verb.recording.clone();
+        let now = self.unix_ms();
         self.state.bridged_unix_ms.get_or_insert(now);
         self.state.answered_unix_ms.get_or_insert(now);
-        (self.context.answered, self.unsaved) = (true, true);
+        self.context.answered = true;
+        self.unsaved = true;
         if let Err(fault) = self.start_recording_of_verb(recording) {
             self.note(fault);
         }
@@ -78,8 +80,8 @@ impl Program {
     pub(super) fn finish_dial(&mut self, status: DialStatus, seconds: u32) {
         let Stage::Dialling(verb) = replace(&mut self.stage, Stage::Next) else { return };
         self.state.callee_busy = status == DialStatus::Busy;
-        let (seconds, bridged) =
-            (seconds.to_string(), (status == DialStatus::Completed).to_string());
+        let seconds = seconds.to_string();
+        let bridged = (status == DialStatus::Completed).to_string();
         let status = match status {
             DialStatus::Completed => "completed",
             DialStatus::Busy => "busy",

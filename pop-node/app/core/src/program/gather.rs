@@ -3,7 +3,7 @@
 use std::mem::{replace, take};
 
 use super::player::Player;
-use super::{Outbox, PATIENCE_FRAMES, Program, Stage};
+use super::{JOB_TIMEOUT_FRAMES, Outbox, Program, Stage};
 use crate::document::Gather;
 use crate::job::{Fault, Job, JobId, Reason, Utterance};
 use crate::sound::{Frame, RATE, SILENCE, VoiceDetector};
@@ -36,7 +36,8 @@ impl Gathering {
     pub(super) fn rewind(&mut self) {
         if self.transcription.is_none() {
             self.player.rewind();
-            (self.waited, self.voice) = (0, VoiceDetector::default());
+            self.waited = 0;
+            self.voice = VoiceDetector::default();
         }
     }
 
@@ -91,7 +92,7 @@ impl Program {
             return Ok(frame);
         }
         gathering.waited += 1;
-        if gathering.voice.has_spoken && gathering.waited > PATIENCE_FRAMES {
+        if gathering.voice.has_spoken && gathering.waited > JOB_TIMEOUT_FRAMES {
             return Err(Reason::Speech.because("no transcript came within 30 s"));
         }
         if !gathering.voice.has_spoken && gathering.waited > gathering.verb.timeout_frames {
@@ -116,8 +117,9 @@ impl Program {
         }
         gathering.player.stop();
         gathering.digits.push(key);
-        (gathering.waited, gathering.voice, gathering.transcription) =
-            (0, VoiceDetector::default(), None);
+        gathering.waited = 0;
+        gathering.voice = VoiceDetector::default();
+        gathering.transcription = None;
         if gathering.digits.len() >= gathering.verb.digits {
             self.finish_gather("", None);
         } else if !self.state.private {

@@ -40,7 +40,7 @@ use crate::sound::{FRAMES_A_SECOND, SILENCE, Timeline};
 pub const STATE_BYTES_MAX: usize = 24 << 10;
 pub const TICK: Duration = Duration::from_millis(20);
 /// A job may take this long. The shell gives up sooner, and knows better why.
-const PATIENCE_FRAMES: u32 = 30 * FRAMES_A_SECOND;
+const JOB_TIMEOUT_FRAMES: u32 = 30 * FRAMES_A_SECOND;
 /// A call that has ended waits this long to tell the app of its recordings.
 const LINGER_FRAMES: u32 = 120 * FRAMES_A_SECOND;
 const TYPED_AHEAD_MAX: usize = 32;
@@ -180,7 +180,8 @@ impl Program {
             Input::DialAnswered { .. } | Input::DialEnded { .. } | Input::DialForbidden { .. } => {}
             Input::Update(source) => {
                 self.interrupt();
-                (self.state.failures, self.idle_documents) = (0, 0);
+                self.state.failures = 0;
+                self.idle_documents = 0;
                 self.load(source);
             }
             Input::Suspended => self.suspended = true,
@@ -264,7 +265,8 @@ impl Program {
     /// Follows every event: runs verbs until one has to wait, and says what has changed.
     fn settle(&mut self) {
         while matches!(self.stage, Stage::Next) {
-            (self.frames, self.unsaved) = (0, true);
+            self.frames = 0;
+            self.unsaved = true;
             if let Err(fault) = self.begin_step() {
                 self.fail(fault);
             }
@@ -447,7 +449,8 @@ impl Program {
     }
 
     fn rejoin(&mut self) {
-        (self.suspended, self.unsaved) = (false, true);
+        self.suspended = false;
+        self.unsaved = true;
         match &mut self.stage {
             Stage::Playing(player) => player.rewind(),
             Stage::Gathering(gathering) => gathering.rewind(),
@@ -492,6 +495,8 @@ impl Program {
         self.stop_recordings(|_| true);
         self.tell_end();
         self.prompts = Prompts::default();
-        (self.stage, self.frames, self.suspended) = (Stage::Ended, 0, false);
+        self.stage = Stage::Ended;
+        self.frames = 0;
+        self.suspended = false;
     }
 }

@@ -1,6 +1,6 @@
 //! Say, Play and Pause: prompts are loaded ahead and played frame by frame.
 
-use super::{Effect, Outbox, PATIENCE_FRAMES};
+use super::{Effect, JOB_TIMEOUT_FRAMES, Outbox};
 use crate::document::Output;
 use crate::job::{Fault, Job, JobId, Prompt, Reason};
 use crate::sound::{FRAME, FRAMES_A_SECOND, Frame, SILENCE, Sound};
@@ -81,7 +81,8 @@ impl Player {
     }
 
     pub(super) fn rewind(&mut self) {
-        (self.frames, self.stopped) = (0, false);
+        self.frames = 0;
+        self.stopped = false;
     }
 
     /// Returns `None` when all is played.
@@ -104,7 +105,9 @@ impl Player {
                 self.frames += 1;
                 return Ok(frame);
             } else if self.at as usize + 1 < self.outputs.len() {
-                (self.at, self.frames, self.waited) = (self.at + 1, 0, 0);
+                self.at = self.at + 1;
+                self.frames = 0;
+                self.waited = 0;
             } else {
                 self.stop();
             }
@@ -114,7 +117,7 @@ impl Player {
 
     fn wait(&mut self) -> Result<Frame, Fault> {
         self.waited += 1;
-        if self.waited > PATIENCE_FRAMES {
+        if self.waited > JOB_TIMEOUT_FRAMES {
             return Err(Reason::Timeout.because("a prompt did not load within 30 s"));
         }
         Ok(SILENCE)

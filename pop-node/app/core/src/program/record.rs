@@ -84,7 +84,8 @@ impl Program {
         let Stage::Recording(mut message) = replace(&mut self.stage, Stage::Next) else { return };
         let action =
             message.verb.action.take().filter(|_| message.voice.has_spoken || digits.len() == 1);
-        let (seconds, recording) = (message.seconds(), self.stop_recording_of_verb());
+        let seconds = message.seconds();
+        let recording = self.stop_recording_of_verb();
         self.deliver(*message);
         let mut params = vec![("RecordingDuration", seconds.as_str()), ("Digits", digits)];
         params.extend(recording.iter().flat_map(name));
@@ -92,7 +93,8 @@ impl Program {
     }
 
     pub(super) fn deliver(&mut self, message: Message) {
-        let (seconds, key) = (message.seconds(), format!("{}-message", self.state.step));
+        let seconds = message.seconds();
+        let key = format!("{}-message", self.state.step);
         let mut params = vec![("RecordingDuration", seconds.as_str())];
         params.extend(self.recording_of_verb().into_iter().flat_map(name));
         let hook = message.verb.send_to.filter(|_| message.voice.has_spoken);
@@ -168,7 +170,9 @@ impl Program {
         else {
             return;
         };
-        (recording.sid, recording.url, self.unsaved) = (sid, url, true);
+        recording.sid = sid;
+        recording.url = url;
+        self.unsaved = true;
         if recording.tells_start {
             let recording = recording.clone();
             self.tell_recording(&recording, "in-progress", 0);
@@ -198,8 +202,8 @@ impl Program {
     }
 
     fn tell_recording(&mut self, recording: &Recording, status: &str, seconds: u32) {
-        let (seconds, key) =
-            (seconds.to_string(), format!("recording-{}-{status}", recording.number));
+        let seconds = seconds.to_string();
+        let key = format!("recording-{}-{status}", recording.number);
         let params =
             [name(recording), [("RecordingStatus", status), ("RecordingDuration", &seconds)]];
         self.notify(recording.callback.as_ref(), &key, params.as_flattened());

@@ -2,7 +2,7 @@
 
 use url::Url;
 
-use super::{Effect, PATIENCE_FRAMES, Program, Source, Stage};
+use super::{Effect, JOB_TIMEOUT_FRAMES, Program, Source, Stage};
 use crate::document::{Document, Hook};
 use crate::job::{Fault, Job, Method, Reason, Request};
 use crate::sound::{FRAMES_A_SECOND, Frame, SILENCE, ringback, tone};
@@ -76,7 +76,7 @@ impl Program {
     }
 
     pub(super) fn await_document(&mut self) -> Result<Frame, Fault> {
-        if self.frames > PATIENCE_FRAMES {
+        if self.frames > JOB_TIMEOUT_FRAMES {
             return Err(Reason::Timeout.because("no document came within 30 s"));
         }
         match self.frames.checked_sub(SLOW_FRAMES) {
@@ -102,7 +102,9 @@ impl Program {
                 if document.ignored > 0 {
                     self.outbox.push(Effect::Ignored(document.ignored));
                 }
-                (self.document, self.state.xml, self.stage) = (document, xml, Stage::Next);
+                self.document = document;
+                self.state.xml = xml;
+                self.stage = Stage::Next;
                 self.state.step_to(0);
             }
             Err(fault) => self.fail(fault),
@@ -114,7 +116,8 @@ impl Program {
         self.note(fault);
         self.interrupt();
         self.state.menu.clear();
-        (self.state.failures, self.idle_documents) = (self.state.failures + 1, 0);
+        self.state.failures = self.state.failures + 1;
+        self.idle_documents = 0;
         match (self.state.failures, post(&self.context.fallback_url)) {
             (1, fallback @ Some(_)) => {
                 self.proceed(fallback, &[]);
@@ -127,7 +130,8 @@ impl Program {
             _ => {
                 self.run("<Response/>".to_owned(), None);
                 self.answer();
-                (self.stage, self.frames) = (Stage::Failing, 0);
+                self.stage = Stage::Failing;
+                self.frames = 0;
             }
         }
     }

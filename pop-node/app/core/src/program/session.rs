@@ -85,7 +85,8 @@ impl Session {
             return;
         }
         self.sequence += 1;
-        let (number, sid) = (self.sequence, &self.stream.sid);
+        let number = self.sequence;
+        let sid = &self.stream.sid;
         self.jobs.push(Job::Send(format!(
             r#"{{"event":"{event}","sequenceNumber":"{number}","{event}":{body},"streamSid":"{sid}"}}"#
         )));
@@ -99,9 +100,11 @@ impl Session {
             Track::Inbound => &mut self.inbound_chunks,
             Track::Outbound => &mut self.outbound_chunks,
         };
-        let (ms, chunk) = (*chunks * 20, *chunks + 1);
+        let ms = *chunks * 20;
+        let chunk = *chunks + 1;
         *chunks = chunk;
-        let (track, payload) = (track_name(track), STANDARD.encode(frame.map(ulaw_encode)));
+        let track = track_name(track);
+        let payload = STANDARD.encode(frame.map(ulaw_encode));
         self.send(
             "media",
             &format_args!(r#"{{"track":"{track}","chunk":"{chunk}","timestamp":"{ms}","payload":"{payload}"}}"#),

@@ -102,8 +102,12 @@ impl State {
     }
 
     pub(super) fn step_to(&mut self, position: u32) {
-        (self.step, self.position, self.output) = (self.step + 1, position, 0);
-        (self.dialled, self.bridged_unix_ms, self.recording_of_verb) = (false, None, None);
+        self.step = self.step + 1;
+        self.position = position;
+        self.output = 0;
+        self.dialled = false;
+        self.bridged_unix_ms = None;
+        self.recording_of_verb = None;
         self.digits.clear();
     }
 

@@ -100,7 +100,8 @@ impl Channel {
         let ms = self.heard_ms..packet.at / TICKS_PER_MS;
         self.heard_ms = ms.end;
         self.holes.extend(cause.map(|cause| Hole { ms, cause }));
-        (self.run, self.next_number) = (Some(packet.run), packet.number);
+        self.run = Some(packet.run);
+        self.next_number = packet.number;
     }
 
     fn convert(&mut self, packet: &Tapped, encoding: Encoding) -> Option<Bytes> {

@@ -24,7 +24,8 @@ impl Decoding {
         if self.decoder.as_ref().is_none_or(|decoder| decoder.codec() != codec) {
             self.decoder = Decoder::new(codec, rate).ok();
         }
-        let (mut decoded, mut resampled) = (Vec::new(), Vec::new());
+        let mut decoded = Vec::new();
+        let mut resampled = Vec::new();
         self.decoder.as_mut()?.decode(payload, &mut decoded).ok()?;
         if rate == self.rate {
             return Some(decoded);

@@ -124,13 +124,16 @@ impl Recorders {
         let Order { id, tenant, domain } = Order::decode(&tap.purpose).ok_or("bad_message")?;
         let call = CallId::from_slice(&open.call_id).filter(|call| id.is_of(*call));
         let call = call.ok_or("bad_message")?;
-        let (stage, due) = (Stage::Fed(stream), now + PIECE);
+        let stage = Stage::Fed(stream);
+        let due = now + PIECE;
         if let Some(running) = self.running.get_mut(&id) {
             running.recorder.resume(tap.paused, clamp(open.age_ms), now);
-            (running.stage, running.due) = (stage, due);
+            running.stage = stage;
+            running.due = due;
         } else if self.running.len() < RECORDERS_MAX {
             let domain = view.domain(&domain).ok_or("unknown_domain")?;
-            let (store, public_key) = (domain.place.clone(), domain.public_key_pem.clone());
+            let store = domain.place.clone();
+            let public_key = domain.public_key_pem.clone();
             let subject = Subject { id, call, tenant, store, public_key };
             let recorder = Recorder::new(subject, tap, clamp(open.age_ms), now);
             self.running.insert(id, Running { recorder, stage, due });
@@ -165,7 +168,8 @@ impl Recorders {
     /// The POP says that the tap is over.
     pub fn end(&mut self, stream: StreamId, now: Instant) {
         if let Some(running) = self.find_fed(stream) {
-            (running.stage, running.due) = (Stage::Over, now + LINGER);
+            running.stage = Stage::Over;
+            running.due = now + LINGER;
         }
     }
 
@@ -190,7 +194,8 @@ impl Recorders {
                 }
                 Stage::Lost => {
                     self.pieces.push_back(running.recorder.take_all());
-                    (running.stage, running.due) = (Stage::Waiting, now + TAKEOVER);
+                    running.stage = Stage::Waiting;
+                    running.due = now + TAKEOVER;
                 }
                 Stage::Waiting | Stage::Over => ended.push(*id),
             }

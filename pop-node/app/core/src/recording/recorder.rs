@@ -180,7 +180,8 @@ fn interleave<const N: usize>(left: &[u8], right: &[u8]) -> Vec<u8> {
 
 /// Returns what pauses do not explain of a hole.
 fn outside(hole: Range<u32>, pauses: &[Range<u32>]) -> Vec<Range<u32>> {
-    let (mut rest, mut start) = (Vec::new(), hole.start);
+    let mut rest = Vec::new();
+    let mut start = hole.start;
     for pause in pauses.iter().filter(|pause| pause.start < hole.end && hole.start < pause.end) {
         rest.push(start..pause.start);
         start = pause.end;

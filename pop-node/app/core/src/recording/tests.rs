@@ -149,7 +149,8 @@ impl World {
         self.pop = media(self.generation.into());
         let domain = Domain { domain_id: "eu".into(), ..Domain::default() };
         let resources = vec![Resource { kind: Some(Kind::Domain(domain)) }];
-        let (mut view, cluster_id) = (View::default(), String::new());
+        let mut view = View::default();
+        let cluster_id = String::new();
         view.apply(ViewUpdate::Snapshot { cluster_id, revision: Revision(1), resources }).unwrap();
         for call in 0..self.calls {
             self.agree(2 * call, Codec::Pcma);
@@ -158,9 +159,12 @@ impl World {
             let purpose = order(call).encode().to_vec();
             let tap =
                 Some(CallTap { inbound: true, outbound: true, purpose, ..CallTap::default() });
-            let (call_id, age_ms) = (vec![call as u8; 16], self.ms.into());
+            let call_id = vec![call as u8; 16];
+            let age_ms = self.ms.into();
             let open = TapOpen { call_id, tap, lane: 0, age_ms };
-            let (pop, stream, now) = (self.pop_id(), self.stream(call), self.now());
+            let pop = self.pop_id();
+            let stream = self.stream(call);
+            let now = self.now();
             for node in &mut self.nodes {
                 node.media.listen(pop.clone(), stream);
                 node.recorders.open(stream, &open, &view, now).unwrap();
@@ -170,7 +174,9 @@ impl World {
     }
 
     fn pause(&mut self, call: u32, paused: bool) {
-        let (stream, since, age_ms) = (self.stream(call), self.now(), self.ms.into());
+        let stream = self.stream(call);
+        let since = self.now();
+        let age_ms = self.ms.into();
         let age = Age { was: Duration::from_millis(age_ms), then: since };
         let mut taps = Vec::new();
         for node in &mut self.nodes {
@@ -214,7 +220,8 @@ impl World {
     /// Lets 20 ms pass.
     fn step(&mut self) {
         self.ms += 20;
-        let (pop, now) = (self.pop_id(), self.now());
+        let pop = self.pop_id();
+        let now = self.now();
         while let Some(due) = self.pop.poll_timeout().filter(|due| *due <= now) {
             self.pop.handle_timeout(due);
         }
@@ -264,7 +271,8 @@ impl World {
     fn hang_up(&mut self) -> Merged {
         for call in 0..self.calls {
             self.pause(call, false);
-            let (stream, now) = (self.stream(call), self.now());
+            let stream = self.stream(call);
+            let now = self.now();
             self.nodes.iter_mut().for_each(|node| node.recorders.end(stream, now));
         }
         self.wait_until(self.ms + 200);
@@ -373,7 +381,8 @@ fn a_call_that_nobody_takes_over_is_kept_and_has_no_end() {
 
 #[test]
 fn keys_and_what_is_said_in_a_pause_never_leave_the_pop() {
-    let (key, secret) = ([7, 0x0a, 0x03, 0x20], [0xa7; 160]);
+    let key = [7, 0x0a, 0x03, 0x20];
+    let secret = [0xa7; 160];
     let mut world = World::new(1);
     world.talk_until(980);
     for leg in [0, 1] {
@@ -466,7 +475,8 @@ fn a_tone_keeps_its_pitch_and_level_whatever_codecs_follow_each_other() {
 
 #[test]
 fn a_codec_that_is_only_relayed_is_a_gap_that_says_so() {
-    let (mut world, codec) = (World::new(1), Codec::Relayed(Relayed::ALL[0]));
+    let mut world = World::new(1);
+    let codec = Codec::Relayed(Relayed::ALL[0]);
     world.talk_until(1_000);
     (0..2).for_each(|leg| world.agree(leg, codec));
     while world.ms < 2_000 {
@@ -480,7 +490,8 @@ fn a_codec_that_is_only_relayed_is_a_gap_that_says_so() {
 fn sides_stay_aligned_when_their_clocks_drift_or_jump() {
     let mut world = World::new(1);
     while world.ms < 400_000 {
-        let (ms, drift) = (world.ms, world.ms / 250);
+        let ms = world.ms;
+        let drift = world.ms / 250;
         // One clock is 500 ppm fast, the other as slow; that makes 400 ms. One also jumps.
         let jump = if ms > 1_000 { 1 << 30 } else { 0 };
         for (leg, error) in [(0, drift + jump), (1, drift.wrapping_neg())] {
@@ -501,8 +512,11 @@ fn sides_stay_aligned_when_their_clocks_drift_or_jump() {
 fn a_time_that_cannot_be_right_writes_no_hours_of_silence() {
     let mut world = World::new(1);
     world.talk_until(1_000);
-    let (stream, now, track) = (world.stream(0), world.now(), pop_media::media::Track::Inbound);
-    let (codec, payload) = (Codec::Pcma, Bytes::from_static(&[1; 160]));
+    let stream = world.stream(0);
+    let now = world.now();
+    let track = pop_media::media::Track::Inbound;
+    let codec = Codec::Pcma;
+    let payload = Bytes::from_static(&[1; 160]);
     let recorders = &mut world.nodes[0].recorders;
     recorders.handle_packet(
         Tapped { stream, track, run: 0, number: 0, at: u32::MAX, codec, payload },
@@ -520,7 +534,8 @@ fn a_redundant_copy_is_recorded_in_the_place_of_the_lost_packet() {
     for leg in [0, 1] {
         let params = LegParams { redundant: Some(99), ..params(leg, Codec::Pcma) };
         world.command(&MediaCommand::SetLeg { leg: LegId(leg.into()), params });
-        let (mut payload, copy) = (Vec::new(), [word(leg, 1_000); 160]);
+        let mut payload = Vec::new();
+        let copy = [word(leg, 1_000); 160];
         red::write(&mut payload, 8, [(160, &copy[..])].into_iter(), &[word(leg, 1_020); 160]);
         let header = Header { payload_type: 99, ..World::header(leg, Codec::Pcma, 1_020) };
         world.send(leg, header, &payload);

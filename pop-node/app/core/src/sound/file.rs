@@ -55,7 +55,8 @@ fn read_wav(mut chunks: &[u8]) -> Option<Mono> {
     const EXTENSIBLE: usize = 0xfffe;
     let mut format: &[u8] = &[];
     let data = loop {
-        let (length, body) = (little_endian(chunks, 4, 4)?, chunks.get(8..)?);
+        let length = little_endian(chunks, 4, 4)?;
+        let body = chunks.get(8..)?;
         if chunks.starts_with(b"data") {
             break body.get(..length).filter(|data| !data.is_empty()).unwrap_or(body);
         } else if chunks.starts_with(b"fmt ") {
@@ -116,7 +117,8 @@ fn resample(mono: &Mono) -> Sound {
     };
     let kernels: Vec<_> = (0..PHASES).map(kernel).collect();
     let sample = |n: usize| {
-        let (middle, phase) = (n * mono.rate / RATE, n * mono.rate % RATE * PHASES / RATE);
+        let middle = n * mono.rate / RATE;
+        let phase = n * mono.rate % RATE * PHASES / RATE;
         let taps = kernels.get(phase)?.get(half.saturating_sub(middle)..)?;
         let input = mono.samples.get(middle.saturating_sub(half)..)?;
         Some(taps.iter().zip(input).map(|(tap, s)| tap * f32::from(*s)).sum::<f32>() as i16)

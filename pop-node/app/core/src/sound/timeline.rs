@@ -10,7 +10,7 @@ use proto::time::Instant;
 use super::{FRAME, Frame, RATE};
 
 /// A packet may be so many samples late before silence is made up.
-const PATIENCE: usize = RATE / 10;
+const LATE_SAMPLES_MAX: usize = RATE / 10;
 /// Timestamps that differ from the clock by more are of another source.
 const JUMP: usize = RATE / 2;
 
@@ -46,12 +46,13 @@ impl Timeline {
             self.samples.drain(..self.samples.len() % FRAME);
         }
         self.expected = Some(timestamp.wrapping_add(samples.len() as u32));
-        (self.last_packet, self.filled) = (now, 0);
+        self.last_packet = now;
+        self.filled = 0;
     }
 
     /// Makes up silence while no packets come.
     pub(crate) fn tick(&mut self, now: Instant) {
-        self.fill_to(self.elapsed(now).saturating_sub(PATIENCE) / FRAME * FRAME);
+        self.fill_to(self.elapsed(now).saturating_sub(LATE_SAMPLES_MAX) / FRAME * FRAME);
     }
 
     pub(crate) fn pop(&mut self) -> Option<Frame> {

@@ -71,7 +71,8 @@ impl Forks {
         response: &Response,
         turn: &mut Turn<'_>,
     ) -> bool {
-        let (tag, headers) = (fork(response), &response.headers);
+        let tag = fork(response);
+        let headers = &response.headers;
         if self.forks.len() >= FORKS_MAX && !self.forks.contains_key(&tag) {
             // In a large ring group, the phones that only rang make room.
             self.forks.retain(|_, fork| fork.rseq.is_some() || fork.answer.is_some());
@@ -111,7 +112,8 @@ impl Forks {
         let flow = turn.dialog_flow(&fork.dialog);
         // Without room for a transaction, the callee sends it again.
         let Some(tx) = turn.request(signed, flow) else { return false };
-        (fork.rseq, fork.prack) = (Some(rseq), Some(Prack { tx, request, retries: 0 }));
+        fork.rseq = Some(rseq);
+        fork.prack = Some(Prack { tx, request, retries: 0 });
         true
     }
 

@@ -32,7 +32,8 @@ pub(crate) struct Inviting {
 
 impl Inviting {
     pub(in crate::call) fn deadline(&self) -> Instant {
-        let (own, phones) = (self.wait.deadline(), self.phones.as_ref());
+        let own = self.wait.deadline();
+        let phones = self.phones.as_ref();
         phones.and_then(|phones| phones.deadline()).map_or(own, |at| at.min(own))
     }
 
@@ -203,8 +204,10 @@ impl Inviting {
         let wish = media::direction(&self.wanted.media);
         let terms = Terms::as_client(&response.headers);
         let liveness = Liveness::new(terms, self.timer, &response.headers, turn);
-        let (exchange, infos) = (Exchange::Idle, Infos::default());
-        let (moving, orphaned) = (None, None);
+        let exchange = Exchange::Idle;
+        let infos = Infos::default();
+        let moving = None;
+        let orphaned = None;
         let session =
             Session { dialog, mismatch: None, wish, exchange, liveness, infos, moving, orphaned };
         State::Talking(Box::new(session))
@@ -219,7 +222,8 @@ impl Inviting {
             && let Some(tx) = send(&again, turn)
         {
             self.challenges += 1;
-            (self.tx, self.request) = (tx, again);
+            self.tx = tx;
+            self.request = again;
             return State::Inviting(self);
         }
         if response.status == 422
@@ -227,13 +231,16 @@ impl Inviting {
             && let Some(again) = self.with_timer(timer, turn)
             && let Some(tx) = send(&again, turn)
         {
-            (self.timer, self.tx, self.request) = (timer, tx, again);
+            self.timer = timer;
+            self.tx = tx;
+            self.request = again;
             return State::Inviting(self);
         }
         if let Some(mut again) = emergency::without_location(&self.request, response.status) {
             turn.half.leg.sip.reuse_credentials(&mut again, &self.request.headers, turn.resources);
             if let Some(tx) = send(&again, turn) {
-                (self.tx, self.request) = (tx, again);
+                self.tx = tx;
+                self.request = again;
                 return State::Inviting(self);
             }
         }
@@ -283,7 +290,8 @@ impl Inviting {
         let Some((tx, request)) = sent else {
             return failure.end(turn);
         };
-        (self.tx, self.request) = (tx, request);
+        self.tx = tx;
+        self.request = request;
         self.challenges = 0;
         self.timer = Wish::new(&turn.resources.config.timing);
         self.forks = Forks::default();
@@ -353,7 +361,8 @@ pub(super) fn compose(
 ) -> Option<Request> {
     let mut request = invite(wanted, host, turn);
     request.set_body(SDP, body);
-    let (number, trunk) = (wanted.from.as_ref(), turn.resources.view.trunk(&wanted.trunk)?);
+    let number = wanted.from.as_ref();
+    let trunk = turn.resources.view.trunk(&wanted.trunk)?;
     DialPlan::of(trunk).address(&mut request, &wanted.to);
     Introduction { caller: &wanted.caller, number, called: &wanted.to, trunk }.write(&mut request);
     turn.resources.apply_scheme(&mut request, &turn.half.leg.sip.flow);

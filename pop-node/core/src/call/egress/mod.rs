@@ -164,7 +164,8 @@ pub(super) fn begin(
         half.own_placed_call(program, resources);
     }
     let deadline = now + resources.config.timing.first_response;
-    let (host, port) = (trunk.host, u16::try_from(trunk.port).unwrap_or(0));
+    let host = trunk.host;
+    let port = u16::try_from(trunk.port).unwrap_or(0);
     let opening = Preparing { wanted, host, port, addresses: VecDeque::new(), deadline };
     Some((half, State::Opening(Box::new(opening))))
 }

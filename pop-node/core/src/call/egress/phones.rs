@@ -85,7 +85,8 @@ pub(super) fn ring(wanted: Wanted, turn: &mut Turn<'_>) -> State {
 
 impl Branch {
     fn focus(&self, inviting: &mut Inviting, turn: &mut Turn<'_>) {
-        (inviting.tx, inviting.request) = (self.tx, self.request.clone());
+        inviting.tx = self.tx;
+        inviting.request = self.request.clone();
         turn.take_way(&self.way);
     }
 }
@@ -146,7 +147,8 @@ impl Phones {
         match &input {
             Input::Sip(SipInput::Response { tx, response }) if response.status < 300 => {
                 if let Some(branch) = self.branches.iter_mut().find(|branch| branch.tx == *tx) {
-                    (branch.is_heard, branch.replace_at) = (true, None);
+                    branch.is_heard = true;
+                    branch.replace_at = None;
                     branch.tag = response.headers.to_tag().or(branch.tag.take());
                     branch.focus(&mut inviting, turn);
                 }
@@ -260,7 +262,8 @@ impl Phones {
         if let State::Inviting(inviting) = &mut state {
             // It may have been sent again, as after 422.
             if let Some(branch) = self.branches.iter_mut().find(|branch| branch.tx == focused) {
-                (branch.tx, branch.request) = (inviting.tx, inviting.request.clone());
+                branch.tx = inviting.tx;
+                branch.request = inviting.request.clone();
             }
             inviting.phones = Some(self);
             return state;

@@ -60,7 +60,8 @@ pub(super) fn read(response: &Response, wanted: &Wanted, turn: &Turn<'_>) -> Opt
     let transport = turn.half.leg.sip.flow.transport;
     let mut contacts = response.headers.contacts();
     contacts.sort_by_key(|contact| Reverse(preference(contact)));
-    let (mut servers, mut numbers) = (Vec::new(), Vec::new());
+    let mut servers = Vec::new();
+    let mut numbers = Vec::new();
     for NameAddr { uri, .. } in contacts.into_iter().take(FORWARDS_MAX) {
         let is_listed = |ip: &IpAddr| hosts.iter().any(|host| host.parse() == Ok(*ip));
         match (

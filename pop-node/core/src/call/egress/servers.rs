@@ -70,17 +70,16 @@ pub(super) fn choose(mut addresses: Vec<SocketAddr>, turn: &mut Turn<'_>) -> Vec
 
 /// Returns the waiting times of an INVITE that is sent now.
 pub(super) fn wait(turn: &Turn<'_>) -> Wait {
-    let (options, timing) = (
-        failover::options(turn.resources.view.trunk(&turn.half.leg.trunk)),
-        &turn.resources.config.timing,
-    );
+    let options = failover::options(turn.resources.view.trunk(&turn.half.leg.trunk));
+    let timing = &turn.resources.config.timing;
     let first_response = first_response_time(options).unwrap_or(timing.first_response);
     Wait::new(first_response, Ringing::new(options, timing.ring_limit, turn.now), turn.now)
 }
 
 /// Notes what an input says of the server that has our INVITE.
 pub(super) fn observe(invite: ClientTx, input: &Input, wait: &mut Wait, turn: &mut Turn<'_>) {
-    let (trunk, sent) = (&turn.half.leg.trunk, wait.began);
+    let trunk = &turn.half.leg.trunk;
+    let sent = wait.began;
     let sign = match input {
         Input::Sip(SipInput::Response { tx, response }) if *tx == invite => {
             wait.note_response(response.status, turn.now);

@@ -103,7 +103,8 @@ impl Hunt {
         }
         let caller = failover::options(turn.resources.view.trunk(&turn.half.leg.trunk));
         let status = failover::status_for_caller(EndCause::Rejected, status, caller);
-        (self.failure, self.ways.refusal) = ((EndCause::Rejected, status), Some(reject));
+        self.failure = (EndCause::Rejected, status);
+        self.ways.refusal = Some(reject);
         self.refuse(EndCause::Rejected, status, turn)
     }
 

@@ -21,8 +21,8 @@ impl Hunt {
             self.progress(&CallProgress { status: 181, ..CallProgress::default() }, turn);
             return self.refuse(EndCause::Rejected, 480, turn);
         };
-        let (mut response, mut record) =
-            (self.dialog.respond(&self.request, 302), turn.half.record.clone());
+        let mut response = self.dialog.respond(&self.request, 302);
+        let mut record = turn.half.record.clone();
         let mut tenths = 9;
         while self.ways.forwards.advance(&mut record, &mut self.setup) {
             if turn.may_pass_on(&self.setup) {
@@ -61,7 +61,8 @@ impl Hunt {
         self.candidates = find_ways(&turn.half.record.to.clone(), turn);
         self.ways.down.clear();
         self.linkless.clear();
-        (self.failure, self.ways.refusal) = ((EndCause::NoRoute, 404), None);
+        self.failure = (EndCause::NoRoute, 404);
+        self.ways.refusal = None;
         true
     }
 }

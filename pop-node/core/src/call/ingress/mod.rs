@@ -166,7 +166,8 @@ impl Hunt {
             if !is_down(&candidate) {
                 return Some(candidate);
             }
-            (self.failure, self.ways.refusal) = ((EndCause::Unreachable, 503), None);
+            self.failure = (EndCause::Unreachable, 503);
+            self.ways.refusal = None;
             self.linkless.push(candidate);
         }
         let at = self.linkless.iter().position(|candidate| !is_down(candidate))?;
@@ -174,8 +175,8 @@ impl Hunt {
     }
 
     fn begin_here(&self, setup: CallSetup, turn: &mut Turn<'_>) {
-        let (key, leg) =
-            (turn.resources.ids.new_key(), turn.resources.ids.new_leg(Lane::of(turn.half.leg.id)));
+        let key = turn.resources.ids.new_key();
+        let leg = turn.resources.ids.new_leg(Lane::of(turn.half.leg.id));
         let begin = Begin {
             key,
             back: Link::Local(turn.half.key),
@@ -357,12 +358,15 @@ impl Hunt {
         self.dialog.confirm();
         let told = self.offer.as_ref().map(|offer| offer.remote.direction);
         let exchange = Exchange::AwaitingAck { tx: self.tx, first: true, offered, told };
-        let (terms, peer) = (agreed.map(Terms::as_server), &self.request.headers);
+        let terms = agreed.map(Terms::as_server);
+        let peer = &self.request.headers;
         let liveness = Liveness::new(terms, Wish::new(&timing), peer, turn);
         let infos = Infos::default();
         // An answer only mirrors what the caller wanted: the far party's own wish is not known.
         let wish = pop_media::media::Direction::SendRecv;
-        let (dialog, moving, orphaned) = (self.dialog, None, None);
+        let dialog = self.dialog;
+        let moving = None;
+        let orphaned = None;
         let session =
             Session { dialog, mismatch: None, wish, exchange, liveness, infos, moving, orphaned };
         State::Talking(Box::new(session))

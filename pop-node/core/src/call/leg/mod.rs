@@ -171,7 +171,8 @@ impl Leg {
         let lane = Lane::of(self.id);
         let Some(port) = resources.ports.take(lane, now) else { return false };
         resources.ports.give_back(lane, self.media.port, now);
-        (self.media.port, self.media.session.port) = (port, port);
+        self.media.port = port;
+        self.media.session.port = port;
         let local = SocketAddr::new(
             resources.config.media_addresses.towards(self.media.session.address),
             port,
@@ -208,8 +209,9 @@ impl Leg {
         resources.media(MediaCommand::CloseLeg { leg: self.id });
         resources.index.remove(&Handle::Leg(self.id));
         resources.ports.give_back(Lane::of(self.id), self.media.port, now);
-        (self.id, self.media.port, self.media.connected) =
-            (resources.ids.new_leg(lane), port, None);
+        self.id = resources.ids.new_leg(lane);
+        self.media.port = port;
+        self.media.connected = None;
         resources.index.add(Handle::Leg(self.id), key);
         let local = SocketAddr::new(
             resources.config.media_addresses.towards(self.media.session.address),
@@ -269,7 +271,8 @@ impl Leg {
 
     pub(super) fn restore_negotiation(&mut self, saved: Negotiation, resources: &mut Resources) {
         self.face(saved.session.address, resources);
-        (self.media.session, self.media.described) = (saved.session, saved.described);
+        self.media.session = saved.session;
+        self.media.described = saved.described;
     }
 
     /// Joins the leg with the other half.

@@ -128,7 +128,8 @@ impl Session {
     pub(in crate::call) fn capsule(&self, half: &Half) -> Option<Capsule> {
         let leg = &half.leg;
         let (carried, described) = leg.media.carry()?;
-        let (agreed, remote) = (leg.media.agreed?, leg.media.remote.as_ref()?);
+        let agreed = leg.media.agreed?;
+        let remote = leg.media.remote.as_ref()?;
         let session = SessionState {
             sent: carried.sent.serialize().to_vec(),
             section: u32::try_from(carried.section).ok()?,
@@ -301,7 +302,8 @@ fn address(text: &str) -> Option<(Transport, SocketAddr)> {
 
 fn read_dialog(dialog: WireDialog) -> Option<Dialog> {
     let name = |bytes: Vec<u8>| NameAddr::parse(&Bytes::from(bytes)).ok();
-    let (local, remote) = (name(dialog.local)?, name(dialog.remote)?);
+    let local = name(dialog.local)?;
+    let remote = name(dialog.remote)?;
     local.tag()?;
     let routes = dialog.route_set.into_iter().take(ROUTES_MAX).map(name);
     Some(Dialog {

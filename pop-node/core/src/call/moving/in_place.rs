@@ -15,7 +15,7 @@ use crate::call::{State, Turn};
 
 /// BGP gets so long to bring the peer's packets here, which is more than it takes between neighbouring
 /// routers.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// This is a half that did not tell its peer.
 #[derive(Debug, Default)]
@@ -45,7 +45,8 @@ impl Session {
             return self.return_to_own_address(turn);
         }
         if let Some(moving) = &mut self.moving {
-            (moving.opened, moving.at) = (true, Some(turn.now + PATIENCE));
+            moving.opened = true;
+            moving.at = Some(turn.now + TIMEOUT);
         }
         if let Some(far) = turn.half.far {
             turn.connect(far);
@@ -57,7 +58,8 @@ impl Session {
     pub(in crate::call) fn note_first_packet(&mut self, turn: &mut Turn<'_>) {
         let Some(moving) = &mut self.moving else { return };
         if let Some(place) = moving.in_place.as_mut().filter(|place| !place.leaves) {
-            (place.heard, moving.at) = (true, None);
+            place.heard = true;
+            moving.at = None;
         }
         self.finish_move_if_ready(turn);
     }
@@ -90,7 +92,8 @@ impl Session {
         let new = Move::new(from, direction.unwrap_or_default(), turn.now);
         let moving = self.moving.get_or_insert_with(|| Box::new(new));
         let place = moving.in_place.get_or_insert_default();
-        (place.leaves, moving.at) = (true, Some(at));
+        place.leaves = true;
+        moving.at = Some(at);
     }
 
     /// The peer is re-INVITEd to our own addresses, as soon as its carrier may be asked.
@@ -110,8 +113,10 @@ impl Session {
                     turn.now,
                 ),
             };
-            (moving.opened, moving.at) = (false, Some(at));
-            (moving.since, moving.first_try) = (turn.now, None);
+            moving.opened = false;
+            moving.at = Some(at);
+            moving.since = turn.now;
+            moving.first_try = None;
             self.liveness.await_reinvite(at, turn);
         }
         turn.half.leg.return_to_own_address(&self.dialog, turn.resources, turn.now);

@@ -136,7 +136,8 @@ impl Call {
         let home = restored.first_flow(resources)?;
         let local = place.as_ref().map_or(home.local, |place| place.sip);
         let flow = Flow { local, ..home };
-        let (call_id, tag) = (restored.dialog.call_id.clone(), restored.dialog.local.tag());
+        let call_id = restored.dialog.call_id.clone();
+        let tag = restored.dialog.local.tag();
         let media = place.as_ref().map(|place| place.media);
         // The POP before told the peer an address of its family.
         let told = restored.carried.sent.audio_at(restored.carried.section);
@@ -214,7 +215,8 @@ impl Call {
         if let State::Talking(session) = &mut self.state
             && let Some(moving) = &mut session.moving
         {
-            (moving.asked, moving.until) = (false, None);
+            moving.asked = false;
+            moving.until = None;
         }
     }
 
@@ -549,8 +551,11 @@ impl Move {
     }
 
     fn to_arrival(&self, status: u16, half: &Half, now: Instant) -> Arrival {
-        let (name, from) = (Name::of(half), self.from.clone());
-        let (asked, last, took) = (self.asked, self.until.is_some(), now.since(self.since));
+        let name = Name::of(half);
+        let from = self.from.clone();
+        let asked = self.asked;
+        let last = self.until.is_some();
+        let took = now.since(self.since);
         Arrival { name, from, asked, last, status, took, guardians: self.guardians.clone() }
     }
 }

@@ -67,12 +67,14 @@ impl Branch {
         note_target(&mut self.record, &candidate.target, resources);
         self.setup.trunk_id = candidate.target.trunk_name().to_owned();
         self.setup.has_alternative = !self.candidates.is_empty();
-        let (mut setup, receive) = (self.setup.clone(), resources.ids.new_stream_id());
+        let mut setup = self.setup.clone();
+        let receive = resources.ids.new_stream_id();
         setup.media.get_or_insert_default().stream = receive.0;
         let (link, local) = if candidate.pop == resources.config.id {
-            let (key, address) = (resources.ids.new_key(), resources.ids.new_key());
-            let (back, leg) =
-                (Link::Local(address), resources.ids.new_leg(Lane::of(turn.half.leg.id)));
+            let key = resources.ids.new_key();
+            let address = resources.ids.new_key();
+            let back = Link::Local(address);
+            let leg = resources.ids.new_leg(Lane::of(turn.half.leg.id));
             resources.index.add(Handle::Branch(address), turn.half.key);
             // It learns of our leg only if it wins, so that its early media is not heard.
             resources.begin_here(Begin {
@@ -106,8 +108,8 @@ impl Branch {
     /// Goes on with the next number that the call was forwarded to, if there is one.
     fn try_next_number(&mut self, turn: &mut Turn<'_>) {
         if self.failure.1 < 600 && self.forwards.advance(&mut self.record, &mut self.setup) {
-            (self.candidates, self.failure) =
-                (find_ways(&self.record.to, turn), (EndCause::NoRoute, 404));
+            self.candidates = find_ways(&self.record.to, turn);
+            self.failure = (EndCause::NoRoute, 404);
             self.candidates.retain(|way| way.target.trunk().is_some());
             self.down.clear();
             self.try_next(turn);

@@ -24,7 +24,8 @@ pub(super) struct Parent {
 
 fn rename(name: Name, turn: &mut Turn<'_>) {
     turn.custody.forget_name(Name::of(turn.half));
-    (turn.half.call_id, turn.half.side) = (name.call_id, name.side);
+    turn.half.call_id = name.call_id;
+    turn.half.side = name.side;
     turn.half.far_leg = None;
     turn.resources.history.join(turn.half.key.0, name.call_id);
 }
@@ -39,7 +40,8 @@ impl Program {
         }
         if let Some(link) = half.link.replace(attempt.link) {
             self.node.aside = Some(link);
-            (self.node.far, self.node.receive) = (half.far.or(self.node.far), half.receive);
+            self.node.far = half.far.or(self.node.far);
+            self.node.receive = half.receive;
         }
         half.receive = attempt.receive;
         half.record.answered.get_or_insert(turn.now);
@@ -123,7 +125,8 @@ impl Program {
         let ended = turn.stop_transfer().unwrap_or(ended);
         turn.drop_link();
         turn.custody.note_end(Name::of(turn.half).other(), cause);
-        let (half, resources) = (&mut *turn.half, &mut *turn.resources);
+        let half = &mut *turn.half;
+        let resources = &mut *turn.resources;
         half.leg.disconnect(resources);
         resources.records.past.add(half.call_id, half.timeline(), cause, ended);
         let cdr = half.closed_record(resources.config.id.clone(), cause, status, ended);

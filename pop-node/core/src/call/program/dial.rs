@@ -134,7 +134,8 @@ impl Program {
             source_app: self.kept.app.clone(),
             ..CallSetup::default()
         };
-        let (candidates, down) = (find_ways(&to, &target.trunk_id, turn)?, VecDeque::new());
+        let candidates = find_ways(&to, &target.trunk_id, turn)?;
+        let down = VecDeque::new();
         let failure = (EndCause::Unreachable, 503);
         let forwards = crate::call::forward::Forwards::default();
         Some(Branch {
@@ -227,9 +228,11 @@ fn join_callee(media: Media, state: &mut State, turn: &mut Turn<'_>) -> Option<I
 /// Returns the POPs of the named trunk, or else the routes of the number. A half has one program, so apps are
 /// left out.
 fn find_ways(to: &E164, trunk: &str, turn: &mut Turn<'_>) -> Option<VecDeque<Candidate>> {
-    let (random, now) = (turn.resources.ids.random(), turn.now);
-    let (view, router, local) =
-        (&turn.resources.view, &turn.resources.router, &turn.resources.config.id);
+    let random = turn.resources.ids.random();
+    let now = turn.now;
+    let view = &turn.resources.view;
+    let router = &turn.resources.router;
+    let local = &turn.resources.config.id;
     if trunk.is_empty() {
         let plan =
             router.plan(view, Query { to, local, random, unix_ms: router.unix_ms(now), now });

@@ -14,6 +14,9 @@ mod capsule;
 mod dial;
 mod node;
 
+pub(super) use branch::Branch;
+pub(crate) use capsule::RestoredProgram;
+pub(super) use node::offer;
 use prost::Message as _;
 use proto::call::call_message::Kind;
 use proto::call::program_message::Kind as Word;
@@ -30,10 +33,6 @@ use super::session::Session;
 use super::{Half, Input, LinkInput, Name, Side, State, Turn};
 use crate::resources::{EndCause, Link, Refusal, Resources};
 use crate::route::Target;
-
-pub(super) use branch::Branch;
-pub(crate) use capsule::RestoredProgram;
-pub(super) use node::offer;
 
 /// The state, eight taps and ten targets fit into this.
 const ORDERS_BYTES_MAX: usize = 50 << 10;
@@ -167,7 +166,8 @@ impl Program {
 
     fn to_setup(&self, answered_ms: Option<u64>) -> Box<ProgramSetup> {
         let Kept { app, tenant, orders, outcome, .. } = &self.kept;
-        let (app_id, tenant_id) = (app.clone(), tenant.clone());
+        let app_id = app.clone();
+        let tenant_id = tenant.clone();
         Box::new(ProgramSetup {
             app_id,
             tenant_id,
@@ -230,7 +230,8 @@ impl Program {
 
     fn set_taps(&mut self, turn: &mut Turn<'_>) {
         let Some(orders) = self.kept.orders.as_ref().filter(|_| self.are_taps_due) else { return };
-        let (leg, now) = (turn.half.leg.id, turn.now);
+        let leg = turn.half.leg.id;
+        let now = turn.now;
         let ages: Vec<u64> = self.kept.taps_began.iter().map(|began| age_ms(*began, now)).collect();
         turn.resources.set_taps(leg, self.call_id(turn.half), &orders.taps, &ages, now);
         let ages = turn.resources.taps.ages(leg, &orders.taps, now).into_iter();
@@ -314,7 +315,8 @@ impl Half {
     }
 
     fn own(&mut self, program: Box<Program>) {
-        (self.record.peer, self.record.details.app) = (None, Some(program.kept.app.clone()));
+        self.record.peer = None;
+        self.record.details.app = Some(program.kept.app.clone());
         self.program = Some(program);
     }
 }

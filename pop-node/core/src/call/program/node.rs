@@ -16,7 +16,7 @@ use crate::resources::{Link, Refusal};
 use crate::route::rank_nodes;
 
 /// A peer hears silence for so long before its call ends for want of a node.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
 pub(super) struct Node {
@@ -74,7 +74,8 @@ impl Program {
             Some(Kind::Answer(answer)) => {
                 let far = FarMedia::of(&answer.media?, None)?;
                 self.node.id = self.node.aside.as_ref()?.peer()?.clone();
-                (self.node.far, self.node.answer_by) = (Some(far), None);
+                self.node.far = Some(far);
+                self.node.answer_by = None;
                 self.node.tried.clear();
             }
             Some(Kind::Bye(bye)) => {
@@ -98,7 +99,8 @@ impl Program {
             turn.resources.send(&link, Kind::Moved(CallMoved {}));
             turn.resources.close_link(link);
         }
-        (self.node.far, self.node.answer_by) = (None, None);
+        self.node.far = None;
+        self.node.answer_by = None;
     }
 
     /// Asks one node after the other to go on with the program, unless one runs it.
@@ -152,10 +154,11 @@ impl Program {
         }
         if turn.half.link.is_none() {
             let Some(far) = self.node.far.take() else {
-                session.orphaned.get_or_insert(turn.now + PATIENCE);
+                session.orphaned.get_or_insert(turn.now + TIMEOUT);
                 return;
             };
-            (turn.half.link, turn.half.receive) = (self.node.aside.take(), self.node.receive);
+            turn.half.link = self.node.aside.take();
+            turn.half.receive = self.node.receive;
             session.orphaned = None;
             session.exchange.forget_far(turn.resources, turn.now);
             turn.half.leg.media.note_far(&far.to_proto());

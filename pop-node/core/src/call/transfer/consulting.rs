@@ -82,7 +82,8 @@ impl Transfer {
         if !self.is_free(session, turn) {
             return refuse(asker, 491, turn);
         }
-        let (half, call_id) = (&*turn.half, turn.resources.ids.new_call_id().0.to_vec());
+        let half = &*turn.half;
+        let call_id = turn.resources.ids.new_call_id().0.to_vec();
         let target = Party::far(half);
         let found = Box::new(Consultation {
             status: 0,
@@ -165,13 +166,11 @@ impl Transfer {
             record: Some(record(&new)),
         };
         turn.resources.send_aside(&link, turn.half.key, wrap(Word::Joined(Box::new(joined))));
-        let (reason, leg) =
-            (EndCause::Transferred.name().to_owned(), turn.half.latest_report(turn.now));
+        let reason = EndCause::Transferred.name().to_owned();
+        let leg = turn.half.latest_report(turn.now);
         turn.part(Kind::Bye(CallBye { reason, leg, ..CallBye::default() }));
-        let (name, peer_leg) = (
-            Name { call_id, side: Side::Egress },
-            link.peer().is_none().then_some(LegId(join.leg)),
-        );
+        let name = Name { call_id, side: Side::Egress };
+        let peer_leg = link.peer().is_none().then_some(LegId(join.leg));
         self.switch(
             Successor { name, record: new, link: Some(link), peer_leg, receive },
             session,

@@ -173,7 +173,8 @@ impl Transfer {
     }
 
     fn assume(&mut self, role: Role, until: Instant) {
-        (self.role, self.until) = (Some(role), Some(until));
+        self.role = Some(role);
+        self.until = Some(until);
     }
 
     fn is_free(&self, session: &Session, turn: &Turn<'_>) -> bool {

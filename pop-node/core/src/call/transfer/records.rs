@@ -82,7 +82,8 @@ pub(super) fn billed(half: &Half) -> Option<RecordState> {
 
 /// Returns the record of the call that the peer of this half makes by being transferred.
 pub(super) fn begin(to: E164, by: TrunkId, half: &Half, now: Instant) -> Record {
-    let (old, is_caller) = (&half.record.details, half.side == Side::Ingress);
+    let old = &half.record.details;
+    let is_caller = half.side == Side::Ingress;
     let Party { number: from, withheld } = Party::of(&half.record, is_caller);
     let details = Details {
         side_in: if is_caller { old.side_in.clone() } else { old.side_out.clone() },
@@ -122,7 +123,9 @@ pub(super) fn continue_leg(record: &mut Record, billed: RecordState) {
 /// Returns the record of a target's half, given that of the transferee's.
 pub(super) fn of_target(told: RecordState, half: &Half, now: Instant) -> Option<Record> {
     let mut record = read_record(told, 0, now)?;
-    (record.trunk_in, record.trunk_out) = (None, Some(half.leg.trunk.clone()));
-    (record.details.side_in, record.details.rate) = (None, None);
+    record.trunk_in = None;
+    record.trunk_out = Some(half.leg.trunk.clone());
+    record.details.side_in = None;
+    record.details.rate = None;
     Some(record)
 }

@@ -86,13 +86,15 @@ fn accept(
     turn: &mut Turn<'_>,
 ) -> Result<Response, u16> {
     let before = turn.half.leg.sip.flow;
-    let (flow, tag) = (Flow { trunk: before.trunk, ..flow }, turn.resources.endpoint.new_token());
+    let flow = Flow { trunk: before.trunk, ..flow };
+    let tag = turn.resources.endpoint.new_token();
     let mut dialog =
         Dialog::uas(invite, &tag, turn.resources.contact(&flow)).map_err(|_| 400_u16)?;
     dialog.contact = turn.resources.contact_in(&dialog, Some(&invite.uri), &flow);
     dialog.locate_sender(invite, flow, turn.half.leg.sip.options.nat());
     dialog.confirm();
-    let (old_flow, offered) = (turn.dialog_flow(&session.dialog), invite.body.is_empty());
+    let old_flow = turn.dialog_flow(&session.dialog);
+    let offered = invite.body.is_empty();
     let told = turn.half.leg.media.remote.as_ref().map(|remote| remote.direction);
     // Media is taken from where the peer's SIP comes from, so the flow changes before the answer.
     turn.half.leg.sip.flow = flow;
@@ -104,7 +106,8 @@ fn accept(
                 .answer
         }
     };
-    let (key, leg) = (turn.half.key, &mut turn.half.leg);
+    let key = turn.half.key;
+    let leg = &mut turn.half.leg;
     farewell::say(
         session.dialog.request(Method::Bye),
         old_flow,
@@ -115,7 +118,8 @@ fn accept(
     turn.resources.index.remove(&Handle::Dialog(leg.sip.call_id.clone(), leg.sip.tag.clone()));
     turn.resources.index.add(Handle::Dialog(dialog.call_id.clone(), tag.clone()), key);
     turn.resources.index.add(Handle::Server(tx), key);
-    (leg.sip.call_id, leg.sip.tag) = (dialog.call_id.clone(), tag);
+    leg.sip.call_id = dialog.call_id.clone();
+    leg.sip.tag = tag;
     leg.sip.meet(flow.remote.ip(), turn.resources, turn.now);
     if let Some(phone) = &mut leg.sip.phone {
         **phone = crate::call::phone::PhoneLeg::on(&flow, &phone.account, turn.resources);

@@ -39,11 +39,13 @@ impl Transfer {
         session: &mut Session,
         turn: &mut Turn<'_>,
     ) {
-        let (cause, old) = (EndCause::Transferred, Name::of(turn.half));
+        let cause = EndCause::Transferred;
+        let old = Name::of(turn.half);
         let ended = self.deserted.take().map_or(turn.now, |(at, _)| at);
         turn.custody.note_end(old.other(), cause);
         turn.custody.forget_name(old);
-        let (half, resources) = (&mut *turn.half, &mut *turn.resources);
+        let half = &mut *turn.half;
+        let resources = &mut *turn.resources;
         half.leg.disconnect(resources);
         resources.records.past.add(half.call_id, half.timeline(), cause, ended);
         if half.counts() {
@@ -55,12 +57,16 @@ impl Transfer {
         resources.history.join(half.key.0, name.call_id);
         let peer = link.as_ref().and_then(Link::peer).cloned();
         half.record = Record { answered: Some(turn.now), peer, ..record };
-        (half.link, half.receive, half.far_leg, half.told) = (link, receive, None, None);
+        half.link = link;
+        half.receive = receive;
+        half.far_leg = None;
+        half.told = None;
         turn.recount(|half| {
             (half.call_id, half.side, half.peer_leg) = (name.call_id, name.side, peer_leg)
         });
         session.exchange.disown(turn.resources, turn.now);
-        (session.orphaned, session.wish) = (None, Direction::SendRecv);
+        session.orphaned = None;
+        session.wish = Direction::SendRecv;
         self.resume = Some(Resume { at: turn.now, tries: 0 });
     }
 
@@ -98,7 +104,8 @@ impl Session {
         let direction = turn.half.leg.media.remote.as_ref().map(|remote| remote.direction);
         let mut moving =
             Move::new(turn.resources.config.id.clone(), direction.unwrap_or_default(), turn.now);
-        (moving.opened, moving.has_new_port) = (false, true);
+        moving.opened = false;
+        moving.has_new_port = true;
         self.moving = Some(Box::new(moving));
         true
     }

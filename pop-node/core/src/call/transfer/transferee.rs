@@ -82,15 +82,16 @@ impl Transfer {
             return Ok(());
         }
         turn.tell(wrap(Word::Status(100)));
-        let (call_id, mut candidates) =
-            (turn.resources.ids.new_call_id(), find_ways(&record.to, turn));
+        let call_id = turn.resources.ids.new_call_id();
+        let mut candidates = find_ways(&record.to, turn);
         setup.call_id = call_id.0.to_vec();
         if let Some(Candidate { pop, target: Target::App(app) }) = candidates.front()
             && turn.half.program.is_none()
             && turn.resources.view.app(app).is_some()
         {
             // An owner without a node looks for one by itself.
-            let (name, receive) = (Name { call_id, side: Side::Ingress }, turn.half.receive);
+            let name = Name { call_id, side: Side::Ingress };
+            let receive = turn.half.receive;
             self.succeed(
                 Successor { name, record, link: None, peer_leg: None, receive },
                 session,
@@ -100,8 +101,9 @@ impl Transfer {
             return Ok(());
         }
         candidates.retain(|way| way.target.trunk().is_some());
-        let (down, forwards, failure) =
-            (VecDeque::new(), Forwards::default(), (EndCause::Unreachable, 503));
+        let down = VecDeque::new();
+        let forwards = Forwards::default();
+        let failure = (EndCause::Unreachable, 503);
         let mut branch = Box::new(Branch {
             index: 0,
             call_id,
@@ -237,10 +239,8 @@ impl Transfer {
         let Some(Role::Joining(joining)) = self.role.take() else { return };
         let Joining { link, call_id, receive, mut record } = *joining;
         record.trunk_out = joined.record.and_then(|told| TrunkId::new(&told.trunk_out).ok());
-        let (name, peer_leg) = (
-            Name { call_id, side: Side::Ingress },
-            link.peer().is_none().then_some(LegId(joined.leg)),
-        );
+        let name = Name { call_id, side: Side::Ingress };
+        let peer_leg = link.peer().is_none().then_some(LegId(joined.leg));
         self.succeed(
             Successor { name, record, link: Some(link), peer_leg, receive },
             session,
@@ -282,7 +282,8 @@ fn connect(media: &Media, turn: &mut Turn<'_>) {
 
 /// The target is shown the transferee, and the transferor as the one who sent the call on.
 fn make_setup(record: &Record, offer: Media, turn: &Turn<'_>) -> CallSetup {
-    let (transferor, withheld) = (Party::far(turn.half), record.details.withheld);
+    let transferor = Party::far(turn.half);
+    let withheld = record.details.withheld;
     let forwarding = transferor.number.map(|number| Forwarding {
         number: number.as_str().to_owned(),
         reason: "deflection".to_owned(),

@@ -7,7 +7,7 @@ use proto::call::{Consultation, TransferOrder, TransferSearch};
 use proto::id::PopId;
 
 use super::outbox::Draft;
-use super::released::PATIENCE;
+use super::released::TIMEOUT;
 use super::{REPLY_TIME, RING_TIME, Role, Transfer, approach, records, replaces, wrap};
 use crate::call::forward::read_number;
 use crate::call::session::Session;
@@ -166,7 +166,7 @@ impl Transfer {
     pub(super) fn report_passed(&mut self, session: &mut Session, turn: &mut Turn<'_>) {
         let Some(Role::Transferor(referral)) = &self.role else { return };
         // Without a NOTIFY, only our BYE tells the peer that it is done.
-        let until = if referral.is_subscribed() { turn.now + PATIENCE } else { turn.now };
+        let until = if referral.is_subscribed() { turn.now + TIMEOUT } else { turn.now };
         self.report(200, session, turn);
         self.assume(Role::Passed, until);
     }
@@ -197,13 +197,15 @@ impl Transfer {
 }
 
 fn give_order(to: String, consultation: Option<Consultation>, turn: &mut Turn<'_>) {
-    let (trunk_id, billed) = (turn.half.peer_trunk().to_string(), records::billed(turn.half));
+    let trunk_id = turn.half.peer_trunk().to_string();
+    let billed = records::billed(turn.half);
     turn.tell(wrap(Word::Order(Box::new(TransferOrder { trunk_id, to, billed, consultation }))));
 }
 
 /// Returns the POPs at which the peer may have another call, this one last.
 fn list_pops(turn: &Turn<'_>) -> Vec<PopId> {
-    let (resources, own) = (&*turn.resources, &turn.resources.config.id);
+    let resources = &*turn.resources;
+    let own = &turn.resources.config.id;
     let trunk = resources.view.trunk(turn.half.peer_trunk());
     let named =
         trunk.into_iter().flat_map(|trunk| &trunk.pop_ids).filter_map(|pop| PopId::new(pop).ok());

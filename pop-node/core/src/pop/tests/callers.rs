@@ -183,7 +183,8 @@ fn an_older_pop_learns_a_withheld_caller_only_in_an_emergency() {
     ] {
         let mut scene = Scene::new(&[], &[]);
         let invite = scene.invite(called, &[ANNA, privacy], None);
-        let (flow, now) = (scene.0.phones["alice"].flow(), scene.0.now);
+        let flow = scene.0.phones["alice"].flow();
+        let now = scene.0.now;
         let pop = scene.0.pop(&PopId::new("fra1").unwrap());
         pop.handle_sip(flow, &invite, now);
         let setup = loop {

@@ -24,7 +24,8 @@ fn name(world: &mut World, pop_id: &str) {
     }
     let now = world.now;
     for pop in world.pops.values_mut() {
-        let (cluster_id, revision) = ("c".to_owned(), Revision(1));
+        let cluster_id = "c".to_owned();
+        let revision = Revision(1);
         let resources = resources.clone();
         pop.handle_view(ViewUpdate::Snapshot { cluster_id, revision, resources }, now).unwrap();
     }
@@ -71,7 +72,8 @@ fn a_half_goes_on_at_a_pop_that_its_trunk_names() {
 #[test]
 fn a_half_goes_on_at_the_next_guardian_if_the_first_has_no_port() {
     let mut world = talking();
-    let (now, pop) = (world.now, world.pop(&PopId::new("iad1").unwrap()));
+    let now = world.now;
+    let pop = world.pop(&PopId::new("iad1").unwrap());
     while pop.resources.ports.take(Lane(0), now).is_some() {}
     tell(&mut world, LOSS);
     for said in ["sin1 -> alice: INVITE 2001", "sin1 -> carol: BYE"] {
@@ -84,11 +86,13 @@ fn a_half_goes_on_at_the_next_guardian_if_the_first_has_no_port() {
 
 /// fra1 hears which POPs Alice's carrier accepts.
 fn accepts(world: &mut World, pop_id: &str) {
-    let (now, pop) = (world.now, world.pop(&PopId::new("fra1").unwrap()));
+    let now = world.now;
+    let pop = world.pop(&PopId::new("fra1").unwrap());
     let mut trunk = pop.view().trunk(&proto::id::TrunkId::new("alice").unwrap()).unwrap().clone();
     trunk.accepted_pop_ids = vec![pop_id.to_owned()];
     let put = change::Kind::Put(Resource { kind: Some(Kind::Trunk(trunk)) });
-    let (prev_revision, changes) = (pop.view().revision().0, vec![Change { kind: Some(put) }]);
+    let prev_revision = pop.view().revision().0;
+    let changes = vec![Change { kind: Some(put) }];
     let event = Event { prev_revision, revision: prev_revision + 1, changes };
     pop.handle_view(ViewUpdate::Event(event), now).unwrap();
     // The others come to that revision by news that change nothing.
@@ -140,7 +144,8 @@ fn a_pop_that_stops_leaves_a_call_only_to_one_that_is_accepted() {
 
 #[test]
 fn a_drain_says_what_keeps_a_call() {
-    let (mut world, sin1) = (super::guarding::talking(), PopId::new("sin1").unwrap());
+    let mut world = super::guarding::talking();
+    let sin1 = PopId::new("sin1").unwrap();
     accepts(&mut world, "fra1");
     assert_eq!(guard(&world).obstacle, None);
     tell(&mut world, "drains fra1\nwait 1s");

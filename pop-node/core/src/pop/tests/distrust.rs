@@ -53,7 +53,8 @@ fn a_claim_counts_only_with_a_verdict_and_only_of_the_guardian_that_is_next() {
         [(["iad1", "sin1"], "sin1 -> carol: BYE"), (["sin1", "iad1"], "sin1 -> alice: INVITE")]
     {
         let mut world = talking();
-        let (fra1, half) = (feed(&mut world, "fra1"), guarded_by(&world, &guardians));
+        let fra1 = feed(&mut world, "fra1");
+        let half = guarded_by(&world, &guardians);
         hears(&mut world, &fra1, Guarding::Capsule(half.encode_to_vec()));
         claim_and_hang_up(&mut world);
         assert_eq!((sin1(&world).active_calls(), sin1(&world).counters().calls_rejoined), (1, 0));
@@ -66,7 +67,8 @@ fn a_claim_counts_only_with_a_verdict_and_only_of_the_guardian_that_is_next() {
 #[test]
 fn a_copy_of_a_capsule_gives_no_right_to_its_half() {
     for mut world in [talking(), after(LOCAL)] {
-        let (iad1, copy) = (feed(&mut world, "iad1"), guarded_by(&world, &["sin1"]));
+        let iad1 = feed(&mut world, "iad1");
+        let copy = guarded_by(&world, &["sin1"]);
         let held = sin1(&world).guarding().held;
         hears(&mut world, &iad1, Guarding::Capsule(copy.encode_to_vec()));
         claim_and_hang_up(&mut world);
@@ -125,7 +127,8 @@ fn a_later_guardian_cannot_make_an_earlier_one_forget() {
 
 #[test]
 fn a_pop_that_fills_the_room_leaves_others_their_share() {
-    let (mut world, mut half) = (World::new(), capsule(&talking(), "fra1"));
+    let mut world = World::new();
+    let mut half = capsule(&talking(), "fra1");
     let [fra1, iad1] = ["fra1", "iad1"].map(|pop| feed(&mut world, pop));
     let mut accepted = |world: &mut World, stream, calls: std::ops::Range<u8>| {
         calls

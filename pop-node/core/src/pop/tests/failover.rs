@@ -48,7 +48,8 @@ impl Story {
 
     pub(super) fn view(&mut self, resources: &[Resource]) {
         for pop in self.0.pops.values_mut() {
-            let (cluster_id, resources) = ("c".to_owned(), resources.to_vec());
+            let cluster_id = "c".to_owned();
+            let resources = resources.to_vec();
             let update = ViewUpdate::Snapshot { cluster_id, revision: Revision(1), resources };
             pop.handle_view(update, self.0.now).unwrap();
         }

@@ -35,7 +35,8 @@ pub(super) fn after(script: &str) -> World {
 pub(super) fn capsule(world: &World, pop: &str) -> Capsule {
     let pop = &world.pops[&PopId::new(pop).unwrap()];
     let mut capsule = pop.calls.values().find_map(|call| call.capsule()).unwrap();
-    (capsule.version, capsule.now_ms) = (7, world.now.as_millis());
+    capsule.version = 7;
+    capsule.now_ms = world.now.as_millis();
     capsule
 }
 
@@ -177,7 +178,8 @@ fn an_epoch_that_is_over_says_nothing_any_more() {
 /// It may have begun anew: its calls are their guardians' to take, not its own to end.
 #[test]
 fn who_is_not_registered_says_of_no_call_that_it_is_over() {
-    let (mut world, sin1) = (World::new(), PopId::new("sin1").unwrap());
+    let mut world = World::new();
+    let sin1 = PopId::new("sin1").unwrap();
     let call_id = vec![9; 16];
     let rejoin = Kind::Rejoin(CallRejoin { call_id, epoch: 1, ..CallRejoin::default() });
     let said = says(&mut world, &stream(907), rejoin.clone());
@@ -189,7 +191,8 @@ fn who_is_not_registered_says_of_no_call_that_it_is_over() {
 /// The link to a restarted POP may be up before the news of its epoch, which sets off the takeover.
 #[test]
 fn a_restarted_pop_ends_no_call_of_the_process_before_it() {
-    let (mut world, sin1) = (World::new(), PopId::new("sin1").unwrap());
+    let mut world = World::new();
+    let sin1 = PopId::new("sin1").unwrap();
     let call_id = vec![9; 16];
     let rejoin = Kind::Rejoin(CallRejoin { call_id, epoch: 1, ..CallRejoin::default() });
     world.pop(&sin1).set_epoch(proto::id::Epoch(2), Instant::ZERO);
@@ -212,7 +215,8 @@ fn a_handover_of_what_is_not_here_is_refused() {
 /// A peer that follows at once would be here before the other half of its call is asked for.
 #[test]
 fn both_halves_of_a_call_come_when_one_is_asked_for() {
-    let (fra1, sin1) = (PopId::new("fra1").unwrap(), PopId::new("sin1").unwrap());
+    let fra1 = PopId::new("fra1").unwrap();
+    let sin1 = PopId::new("sin1").unwrap();
     let mut world = after("alice calls +4930901820 pcmu\nbob answers pcmu\nalice acks\nwait 1s\n");
     let names = world.pops[&fra1].calls.values().map(|call| Name::of(&call.half));
     let bob = names.into_iter().find(|name| name.side == Side::Egress).unwrap();
@@ -229,7 +233,8 @@ fn both_halves_of_a_call_come_when_one_is_asked_for() {
 /// Alice followed, Bob has not yet: who asks for her half again must keep it, for he may refuse.
 #[test]
 fn a_half_whose_other_one_is_on_its_way_is_not_said_to_be_here() {
-    let (fra1, sin1) = (PopId::new("fra1").unwrap(), PopId::new("sin1").unwrap());
+    let fra1 = PopId::new("fra1").unwrap();
+    let sin1 = PopId::new("sin1").unwrap();
     let mut world = after(
         "alice calls +4930901820 pcmu\nbob answers pcmu\nalice acks\nwait 1s\ndrains fra1\nwait 50ms\n\
          alice answers pcmu\nwait 20ms\n",
@@ -269,7 +274,8 @@ fn an_heir_leaves_a_half_to_whoever_guards_both() {
         half.half.as_mut().unwrap().call_id = vec![7; 16];
         half.peer = "iad1".to_owned();
         half.guardians = [("sin1", 1), ("iad1", 1), third].map(guardian).into();
-        let (s, sin1) = (stream(906), PopId::new("sin1").unwrap());
+        let s = stream(906);
+        let sin1 = PopId::new("sin1").unwrap();
         hears(&mut world, &s, Guarding::Open(GuardOpen { epoch: 1 }));
         hears(&mut world, &s, Guarding::Capsule(half.encode_to_vec()));
         act(&mut world, &["dies", "iad1"]).unwrap();
@@ -350,7 +356,8 @@ fn a_guardian_writes_the_record_of_a_pop_that_is_lost_before_it_has_a_copy() {
         let local = after("alice calls +4930901820 pcmu\nbob answers pcmu\nalice acks\nwait 1s\n");
         for mut world in [talking(), local] {
             world.pop(&fra1).expect_record_copies();
-            let (call, now) = (world.pop(&fra1).calls()[0].call_id, world.now);
+            let call = world.pop(&fra1).calls()[0].call_id;
+            let now = world.now;
             act(&mut world, &["alice", "hangs", "up"]).unwrap();
             if is_copied {
                 world.pop(&fra1).handle_records_copied(&[call], now);
@@ -382,7 +389,8 @@ fn operators_see_how_old_a_capsule_is() {
 #[test]
 fn another_epoch_is_guarded_anew() {
     let mut world = talking();
-    let (fra1, now) = (PopId::new("fra1").unwrap(), world.now);
+    let fra1 = PopId::new("fra1").unwrap();
+    let now = world.now;
     world.pop(&fra1).set_epoch(proto::id::Epoch(9), now);
     let guardians = |world: &World| world.pops[&fra1].calls()[0].guard.guardians.len();
     assert_eq!(guardians(&world), 2);

@@ -159,7 +159,8 @@ fn pings_to_a_thousand_trunks_are_spread_and_end_with_their_trunks() {
     let mut watched = Trunk { pop_ids: vec!["fra1".into()], ..Trunk::default() };
     proto::profile::set(&mut watched, WATCHED).unwrap();
     for n in 0..1_000 {
-        let (trunk_id, host) = (format!("t{n}"), format!("10.1.{}.{}", n / 250, n % 250 + 1));
+        let trunk_id = format!("t{n}");
+        let host = format!("10.1.{}.{}", n / 250, n % 250 + 1);
         let trunk = Trunk { trunk_id, host, ..watched.clone() };
         resources.push(Resource { kind: Some(Kind::Trunk(trunk)) });
     }

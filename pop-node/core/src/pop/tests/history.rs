@@ -47,7 +47,8 @@ fn each_attempt_has_its_ladder_and_counts_for_its_own_trunk() {
         let pop = pop(&mut story, id);
         pop.history().totals(pop.view(), id).remove(&TrunkId::new(trunk).ok()).unwrap()
     };
-    let (carol, bob) = (totals("sin1", "carol").outbound, totals("fra1", "bob").outbound);
+    let carol = totals("sin1", "carol").outbound;
+    let bob = totals("fra1", "bob").outbound;
     assert_eq!(
         (carol.calls, carol.outcomes, carol.statuses),
         (0, [(Outcome::Failed, 1)].into(), [(503, 1)].into())

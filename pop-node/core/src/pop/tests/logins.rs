@@ -47,7 +47,8 @@ fn failures(seed: u64, transport: Transport) -> Vec<&'static str> {
             heard += usize::from(outcome != Err(Refusal::Banned));
             wronged += usize::from(login.answer == Answer::Right && outcome.is_err());
         }
-        let (name, all) = (pattern.name, pattern.logins.len());
+        let name = pattern.name;
+        let all = pattern.logins.len();
         println!("{transport:?}, {name}: {heard} of {all} looked at, {wronged} wrongly refused");
         if wronged > 0 || pattern.is_abuse && 2 * heard > all {
             failures.push(name);

@@ -13,7 +13,8 @@ use super::world::World;
 use crate::view::ViewUpdate;
 
 fn world_with(trunk_id: &str, change: &dyn Fn(&mut Trunk)) -> World {
-    let (mut world, mut resources) = (World::new(), numbers::resources());
+    let mut world = World::new();
+    let mut resources = numbers::resources();
     for resource in &mut resources {
         if let Some(Kind::Trunk(trunk)) = &mut resource.kind
             && trunk.trunk_id == trunk_id
@@ -22,7 +23,9 @@ fn world_with(trunk_id: &str, change: &dyn Fn(&mut Trunk)) -> World {
         }
     }
     for pop in world.pops.values_mut() {
-        let (cluster_id, revision, resources) = ("c".to_owned(), Revision(1), resources.clone());
+        let cluster_id = "c".to_owned();
+        let revision = Revision(1);
+        let resources = resources.clone();
         pop.handle_view(ViewUpdate::Snapshot { cluster_id, revision, resources }, world.now)
             .unwrap();
     }
@@ -205,7 +208,8 @@ fn a_caller_may_send_events_to_a_trunk_of_info() {
     let world =
         &mut world_with("carol", &|trunk| proto::profile::set(trunk, "media.dtmf=info").unwrap());
     expect(world, &call("pcmu,dtmf", "pcmu"), &["-> alice: 200…DTMF"]);
-    let (sin1, now) = (PopId::new("sin1").unwrap(), world.now);
+    let sin1 = PopId::new("sin1").unwrap();
+    let now = world.now;
     let event = MediaEvent::Key { leg: world.legs[&sin1].0, key: Key { code: 5, duration_ms: 80 } };
     world.pop(&sin1).handle_media_event(event, now);
     world.drain();
@@ -218,7 +222,8 @@ fn a_key_that_comes_in_both_ways_makes_one_info() {
     expect(world, &call("pcmu,dtmf", "pcmu"), &[]);
     let sin1 = PopId::new("sin1").unwrap();
     let send_event = |world: &mut World, code| {
-        let (leg, now) = (world.legs[&sin1].0, world.now);
+        let leg = world.legs[&sin1].0;
+        let now = world.now;
         let key = Key { code, duration_ms: 80 };
         world.pop(&sin1).handle_media_event(MediaEvent::Key { leg, key }, now);
         world.drain();

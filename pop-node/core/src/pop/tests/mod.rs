@@ -92,7 +92,8 @@ fn a_call_keeps_its_timeline_also_when_it_is_over() {
     {
         act(&mut world, line);
     }
-    let (id, now) = (world.pops.keys().next().unwrap().clone(), world.now);
+    let id = world.pops.keys().next().unwrap().clone();
+    let now = world.now;
     let pop = world.pop(&id);
     let call = pop.calls()[0].call_id;
     let known = pop.timeline(call).unwrap();

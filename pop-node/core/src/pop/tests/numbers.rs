@@ -41,7 +41,8 @@ pub(super) const NAMES: [(&str, &str, &[&str], &str); 14] = [
 pub(super) const POPS: [(&str, &str); 3] = [("fra1", "eu"), ("sin1", "as"), ("iad1", "us")];
 
 fn credentials(name: &str) -> DigestCredentials {
-    let (username, password) = (name.to_owned(), format!("{name}-secret"));
+    let username = name.to_owned();
+    let password = format!("{name}-secret");
     DigestCredentials { username, password, ..DigestCredentials::default() }
 }
 
@@ -70,7 +71,8 @@ fn trunk(name: &str, address: &str, pops: &[&str]) -> Trunk {
 
 pub(super) fn pops() -> BTreeMap<proto::id::PopId, Pop> {
     let pop = |(id, region): (&str, &str)| {
-        let (pop_id, region) = (id.to_owned(), region.to_owned());
+        let pop_id = id.to_owned();
+        let region = region.to_owned();
         (proto::id::PopId::new(id).unwrap(), Pop { pop_id, region, epoch: 1, ..Pop::default() })
     };
     POPS.into_iter().map(pop).collect()

@@ -246,7 +246,8 @@ impl Phone {
     }
 
     pub(super) fn acks(&mut self, codecs: &str) -> Option<Bytes> {
-        let (invite, response) = (self.invite.clone()?, self.response.clone()?);
+        let invite = self.invite.clone()?;
+        let response = self.response.clone()?;
         let dialog = match &mut self.dialog {
             Some(dialog) => {
                 dialog.update_from_response(&response);
@@ -264,7 +265,8 @@ impl Phone {
     /// Makes a request in its dialog.
     pub(super) fn says(&mut self, method: Method, codecs: &str, direction: &str) -> Option<Bytes> {
         if self.dialog.is_none() {
-            let (invite, response) = (self.invite.as_ref()?, self.response.as_ref()?);
+            let invite = self.invite.as_ref()?;
+            let response = self.response.as_ref()?;
             self.dialog = Some(Dialog::uac(invite, response).ok()?);
         }
         let mut request = self.dialog.as_mut()?.request(method);
@@ -299,8 +301,10 @@ impl Phone {
 
     /// Acknowledges the last reliable provisional response (RFC 3262).
     pub(super) fn pracks(&mut self) -> Option<Bytes> {
-        let (invite, response) = (self.invite.clone()?, self.response.clone()?);
-        let (rseq, cseq) = (response.headers.rseq()?, response.headers.cseq()?);
+        let invite = self.invite.clone()?;
+        let response = self.response.clone()?;
+        let rseq = response.headers.rseq()?;
+        let cseq = response.headers.cseq()?;
         let dialog = self.dialog.take().or_else(|| Dialog::uac(&invite, &response).ok());
         let mut prack = self.dialog.insert(dialog?).request(Method::Prack);
         prack.headers.push(HeaderName::RAck, &RAck { rseq, cseq });

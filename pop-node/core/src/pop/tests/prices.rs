@@ -36,7 +36,9 @@ fn offer(world: &mut World, carols: &str) {
     let mut all = numbers::resources();
     all.extend(more.map(|kind| Resource { kind: Some(kind) }));
     for pop in world.pops.values_mut() {
-        let (cluster_id, revision, resources) = ("c".into(), Revision(1), all.clone());
+        let cluster_id = "c".into();
+        let revision = Revision(1);
+        let resources = all.clone();
         pop.handle_view(ViewUpdate::Snapshot { cluster_id, revision, resources }, world.now)
             .unwrap();
     }
@@ -82,7 +84,8 @@ fn call_ids(world: &World) -> Vec<String> {
 
 fn assert_record(world: &World, ids: &[String], per_minute: u64) {
     let details = billed(world).details.clone();
-    let (caller, callee) = (details.side_in.unwrap(), details.side_out.unwrap());
+    let caller = details.side_in.unwrap();
+    let callee = details.side_out.unwrap();
     assert_eq!([caller.call_id, callee.call_id], ids);
     assert_eq!([caller.to, callee.to], [LONDON, "+442079460123"]);
     assert_eq!((details.rate.unwrap().per_minute, billed(world).q850()), (per_minute, 16));

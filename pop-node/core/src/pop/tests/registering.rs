@@ -11,7 +11,8 @@ use super::script;
 const CHALLENGE: &str = "WWW-Authenticate: Digest realm=\"r\", nonce=\"n\"";
 
 fn trunk(id: &str, options: &str) -> Trunk {
-    let (username, password) = ("acme".to_owned(), "secret".to_owned());
+    let username = "acme".to_owned();
+    let password = "secret".to_owned();
     let mut trunk = Trunk {
         trunk_id: id.to_owned(),
         pop_ids: vec!["sin1".to_owned(), "fra1".to_owned()],
@@ -77,7 +78,8 @@ impl Story {
 #[test]
 fn rfc3261_a_trunk_answers_401_and_423_and_refreshes_within_the_granted_time() {
     let mut story = begin("register.domain=voice.example");
-    let (first, contact) = (story.last_register().headers.clone(), story.registered_contact());
+    let first = story.last_register().headers.clone();
+    let contact = story.registered_contact();
     assert_eq!(first.to().unwrap().uri.to_string(), "sip:acme@voice.example");
     assert!(
         story
@@ -178,7 +180,8 @@ fn a_call_to_a_contact_is_of_its_account_if_it_comes_from_the_carrier() {
     )));
     let second = story.play("wait 3100ms").registered_contact();
     story.registrar_says(200, "");
-    let (renumbered, bare) = (second.replace("1821", "1820"), "sip:+4930901821@127.0.2.1");
+    let renumbered = second.replace("1821", "1820");
+    let bare = "sip:+4930901821@127.0.2.1";
     for (contact, trunk) in
         [(first.as_str(), "grace"), (renumbered.as_str(), "second"), (bare, "second")]
     {

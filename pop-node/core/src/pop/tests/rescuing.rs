@@ -35,9 +35,11 @@ fn only_a_pop_that_is_well_is_asked() {
 /// is not, and its POP hears so at once. That of a drained POP can wait.
 #[test]
 fn a_half_that_would_come_too_late_is_not_taken() {
-    let (fra1, sin1) = (PopId::new("fra1").unwrap(), PopId::new("sin1").unwrap());
+    let fra1 = PopId::new("fra1").unwrap();
+    let sin1 = PopId::new("sin1").unwrap();
     let mut world = talking();
-    let (capsule, now) = (capsule(&world, "fra1"), world.now);
+    let capsule = capsule(&world, "fra1");
+    let now = world.now;
     let half = capsule.half.clone();
     let kept = RestoredHalf::read(capsule, now).unwrap();
     for _ in 0..1_500 {

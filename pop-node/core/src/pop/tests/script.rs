@@ -103,7 +103,8 @@ pub(super) fn act(world: &mut World, words: &[&str]) -> Option<()> {
 
 /// Plays a line about the end of a process.
 fn stop(world: &mut World, word: &str, pop: &str) -> Option<()> {
-    let (id, now) = (PopId::new(pop).ok()?, world.now);
+    let id = PopId::new(pop).ok()?;
+    let now = world.now;
     match word {
         // This stands for SIGTERM.
         "stops" => world.pop(&id).stop(Duration::from_secs(10), now),
@@ -130,14 +131,16 @@ fn stop(world: &mut World, word: &str, pop: &str) -> Option<()> {
 /// Plays what the media plane of a POP tells of a leg.
 fn tell(world: &mut World, words: &[&str]) -> Option<()> {
     let [word, pop, leg, rest @ ..] = words else { return None };
-    let (leg, now) = (LegId(leg.parse().ok()?), world.now);
+    let leg = LegId(leg.parse().ok()?);
+    let now = world.now;
     let event = match (*word, rest) {
         ("silent", []) => MediaEvent::Silent { leg, since: now, cause: SilenceCause::NoPackets },
         ("lossy", [percent]) => MediaEvent::Lossy { leg, percent: percent.parse().ok()? },
         // The numbers cover its last 5 s, and all packets so far.
         ("rates", [mos, received]) => {
             let point = Point { end: now, ..point(0, mos.parse().ok()?) };
-            let (received, summary) = (received.parse().ok()?, Summary::told(Some(point), None));
+            let received = received.parse().ok()?;
+            let summary = Summary::told(Some(point), None);
             let point = Some(point);
             let report = QualityReport { received, point, summary, ..QualityReport::default() };
             MediaEvent::LegQuality { leg, report: report.into(), last: false }
@@ -151,7 +154,8 @@ fn tell(world: &mut World, words: &[&str]) -> Option<()> {
 
 /// Plays a line about the addresses of POPs, and one that has those of a lost one.
 fn inherit(world: &mut World, words: &[&str]) -> Option<()> {
-    let (id, now) = (|pop: &str| PopId::new(pop).ok(), world.now);
+    let id = |pop: &str| PopId::new(pop).ok();
+    let now = world.now;
     match words {
         ["heir", "of", pop, heir] => world.name_heir(&id(pop)?, &id(heir)?),
         // It speaks both.

@@ -24,7 +24,8 @@ fn setup(trunk: &str, epoch: u64) -> CallSetup {
 
 /// Returns what sin1 answers first.
 fn verdict(world: &mut World, number: u64, peer: &str, setup: CallSetup) -> Kind {
-    let (sin1, peer) = (PopId::new("sin1").unwrap(), PopId::new(peer).unwrap());
+    let sin1 = PopId::new("sin1").unwrap();
+    let peer = PopId::new(peer).unwrap();
     let stream = CallStream { peer, number, initiator: Initiator::Remote };
     let message = StreamEvent::Message(CallMessage { kind: Some(Kind::Setup(Box::new(setup))) });
     let pop = world.pop(&sin1);

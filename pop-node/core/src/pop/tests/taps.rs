@@ -102,7 +102,9 @@ fn a_lost_recorder_is_tapped_again_or_replaced_and_counts_from_the_same_beginnin
 
 #[test]
 fn a_pause_and_the_age_of_a_tap_go_on_at_a_pop_that_is_younger_than_the_call() {
-    let (old, new, paused) = (&mut pop(), &mut pop(), taps(&[1], true));
+    let old = &mut pop();
+    let new = &mut pop();
+    let paused = taps(&[1], true);
     order(old, &taps(&[1], false), &[], 0);
     assert_eq!(order(old, &paused, &[], 8_000), "n1 paused 8000; []");
     let ages_ms = old.resources.taps.ages(LEG, &paused, at(9_000));

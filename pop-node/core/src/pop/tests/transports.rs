@@ -93,7 +93,8 @@ impl Edge {
     }
 
     fn send(&mut self, flow: Flow, head: &str) {
-        let (head, now) = (head.replace('\n', "\r\n"), self.world.now);
+        let head = head.replace('\n', "\r\n");
+        let now = self.world.now;
         let text = format!("{head}c: application/sdp\r\nl: {}\r\n\r\n{SDP}", SDP.len());
         self.pop().handle_sip(flow, text.as_bytes(), now);
         self.wait(0);
@@ -111,7 +112,8 @@ impl Edge {
     }
 
     fn answer_as(&mut self, contact: &'static str) {
-        let ((flow, text), now) = (self.last("INVITE"), self.world.now);
+        let (flow, text) = self.last("INVITE");
+        let now = self.world.now;
         let Ok(Message::Request(invite)) = parse(&text.into(), flow.transport) else { panic!() };
         let mut response = Response::to_request(&invite, 200).with_to_tag(&"bob".into());
         response.headers.push(HeaderName::Contact, contact);
@@ -179,8 +181,10 @@ fn peers_are_told_what_their_trunk_or_the_pop_advertises() {
             Edge::new(&["alice", "bob"].map(|name| settings.replace('T', name)).join(" "));
         edge.send(udp(), INVITE);
         edge.answer();
-        let (via, contact) = (format!("UDP {sip}:5060;"), format!("Contact: <sip:{sip}:5060>"));
-        let (from, media) = (format!("+41446681800@{sip}"), format!("c=IN IP4 {media}\r"));
+        let via = format!("UDP {sip}:5060;");
+        let contact = format!("Contact: <sip:{sip}:5060>");
+        let from = format!("+41446681800@{sip}");
+        let media = format!("c=IN IP4 {media}\r");
         assert_has(&edge.last("INVITE").1, &[&via, &contact, &from, &media]);
         assert_has(&edge.last("ACK").1, &[&via]);
         assert_has(&edge.last("SIP/2.0 200").1, &[&contact, &media]);
@@ -276,15 +280,18 @@ fn a_call_by_tls_is_taken_over_by_a_pop_that_speaks_it() {
     play(&mut world, "heir of fra1 sin1");
     let call = "carol calls +4930901820 pcmu\nwait 50ms\nbob answers pcmu\nwait 50ms\ncarol acks";
     play(&mut world, &format!("{call}\nwait 1s\ndies fra1\nlost fra1\nwait 100ms"));
-    let (flow, told) = (world.phones["bob"].heard_on.unwrap(), world.phones["bob"].told.unwrap());
+    let flow = world.phones["bob"].heard_on.unwrap();
+    let told = world.phones["bob"].told.unwrap();
     let seen = format!("{:?} {} {}", flow.transport, flow.local, told.ip());
     assert_eq!(seen, "Tls 127.0.3.1:5061 203.0.3.1", "{}", world.trace);
 }
 
 /// Sends Bob a request with a body of this size.
 fn send_large(edge: &mut Edge, method: Method, bytes: usize) {
-    let (bob, now) = (edge.world.phones.get_mut("bob").unwrap(), edge.world.now);
-    let (mut request, address) = (bob.request(method, "bob", 70), bob.address);
+    let bob = edge.world.phones.get_mut("bob").unwrap();
+    let now = edge.world.now;
+    let mut request = bob.request(method, "bob", 70);
+    let address = bob.address;
     request.set_body("text/plain", bytes::Bytes::from(vec![b'x'; bytes]));
     let resources = &mut edge.pop().resources;
     let flow = resources.flow_to(&TrunkId::new("bob").unwrap(), Transport::Udp, address).unwrap();

@@ -147,7 +147,8 @@ fn routers_on_both_sides_are_told_with_their_fixes() {
         .replace(";rport", ";received=192.0.2.7;rport=5060")
         .replace("bob@10.0.0.2", "bob@192.168.1.2");
     world.phone_sends("bob", &answer.into());
-    let (leg, remote) = (proto::id::LegId(3), "10.0.0.2:61000".parse().unwrap());
+    let leg = proto::id::LegId(3);
+    let remote = "10.0.0.2:61000".parse().unwrap();
     let now = world.now;
     world
         .pop(&fra1())

@@ -92,7 +92,8 @@ pub(super) fn config(id: &str, address: &str, seed: u64) -> PopConfig {
 fn begin(config: PopConfig, now: Instant) -> Pop {
     let mut pop = Pop::new(config, now);
     let resources = numbers::resources();
-    let (cluster_id, revision) = ("c".to_owned(), Revision(1));
+    let cluster_id = "c".to_owned();
+    let revision = Revision(1);
     pop.handle_view(ViewUpdate::Snapshot { cluster_id, revision, resources }, now).unwrap();
     pop.set_epoch(Epoch(1), now);
     pop.handle_lease(Instant::from_nanos(u64::MAX), now);
@@ -139,7 +140,8 @@ impl World {
     pub(super) fn phone_sends(&mut self, name: &str, bytes: &Bytes) {
         let phone = &self.phones[name];
         let secured = phone.heard_on.filter(|flow| flow.transport == Transport::Tls);
-        let (id, flow) = (self.pop_at(phone.pop), secured.unwrap_or_else(|| phone.flow()));
+        let id = self.pop_at(phone.pop);
+        let flow = secured.unwrap_or_else(|| phone.flow());
         if let Some(router) = self.routers.get_mut(name) {
             router.open(flow, self.now);
         }
@@ -176,7 +178,8 @@ impl World {
     pub(super) fn name_heir(&mut self, pop: &PopId, heir: &PopId) {
         let config = &mut self.pop(pop).resources.config;
         config.heir = Some(heir.clone());
-        let (sip, media) = (config.sip.clone(), config.media_addresses);
+        let sip = config.sip.clone();
+        let media = config.media_addresses;
         let heritage = Heritage { pop: pop.clone(), sip, media };
         self.pop(heir).resources.config.inherit.push(heritage);
     }
@@ -201,7 +204,8 @@ impl World {
     /// The last send to a phone failed.
     pub(super) fn fail(&mut self, name: &str) -> Option<()> {
         let flow = self.phones.get(name)?.heard_on?;
-        let (id, now) = (self.pop_at(flow.local), self.now);
+        let id = self.pop_at(flow.local);
+        let now = self.now;
         self.pop(&id).handle_transport_error(flow, now);
         self.drain();
         Some(())
@@ -253,7 +257,8 @@ impl World {
             }
             PopCommand::Resolve { query, host, .. } => {
                 self.note(&format!("{id} resolves {host}"));
-                let (result, now) = (numbers::resolve(&host), self.now);
+                let result = numbers::resolve(&host);
+                let now = self.now;
                 self.pop(id).handle_resolved(query, result, now);
             }
             PopCommand::Cdr(cdr) => {
@@ -333,7 +338,8 @@ impl World {
                 let opus = stream.fmtp.map_or(String::new(), |fmtp| format!(" {fmtp}"));
                 let ptime = Some(stream.ptime_ms).filter(|ms| *ms != 20);
                 let ptime = ptime.map_or(String::new(), |ms| format!(" {ms}ms"));
-                let (peer, codec) = (stream.peer, stream.codec.name());
+                let peer = stream.peer;
+                let codec = stream.codec.name();
                 format!("join {leg} and {peer} over {codec}{opus}{ptime}")
             }
             MediaCommand::ExpectLoss { leg, percent } => {

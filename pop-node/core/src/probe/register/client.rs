@@ -28,7 +28,7 @@ const ADDRESSES_MAX: usize = 16;
 /// One round removes at most so many bindings.
 const REMOVALS_MAX: usize = 4;
 /// A look-up has so long, and so has a registrar after which there is no other.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// A binding is refreshed so long before its end, or after half of its time if that is later.
 const MARGIN: Duration = Duration::from_secs(60);
 /// A registrar that closes each connection is not asked more often than this.
@@ -145,7 +145,8 @@ impl Client {
         let (state, finding) = match (&self.binding, failure) {
             (Some(Binding { flow, until, .. }), failure) if *until > now => {
                 let but = failure.map(|why| format!(", but {why}")).unwrap_or_default();
-                let (at, left) = (flow.remote, until.since(now).as_secs());
+                let at = flow.remote;
+                let left = until.since(now).as_secs();
                 (RegistrationState::Registered, format!("at {at} for {left} s more{but}"))
             }
             (_, Some(why)) => (RegistrationState::Failed, why),
@@ -162,14 +163,16 @@ impl Client {
         let epochs: Vec<u64> = pops.filter(|pop| !pop.expired).map(|pop| pop.epoch).collect();
         let is_changed = self.trunk != *trunk;
         let is_in_doubt = self.epochs != epochs && self.failures == 0;
-        (self.registrant, self.epochs) = (registrant(view, trunk), epochs);
+        self.registrant = registrant(view, trunk);
+        self.epochs = epochs;
         if is_changed {
             self.trunk = trunk.clone();
             self.expires_seconds = Account::of(trunk).map_or(0, |account| account.expires_seconds);
         }
         if self.registrant.as_ref() != Some(&resources.config.id) {
             self.end_round(None, resources, now);
-            (self.binding, self.failure) = (None, None);
+            self.binding = None;
+            self.failure = None;
         } else if is_changed || is_in_doubt || self.due.is_none() {
             self.failures = 0;
             self.end_round(Some(*start), resources, now);
@@ -192,7 +195,8 @@ impl Client {
         let is_there = self.binding.as_ref().is_some_and(|bound| bound.flow.remote == registrar);
         let at = self.next_doubt.max(now);
         if is_there && self.failures == 0 && self.awaited().is_none() && Some(at) < self.due {
-            (self.due, self.next_doubt) = (Some(at), at + DOUBT_INTERVAL);
+            self.due = Some(at);
+            self.next_doubt = at + DOUBT_INTERVAL;
         }
     }
 
@@ -216,7 +220,7 @@ impl Client {
             return self.try_addresses(&[SocketAddr::new(ip, port)], resources, now);
         }
         self.round.query = Some(resources.look_up(self.trunk.host.clone(), port, transport));
-        self.due = Some(now + PATIENCE);
+        self.due = Some(now + TIMEOUT);
     }
 
     /// Goes on with what the look-up found, or else with the addresses of the round before.
@@ -273,7 +277,7 @@ impl Client {
         let brief = first_response_time(failover::options(Some(&self.trunk)))
             .unwrap_or(resources.config.timing.first_response);
         self.due =
-            Some(now + if self.round.untried.is_empty() { PATIENCE.max(brief) } else { brief });
+            Some(now + if self.round.untried.is_empty() { TIMEOUT.max(brief) } else { brief });
         self.round.sent = Some((tx, Box::new(exchange)));
     }
 
@@ -376,7 +380,8 @@ impl Client {
     ) {
         let least = messages::min_expires(response).filter(|least| *least > self.expires_seconds);
         if let Some(least) = least.filter(|_| !self.round.has_lengthened) {
-            (self.expires_seconds, self.round.has_lengthened) = (least, true);
+            self.expires_seconds = least;
+            self.round.has_lengthened = true;
             return self.ask(Ask::Bind(least), flow, resources, now);
         }
         let status = response.status;
@@ -422,7 +427,8 @@ impl Client {
         if self.failure.as_ref() != Some(&why) {
             resources.notice(Notice::NotRegistered { trunk: self.id.clone(), why: why.clone() });
         }
-        (self.failure, self.failures) = (Some(why), self.failures.saturating_add(1));
+        self.failure = Some(why);
+        self.failures = self.failures.saturating_add(1);
         // Accounts that failed together do not return together.
         let jitter = Duration::from_millis(resources.ids.random() % 1_000);
         self.end_round(Some(now + pause + jitter), resources, now);
@@ -430,6 +436,7 @@ impl Client {
 
     fn end_round(&mut self, next: Option<Instant>, resources: &mut Resources, now: Instant) {
         self.take_exchange(resources, now);
-        (self.round, self.due) = (Round::default(), next);
+        self.round = Round::default();
+        self.due = next;
     }
 }

@@ -50,7 +50,8 @@ pub(super) fn write(
     if request.uri.host_ip() == Some(flow.remote.ip()) {
         request.uri.port = Some(flow.remote.port());
     }
-    let (headers, address) = (&mut request.headers, NameAddr::new(at_domain(Some(account.user))));
+    let headers = &mut request.headers;
+    let address = NameAddr::new(at_domain(Some(account.user)));
     headers.push(HeaderName::From, &address.clone().with_tag(resources.endpoint.new_token()));
     headers.push(HeaderName::To, &address);
     let binding = match ask {

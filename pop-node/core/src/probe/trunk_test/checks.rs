@@ -189,7 +189,8 @@ impl TestReport {
     }
 
     fn check_contact(&self) -> Option<Finding> {
-        let (contact, peer) = (self.seen.contact?, self.flow?.remote.ip());
+        let contact = self.seen.contact?;
+        let peer = self.flow?.remote.ip();
         let fix = "if it is behind a router, set sip.keep_alive_seconds";
         (contact != peer).then(|| {
             (Grade::Warning, format!("the peer is at {peer}, its Contact says {contact}: {fix}"))
@@ -197,7 +198,8 @@ impl TestReport {
     }
 
     fn check_media_source(&self) -> Option<Finding> {
-        let (source, described) = (self.seen.media_source?, self.seen.media_described?);
+        let source = self.seen.media_source?;
+        let described = self.seen.media_described?;
         let fix = "it may hear nothing until it sends; tell it its public address";
         (source != described).then(|| {
             (Grade::Warning, format!("its audio comes from {source}, not {described}: {fix}"))

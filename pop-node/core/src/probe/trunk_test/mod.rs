@@ -142,7 +142,9 @@ impl Prober<'_> {
             test.report.note_input(&input);
         }
         call.handle(input, resources, self.custody, now);
-        let (report, key, trunk) = (&mut test.report, test.key, &call.half.leg.trunk);
+        let report = &mut test.report;
+        let key = test.key;
+        let trunk = &call.half.leg.trunk;
         report.note_leg(&call.half.leg);
         let Some(flow) = report.flow else { return };
         // The connection is not made yet when the INVITE leaves: what is known then is of another.
@@ -167,10 +169,13 @@ impl Prober<'_> {
 
     fn place_test_call(&mut self, id: String, order: TestOrder, now: Instant) {
         let resources = &mut *self.resources;
-        let (lane, call_id) = (resources.ports.idlest(), resources.ids.new_call_id());
-        let (key, egress, leg) =
-            (resources.ids.new_key(), resources.ids.new_key(), resources.ids.new_leg(lane));
-        let (back, setup) = (Link::Local(key), setup(&order));
+        let lane = resources.ports.idlest();
+        let call_id = resources.ids.new_call_id();
+        let key = resources.ids.new_key();
+        let egress = resources.ids.new_key();
+        let leg = resources.ids.new_leg(lane);
+        let back = Link::Local(key);
+        let setup = setup(&order);
         let begin = Begin { key: egress, back, leg, peer_leg: None, call_id, setup };
         let report = TestReport::new(order, resources.config.id.clone());
         let stage = Some((Stage::Ringing, now + RING));

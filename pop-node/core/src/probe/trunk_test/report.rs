@@ -152,7 +152,8 @@ impl TestReport {
         self.bad_answer = leg.media.bad_answer;
         self.seen.note_leg(leg);
         if leg.sip.flow.remote.port() != 0 {
-            (self.flow, self.unresolved) = (Some(leg.sip.flow), None);
+            self.flow = Some(leg.sip.flow);
+            self.unresolved = None;
         }
     }
 

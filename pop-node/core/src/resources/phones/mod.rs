@@ -135,7 +135,8 @@ impl Resources {
 
     /// Returns the best way to each device of an account.
     pub(crate) fn devices_of(&self, name: &TrunkId) -> Vec<Reach> {
-        let (mut ways, mut seen) = (self.ways_to(name), BTreeSet::new());
+        let mut ways = self.ways_to(name);
+        let mut seen = BTreeSet::new();
         ways.retain(|way| seen.insert(way.device));
         ways
     }

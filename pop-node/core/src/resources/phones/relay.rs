@@ -72,7 +72,8 @@ impl Relay {
 }
 
 fn read_flow(flow: &PhoneFlow) -> Option<Flow> {
-    let (local, remote) = (flow.local.parse().ok()?, flow.remote.parse().ok()?);
+    let local = flow.local.parse().ok()?;
+    let remote = flow.remote.parse().ok()?;
     let plain = Flow::new(Transport::parse(&flow.transport)?, local, remote);
     Some(Flow { connection: flow.connection & CONNECTION_MASK, ..plain })
 }

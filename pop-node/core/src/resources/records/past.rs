@@ -49,7 +49,8 @@ impl Past {
         }
         // A call has two at most, whatever other POPs call their calls.
         past.legs.retain(|known| known.which != leg.which);
-        let (timeline, hop) = (leg.timeline.shortened(), leg.hop.shortened());
+        let timeline = leg.timeline.shortened();
+        let hop = leg.hop.shortened();
         past.legs.push(LegTimeline { timeline, hop, ..leg });
         past.legs.sort_by_key(|leg| leg.which);
         if self.order.len() > CALLS_MAX

@@ -13,7 +13,8 @@ impl World {
     fn allow(&mut self, all: &[(&str, u8, u32)]) {
         let mut vrps = Vrps::new(Arc::new(BTreeSet::from([ip(SIN)])));
         for (prefix, max_length, asn) in all {
-            let (prefix, max_length) = (prefix.parse().unwrap(), *max_length);
+            let prefix = prefix.parse().unwrap();
+            let max_length = *max_length;
             vrps.change(Vrp { prefix, max_length, asn: *asn }, true);
         }
         self.bgp.set_vrps(Arc::new(vrps), self.now);

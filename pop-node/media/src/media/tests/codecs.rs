@@ -108,7 +108,8 @@ fn between_pops_the_codec_stays() {
     let (mut media, a, _) = call(&[Codec::Pcmu, Codec::Pcma], &[Codec::Pcmu]);
     connect(&mut media, a, stream("bbb1", 5, 6, Codec::Pcmu));
     heard(&mut media, 300, there_and_back);
-    let (sent, made) = (media.counters().frames_sent, media.counters().transcoded);
+    let sent = media.counters().frames_sent;
+    let made = media.counters().transcoded;
     assert!(sent >= 290 && made.abs_diff(100) < 5, "{sent} {made}");
 }
 

@@ -149,7 +149,8 @@ fn rfc4733_a_long_key_is_cut_into_the_segments_of_each_clock() {
 fn rfc3264_events_and_audio_may_come_under_the_numbers_of_our_offer() {
     let mut a = peer(Codec::Opus, 10);
     a.other_events.extend(a.telephone_event.take());
-    (a.codec.payload_type, a.offered_codec) = (101, Some(96));
+    a.codec.payload_type = 101;
+    a.offered_codec = Some(96);
     for mut call in Call::both_ways(&a, &peer(Codec::Opus, 20)) {
         call.send(101, 0, &[0xf8; 40]);
         call.send(96, 960, &[0xf8; 40]);

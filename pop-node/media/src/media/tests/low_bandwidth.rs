@@ -114,7 +114,8 @@ fn copies_repair_what_the_link_loses() {
 fn a_key_pressed_and_a_pause_leave_the_copies_in_order() {
     let (mut media, phone, out) = pop(23, true);
     let pcm = speech("hum_en_8k.wav");
-    let (mut events, mut left) = (Vec::new(), Vec::new());
+    let mut events = Vec::new();
+    let mut left = Vec::new();
     let mut sequence = 0_u32;
     for (n, frame) in (0..).zip(pcm.chunks_exact(160).take(300)) {
         let now = at(u64::from(n) * 20);
@@ -159,7 +160,8 @@ fn a_key_pressed_and_a_pause_leave_the_copies_in_order() {
     assert_eq!(events, (100..110).map(|n| (101, 5, n)).collect::<Vec<_>>());
     let mut copies = 0;
     for pair in left.windows(2) {
-        let ((before, then, audio), (sequence, timestamp, next)) = (&pair[0], &pair[1]);
+        let (before, then, audio) = &pair[0];
+        let (sequence, timestamp, next) = &pair[1];
         assert_eq!(sequence.wrapping_sub(*before), 1, "one stream, whatever it carries");
         let Some((_, copy, marker)) = next else { continue };
         match (audio, copy) {

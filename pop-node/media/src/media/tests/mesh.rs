@@ -140,7 +140,8 @@ fn a_stream_is_measured_where_it_arrives() {
         media.handle_command(&MediaCommand::CloseLeg { leg: LegId(7) }, at(8_500));
         reports(media)
     });
-    let (a, b) = (a.last().unwrap(), b.last().unwrap());
+    let a = a.last().unwrap();
+    let b = b.last().unwrap();
     let stream = b.stream.as_ref().unwrap();
     assert_eq!((a.lost, stream.lost, b.lost), (40, 60, 0));
     assert_eq!((stream.peer.as_str(), stream.received), ("aaa1", 340));

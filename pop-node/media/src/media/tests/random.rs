@@ -72,7 +72,8 @@ fn apply(media: &mut Media, step: Step, now: Instant) {
         }
         Step::Rtcp(n, mut bytes) => {
             if let [first, second, ..] = bytes.as_mut_slice() {
-                (*first, *second) = (0x80 | *first & 0x3f, 200 + *second % 4);
+                *first = 0x80 | *first & 0x3f;
+                *second = 200 + *second % 4;
             }
             media.handle_shared_rtcp(address(n as u16 + 1), &bytes, now);
             media.handle_rtcp(LegId(n), address(n as u16 + 1), &bytes, now);

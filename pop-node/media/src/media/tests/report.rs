@@ -287,7 +287,8 @@ fn every_five_seconds_become_a_point_and_the_worst_is_remembered() {
     assert!(points[0].level.unwrap().rms_dbov > -30.0);
     let report = last_report.unwrap();
     assert_eq!((report.lost, report.burst_ratio > 3.0), (48, true));
-    let (least, median) = (report.summary.worst().unwrap(), report.summary.median_mos().unwrap());
+    let least = report.summary.worst().unwrap();
+    let median = report.summary.median_mos().unwrap();
     assert!(least.mos.unwrap() < 4.0 && (4.3..4.5).contains(&median), "{least:?} {median}");
     assert_eq!(media.counters().ratings(Rated::Leg, Rating::Good), points.len() as u64 - 2);
     assert_eq!(media.counters().lost, 48);

@@ -61,7 +61,8 @@ fn a_plain_leg_and_a_protected_one_hear_each_other() {
         let keys = keys(profile, 1);
         let (mut media, a, b) =
             pair(secured(Codec::Pcmu, 10, None), secured(Codec::Pcmu, 20, Some(keys.clone())));
-        let (mut phone, mut ear) = (peer_of(&keys.receive), Inbound::new(&keys.send));
+        let mut phone = peer_of(&keys.receive);
+        let mut ear = Inbound::new(&keys.send);
         for n in 0..1_000_u32 {
             let voice = n.to_be_bytes();
             let mut out = relay(&mut media, a, 10, &packet(header(0, n), &voice), n).unwrap();

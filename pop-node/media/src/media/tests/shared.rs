@@ -72,7 +72,8 @@ fn rfc5576_calls_from_one_address_need_the_ssrcs_that_sdp_named() {
     }
     for (leg, ssrc) in [(a, 1), (c, 3)] {
         set(&mut media, leg, |p| {
-            (p.remote_rtp, p.remote_ssrc) = (Some(address(99)), Some(ssrc));
+            p.remote_rtp = Some(address(99));
+            p.remote_ssrc = Some(ssrc);
         });
     }
     for n in 1..20 {

@@ -248,7 +248,8 @@ impl Transcoder {
 
     /// Returns the delay without what noise suppression adds inside.
     fn wait(&self) -> Duration {
-        let (input, output) = (self.frame_ms(), self.ptime.as_millis() as u32);
+        let input = self.frame_ms();
+        let output = self.ptime.as_millis() as u32;
         let wait_ms = output - gcd(input, output).min(output);
         Duration::from_millis(u64::from(self.playout.target_ms() + wait_ms))
     }
@@ -508,7 +509,8 @@ const fn gcd(a: u32, b: u32) -> u32 {
 /// Takes a pitch period (2.5 to 10 ms) out of `pcm`, or doubles one, cross-faded. Only where the period is
 /// clear or the audio quiet, unless `urgent`. Returns false if nothing was done.
 fn stretch(pcm: &mut Vec<i16>, rate: u32, shorten: bool, urgent: bool) -> bool {
-    let (low, high) = (rate as usize / 400, (rate as usize / 100).min(pcm.len() / 2));
+    let low = rate as usize / 400;
+    let high = (rate as usize / 100).min(pcm.len() / 2);
     let window = pcm.len().saturating_sub(high);
     if low >= high {
         return false;
@@ -517,7 +519,9 @@ fn stretch(pcm: &mut Vec<i16>, rate: u32, shorten: bool, urgent: bool) -> bool {
         let (mut cross, mut a2, mut b2) = (0.0_f32, 1.0_f32, 1.0_f32);
         for (&a, &b) in pcm[..window].iter().zip(&pcm[lag..]) {
             let (a, b) = (f32::from(a), f32::from(b));
-            (cross, a2, b2) = (cross + a * b, a2 + a * a, b2 + b * b);
+            cross = cross + a * b;
+            a2 = a2 + a * a;
+            b2 = b2 + b * b;
         }
         cross / (a2 * b2).sqrt()
     };
@@ -535,7 +539,8 @@ fn stretch(pcm: &mut Vec<i16>, rate: u32, shorten: bool, urgent: bool) -> bool {
         };
         a.iter().zip(b).enumerate().map(mix).collect()
     };
-    let (first, second) = (&pcm[..lag], &pcm[lag..lag * 2]);
+    let first = &pcm[..lag];
+    let second = &pcm[lag..lag * 2];
     if shorten {
         let mixed = fade(first, second);
         pcm.splice(..lag * 2, mixed);

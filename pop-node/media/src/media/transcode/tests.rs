@@ -128,7 +128,8 @@ fn comfort_noise_fills_a_pause_and_nothing_is_concealed() {
         let mut transcoder = Transcoder::new(from, &format(to, 20), EFFORT, false).unwrap();
         let rate = transcoder.encoder.rate();
         let mut decoder = Decoder::new(to, rate).unwrap();
-        let (mut pcm, mut left) = (Vec::new(), Vec::new());
+        let mut pcm = Vec::new();
+        let mut left = Vec::new();
         let mut until = |transcoder: &mut Transcoder, ms: u64| {
             let end = Instant::from_millis(ms);
             while let Some(due) = transcoder.poll_timeout().filter(|&due| due <= end) {
@@ -270,7 +271,8 @@ fn a_drifting_sender_is_followed() {
         let run = run((Codec::Pcma, 20), (Codec::Pcmu, 20), seconds, network);
         assert!(run.stats.late + run.stats.concealed <= 14, "{ppm} ppm: {:?}", run.stats);
         // 300 ppm of 120 s are 36 ms; the output goes on for 200 ms after the end.
-        let (sent, left) = (seconds as i64 * 1_000_000, *run.left.last().unwrap() as i64);
+        let sent = seconds as i64 * 1_000_000;
+        let left = *run.left.last().unwrap() as i64;
         let lag = left - (sent + sent * ppm / 1_000_000);
         assert!((180_000..=260_000).contains(&lag), "{ppm} ppm: {lag} µs");
     }

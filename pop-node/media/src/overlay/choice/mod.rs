@@ -217,7 +217,8 @@ impl Choice {
         };
         let others: Vec<&Candidate> = others.filter(of_use).collect();
         self.better.observe(current, &others, now);
-        let (better, damping) = (&self.better, &mut self.damping);
+        let better = &self.better;
+        let damping = &mut self.damping;
         let saving = others.iter().copied().filter(|other| other.saves_from(current));
         let saving = saving.filter(|other| better.is_ripe(other, improvement::HOPELESS_FOR, now));
         if let Some(saving) = best(saving.clone()).or_else(|| makeshift(saving)) {

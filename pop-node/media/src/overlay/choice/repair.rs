@@ -32,11 +32,13 @@ impl Repair {
     pub(super) fn step(&mut self, path: &Candidate, now: Instant) -> Step {
         let wanted = wanted(path, 1.0);
         if wanted >= self.step {
-            (self.step, self.needed) = (wanted, now);
+            self.step = wanted;
+            self.needed = now;
         } else if wanted_to_keep(path) >= self.step {
             self.needed = now;
         } else if now - self.needed >= QUIET {
-            (self.step, self.needed) = (wanted, now);
+            self.step = wanted;
+            self.needed = now;
         }
         self.step
     }

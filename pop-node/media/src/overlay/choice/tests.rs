@@ -32,12 +32,14 @@ fn four() -> Vec<Candidate> {
 
 #[test]
 fn where_nothing_was_heard_since_the_primary_went_silent_nobody_goes() {
-    let (mut choice, mut paths) = (Choice::default(), four());
+    let mut choice = Choice::default();
+    let mut paths = four();
     run(&mut choice, &paths, 0, 1_000);
     paths[0].health = Health::Suspect(at(1_000));
     paths[3].health = Health::Suspect(at(1_000));
     // 0-1 is the better one, but a rare probe says little.
-    (paths[0].fresh, paths[1].fresh) = (false, false);
+    paths[0].fresh = false;
+    paths[1].fresh = false;
     assert_eq!(run(&mut choice, &paths, 1_000, 1_800), ["1000 0-0 + 1-0 suspect"]);
     paths[0].health = Health::Down(at(1_800));
     assert_eq!(run(&mut choice, &paths, 1_800, 1_900), ["1800 1-0 down"]);
@@ -62,7 +64,8 @@ fn run(choice: &mut Choice, paths: &[Candidate], from: u64, to: u64) -> Vec<Stri
 
 #[test]
 fn silent_gets_a_copy_on_the_path_that_shares_nothing_down_is_left() {
-    let (mut choice, mut paths) = (Choice::default(), four());
+    let mut choice = Choice::default();
+    let mut paths = four();
     assert_eq!(run(&mut choice, &paths, 0, 1_000), ["0 0-0 first"]);
     paths[0].health = Health::Suspect(at(1_000));
     assert_eq!(run(&mut choice, &paths, 1_000, 1_800), ["1000 0-0 + 1-1 suspect"]);
@@ -76,7 +79,8 @@ fn silent_gets_a_copy_on_the_path_that_shares_nothing_down_is_left() {
 /// What shares nothing with a silent path may be a line that is there for the worst case only.
 #[test]
 fn copies_go_where_nothing_is_shared_media_not_if_that_is_far_worse() {
-    let (mut choice, mut paths) = (Choice::default(), four());
+    let mut choice = Choice::default();
+    let mut paths = four();
     paths[3] = path(1, 1, 400);
     run(&mut choice, &paths, 0, 1_000);
     paths[0].health = Health::Suspect(at(1_000));
@@ -87,7 +91,8 @@ fn copies_go_where_nothing_is_shared_media_not_if_that_is_far_worse() {
 
 #[test]
 fn loss_is_repaired_step_by_step_and_repairs_end_slowly() {
-    let (mut choice, mut paths) = (Choice::default(), four());
+    let mut choice = Choice::default();
+    let mut paths = four();
     run(&mut choice, &paths, 0, 1_000);
     paths[0].loss = 0.01;
     assert_eq!(run(&mut choice, &paths, 1_000, 3_000), ["1000 0-0 * some_loss"]);
@@ -96,13 +101,15 @@ fn loss_is_repaired_step_by_step_and_repairs_end_slowly() {
     assert_eq!(run(&mut choice, &paths, 3_000, 4_000), ["3000 0-0 + 1-1 loss"]);
     paths[0].loss = 0.0;
     assert_eq!(run(&mut choice, &paths, 4_000, 20_000), ["13900 0-0 clean"]);
-    (paths[0].loss, paths[0].bursts) = (0.006, 3);
+    paths[0].loss = 0.006;
+    paths[0].bursts = 3;
     assert_eq!(run(&mut choice, &paths, 20_000, 21_000), ["20000 0-0 + 1-1 loss"]);
 }
 
 #[test]
 fn without_another_path_only_time_is_left() {
-    let (mut choice, mut paths) = (Choice::default(), vec![path(0, 0, 60)]);
+    let mut choice = Choice::default();
+    let mut paths = vec![path(0, 0, 60)];
     run(&mut choice, &paths, 0, 1_000);
     paths[0].loss = 0.08;
     assert_eq!(run(&mut choice, &paths, 1_000, 9_000), ["1000 0-0 * some_loss"]);
@@ -112,7 +119,8 @@ fn without_another_path_only_time_is_left() {
 
 #[test]
 fn a_better_path_is_taken_after_five_seconds_and_both_carry_for_a_moment() {
-    let (mut choice, mut paths) = (Choice::default(), four());
+    let mut choice = Choice::default();
+    let mut paths = four();
     run(&mut choice, &paths, 0, 20_000);
     paths[0].rtt = Some(Duration::from_millis(260));
     let changes = run(&mut choice, &paths, 20_000, 60_000);
@@ -126,7 +134,8 @@ fn a_better_path_is_taken_after_five_seconds_and_both_carry_for_a_moment() {
 
 #[test]
 fn heavy_loss_is_left_after_a_second_of_copies() {
-    let (mut choice, mut paths) = (Choice::default(), four());
+    let mut choice = Choice::default();
+    let mut paths = four();
     run(&mut choice, &paths, 0, 1_000);
     paths[0].loss = 0.2;
     let changes = run(&mut choice, &paths, 1_000, 4_000);
@@ -139,7 +148,8 @@ fn heavy_loss_is_left_after_a_second_of_copies() {
 
 #[test]
 fn good_and_bad_in_turns_is_followed_less_often_than_it_changes() {
-    let (mut choice, mut paths) = (Choice::default(), four());
+    let mut choice = Choice::default();
+    let mut paths = four();
     paths.truncate(2);
     run(&mut choice, &paths, 0, 1_000);
     let mut switches = 0;
@@ -158,7 +168,8 @@ fn good_and_bad_in_turns_is_followed_less_often_than_it_changes() {
 
 #[test]
 fn another_path_that_is_better_in_between_does_not_begin_the_wait_anew() {
-    let (mut choice, mut paths) = (Choice::default(), four());
+    let mut choice = Choice::default();
+    let mut paths = four();
     run(&mut choice, &paths, 0, 20_000);
     paths[0].rtt = Some(Duration::from_millis(260));
     for second in 20..24 {
@@ -168,7 +179,8 @@ fn another_path_that_is_better_in_between_does_not_begin_the_wait_anew() {
     }
     assert_eq!(run(&mut choice, &paths, 24_000, 26_000)[0], "25000 0-1 + 0-0 better");
     // One that is better for a moment only is not taken because others were for long.
-    let (mut choice, mut paths) = (Choice::default(), four());
+    let mut choice = Choice::default();
+    let mut paths = four();
     run(&mut choice, &paths, 0, 20_000);
     paths[0].rtt = Some(Duration::from_millis(260));
     paths[2].rtt = Some(Duration::from_millis(400));
@@ -179,12 +191,14 @@ fn another_path_that_is_better_in_between_does_not_begin_the_wait_anew() {
 
 #[test]
 fn a_path_that_is_down_is_left_for_any_that_is_heard() {
-    let (mut choice, mut paths) = (Choice::default(), four());
+    let mut choice = Choice::default();
+    let mut paths = four();
     paths.truncate(2);
     run(&mut choice, &paths, 0, 1_000);
     let down = |path: &mut Candidate, ms, heard| {
         path.health = Health::Down(at(ms));
-        (path.heard, path.fresh) = (heard, heard);
+        path.heard = heard;
+        path.fresh = heard;
     };
     down(&mut paths[0], 1_000, false);
     paths[1].health = Health::Unmeasured;
@@ -213,7 +227,8 @@ fn a_path_that_is_down_is_left_for_any_that_is_heard() {
 
 #[test]
 fn what_is_lost_counts_more_than_what_is_said() {
-    let (mut choice, mut paths) = (Choice::default(), four());
+    let mut choice = Choice::default();
+    let mut paths = four();
     paths.truncate(2);
     run(&mut choice, &paths, 0, 16_000);
     paths[0].drain = Drain::Asked;
@@ -232,7 +247,8 @@ fn what_is_lost_counts_more_than_what_is_said() {
 
 #[test]
 fn what_the_operator_or_bgp_holds_against_a_path_counts() {
-    let (mut choice, mut paths) = (Choice::default(), four());
+    let mut choice = Choice::default();
+    let mut paths = four();
     run(&mut choice, &paths, 0, 16_000);
     paths[0].shaky = true;
     paths[0].risk = 3.0;
@@ -298,7 +314,8 @@ fn a_direct_path_that_is_good_and_bad_in_turns_is_damped() {
 
 #[test]
 fn a_standby_shares_no_transit_with_the_primary_if_it_can() {
-    let (mut choice, mut paths) = (Choice::default(), four());
+    let mut choice = Choice::default();
+    let mut paths = four();
     paths[0].transit = [64_500, 64_501].into();
     assert_eq!(run(&mut choice, &paths, 0, 100), ["0 0-0 first"]);
     assert_eq!(watched(&paths, &paths[0].hop)[0], Some(paths[3].hop.clone()));
@@ -310,7 +327,8 @@ fn a_standby_shares_no_transit_with_the_primary_if_it_can() {
 
 #[test]
 fn what_bgp_withdraws_is_left_at_once_with_copies_until_the_new_path_has_proven_itself() {
-    let (mut choice, mut paths) = (Choice::default(), four());
+    let mut choice = Choice::default();
+    let mut paths = four();
     assert_eq!(run(&mut choice, &paths, 0, 1_000), ["0 0-0 first"]);
     paths[0].drain = Drain::Asked;
     paths[1].drain = Drain::Asked;
@@ -320,18 +338,23 @@ fn what_bgp_withdraws_is_left_at_once_with_copies_until_the_new_path_has_proven_
     );
     // What is to be left is better than nothing.
     for path in &mut paths[2..] {
-        (path.health, path.heard, path.fresh) = (Health::Down(at(9_000)), false, false);
+        path.health = Health::Down(at(9_000));
+        path.heard = false;
+        path.fresh = false;
     }
     assert_eq!(run(&mut choice, &paths, 9_000, 10_000), ["9000 0-0 down"]);
-    (paths[2].health, paths[2].heard) = (Health::Good, true);
+    paths[2].health = Health::Good;
+    paths[2].heard = true;
     assert_eq!(run(&mut choice, &paths, 10_000, 10_300), ["10000 1-0 + 0-0 drained"]);
 }
 
 #[test]
 fn a_path_whose_route_changed_gets_copies_and_is_left_if_it_stays_worse() {
-    let (mut choice, mut paths) = (Choice::default(), four());
+    let mut choice = Choice::default();
+    let mut paths = four();
     assert_eq!(run(&mut choice, &paths, 0, 16_000), ["0 0-0 first"]);
-    (paths[0].risk, paths[0].shaky) = (5.0, true);
+    paths[0].risk = 5.0;
+    paths[0].shaky = true;
     let story = run(&mut choice, &paths, 16_000, 30_000);
     assert_eq!(story[0], "16000 0-0 + 1-1 shaky");
     assert_eq!(story[1], "21000 0-1 + 0-0 better");
@@ -339,7 +362,8 @@ fn a_path_whose_route_changed_gets_copies_and_is_left_if_it_stays_worse() {
 
 #[test]
 fn a_path_without_a_route_is_left_for_one_that_is_merely_drained() {
-    let (mut choice, mut paths) = (Choice::default(), four());
+    let mut choice = Choice::default();
+    let mut paths = four();
     paths.truncate(3);
     run(&mut choice, &paths, 0, 1_000);
     paths.iter_mut().for_each(|path| path.drain = Drain::Withdrawn);

@@ -72,7 +72,8 @@ pub struct Paths {
 impl Paths {
     pub fn new(config: PathsConfig) -> Self {
         let random = config.seed | 1;
-        let (peers, commands) = (BTreeMap::new(), VecDeque::new());
+        let peers = BTreeMap::new();
+        let commands = VecDeque::new();
         Self { config, peers, commands, random, planned: None, oversleeps: 0, busy: 0 }
     }
 

@@ -115,8 +115,11 @@ impl World {
     /// Forgets what was counted.
     fn reset(&mut self) {
         for end in &mut self.ends {
-            (end.gap, end.arrived, end.sent, end.datagrams_sent, end.switches) =
-                (Duration::ZERO, 0, 0, 0, 0);
+            end.gap = Duration::ZERO;
+            end.arrived = 0;
+            end.sent = 0;
+            end.datagrams_sent = 0;
+            end.switches = 0;
         }
     }
 
@@ -167,7 +170,8 @@ impl World {
         let Some(route) = end.route.clone() else { return };
         end.lane = end.lane.wrapping_add(1);
         end.sent += 1;
-        let (lane_sequence, made) = (end.lane, self.now.as_nanos());
+        let lane_sequence = end.lane;
+        let made = self.now.as_nanos();
         for hop in std::iter::once(&route.primary).chain(&route.copy) {
             let end = &mut self.ends[n];
             end.datagrams_sent += 1;
@@ -407,7 +411,8 @@ fn timers_forgive_the_time_this_process_slept_through() {
     let mut world = World::new(8, &two_disjoint());
     // POP 0 does not run for 300 ms, and nothing waits for it.
     let wake = world.now + Duration::from_millis(300);
-    let (peer, mut before) = (world.ids[1].clone(), world.pops[0].report(world.now));
+    let peer = world.ids[1].clone();
+    let mut before = world.pops[0].report(world.now);
     assert_eq!(before.remove(0).peer, peer);
     world.pops[0].handle_timeout(wake);
     assert_eq!(world.pops[0].oversleeps(), 1);
@@ -451,7 +456,8 @@ fn what_came_while_this_process_slept_accuses_nobody() {
 #[test]
 fn old_words_that_come_late_change_nothing() {
     let mut world = World::new(13, &two_disjoint());
-    let (from, now) = (world.ids[1].clone(), world.now);
+    let from = world.ids[1].clone();
+    let now = world.now;
     let probe = |sent_us: u32, path_sequence: u16, silent: bool| {
         let heard = Heard { path: id(0, 0), silent, ..Default::default() };
         let header = probe_header(id(1, 1), path_sequence, sent_us);
@@ -504,7 +510,8 @@ fn hints_that_come_together_are_decided_on_together() {
         [(id(0, 0), wire(20)), (id(0, 1), wire(25)), (id(1, 0), wire(26)), (id(1, 1), wire(30))];
     let mut world = World::new(16, &wires);
     assert_eq!(world.primary(0), "0-0");
-    let (peer, now) = (world.ids[1].clone(), world.now);
+    let peer = world.ids[1].clone();
+    let now = world.now;
     let drained = crate::bgp::Hint { drain: crate::bgp::Drain::Asked, ..Default::default() };
     // This takes both ways of the upstream; between them media would go from one to the other.
     for path in [id(0, 0), id(0, 1)] {
@@ -522,14 +529,16 @@ fn what_was_measured_on_a_route_says_nothing_about_the_next_one() {
     world.run(Duration::from_secs(20));
     let path = |world: &World| world.pops[0].report(world.now).remove(0).paths[0].sending.clone();
     assert!(path(&world).loss > 0.01 && path(&world).rtt.is_some(), "{:?}", path(&world));
-    let (peer, before) = (world.ids[1].clone(), world.primary(0));
+    let peer = world.ids[1].clone();
+    let before = world.primary(0);
     // What BGP says beside that changes nothing.
     let mut hint = crate::bgp::Hint { risk: 1.0, ..Default::default() };
     world.pops[0].handle_hint(&peer, id(0, 0), hint.clone(), world.now);
     assert!(path(&world).rtt.is_some());
     hint.changed = Some(world.now);
     let wire = world.wires.get_mut(&id(0, 0)).unwrap();
-    (wire.loss, wire.delay) = (0, wire.delay + Duration::from_millis(8));
+    wire.loss = 0;
+    wire.delay = wire.delay + Duration::from_millis(8);
     world.pops[0].handle_hint(&peer, id(0, 0), hint.clone(), world.now);
     let seen = path(&world);
     assert_eq!((seen.rtt, seen.loss, seen.bursts, seen.health), (None, 0.0, 0, Health::Good));
@@ -554,7 +563,8 @@ fn what_was_measured_on_a_route_says_nothing_about_the_next_one() {
 fn the_view_of_any_moment_of_the_last_hour_is_kept() {
     let mut world = World::new(15, &two_disjoint());
     let reasons = vec![crate::bgp::Reason::Changed(world.now), crate::bgp::Reason::Flapping(2)];
-    let (peer, hint) = (world.ids[1].clone(), crate::bgp::Hint { reasons, ..Default::default() });
+    let peer = world.ids[1].clone();
+    let hint = crate::bgp::Hint { reasons, ..Default::default() };
     world.pops[0].handle_hint(&peer, id(0, 0), hint, world.now);
     world.run(Duration::from_secs(60));
     let cut = world.now;
@@ -634,7 +644,9 @@ fn a_mesh_of_two_hundred_costs_a_pop_less_than_twelve_megabits() {
                 paths.handle_link(peer, id(upstreams / 3, upstreams % 3), true, start);
             }
         }
-        let (mut now, mut bytes, mut sent) = (start, 0, 0);
+        let mut now = start;
+        let mut bytes = 0;
+        let mut sent = 0;
         // The first three seconds are no measure.
         while now < Instant::from_millis(13_000) {
             now = paths.poll_timeout().unwrap().max(now);
@@ -696,7 +708,8 @@ fn a_pop_is_out_of_sight_when_no_path_brings_anything() {
     world.run(Duration::from_secs(2));
     assert_eq!(unseen(&world, 0), [""; 0]);
     // Connections that broke need no silence; another process with that name was never seen.
-    let (now, peer) = (world.now, world.ids[1].clone());
+    let now = world.now;
+    let peer = world.ids[1].clone();
     for path in [one, two] {
         world.pops[0].handle_link(&peer, path, false, now);
     }

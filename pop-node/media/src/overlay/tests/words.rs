@@ -23,7 +23,8 @@ fn world() -> World {
 fn read(world: &World, file: &str) {
     let report = world.pops[0].report(world.now).into_iter().find(|r| r.peer == world.ids[1]);
     let report = report.unwrap();
-    let (now, history) = (report.explain(world.now), report.history(world.now));
+    let now = report.explain(world.now);
+    let history = report.history(world.now);
     let text = format!("{}\n\nChanges, newest first:\n{}\n", now.join("\n"), history.join("\n"));
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/paths").join(file);
     if std::env::var_os("REWRITE").is_some() {
@@ -63,7 +64,8 @@ fn an_upstream_loses_five_percent() {
 #[test]
 fn bgp_withdraws_the_route_of_an_upstream() {
     let mut world = world();
-    let (peer, at) = (world.ids[1].clone(), world.now);
+    let peer = world.ids[1].clone();
+    let at = world.now;
     let reasons = vec![Reason::Withdrawn(at)];
     let hint = Hint { drain: Drain::Withdrawn, reasons, ..Hint::default() };
     world.pops[0].handle_hint(&peer, id(0, 0), hint, at);
@@ -78,7 +80,8 @@ fn only_a_third_pop_is_left() {
         world.wires.get_mut(&path).unwrap().dead = [true; 2];
     }
     world.run(Duration::from_secs(20));
-    let (peer, now) = (world.ids[1].clone(), world.now);
+    let peer = world.ids[1].clone();
+    let now = world.now;
     world.pops[0].handle_link(&peer, id(0, 0), false, now);
     world.run(Duration::from_secs(10));
     read(&world, "relayed.txt");

@@ -37,7 +37,7 @@ const OUTBOX_MAX: usize = 512;
 /// So many messages may be unconfirmed by the peer: as long as paths fail, all are kept.
 const UNACKED_MAX: usize = 1_024;
 /// The peer must grant a stream, say hello, or take what was sent before the end, within this.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// So long a call stream waits for another path.
 const RESUME: Duration = Duration::from_secs(10);
 /// It waits so long while there is no path at all.
@@ -76,7 +76,7 @@ pub(super) fn open(context: Arc<Context>, stream: CallStream) -> Outbox {
 /// that goes on.
 pub(super) async fn accept(context: Arc<Context>, stream: CallStream, mut pair: Pair) {
     let mut buffer = BytesMut::new();
-    let greeting = timeout(PATIENCE, read_hello(&mut pair.1, &mut buffer)).await;
+    let greeting = timeout(TIMEOUT, read_hello(&mut pair.1, &mut buffer)).await;
     let session = |hello: &StreamHello| {
         Instance::try_from(hello.session.as_slice()).map_err(|_| NoHello::Other)
     };
@@ -138,7 +138,7 @@ impl Over {
         let Some((mut send, mut receive)) = self.0 else { return };
         if self.1 && send.finish().is_ok() {
             // This waits until the peer has everything, or is gone.
-            let _ = timeout(PATIENCE, send.stopped()).await;
+            let _ = timeout(TIMEOUT, send.stopped()).await;
         } else {
             let _ = send.reset(ABANDONED);
         }
@@ -190,7 +190,7 @@ impl Talk {
 
     async fn initiate(mut self) -> Over {
         let mut first = true;
-        let mut deadline = Instant::now() + PATIENCE;
+        let mut deadline = Instant::now() + TIMEOUT;
         loop {
             let Some((path, mut pair, buffer)) = self.connect(first, deadline).await else {
                 return self.failed(None).await;
@@ -265,7 +265,7 @@ impl Talk {
             if self.is_gone() {
                 return None;
             }
-            let until = deadline.min(self.patience(&mut alone));
+            let until = deadline.min(self.timeout(&mut alone));
             tokio::select! {
                 resumed = resumptions.recv() => return resumed,
                 changed = self.connections.changed() => changed.ok()?,
@@ -275,7 +275,7 @@ impl Talk {
     }
 
     /// While no path is there at all, less time is given.
-    fn patience(&self, alone: &mut Option<Instant>) -> Instant {
+    fn timeout(&self, alone: &mut Option<Instant>) -> Instant {
         let now = Instant::now();
         if self.connections.borrow().preferred().is_some() {
             *alone = None;
@@ -305,7 +305,7 @@ impl Talk {
                 return None;
             }
             if let Some((path, connection)) = found
-                && let Ok(reached) = timeout(PATIENCE, self.reach(first, connection)).await
+                && let Ok(reached) = timeout(TIMEOUT, self.reach(first, connection)).await
             {
                 match reached {
                     Ok((pair, buffer)) => return Some((path, pair, buffer)),
@@ -313,7 +313,7 @@ impl Talk {
                     Err(false) => return None,
                 }
             }
-            let until = deadline.min(self.patience(&mut alone));
+            let until = deadline.min(self.timeout(&mut alone));
             if Instant::now() >= until {
                 return None;
             }

@@ -126,7 +126,8 @@ mod tests {
         let bytes: Vec<u8> =
             sent.iter().flat_map(Message::encode_length_delimited_to_vec).collect();
         for step in [1, 2, 3, 7, bytes.len()] {
-            let (mut buffer, mut seen) = (BytesMut::new(), Vec::new());
+            let mut buffer = BytesMut::new();
+            let mut seen = Vec::new();
             for chunk in bytes.chunks(step) {
                 buffer.extend_from_slice(chunk);
                 while let Some(message) = next_message(&mut buffer).unwrap() {

@@ -160,7 +160,8 @@ impl LocalSession {
 
     /// Media is received there from now on. A session that has said nothing yet begins there, too.
     pub fn receive_at(&mut self, local: SocketAddr) {
-        (self.address, self.port) = (local.ip(), local.port());
+        self.address = local.ip();
+        self.port = local.port();
         if self.sent.is_none() {
             self.origin = local.ip().to_string();
         }

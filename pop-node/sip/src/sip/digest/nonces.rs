@@ -105,7 +105,8 @@ mod tests {
 
     #[test]
     fn each_count_is_good_once_even_when_the_memory_overflows() {
-        let (mut nonces, now) = (Nonces::new([7; 16], Duration::from_secs(30)), Instant::ZERO);
+        let mut nonces = Nonces::new([7; 16], Duration::from_secs(30));
+        let now = Instant::ZERO;
         let (first, second) = (nonces.issue(None, now), nonces.issue(None, now));
         assert_eq!(
             [2, 1, 2, 1].map(|count| nonces.redeem(&first, count, now)),

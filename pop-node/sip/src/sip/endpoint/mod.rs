@@ -194,7 +194,8 @@ impl Endpoint {
         if self.transactions() >= self.room_for(&request) {
             return Err(Overloaded);
         }
-        let (mut request, mut flow) = (request, flow);
+        let mut request = request;
+        let mut flow = flow;
         let branch = self.push_via(&mut request, &flow);
         let key = (branch.into(), request.method.clone());
         let fallback = self.move_to_tcp(&mut request, &mut flow, now);
@@ -261,7 +262,8 @@ impl Endpoint {
             return;
         }
         // A CANCEL ends work, so no bound holds it back.
-        let (request, flow) = (invite.cancel_request(), invite.flow());
+        let request = invite.cancel_request();
+        let flow = invite.flow();
         let key = (key.0.clone(), Method::Cancel);
         self.settle_client(tx);
         self.start_client(request, key, flow, now);

@@ -94,7 +94,8 @@ impl InviteClient {
         flow: Flow,
         ctx: &mut Context<'_>,
     ) {
-        (self.bytes, self.flow) = (request.serialize(), flow);
+        self.bytes = request.serialize();
+        self.flow = flow;
         self.request = request;
         ctx.resend(flow, &self.bytes);
         self.timers.set(Timer::A, ctx.after(ctx.values.t1));

@@ -52,7 +52,8 @@ impl NonInviteClient {
         flow: Flow,
         ctx: &mut Context<'_>,
     ) {
-        (self.bytes, self.flow) = (bytes, flow);
+        self.bytes = bytes;
+        self.flow = flow;
         ctx.resend(flow, &self.bytes);
         self.timers.set(Timer::E, ctx.after(ctx.values.t1));
     }

@@ -34,7 +34,8 @@ impl Node {
         request: &Request,
         now: Instant,
     ) -> Result<Reply, Reply> {
-        let (form, view) = (Form(&request.params), &self.shared.view);
+        let form = Form(&request.params);
+        let view = &self.shared.view;
         let placed = read_placed(form)?;
         if placed.record.is_some() && app.domain_id.is_empty() {
             return Err(invalid("Record: the app has no domain; see meshctl apps put --domain"));

@@ -71,7 +71,8 @@ impl<'a> Form<'a> {
     }
 
     pub(super) fn read_document(self) -> Result<Placed, Reply> {
-        let (url, xml) = (self.read_url("Url")?, self.get("Twiml").to_owned());
+        let url = self.read_url("Url")?;
+        let xml = self.get("Twiml").to_owned();
         if !xml.is_empty() {
             Document::parse(&xml, None).map_err(|fault| invalid(&format!("Twiml: {fault}")))?;
         }

@@ -15,7 +15,7 @@ use crate::node::record::Status;
 use crate::node::shared::User;
 use crate::node::words::{Command, Reply};
 
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// A message of a call stream has at most 64 KiB.
 const QUESTION_BYTES_MAX: usize = 60 << 10;
 /// A program waits this long for an owner.
@@ -57,7 +57,7 @@ impl Node {
     }
 
     fn ask_all(&mut self, asker: Asker, question: &Question, best: Reply, now: Instant) {
-        let mut survey = Survey { asker, waiting: Vec::new(), best, until: now + PATIENCE };
+        let mut survey = Survey { asker, waiting: Vec::new(), best, until: now + TIMEOUT };
         let bytes = serde_json::to_vec(question).unwrap_or_default();
         if bytes.len() > QUESTION_BYTES_MAX {
             return self
@@ -154,7 +154,8 @@ impl Node {
             .filter(|half| half.suspended.is_some_and(|since| since + ORPHAN <= now))
         {
             half.suspended = Some(now);
-            let (tenant, call) = (half.record.tenant.clone(), half.record.call.0);
+            let tenant = half.record.tenant.clone();
+            let call = half.record.call.0;
             orphans.push((half.key, Question { tenant, call, about: About::Call, change: None }));
         }
         for (key, question) in orphans {

@@ -30,7 +30,8 @@ impl Half {
     }
 
     fn check_dial(&self, dial: &Dial, view: &View) -> Result<CallConnect, String> {
-        let (tenant, kept) = (&self.record.tenant, &self.record.kept);
+        let tenant = &self.record.tenant;
+        let kept = &self.record.kept;
         let from = match dial.caller_id.as_ref().filter(|shown| **shown != kept.from) {
             Some(shown) => rights::check_caller(view, tenant, shown)?,
             None if kept.placed.is_some() => kept.from.clone(),
@@ -50,7 +51,8 @@ impl Half {
     /// Tells the program the latest that the owner said of an attempt.
     pub(super) fn pass_outcome(&mut self, shared: &Shared, now: Instant) {
         let Some(outcome) = self.outcome else { return };
-        let (attempt, seconds) = (outcome.attempt, outcome.seconds);
+        let attempt = outcome.attempt;
+        let seconds = outcome.seconds;
         let status = match outcome.stage() {
             ConnectStage::Ringing => return,
             ConnectStage::Answered => {

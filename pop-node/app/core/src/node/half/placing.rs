@@ -82,7 +82,8 @@ impl Half {
             program: Some(Box::new(program)),
             ..CallSetup::default()
         };
-        (placing.trunk, placing.first_word_by) = (Some(trunk), Some(now + FIRST_WORD));
+        placing.trunk = Some(trunk);
+        placing.first_word_by = Some(now + FIRST_WORD);
         self.owner = Some(shared.open(pop, User::Half(self.key)));
         self.tell(Kind::Setup(Box::new(setup)), shared);
     }

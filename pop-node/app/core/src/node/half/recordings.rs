@@ -207,7 +207,8 @@ impl Half {
     pub(crate) fn stop_recording(&mut self, number: u32, shared: &mut Shared, now: Instant) {
         let Some(recording) = self.find_recording(number) else { return };
         recording.is_stopped = true;
-        let (id, callback) = (recording.id(), std::mem::take(&mut recording.callback));
+        let id = recording.id();
+        let callback = std::mem::take(&mut recording.callback);
         let mut orders = self.orders.taps.iter().filter_map(|tap| Order::decode(&tap.purpose));
         let Some(order) = orders.find(|order| Some(order.id) == id) else { return };
         self.orders.taps.retain(|tap| recording_of(tap) != id);

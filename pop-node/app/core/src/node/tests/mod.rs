@@ -29,7 +29,8 @@ fn id(name: &str) -> PopId {
 
 fn token(text: &str, tenant: &str, may_write: bool) -> Thing {
     let secret_sha256 = Sha256::digest(text).to_vec();
-    let (token_id, app_id) = (proto::apps::token_id(&secret_sha256), "support".to_owned());
+    let token_id = proto::apps::token_id(&secret_sha256);
+    let app_id = "support".to_owned();
     Thing::AppToken(AppToken {
         token_id,
         app_id,
@@ -85,8 +86,9 @@ fn media(codecs: &[call::Codec]) -> Option<call::Media> {
 
 /// Makes the setup of an owner that keeps this, or of a new call.
 fn setup(kept: Option<CallProgram>) -> CallSetup {
-    let (app_id, tenant_id, answered_ms) =
-        ("support".into(), "acme".into(), kept.as_ref().map(|_| 500));
+    let app_id = "support".into();
+    let tenant_id = "acme".into();
+    let answered_ms = kept.as_ref().map(|_| 500);
     CallSetup {
         call_id: CALL.0.to_vec(),
         epoch: 2,
@@ -199,8 +201,8 @@ impl World {
         let Some((_, Command::Job { program, id, .. })) = self.done.last() else {
             panic!("{:?}", self.done)
         };
-        let (url, xml) =
-            ("http://app.test/".parse().unwrap(), format!("<Response>{verbs}</Response>"));
+        let url = "http://app.test/".parse().unwrap();
+        let xml = format!("<Response>{verbs}</Response>");
         self.nodes[0].handle_report(*program, *id, Report::Document { url, xml }, self.now);
         self.wait(100);
         line

@@ -46,8 +46,8 @@ fn setups_that_cannot_be_served_are_refused_with_their_reason() {
 
 #[test]
 fn a_key_that_comes_both_ways_counts_once() {
-    let (mut leg, key) =
-        (leg::Leg::new(proto::id::LegId(1), StreamId(1)), Key { code: 11, duration_ms: 100 });
+    let mut leg = leg::Leg::new(proto::id::LegId(1), StreamId(1));
+    let key = Key { code: 11, duration_ms: 100 };
     let ways = [(Way::Info, 0), (Way::Event, 100), (Way::Info, 200), (Way::Event, 2_000)];
     let digits = ways.map(|(way, ms)| leg.admit(key, way, Instant::from_millis(ms)));
     assert_eq!(digits, [Some('#'), None, Some('#'), Some('#')]);

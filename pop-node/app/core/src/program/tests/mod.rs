@@ -124,7 +124,8 @@ impl Call {
     }
 
     fn reply(&mut self, verbs: &str) {
-        let (url, xml) = ("http://app/".parse().unwrap(), format!("<Response>{verbs}</Response>"));
+        let url = "http://app/".parse().unwrap();
+        let xml = format!("<Response>{verbs}</Response>");
         self.report(|job| matches!(job, Job::Fetch(_)), Report::Document { url, xml });
     }
 

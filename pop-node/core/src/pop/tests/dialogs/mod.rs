@@ -43,8 +43,9 @@ impl Story {
             }
         }
         for pop in story.world.pops.values_mut() {
-            let (cluster_id, revision, resources) =
-                ("c".to_owned(), Revision(1), resources.clone());
+            let cluster_id = "c".to_owned();
+            let revision = Revision(1);
+            let resources = resources.clone();
             pop.handle_view(
                 ViewUpdate::Snapshot { cluster_id, revision, resources },
                 story.world.now,
@@ -69,7 +70,8 @@ impl Story {
 
     /// Closes Singapore for the calls of a trunk.
     fn close_singapore(&mut self, trunk: &str) {
-        let (subject, closed) = (format!("trunk/{trunk}"), vec!["SG".to_owned()]);
+        let subject = format!("trunk/{trunk}");
+        let closed = vec!["SG".to_owned()];
         self.world.publish(Kind::Destinations(proto::control::DestinationRules {
             subject,
             closed,

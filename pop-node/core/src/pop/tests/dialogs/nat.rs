@@ -14,7 +14,8 @@ fn bye_goes(mut story: Story, invite: &[(&str, &str)], to: &str) {
 
 #[test]
 fn rfc3581_requests_go_to_where_a_hidden_caller_sends_from() {
-    let (other_port, no_rport) = ((ALICE, "alice@10.0.0.1:5070"), (";rport", ""));
+    let other_port = (ALICE, "alice@10.0.0.1:5070");
+    let no_rport = (";rport", "");
     let proxied = ("CSeq:", "Via: SIP/2.0/UDP 192.168.1.9;branch=z9hG4bKfirst\r\nCSeq:");
     bye_goes(Story::new(), &[INNER], "alice");
     bye_goes(Story::new(), &[INNER, no_rport], "alice");
@@ -35,7 +36,8 @@ fn requests_go_to_where_a_hidden_callee_was_called() {
         (Story::with("bob", "sip.nat=always"), "100.128.0.9", "bob"),
         (Story::with("bob", "sip.nat=never"), "192.168.1.9", "192.168.1.9:5060"),
     ] {
-        let (named, reliably) = (format!("bob@{contact}"), format!("{RELIABLY}\r\nCSeq:"));
+        let named = format!("bob@{contact}");
+        let reliably = format!("{RELIABLY}\r\nCSeq:");
         let named = ("bob@10.0.0.2", named.as_str());
         story.play(TO_BOB).vary("bob rings", &[named, ("CSeq:", &reliably)]);
         story.sees(&format!("-> {to}: PRACK"));

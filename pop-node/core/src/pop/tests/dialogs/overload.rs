@@ -20,7 +20,8 @@ impl Story {
     /// A message comes with many others behind it.
     fn crowd_in(&mut self, name: &str, message: &str) -> &mut Self {
         self.step = self.world.trace.len();
-        let (flow, now) = (self.phone(name).flow(), self.world.now);
+        let flow = self.phone(name).flow();
+        let now = self.world.now;
         self.home().offer_sip(flow, &Bytes::from(message.to_owned()), 100, now);
         self.world.drain();
         self
@@ -119,14 +120,15 @@ fn a_trunk_whose_calls_are_answered_goes_before_one_that_floods() {
 /// The machine is late whenever it has taken more than 40 calls within a second, and is offered 200.
 #[test]
 fn a_cold_pop_finds_the_rate_that_it_can_carry() {
-    let (mut story, mut taken) = (Story::new(), vec![0; 20]);
+    let mut story = Story::new();
+    let mut taken = vec![0; 20];
     for _ in 0..400 {
         for _ in 0..10 {
             story.world.now += Duration::from_millis(5);
             story.crowd(ERIN).rest();
         }
-        let (total, now) =
-            (story.home().counters().refused(Refusal::AuthChallenge), story.world.now);
+        let total = story.home().counters().refused(Refusal::AuthChallenge);
+        let now = story.world.now;
         let is_late = total - taken[taken.len() - 20] > 40;
         story.home().handle_lateness(Duration::from_millis(if is_late { 50 } else { 1 }), now);
         taken.push(total);

@@ -66,7 +66,8 @@ fn say_by_tls(story: &mut Story, line: &str) {
         text = text.replace("a=crypto:1", tag.unwrap().0);
     }
     let flow = Flow { transport: Transport::Tls, connection: 7, ..story.phone("alice").flow() };
-    let (now, mut pops) = (story.world.now, story.world.pops.values_mut());
+    let now = story.world.now;
+    let mut pops = story.world.pops.values_mut();
     let pop = pops.find(|pop| pop.resources.config.sip[0].1 == flow.local).unwrap();
     let certified = vec![TrunkId::new("alice").unwrap()];
     pop.handle_tls_peer(flow, TlsPeer { server_name: None, is_tls13: false, certified });
@@ -100,7 +101,8 @@ fn calls_from_and_to_each_named_profile_survive_their_pop() {
             story.play("wait 50ms");
         }
         story.play("carol oks").ends();
-        let (trace, lost) = (&story.world.trace, PopId::new("fra1").ok());
+        let trace = &story.world.trace;
+        let lost = PopId::new("fra1").ok();
         let mut moved = story.world.cdrs.iter().filter(|cdr| cdr.moved_from == lost);
         assert!(moved.any(|cdr| cdr.cause.name().ends_with("hung_up")), "{trace}");
         let mut to_alice = trace.lines().filter(|line| line.contains("-> alice"));

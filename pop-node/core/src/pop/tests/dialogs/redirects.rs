@@ -90,7 +90,8 @@ fn the_target_of_a_transfer_may_forward() {
 fn a_forward_counts_against_the_caps_of_who_forwards() {
     for calls in [0, 1] {
         let mut story = Story::with("bob", "transfer.forward=allow");
-        let (trunk_id, destination) = ("bob".into(), "SG".into());
+        let trunk_id = "bob".into();
+        let destination = "SG".into();
         let cap = proto::control::Cap { trunk_id, destination, calls: Some(3), ..<_>::default() };
         story.world.cap(cap, [calls, 0, 0]);
         story.play(TO_BOB).add(MOVED, "Contact: <sip:+6561234567@x>").play("wait 200ms");

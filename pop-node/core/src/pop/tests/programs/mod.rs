@@ -138,8 +138,8 @@ impl Drop for Story {
 impl Story {
     fn without_nodes() -> Self {
         let mut world = World::new();
-        let (trunk_ids, destinations) =
-            (vec!["dave".into()], vec!["+4".into(), "+65".into(), "+81".into()]);
+        let trunk_ids = vec!["dave".into()];
+        let destinations = vec!["+4".into(), "+65".into(), "+81".into()];
         world.publish(resource::Kind::App(App {
             app_id: "shop".into(),
             tenant: "acme".into(),

@@ -15,7 +15,9 @@ fn with_desk() -> Office {
 }
 
 fn with_tenant() -> Office {
-    let (mut office, tenant, trunk_ids) = (with_desk(), "acme".into(), vec!["desk".into()]);
+    let mut office = with_desk();
+    let tenant = "acme".into();
+    let trunk_ids = vec!["desk".into()];
     office.0.publish(Kind::Grants(TenantGrants { tenant, trunk_ids, ..<_>::default() }));
     office
 }
@@ -79,8 +81,8 @@ fn only_a_ring_group_of_the_operator_rings_the_phones_of_another_tenant() {
     ] {
         let mut office = with_desk();
         for (tenant, trunks) in [("acme", of_acme), ("rival", of_rival)] {
-            let (tenant, trunk_ids) =
-                (tenant.to_owned(), trunks.into_iter().map(str::to_owned).collect());
+            let tenant = tenant.to_owned();
+            let trunk_ids = trunks.into_iter().map(str::to_owned).collect();
             office.0.publish(Kind::Grants(TenantGrants { tenant, trunk_ids, ..<_>::default() }));
         }
         office.account("desk", &["phone.also_ring=colleague"]);

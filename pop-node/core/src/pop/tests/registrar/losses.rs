@@ -29,7 +29,8 @@ fn a_phone_on_udp_is_reached_without_a_new_register_unless_its_router_is_closed(
         for pause in ["wait 0s", "wait 100s"] {
             let mut office = Office::new();
             let router = office.plug_in("desk", "desk", "sin1");
-            (router.is_absent, router.ignores_maddr) = (is_absent, ignores_maddr);
+            router.is_absent = is_absent;
+            router.ignores_maddr = ignores_maddr;
             office.register("desk");
             office.play(&format!("wait 40s; {LOSS}; {pause}; alice calls +4930555021 pcmu"));
             assert_eq!(!office.phone("desk").requests.is_empty(), rings, "{}", office.0.trace);
@@ -127,7 +128,8 @@ fn a_drained_pop_hands_the_call_over_and_sends_the_phone_on() {
 
 #[test]
 fn a_restarted_pop_gets_its_phones_back() {
-    let (mut office, sin1) = (Office::new(), PopId::new("sin1").unwrap());
+    let mut office = Office::new();
+    let sin1 = PopId::new("sin1").unwrap();
     office.plug_in("desk", "desk", "sin1").ignores_maddr = true;
     office.register("desk");
     office.0.exit(&sin1);

@@ -52,8 +52,8 @@ impl Office {
         let mut request = write(self.0.trace.len());
         if let Some(username) = account {
             let challenge = self.ask(name, &request);
-            let (second, credentials) =
-                (write(self.0.trace.len()), Credentials { username, password: "secret".into() });
+            let second = write(self.0.trace.len());
+            let credentials = Credentials { username, password: "secret".into() };
             request = digest::authorize(&second, &challenge, &credentials, "abc").unwrap();
             request.headers.remove(&HeaderName::Via);
             request.headers.copy(&HeaderName::Via, &second.headers);
@@ -194,8 +194,9 @@ fn rfc3856_presence_tells_of_a_call_that_began_before_but_not_to_other_tenants()
 
 #[test]
 fn rfc3842_waiting_messages_are_relayed_and_outlive_a_home() {
-    let (mut office, notify, waiting) =
-        (office(), format!("NOTIFY {ANN}"), "Messages-Waiting: yes");
+    let mut office = office();
+    let notify = format!("NOTIFY {ANN}");
+    let waiting = "Messages-Waiting: yes";
     for (name, lines, status) in [
         ("ben", SUMMARY, "403 to"),
         ("bob", "Event: check-sync\nc: text/plain\n", "489 to"),

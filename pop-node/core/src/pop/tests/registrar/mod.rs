@@ -139,7 +139,8 @@ impl Office {
     fn connect(&mut self, name: &str, pop: &str) {
         let phone = self.phone(name);
         phone.address.set_port(phone.address.port() + 1_000);
-        (phone.pop, phone.connection) = (listener(pop), Some(phone.address.port().into()));
+        phone.pop = listener(pop);
+        phone.connection = Some(phone.address.port().into());
     }
 
     fn write_register(&mut self, name: &str, lines: &str) -> Request {
@@ -212,7 +213,8 @@ impl Office {
     #[track_caller]
     fn play(&mut self, steps: &str) {
         for step in steps.split("; ") {
-            let (world, words) = (&mut self.0, step.split(' ').collect::<Vec<_>>());
+            let world = &mut self.0;
+            let words = step.split(' ').collect::<Vec<_>>();
             let done = match world.phones.contains_key(words[0]) {
                 true => script::phone(world, words[0], &words[1..]).map(|bytes| {
                     world.phone_sends(words[0], &bytes);

@@ -94,7 +94,8 @@ impl Dice {
             }
             // The headers that are special to a message come last, and are hit most.
             let header = &open[self.below(open.len()).max(self.below(open.len()))];
-            let (name, value) = (header.name.clone(), self.damage(&header.value));
+            let name = header.name.clone();
+            let value = self.damage(&header.value);
             match self.below(8) {
                 0 => headers.push(name, value),
                 _ => headers.replace_first(name, value),
@@ -149,7 +150,8 @@ impl Noise {
     /// Skips the steps that the damage has left no occasion for.
     fn attempt(&mut self, steps: &str) {
         for step in steps.split("; ") {
-            let (world, words) = (&mut self.office.0, step.split(' ').collect::<Vec<_>>());
+            let world = &mut self.office.0;
+            let words = step.split(' ').collect::<Vec<_>>();
             if let Some(bytes) = script::phone(world, words[0], &words[1..]) {
                 world.phone_sends(words[0], &bytes);
                 world.wait(Duration::from_millis(100));
@@ -170,7 +172,8 @@ impl Noise {
 
     /// Sends a message, and returns whether it passed the door and its sender then heard `reply`.
     fn is_let_in(&mut self, name: &str, bytes: &Bytes, reply: &str) -> bool {
-        let (mark, before) = (self.office.0.trace.len(), self.turned_away());
+        let mark = self.office.0.trace.len();
+        let before = self.turned_away();
         self.office.0.phone_sends(name, bytes);
         let has_passed = self.turned_away() == before && parse(bytes, Transport::Udp).is_ok();
         self.office.play("wait 100ms");
@@ -222,7 +225,8 @@ impl Noise {
     /// Sends a request outside of a dialog.
     fn ask(&mut self, method: &'static str, name: &str, user: &str, lines: &str, body: &str) {
         self.written += 1;
-        let (n, is_register) = (self.written, method == "REGISTER");
+        let n = self.written;
+        let is_register = method == "REGISTER";
         let uri = if is_register { "sip:mesh".to_owned() } else { format!("sip:{user}@mesh") };
         let contact = if is_register { "" } else { "Contact: <sip:192.168.1.2>\n" };
         let head = format!(
