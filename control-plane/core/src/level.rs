@@ -47,34 +47,15 @@ fn has_phone_options(trunk: &proto::control::Trunk) -> bool {
     })
 }
 
-/// Returns the level at which the log may hold it.
+/// Returns the lowest feature level at which the log may hold a command.
 pub fn level_of(kind: &Kind) -> u32 {
-    let is_first_codec = |codec: &String| FIRST_CODECS.contains(&codec.as_str());
+    command_level(kind).max(fields_level(kind))
+}
+
+/// Returns the level that introduced a command. The match has no wildcard, so that a new command does not
+/// compile until it has a level.
+fn command_level(kind: &Kind) -> u32 {
     match kind {
-        Kind::PutCap(_) | Kind::DeleteCap(_) | Kind::LeaseCaps(_) | Kind::EditDestinations(_) => CAPS,
-        Kind::RecordPops(record) if !record.diagnosed.is_empty() => SICKNESS,
-        Kind::RegisterPop(pop) if pop.sickness.is_some() => SICKNESS,
-        Kind::RegisterPop(pop) if !pop.phone_addresses.is_empty() => PHONES,
-        Kind::PutTrunk(trunk) if has_phone_options(trunk) => PHONES,
-        Kind::UpdateTrunk(update) if update.trunk.as_ref().is_some_and(has_phone_options) => PHONES,
-        Kind::Revoke(_) | Kind::RemovePop(_) | Kind::NameFirstAdmin(_) => REVOKING,
-        Kind::CreateToken(create) if create.token.as_ref().is_some_and(|t| t.replace) => REVOKING,
-        Kind::RecordReads(all) if all.reads.iter().any(|r| r.denied || !r.action.is_empty()) => 8,
-        Kind::PutApp(_) | Kind::DeleteApp(_) | Kind::PutDomain(_) | Kind::DeleteDomain(_) => PROGRAMS,
-        Kind::CreateAppToken(_) | Kind::RevokeAppToken(_) => PROGRAMS,
-        Kind::RegisterPop(pop) if pop.runs_apps => PROGRAMS,
-        Kind::PutTenant(put) if put.tenant.as_ref().is_some_and(|t| t.grants.is_some()) => PROGRAMS,
-        _ if kind.candidates().iter().any(|candidate| !candidate.app_id.is_empty()) => PROGRAMS,
-        Kind::UpdateTrunk(_) => 7,
-        Kind::PutTrunk(trunk) if trunk.profile.is_some() => 7,
-        Kind::PutTrunk(trunk) if trunk.transport == proto::control::Transport::Tls as i32 => 7,
-        Kind::PutTrunk(trunk) if !trunk.accepted_pop_ids.is_empty() => 7,
-        Kind::PutTrunk(trunk) if !trunk.codecs.iter().all(is_first_codec) => 7,
-        Kind::PutTrunk(trunk) if trunk.low_bandwidth || trunk.noise_suppression => 5,
-        Kind::PutTrunk(trunk) if trunk.media_encryption != 0 => 4,
-        Kind::PutRoute(route) if route.policy.is_some() => 7,
-        Kind::PutPrices(_) | Kind::DeletePrices(_) => 7,
-        Kind::RegisterPop(pop) if proto::profile::tls::is_spoken_by(pop) => 7,
         Kind::RegisterPop(_)
         | Kind::PutTrunk(_)
         | Kind::DeleteTrunk(_)
@@ -85,14 +66,149 @@ pub fn level_of(kind: &Kind) -> u32 {
         | Kind::ReleaseNumber(_)
         | Kind::AdvanceClock(_)
         | Kind::InitCluster(_)
-        | Kind::HashCheck(_)
-        // These commands are the first entry of a cluster or of a level.
-        | Kind::FoundMembers(_)
-        | Kind::SetFeatureLevel(_) => 1,
-        Kind::UnimportBlocks(_) | Kind::MoveBlocks(_) => 7,
-        Kind::SteerPop(_) => 6,
-        Kind::RecordPops(record) if !record.fenced.is_empty() => FENCING,
+        | Kind::HashCheck(_) => 1,
+        // These are the first entry of a cluster or of a level.
+        Kind::FoundMembers(_) | Kind::SetFeatureLevel(_) => 1,
+        Kind::ImportBlocks(_)
+        | Kind::AllocateNumbers(_)
+        | Kind::ReserveNumbers(_)
+        | Kind::ExtendReservation(_)
+        | Kind::CancelReservation(_)
+        | Kind::ActivateNumber(_)
+        | Kind::RejectNumber(_)
+        | Kind::SuspendNumber(_)
+        | Kind::ResumeNumber(_)
+        | Kind::TransferNumber(_)
+        | Kind::UpdateNumber(_)
+        | Kind::BlockNumbers(_)
+        | Kind::UnblockNumbers(_)
+        | Kind::DecommissionNumbers(_)
+        | Kind::CreatePortOrder(_)
+        | Kind::RecordPortEvent(_)
+        | Kind::PutTenant(_)
+        | Kind::DeleteTenant(_)
+        | Kind::PutRequirement(_)
+        | Kind::DeleteRequirement(_)
+        | Kind::PutNumberPolicy(_)
+        | Kind::DeleteNumberPolicy(_)
+        | Kind::PutComplianceRecord(_)
+        | Kind::DeleteComplianceRecord(_)
+        | Kind::ChangeMembers(_)
+        | Kind::PutRole(_)
+        | Kind::DeleteRole(_)
+        | Kind::Bind(_)
+        | Kind::Unbind(_)
+        | Kind::CreateToken(_)
+        | Kind::RedeemToken(_)
+        | Kind::RevokeToken(_)
+        | Kind::RecordReads(_) => 2,
         Kind::RecordPops(_) => 3,
-        _ => 2,
+        Kind::SteerPop(_) => 6,
+        Kind::PutPrices(_)
+        | Kind::DeletePrices(_)
+        | Kind::UpdateTrunk(_)
+        | Kind::UnimportBlocks(_)
+        | Kind::MoveBlocks(_) => 7,
+        Kind::Revoke(_) | Kind::RemovePop(_) | Kind::NameFirstAdmin(_) => REVOKING,
+        Kind::PutApp(_)
+        | Kind::DeleteApp(_)
+        | Kind::CreateAppToken(_)
+        | Kind::RevokeAppToken(_)
+        | Kind::PutDomain(_)
+        | Kind::DeleteDomain(_) => PROGRAMS,
+        Kind::PutCap(_) | Kind::DeleteCap(_) | Kind::LeaseCaps(_) | Kind::EditDestinations(_) => {
+            CAPS
+        }
+    }
+}
+
+/// Returns the level of the newest field in use that was added after its command, or 1 if there is none.
+/// The arms of one command go from the highest level to the lowest.
+fn fields_level(kind: &Kind) -> u32 {
+    let is_first_codec = |codec: &String| FIRST_CODECS.contains(&codec.as_str());
+    match kind {
+        Kind::RecordPops(record) if !record.diagnosed.is_empty() => SICKNESS,
+        Kind::RegisterPop(pop) if pop.sickness.is_some() => SICKNESS,
+        Kind::RegisterPop(pop) if !pop.phone_addresses.is_empty() => PHONES,
+        Kind::PutTrunk(trunk) if has_phone_options(trunk) => PHONES,
+        Kind::UpdateTrunk(update) if update.trunk.as_ref().is_some_and(has_phone_options) => PHONES,
+        Kind::CreateToken(create) if create.token.as_ref().is_some_and(|t| t.replace) => REVOKING,
+        Kind::RecordReads(all) if all.reads.iter().any(|r| r.denied || !r.action.is_empty()) => 8,
+        Kind::RegisterPop(pop) if pop.runs_apps => PROGRAMS,
+        Kind::PutTenant(put) if put.tenant.as_ref().is_some_and(|t| t.grants.is_some()) => PROGRAMS,
+        _ if kind.candidates().iter().any(|candidate| !candidate.app_id.is_empty()) => PROGRAMS,
+        Kind::PutTrunk(trunk) if trunk.profile.is_some() => 7,
+        Kind::PutTrunk(trunk) if trunk.transport == proto::control::Transport::Tls as i32 => 7,
+        Kind::PutTrunk(trunk) if !trunk.accepted_pop_ids.is_empty() => 7,
+        Kind::PutTrunk(trunk) if !trunk.codecs.iter().all(is_first_codec) => 7,
+        Kind::PutTrunk(trunk) if trunk.low_bandwidth || trunk.noise_suppression => 5,
+        Kind::PutTrunk(trunk) if trunk.media_encryption != 0 => 4,
+        Kind::PutRoute(route) if route.policy.is_some() => 7,
+        Kind::RegisterPop(pop) if proto::profile::tls::is_spoken_by(pop) => 7,
+        Kind::RecordPops(record) if !record.fenced.is_empty() => FENCING,
+        _ => 1,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use prost::Message;
+    use prost::encoding::{WireType, encode_key};
+    use proto::raft::Command;
+
+    use super::*;
+
+    /// Every command, by the level that introduced it. The level of a released command never changes.
+    const COMMANDS: &[(u32, &str)] = &[
+        (
+            1,
+            "RegisterPop PutTrunk DeleteTrunk PutRoute DeleteRoute ImportNumbers AllocateNumber \
+             ReleaseNumber AdvanceClock InitCluster HashCheck FoundMembers SetFeatureLevel",
+        ),
+        (
+            2,
+            "ImportBlocks AllocateNumbers ReserveNumbers ExtendReservation CancelReservation \
+             ActivateNumber RejectNumber SuspendNumber ResumeNumber TransferNumber UpdateNumber \
+             BlockNumbers UnblockNumbers DecommissionNumbers CreatePortOrder RecordPortEvent \
+             PutTenant DeleteTenant PutRequirement DeleteRequirement PutNumberPolicy \
+             DeleteNumberPolicy PutComplianceRecord DeleteComplianceRecord ChangeMembers \
+             PutRole DeleteRole Bind Unbind CreateToken RedeemToken RevokeToken RecordReads",
+        ),
+        (3, "RecordPops"),
+        (6, "SteerPop"),
+        (7, "PutPrices DeletePrices UpdateTrunk UnimportBlocks MoveBlocks"),
+        (
+            8,
+            "Revoke RemovePop NameFirstAdmin PutApp DeleteApp CreateAppToken RevokeAppToken \
+             PutDomain DeleteDomain",
+        ),
+        (9, "PutCap DeleteCap LeaseCaps EditDestinations"),
+    ];
+
+    /// Decodes the command with this protobuf field number and no content, if the schema has one.
+    fn empty_command(tag: u32) -> Option<Kind> {
+        [WireType::LengthDelimited, WireType::Varint].into_iter().find_map(|wire_type| {
+            let mut bytes = Vec::new();
+            encode_key(tag, wire_type, &mut bytes);
+            bytes.push(0);
+            Command::decode(bytes.as_slice()).ok()?.kind
+        })
+    }
+
+    #[test]
+    fn every_command_has_its_listed_level() {
+        let mut listed = BTreeMap::new();
+        for (level, names) in COMMANDS {
+            listed.extend(names.split_whitespace().map(|name| (name, *level)));
+        }
+        for kind in (1..10_000).filter_map(empty_command) {
+            let debug = format!("{kind:?}");
+            let (name, _) = debug.split_once('(').expect("a variant with content");
+            assert_eq!(Some(level_of(&kind)), listed.remove(name), "{name}");
+            assert!(level_of(&kind) <= LEVELS.1, "{name}");
+        }
+        assert!(listed.is_empty(), "not in the schema: {listed:?}");
     }
 }
