@@ -1,5 +1,4 @@
-//! What one durable write costs: redb for log and state, a bare append with `fdatasync`, and the
-//! storage a control node uses.
+//! What one durable write costs: a bare append with `fdatasync`, and the storage a control node uses.
 //!
 //! `cargo run --release -p control-plane --example storage [DIR [SECONDS]]`. One writer, no raft:
 //! entries of 220 bytes, and for each entry two table rows and two counters, in batches of 1, 64
@@ -18,14 +17,9 @@ use control_core::replica::{HardState, LogEntry, Persist, Position};
 use control_core::state::TableChange;
 use control_plane::wal::{Options, Owner, Wal};
 use proto::id::NodeId;
-use redb::{Database, Durability, TableDefinition};
 
-const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
-const STATE: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("state");
 const BATCHES: [u64; 3] = [1, 64, 256];
-/// As the replica does: compaction starts here,
-const LOG_MAX: u64 = 100_000;
-/// and leaves so many.
+/// Entries that compaction leaves, as in the replica.
 const LOG_KEPT: u64 = 50_000;
 
 /// Something that makes a batch durable.
@@ -44,11 +38,9 @@ fn main() -> anyhow::Result<()> {
     writeln!(out, "| storage | batch | writes/s | sync p50 µs | p99 µs | CPU µs/write |")?;
     writeln!(out, "|---|---|---|---|---|---|")?;
     for batch in BATCHES {
-        for name in ["redb", "redb, log only", "bare append", "own"] {
+        for name in ["bare append", "own"] {
             let home = tempfile::tempdir_in(&dir)?;
             let mut storage: Box<dyn Storage> = match name {
-                "redb" => Box::new(Redb::open(home.path(), true)?),
-                "redb, log only" => Box::new(Redb::open(home.path(), false)?),
                 "own" => Box::new(Own::open(home.path())?),
                 _ => Box::new(Bare::open(home.path())?),
             };
@@ -134,51 +126,6 @@ fn cpu_seconds() -> anyhow::Result<f64> {
     let (_, fields) = stat.rsplit_once(')').context("stat has no name")?;
     let ticks = fields.split_ascii_whitespace().skip(11).take(2).map(str::parse::<f64>);
     Ok(ticks.sum::<Result<f64, _>>()? / 100.0)
-}
-
-/// Log and state in one transaction: what control nodes did before they had a log of their own.
-struct Redb {
-    database: Database,
-    with_state: bool,
-    base: u64,
-}
-
-impl Redb {
-    fn open(dir: &Path, with_state: bool) -> anyhow::Result<Self> {
-        let database =
-            Database::builder().set_cache_size(8 * 1024 * 1024).create(dir.join("redb"))?;
-        Ok(Self { database, with_state, base: 0 })
-    }
-}
-
-impl Storage for Redb {
-    fn persist(&mut self, persist: &Persist) -> anyhow::Result<()> {
-        let mut txn = self.database.begin_write()?;
-        txn.set_durability(Durability::Immediate)?;
-        {
-            let mut log = txn.open_table(LOG)?;
-            for entry in &persist.entries {
-                log.insert(entry.index, entry.bytes.as_ref())?;
-            }
-            let last = persist.entries.last().map_or(0, |entry| entry.index);
-            if last - self.base > LOG_MAX {
-                self.base = last - LOG_KEPT;
-                log.retain_in(..=self.base, |_, _| false)?;
-            }
-        }
-        if self.with_state {
-            let mut state = txn.open_table(STATE)?;
-            for change in &persist.changes {
-                let value = change.value.as_deref().unwrap_or_default();
-                state.insert(change.key.as_slice(), value)?;
-            }
-        }
-        Ok(txn.commit()?)
-    }
-
-    fn finish(&mut self) -> anyhow::Result<()> {
-        Ok(())
-    }
 }
 
 /// What a control node does.

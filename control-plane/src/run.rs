@@ -44,8 +44,6 @@ use crate::wal::{Health, Opened, Options, Owner, Wal, WalError};
 const DRAIN: Duration = Duration::from_secs(2);
 /// A leader that is asked to stop has this long to hand over.
 const HAND_OVER: Duration = Duration::from_millis(300);
-/// In this version one group keeps everything.
-const GROUP: GroupId = GroupId::ROOT;
 /// A start that found no room on the disk is tried again after this.
 const ROOM_AGAIN: Duration = Duration::from_secs(1);
 /// The state changes all the time, so looks for revocations are this far apart.
@@ -179,7 +177,7 @@ impl Ready {
             let own = joining(&self.config, &incarnation);
             let_in(self.config.node.join.clone(), credentials, driver.clone(), own);
         }
-        let sender = Sender { node: self.config.node.id, incarnation, group: GROUP };
+        let sender = Sender { node: self.config.node.id, incarnation };
         let liveness = Liveness::start(self.config.node.id, &driver, &pace);
         let tls = rotation.client();
         let own = liveness.clone();
@@ -192,7 +190,7 @@ impl Ready {
         let page = admin::Page { prometheus, progress, liveness: liveness.clone() };
         tokio::spawn(admin::serve(self.admin, page));
         let api = Api::new(api::Parts {
-            cluster: Cluster::new(driver.clone(), peers.clone(), health, GROUP),
+            cluster: Cluster::new(driver.clone(), peers.clone(), health),
             hub,
             liveness,
             mesh: self.config.node.mesh.clone(),
@@ -264,7 +262,7 @@ fn revocations(driver: &Driver) -> Revocations {
 /// Asks the members to let this node in.
 fn let_in(at: Vec<String>, tls: Arc<Credentials>, driver: Driver, own: ClusterMember) {
     tokio::spawn(async move {
-        let members = peer::join(&at, &tls, &own, GROUP).await;
+        let members = peer::join(&at, &tls, &own).await;
         // This fails when this node is stopping.
         let _ = driver.introduce(members).await;
     });
@@ -379,7 +377,7 @@ fn restore(config: &Config) -> Result<Restored, RunError> {
     }
     let replica = ReplicaConfig {
         id: config.node.id,
-        group: GROUP,
+        group: GroupId::ROOT,
         voters: config.members.iter().map(|member| member.id).collect(),
         members: founders(config),
         levels: levels(config),

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use control_core::group::{GroupId, Groups};
+use control_core::group::GroupId;
 use control_core::level::level_of;
 use control_core::replica::{MembersError, ProposeError, ReadError, Replica};
 use proto::control::{ResponseHeader, WriteOptions};
@@ -42,8 +42,6 @@ pub struct Cluster {
     driver: Driver,
     peers: Peers,
     health: Arc<Health>,
-    group: GroupId,
-    groups: Arc<Groups>,
 }
 
 enum Again {
@@ -53,18 +51,18 @@ enum Again {
     Soon(Failure),
 }
 
-impl Cluster {
-    pub fn new(driver: Driver, peers: Peers, health: Arc<Health>, group: GroupId) -> Self {
-        Self { driver, peers, health, group, groups: Arc::default() }
+/// Refuses a request or stream that names another raft group than the only one.
+pub(super) fn check_group(named: u32) -> Result<(), Failure> {
+    if named == u32::from(GroupId::ROOT) {
+        return Ok(());
     }
+    let message = format!("this node keeps group {}, not group {named}", GroupId::ROOT);
+    Err(Failure::new(Code::FailedPrecondition, "WRONG_GROUP", message))
+}
 
-    /// A request or stream says which group it is about.
-    pub(super) fn check_group(&self, named: u32) -> Result<(), Failure> {
-        if named == u32::from(self.group.0) {
-            return Ok(());
-        }
-        let message = format!("this node keeps group {}, not group {named}", self.group);
-        Err(Failure::new(Code::FailedPrecondition, WRONG_GROUP, message))
+impl Cluster {
+    pub fn new(driver: Driver, peers: Peers, health: Arc<Health>) -> Self {
+        Self { driver, peers, health }
     }
 
     pub fn driver(&self) -> &Driver {
@@ -101,7 +99,6 @@ impl Cluster {
         let command = Command { request_id, principal, kind: Some(kind) };
         control_core::command::validate(&command)?;
         if let Some(kind) = &command.kind {
-            self.groups.admit(self.group, kind)?;
             self.check_level(level_of(kind)).await?;
         }
         let (outcome, header) = if validate_only {
@@ -348,8 +345,6 @@ impl Cluster {
     }
 }
 
-/// A node of another group answers with this reason.
-const WRONG_GROUP: &str = "WRONG_GROUP";
 const OUTCOME_UNKNOWN: &str = "OUTCOME_UNKNOWN";
 /// This names a rehearsal where a write has its id.
 const REHEARSAL: &str = "rehearsal";

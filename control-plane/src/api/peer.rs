@@ -64,7 +64,7 @@ impl Peer for Api {
         answer("Peer.Propose", async {
             let from = self.member(request.extensions())?;
             let ProposeRequest { command, group, incarnation } = request.into_inner();
-            self.0.cluster.check_group(group)?;
+            super::cluster::check_group(group)?;
             self.fence(from, &incarnation).await?;
             let command = command.unwrap_or_default();
             from_a_client(&command)?;
@@ -103,7 +103,7 @@ impl Peer for Api {
             self.member(request.extensions())?;
             let caller = caller(request.extensions())?;
             let JoinRequest { member, group } = request.into_inner();
-            self.0.cluster.check_group(group)?;
+            super::cluster::check_group(group)?;
             self.let_in(&caller, member.unwrap_or_default()).await?;
             let members = self.0.cluster.driver().members().borrow().to_vec();
             Ok(JoinResponse { members })
@@ -266,7 +266,7 @@ impl Api {
 
     async fn frame(&self, from: NodeId, frame: RaftFrame) -> Result<Option<RaftAck>, Failure> {
         let driver = self.0.cluster.driver();
-        self.0.cluster.check_group(frame.group).inspect_err(|_| {
+        super::cluster::check_group(frame.group).inspect_err(|_| {
             telemetry::frame_dropped(PeerDrop::Group);
         })?;
         self.check_frame(from, frame.from, frame.to, &frame.incarnation).await?;

@@ -9,6 +9,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use control_core::group::GroupId;
 use control_core::replica::Position;
 use proto::control::{ClusterMember, MemberRole};
 use proto::id::NodeId;
@@ -154,7 +155,7 @@ impl Link {
             from: self.sender.node.0,
             to: self.to.0,
             incarnation: self.sender.incarnation.clone(),
-            group: self.sender.group.0.into(),
+            group: GroupId::ROOT.into(),
             ..RaftFrame::default()
         }
     }

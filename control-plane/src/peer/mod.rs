@@ -51,8 +51,6 @@ pub struct Sender {
     pub node: NodeId,
     /// This names the sender's data directory.
     pub incarnation: String,
-    /// The sender replicates this group's log.
-    pub group: GroupId,
 }
 
 /// This holds clients of all other members, who come and go.
@@ -167,10 +165,6 @@ impl Peers {
         self.0.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn group(&self) -> u32 {
-        self.0.parts.sender.group.0.into()
-    }
-
     /// Hands a command to the leader.
     pub async fn propose(
         &self,
@@ -178,7 +172,7 @@ impl Peers {
         command: Command,
         timeout: Duration,
     ) -> Result<ProposeResponse, Status> {
-        let group = self.group();
+        let group = GroupId::ROOT.into();
         let incarnation = self.0.parts.sender.incarnation.clone();
         let mut request =
             Request::new(ProposeRequest { command: Some(command), group, incarnation });
@@ -218,7 +212,6 @@ pub async fn join(
     addresses: &[String],
     credentials: &Credentials,
     member: &ClusterMember,
-    group: GroupId,
 ) -> Vec<ClusterMember> {
     loop {
         for address in addresses {
@@ -226,7 +219,8 @@ pub async fn join(
                 let endpoint = endpoint(address, CONTROL_DNS_NAME, credentials)
                     .map_err(|problem| Status::invalid_argument(problem.to_string()))?;
                 let mut client = PeerClient::new(endpoint.connect_lazy());
-                let request = JoinRequest { member: Some(member.clone()), group: group.0.into() };
+                let request =
+                    JoinRequest { member: Some(member.clone()), group: GroupId::ROOT.into() };
                 within(JOIN, client.join(Request::new(request))).await
             };
             match asked.await {

@@ -9,7 +9,7 @@
 //! a directory that is refused. Any error while writing ends the process.
 //!
 //! This is not an embedded database: each write changes the log and two or three rows, and redb's B-trees
-//! cost more CPU for that than raft itself (`examples/storage.rs` compares).
+//! cost more CPU for that than raft itself.
 
 mod assess;
 mod cache;

@@ -15,7 +15,7 @@ pub const PEER_MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaConfig {
     pub id: NodeId,
-    /// The group decides which keys the replica keeps, and is the same on every node.
+    /// Always [`GroupId::ROOT`]. Stored data and snapshots of another group are refused.
     pub group: GroupId,
     /// These are the first voters of a new cluster, this node among them, the same on every node. The list is
     /// empty for a node that joins, and has no meaning once there is data.

@@ -12,9 +12,7 @@ use super::prefer::Preference;
 use super::proposals::{self, Proposals, Queue};
 use super::reads::Reads;
 use super::{Replica, members};
-use crate::group::GroupId;
 use crate::state::State;
-use crate::state::store::Memory;
 
 impl Replica {
     /// Starts from what storage holds, which is `Restored::default()` for a new node. What raft itself has to
@@ -34,7 +32,7 @@ impl Replica {
         let Restored { applied, tables, entries, .. } = &restored;
         let fresh = *applied == 0 && tables.is_empty() && entries.is_empty();
         let (restored, state) = if fresh && !ids.is_empty() {
-            bootstrap(config.group, &ids, restored.hard_state)
+            bootstrap(&ids, restored.hard_state)
         } else {
             let mut restored = restored;
             let state = State::from_tables(std::mem::take(&mut restored.tables))?;
@@ -114,11 +112,11 @@ fn check_config(config: &ReplicaConfig) -> Result<BTreeSet<u64>, RestoreError> {
 
 /// Every node of a new cluster begins with the same log of one applied entry, so that no message
 /// ever speaks about the time before it, and with the voters in its state.
-fn bootstrap(group: GroupId, voters: &[u64], known: HardState) -> (Restored, State) {
+fn bootstrap(voters: &[u64], known: HardState) -> (Restored, State) {
     let base = Position { index: 1, term: 1 };
     let hard_state = HardState { term: known.term.max(1), vote: known.vote, commit: 1 };
     let restored = Restored { hard_state, base, applied: 1, ..Restored::default() };
-    (restored, State::bootstrap_in(Memory::default(), group, voters))
+    (restored, State::bootstrap(voters))
 }
 
 fn check_restored(

@@ -18,7 +18,6 @@ pub mod audit;
 mod caps;
 mod compliance;
 mod grants;
-mod group_id;
 mod hash;
 mod headline;
 pub mod limits;
@@ -46,7 +45,6 @@ use std::sync::Arc;
 
 use access::BindingRecord;
 use bytes::Bytes;
-pub use group_id::GroupId;
 pub use headline::Headline;
 pub(crate) use members::changes_conf;
 pub use members::{Conf, MEMBERS_MAX, VOTERS_MAX};
@@ -173,38 +171,22 @@ impl Step {
 impl State {
     /// Returns the state every node of a new cluster begins with, at log index 1.
     pub fn bootstrap(voters: &[u64]) -> Self {
-        Self::bootstrap_in(Memory::default(), GroupId::ROOT, voters)
+        let tables = Tables::load(Memory::default(), []);
+        let mut state = Self { tables, index: Index::default() };
+        state.set_conf(&Conf { voters: voters.to_vec(), ..Conf::default() });
+        state
     }
 
     pub fn from_tables(
         entries: impl IntoIterator<Item = (Vec<u8>, Bytes)>,
     ) -> Result<Self, TableError> {
-        Self::from_tables_in(Memory::default(), entries)
+        let tables = Tables::load(Memory::default(), entries);
+        let index = Index::load(&tables)?;
+        Ok(Self { tables, index })
     }
 }
 
 impl<S: Store> State<S> {
-    /// Works as [`State::bootstrap`] does, in an empty store and for any group.
-    pub fn bootstrap_in(store: S, group: GroupId, voters: &[u64]) -> Self {
-        let tables = Tables::load(store, []);
-        let mut state = Self { tables, index: Index::default() };
-        if group != GroupId::ROOT {
-            state.tables.put_meta_u64(Meta::Sequence, group.sequence());
-        }
-        state.set_conf(&Conf { voters: voters.to_vec(), ..Conf::default() });
-        state
-    }
-
-    /// Works as [`State::from_tables`] does; the store must be empty.
-    pub fn from_tables_in(
-        store: S,
-        entries: impl IntoIterator<Item = (Vec<u8>, Bytes)>,
-    ) -> Result<Self, TableError> {
-        let tables = Tables::load(store, entries);
-        let index = Index::load(&tables)?;
-        Ok(Self { tables, index })
-    }
-
     pub fn apply(&mut self, log_time_ms: u64, command: &Command) -> Applied {
         let now_ms = log_time_ms.max(self.log_time_ms());
         self.tables.put_meta_u64(Meta::LogTime, now_ms);

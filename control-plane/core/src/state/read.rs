@@ -2,14 +2,13 @@
 
 use proto::control::{Pop, Resource, Route, Trunk, resource};
 use proto::id::Revision;
-
 use sha2::{Digest, Sha256};
 
-use super::GroupId;
 use super::numbers::key::HIGHEST;
 use super::numbers::record::takes_calls;
 use super::tables::Meta;
 use super::{State, Store};
+use crate::group::GroupId;
 
 impl<S: Store> State<S> {
     /// Returns the position in the history of resource changes.
@@ -97,10 +96,6 @@ impl<S: Store> State<S> {
     /// Returns all tables by key, as storage and snapshots hold them.
     pub fn entries(&self) -> impl Iterator<Item = (S::Bytes<'_>, S::Bytes<'_>)> {
         self.tables.entries()
-    }
-
-    pub fn store(&self) -> &S {
-        self.tables.store()
     }
 
     pub fn entry_count(&self) -> usize {

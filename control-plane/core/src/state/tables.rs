@@ -302,9 +302,8 @@ impl<S: Store> Tables<S> {
         M::decode(self.store.get(key)?.as_ref()).ok()
     }
 
-    /// Ends what belongs together: what changed since the last call, by key.
+    /// Returns what changed since the last call, by key.
     pub(crate) fn take_changes(&mut self) -> Vec<TableChange> {
-        self.store.commit();
         let changed = std::mem::take(&mut self.changed);
         changed.into_iter().map(|(key, value)| TableChange { key, value }).collect()
     }
@@ -315,10 +314,6 @@ impl<S: Store> Tables<S> {
 
     pub(crate) fn entries(&self) -> impl Iterator<Item = (S::Bytes<'_>, S::Bytes<'_>)> {
         self.store.range(Bound::Unbounded, Bound::Unbounded)
-    }
-
-    pub(crate) fn store(&self) -> &S {
-        &self.store
     }
 
     pub(crate) fn len(&self) -> usize {

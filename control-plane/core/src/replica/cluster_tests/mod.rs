@@ -4,7 +4,6 @@
 //! after healing, same seed same trace.
 
 mod failover;
-mod groups;
 mod levels;
 mod load;
 mod members;

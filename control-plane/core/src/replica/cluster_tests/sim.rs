@@ -11,7 +11,6 @@ use sha2::{Digest, Sha256};
 
 use super::super::tests::{config, write};
 use super::super::*;
-use crate::group::GroupId;
 use crate::level::LEVELS;
 use crate::state::Headline;
 
@@ -138,7 +137,6 @@ pub(in super::super) struct Sim {
     pub(in super::super) log_bytes_max: usize,
     /// Tables take so many ticks longer than messages.
     pub(in super::super) slow_tables: u64,
-    group: GroupId,
     /// Maps each term to its leader.
     leaders: BTreeMap<u64, u64>,
     /// This keeps some of what was sent.
@@ -147,10 +145,6 @@ pub(in super::super) struct Sim {
 
 impl Sim {
     pub(in super::super) fn new(seed: u64, faults: Faults) -> Self {
-        Self::of_group(GroupId::ROOT, seed, faults)
-    }
-
-    pub(in super::super) fn of_group(group: GroupId, seed: u64, faults: Faults) -> Self {
         let mut sim = Self {
             rng: Rng(seed),
             faults,
@@ -172,7 +166,6 @@ impl Sim {
             reads_ask_nobody: false,
             log_bytes_max: Limits::default().log_bytes_max,
             slow_tables: 0,
-            group,
             leaders: BTreeMap::new(),
             said: Vec::new(),
         };
@@ -186,7 +179,7 @@ impl Sim {
     pub(in super::super) fn start(&mut self, id: u64) {
         let founder = NODES.contains(&id);
         let start = config(id, if founder { &NODES } else { &[] });
-        let start = ReplicaConfig { levels: (1, self.level), group: self.group, ..start };
+        let start = ReplicaConfig { levels: (1, self.level), ..start };
         let node = self.nodes.get_mut(&id).unwrap();
         let mut replica = Replica::new(start, node.disk.clone()).expect("restores");
         replica.set_limits(Limits {

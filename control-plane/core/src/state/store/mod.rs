@@ -1,8 +1,6 @@
 //! What the state needs from whatever keeps its records: an ordered map of bytes.
 //!
-//! [`Memory`] is what control nodes use. Another one makes [`super::State`] run elsewhere with the
-//! same outcomes, hashes and snapshots (the test `stores` proves it with a database). Its limits:
-//! reads are synchronous, and the indices (`numbers/index.rs`) stay in memory.
+//! [`Memory`] holds the state of a control node. An `Overlay` on top of it takes the writes of a dry run.
 
 mod memory;
 mod overlay;
@@ -11,7 +9,6 @@ mod packed;
 use std::ops::Bound;
 
 use bytes::Bytes;
-
 pub use memory::Memory;
 pub(crate) use overlay::Overlay;
 
@@ -53,10 +50,5 @@ pub trait Store {
         for (key, value) in entries {
             self.put(&key, &value);
         }
-        self.commit();
     }
-
-    /// A command ends: all that was written since the last call belongs together, and others may see it. This
-    /// does nothing where nobody else looks.
-    fn commit(&mut self) {}
 }
