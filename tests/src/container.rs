@@ -31,7 +31,7 @@ mv "$2/$3.new" "$2/$3.pid"
 cat
 "#;
 
-/// This stands in for ssh; it finds the containers beside itself.
+/// A stand-in for ssh that finds the containers beside itself.
 pub const SSH: &str = r#"#!/bin/sh
 first=$(cat "$(dirname "$0")/${1#root@}.pid"); shift
 exec nsenter --all --target $first env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin sh -ec "$*"

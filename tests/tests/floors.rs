@@ -1,8 +1,8 @@
-//! Proves the floors of docs/internals/architecture.md: who may depend on whom, and that the cores are pure.
+//! Enforces the dependency rules of docs/internals/architecture.md, and that the cores are pure.
 //!
-//! A missing dependency is the wall: a core that has no tokio cannot call it. So the whole tree of
-//! each pure crate is compared with a list, and a new crate in it needs a line and a reason here.
-//! The compiler knows no walls between the rooms of one crate, so those are read from the sources.
+//! A core that does not link tokio cannot call it. So the whole dependency tree of each pure crate
+//! is compared with a list, and a new crate in it needs a line and a reason here. The compiler
+//! allows any import between the modules of one crate, so those are read from the sources.
 #![allow(clippy::indexing_slicing, clippy::print_stdout, reason = "a test may panic and speak")]
 
 mod sources;
@@ -40,41 +40,53 @@ fn linked(package: &str) -> BTreeSet<String> {
 }
 
 /// Dependencies between crates of the workspace, of every kind (also build and dev).
-fn arrows() -> BTreeMap<String, BTreeSet<String>> {
+fn workspace_dependencies() -> BTreeMap<String, BTreeSet<String>> {
     let metadata = cargo(&["metadata", "--format-version", "1", "--no-deps"]);
     let metadata: serde_json::Value = serde_json::from_str(&metadata).expect("JSON");
     let packages =
         metadata.get("packages").and_then(serde_json::Value::as_array).expect("packages");
     let name = |value: &serde_json::Value| value["name"].as_str().expect("a name").to_owned();
     let ours: BTreeSet<String> = packages.iter().map(name).collect();
-    let arrows = packages.iter().map(|package| {
+    let edges = packages.iter().map(|package| {
         let dependencies = package["dependencies"].as_array().expect("dependencies");
         (name(package), dependencies.iter().map(name).filter(|n| ours.contains(n)).collect())
     });
-    arrows.collect()
+    edges.collect()
 }
 
+/// Each crate, lowest layer first, with the crates of the workspace that it may depend on.
+const LAYERS: &[(&str, &str)] = &[
+    ("proto", ""),
+    ("pop-media", "proto"),
+    ("pop-sip", "pop-media proto"),
+    ("pop-core", "pop-media pop-sip proto"),
+    ("app-core", "pop-core pop-media pop-sip proto"),
+    ("control-core", "proto"),
+    ("mesh-host", "proto"),
+    ("mesh-identity", "mesh-host proto"),
+    ("mesh-storage", "mesh-host proto"),
+    ("pop-shell", "app-core mesh-host mesh-identity mesh-storage pop-core pop-media pop-sip proto"),
+    ("app-shell", "app-core mesh-host mesh-storage pop-core pop-media pop-shell pop-sip proto"),
+    (
+        "pop-node",
+        "app-core app-shell mesh-host mesh-identity mesh-storage pop-core pop-media pop-shell \
+         pop-sip proto",
+    ),
+    ("control-plane", "control-core mesh-host mesh-identity mesh-storage proto"),
+    ("meshctl", "control-core control-plane mesh-host mesh-identity mesh-storage proto"),
+    ("chaos", "control-core mesh-host mesh-identity mesh-storage pop-media pop-sip proto"),
+    ("tests", "app-core chaos control-core pop-core pop-media pop-sip proto"),
+];
+
 #[test]
-fn arrows_point_down_only() {
-    let floors: &[(&str, &[&str])] = &[
-        ("proto", &[]),
-        ("pop-core", &["proto"]),
-        ("control-core", &["proto"]),
-        ("enroll", &["proto"]),
-        ("app-core", &["pop-core", "proto"]),
-        ("pop-node", &["app-core", "enroll", "pop-core", "proto"]),
-        ("control-plane", &["control-core", "enroll", "proto"]),
-        ("meshctl", &["control-core", "control-plane", "enroll", "proto"]),
-        ("chaos", &["control-core", "enroll", "pop-core", "proto"]),
-        ("tests", &["app-core", "chaos", "control-core", "pop-core", "proto"]),
-    ];
-    let arrows = arrows();
-    let known: BTreeSet<&str> = floors.iter().map(|(name, _)| *name).collect();
-    let real: BTreeSet<&str> = arrows.keys().map(String::as_str).collect();
-    assert_eq!(real, known, "a crate without a floor, or a floor without a crate");
-    for (name, allowed) in floors {
-        for to in &arrows[*name] {
-            assert!(allowed.contains(&to.as_str()), "{name} must not depend on {to}");
+fn crates_depend_on_lower_layers_only() {
+    let dependencies = workspace_dependencies();
+    let listed: BTreeSet<&str> = LAYERS.iter().map(|(name, _)| *name).collect();
+    let real: BTreeSet<&str> = dependencies.keys().map(String::as_str).collect();
+    assert_eq!(real, listed, "a crate without a layer, or a layer without a crate");
+    for (name, allowed) in LAYERS {
+        for to in &dependencies[*name] {
+            assert!(allowed.split(' ').any(|lower| lower == to), "{name} must not depend on {to}");
         }
     }
 }
@@ -212,7 +224,7 @@ const RAFT: &[(&str, &str)] = &[
     ("slog", "raft's logger; ours discards"),
 ];
 
-/// The one exception of the house: raft-rs draws election timeouts from `rand`. The replica pins
+/// The one exception: raft-rs draws election timeouts from `rand`. The replica pins
 /// them per node, and the simulation proves it (same seed, same trace).
 const RAFT_ENTROPY: &[(&str, &str)] = &[
     ("getrandom", "rand"),
@@ -241,13 +253,25 @@ fn proto_is_pure() {
 }
 
 #[test]
+fn pop_media_is_pure() {
+    assert_linked("pop-media", &[&[("proto", "")], PROTO, DIGESTS, CIPHERS, VOICE]);
+}
+
+#[test]
+fn pop_sip_is_pure() {
+    let ours = &[("pop-media", ""), ("proto", "")];
+    assert_linked("pop-sip", &[ours, PROTO, DIGESTS, CIPHERS, VOICE]);
+}
+
+#[test]
 fn pop_core_is_pure() {
-    assert_linked("pop-core", &[&[("proto", "")], PROTO, DIGESTS, CIPHERS, VOICE]);
+    let ours = &[("pop-media", ""), ("pop-sip", ""), ("proto", "")];
+    assert_linked("pop-core", &[ours, PROTO, DIGESTS, CIPHERS, VOICE]);
 }
 
 #[test]
 fn app_core_is_pure() {
-    let ours = &[("pop-core", ""), ("proto", "")];
+    let ours = &[("pop-core", ""), ("pop-media", ""), ("pop-sip", ""), ("proto", "")];
     assert_linked("app-core", &[ours, PROTO, DIGESTS, CIPHERS, VOICE, PROGRAMS]);
 }
 
@@ -308,14 +332,20 @@ fn imports_of(core: &str) -> sources::Imports {
 }
 
 #[test]
-fn no_rooms_of_a_core_import_each_other() {
+fn no_modules_of_a_core_import_each_other() {
     let mut cycles = Vec::new();
-    for core in ["pop-node/core", "pop-node/app/core", "control-plane/core"] {
+    for core in [
+        "pop-node/media",
+        "pop-node/sip",
+        "pop-node/core",
+        "pop-node/app/core",
+        "control-plane/core",
+    ] {
         let imports = imports_of(core);
-        let found = imports.keys().filter_map(|room| sources::cycle(&imports, room));
+        let found = imports.keys().filter_map(|module| sources::cycle(&imports, module));
         cycles.extend(found.map(|cycle| format!("{core}: {}", cycle.join(", "))));
     }
-    assert!(cycles.is_empty(), "move what these rooms share to a room below them: {cycles:#?}");
+    assert!(cycles.is_empty(), "move what these modules share to a module below them: {cycles:#?}");
 }
 
 #[test]
@@ -364,7 +394,7 @@ fn a_cycle_is_found_however_it_is_written() {
     }
 }
 
-/// This is `too-many-arguments-threshold` of clippy.toml, which counts a tuple as one.
+/// The `too-many-arguments-threshold` of clippy.toml, which counts a tuple as one.
 const PARAMETERS_MAX: usize = 6;
 
 #[test]

@@ -7,7 +7,7 @@ use tests::sim::control_cluster::{Mutant, Plan, run};
 /// Seeds a bug may stay unseen.
 const SEEDS: u64 = 4_000;
 
-/// These showed the rarest bugs when the list was made, and are tried first to save the search.
+/// Seeds that showed the rarest bugs when the list was made; tried first to shorten the search.
 const PROMISING: [u64; 4] = [167, 307, 417, 621];
 
 /// Rules of which one must be broken.

@@ -1,9 +1,21 @@
-//! Habits of the code base that no compiler checks. Sizes are printed, not judged.
+//! Conventions of the code base that no compiler checks. Sizes are printed, not judged.
 #![allow(clippy::indexing_slicing, clippy::print_stdout, reason = "a test may panic and speak")]
+
+mod markdown;
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+
+/// The sources of the pure crates.
+const CORES: [&str; 6] = [
+    "proto/src",
+    "pop-node/media/src",
+    "pop-node/sip/src",
+    "pop-node/core/src",
+    "pop-node/app/core/src",
+    "control-plane/core/src",
+];
 
 struct Source {
     path: PathBuf,
@@ -15,6 +27,10 @@ impl Source {
     fn product(&self) -> &str {
         let text = self.text.as_str();
         text.split_once("\n#[cfg(test)]\nmod tests {").map_or(text, |(product, _)| product)
+    }
+
+    fn is_in_core(&self) -> bool {
+        CORES.iter().any(|core| self.path.starts_with(core))
     }
 
     fn is_test(&self) -> bool {
@@ -95,6 +111,40 @@ fn no_path_of_one_machine() {
     complain("a path that exists on one machine only", bad);
 }
 
+#[test]
+fn markdown_links_and_anchors_resolve() {
+    let root = tests::root().canonicalize().expect("the checkout");
+    let mut broken = Vec::new();
+    for page in sources(&[".md"]) {
+        for link in markdown::relative_links(&page.text) {
+            if !markdown::resolves(&root, &page.path, &link) {
+                broken.push(format!("{}: {link}", page.path.display()));
+            }
+        }
+    }
+    complain("broken links", broken);
+}
+
+#[test]
+fn timeouts_are_called_timeouts() {
+    let bad = lines_where(&sources(&[".rs"]), |_, line| {
+        let name = line.split_once("const ").and_then(|(_, rest)| rest.split_once(':'));
+        name.is_some_and(|(name, _)| name.contains("PATIENCE"))
+    });
+    complain("name these constants `…_TIMEOUT`", bad);
+}
+
+/// A doc comment on a type or a field is a noun phrase.
+#[test]
+fn few_doc_comments_begin_with_this_is() {
+    let found = lines_where(&sources(&[".rs"]), |_, line| {
+        let line = line.trim_start();
+        let text = line.strip_prefix("/// ").or_else(|| line.strip_prefix("//! "));
+        text.is_some_and(|text| text.starts_with("This is ") || text.starts_with("These are "))
+    });
+    assert!(found.len() < 100, "write noun phrases:\n  {}", found.join("\n  "));
+}
+
 /// Invariant: cores read no clock, socket, disk, environment or RNG, and no hash order.
 #[test]
 fn cores_do_not_reach_out() {
@@ -114,14 +164,12 @@ fn cores_do_not_reach_out() {
     ];
     let mut bad = Vec::new();
     for source in sources(&[".rs"]) {
-        let core =
-            ["proto/src", "pop-node/core/src", "pop-node/app/core/src", "control-plane/core/src"];
-        if !core.iter().any(|c| source.path.starts_with(c)) || source.is_test() {
+        if !source.is_in_core() || source.is_test() {
             continue;
         }
         for (number, line) in source.product().lines().enumerate() {
             let code = line.split("//").next().unwrap_or_default();
-            // Its hash is seeded from outside, and it lets nobody walk through.
+            // Its hash is seeded from outside, and it cannot be iterated.
             let seeded = source.path.ends_with("media/map.rs");
             if reaching.iter().any(|r| code.contains(r) && !(seeded && *r == "HashMap")) {
                 bad.push(format!("{}:{}: {}", source.path.display(), number + 1, line.trim()));
@@ -134,8 +182,9 @@ fn cores_do_not_reach_out() {
 /// A fixed sleep bounds a failure; it never proves an order. Tests poll for a condition instead.
 #[test]
 fn no_assertion_on_wall_time_in_cores() {
-    let cores =
-        sources(&[".rs"]).into_iter().filter(|s| s.path.to_string_lossy().contains("core/"));
+    let cores = sources(&[".rs"])
+        .into_iter()
+        .filter(|s| s.is_in_core() || s.path.to_string_lossy().contains("core/"));
     let bad = lines_where(&cores.collect::<Vec<_>>(), |_, line| {
         let sleep = format!("thread::{}(", "sleep");
         line.contains(&sleep)
@@ -219,7 +268,7 @@ fn every_rfc_of_the_table_has_a_test_by_its_name() {
     complain("tested, and not in the table", tested.difference(&claimed).map(named).collect());
 }
 
-/// Prints what is above the guideposts: it teaches, it does not punish.
+/// Prints the files and functions that are longer than recommended, and never fails.
 #[test]
 fn sizes() {
     let mut long_files = Vec::new();

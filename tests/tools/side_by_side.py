@@ -5,8 +5,8 @@ next one starts only while the machine has time to spare. Those of tests/alone.t
 get the machine to themselves.
 
 A machine that stands still for 200 ms costs a call its sound, whatever the product does. So a test
-with real processes that fails is run once more, alone. If it passes then, its first output is kept
-and the run names it as unsteady. STRICT=1 gives no second try; pure tests never get one.
+of tests/timing-sensitive.txt that fails is run once more, alone. If it passes then, its first output
+is kept and the run names it as unsteady. STRICT=1 gives no second try; other tests never get one.
 
 cargo-nextest does much the same, but Debian 12 does not have it, and compiling it takes longer
 than all the tests.
@@ -21,8 +21,8 @@ import sys
 import time
 from pathlib import Path
 
-# Test programs by stage. Any program that is not named here belongs to "unit", and the tests
-# of tests/long.txt belong to "heavy".
+# Test programs by stage. Any program that is not named here belongs to "unit". The tests of
+# tests/long.txt belong to "heavy", and those with CONFORMANCE in their names to "conformance".
 STAGES = {
     "sim": ["sim", "linear", "mutants"],
     "promises": ["promises"],
@@ -32,7 +32,10 @@ STAGES = {
 }
 # Each test of these starts processes or computes for long, and gets a process of its own.
 SPLIT = {"nodes", "shell"}.union(*STAGES.values())
-REAL_TIME = {"nodes", "shell", "promises", "e2e", "hosts", "chaos"}
+# The programs of "unit" that start peers, such as NATS, an S3 server or promtool.
+NEED_PEERS = {"nodes", "shell"}
+# Tests in a module of this name read files from outside the repository.
+CONFORMANCE = "conformance::"
 # More failures than these in one stage are not the machine's doing.
 SECOND_TRIES = 0 if os.environ.get("STRICT") else 3
 CORES = len(os.sched_getaffinity(0))
@@ -111,9 +114,14 @@ def find_jobs(messages):
         if name in SPLIT:
             for test in tests:
                 command = [program, "--exact", test, "--nocapture"]
-                yield stage, Job(f"{name} {test}", command, directory)
-        elif tests:
-            yield stage, Job(f"{name} {message['target']['kind'][0]}", [program], directory)
+                job = Job(f"{name} {test}", command, directory)
+                yield "conformance" if CONFORMANCE in test else stage, job
+            continue
+        name = f"{name} {message['target']['kind'][0]}"
+        if any(CONFORMANCE not in test for test in tests):
+            yield stage, Job(name, [program, "--skip", CONFORMANCE], directory)
+        if any(CONFORMANCE in test for test in tests):
+            yield "conformance", Job(f"{name} conformance", [program, CONFORMANCE], directory)
 
 
 def names_in(file, jobs):
@@ -160,7 +168,7 @@ def run(jobs, at_once, prefix, options):
 
 def try_again(failed, prefix, options):
     """Returns the results of second tries by name."""
-    if len(failed) > SECOND_TRIES or any(job.name.split()[0] not in REAL_TIME for job in failed):
+    if len(failed) > SECOND_TRIES:
         return {}
     results = {}
     for job in failed:
@@ -175,9 +183,10 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("messages", type=Path, help="output of cargo --message-format=json")
     parser.add_argument("logs", type=Path, help="directory for the output of each test")
-    parser.add_argument("stage", choices=["unit", *STAGES])
+    parser.add_argument("stage", choices=["unit", "conformance", *STAGES])
     parser.add_argument("only", nargs="*", help="only tests whose names contain one of these")
     parser.add_argument("--limit", type=int, default=600, help="seconds that one test may take")
+    parser.add_argument("--without-peers", action="store_true", help="skip programs that need peers")
     options = parser.parse_args()
     options.logs.mkdir(parents=True, exist_ok=True)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
@@ -185,9 +194,13 @@ def main():
     found = sorted(find_jobs(options.messages), key=lambda entry: entry[1].name)
     alone = names_in("alone.txt", [job for _, job in found])
     heavy = names_in("long.txt", [job for _, job in found])
+    timing_sensitive = names_in("timing-sensitive.txt", [job for _, job in found])
+    heavy -= {job.name for stage, job in found if stage == "conformance"}
     found = [("heavy" if job.name in heavy else stage, job) for stage, job in found]
     jobs = [job for stage, job in found if stage == options.stage]
     jobs = [job for job in jobs if any(part in job.name for part in options.only or [""])]
+    if options.without_peers:
+        jobs = [job for job in jobs if job.name.split()[0] not in NEED_PEERS]
     if not jobs:
         sys.exit(f"stage {options.stage} has no such test")
     prefix, at_once = IN_NAMESPACE, 2 * CORES
@@ -197,7 +210,8 @@ def main():
 
     results = run([job for job in jobs if job.name not in alone], at_once, prefix, options)
     results |= run([job for job in jobs if job.name in alone], 1, prefix, options)
-    results |= try_again([job for job in jobs if results[job.name][1]], prefix, options)
+    retriable = [job for job in jobs if results[job.name][1] and job.name in timing_sensitive]
+    results |= try_again(retriable, prefix, options)
     passed, failed = map(sum, zip(*results.values()))
     print(f"test result: {'FAILED' if failed else 'ok'}. {passed} passed; {failed} failed")
     sys.exit(1 if failed else 0)

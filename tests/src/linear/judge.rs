@@ -53,7 +53,7 @@ pub enum Rule {
 }
 
 impl Rule {
-    /// This rule is broken.
+    /// Reports a violation of the rule.
     pub const fn broken(self, what: String) -> Complaint {
         Complaint { rule: self, what }
     }

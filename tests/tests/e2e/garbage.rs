@@ -221,27 +221,31 @@ fn noise_on_the_sip_ports() {
     });
 }
 
-/// RFC 4475's own collection, each message as one datagram.
-#[test]
-fn torture_messages() {
-    run(async {
-        let mut scene = Scene::start().await?;
-        let dir = tests::root().join("../shared/rfc4475");
-        let from = (scene.carrier("fra1")?, 6061).into();
-        let socket = connected(from, scene.sip("fra1")?)?;
-        let mut sent = 0;
-        for entry in std::fs::read_dir(&dir).with_context(|| format!("no {}", dir.display()))? {
-            let path = entry?.path();
-            if path.extension().is_some_and(|e| e == "dat") {
-                socket.send(&std::fs::read(path)?)?;
-                sent += 1;
+mod conformance {
+    use super::*;
+
+    /// RFC 4475's own collection, each message as one datagram.
+    #[test]
+    fn torture_messages() {
+        run(async {
+            let mut scene = Scene::start().await?;
+            let dir = tests::root().join("../shared/rfc4475");
+            let from = (scene.carrier("fra1")?, 6061).into();
+            let socket = connected(from, scene.sip("fra1")?)?;
+            let mut sent = 0;
+            for entry in std::fs::read_dir(&dir).with_context(|| format!("no {}", dir.display()))? {
+                let path = entry?.path();
+                if path.extension().is_some_and(|e| e == "dat") {
+                    socket.send(&std::fs::read(path)?)?;
+                    sent += 1;
+                }
             }
-        }
-        assert!(sent >= 40, "only {sent} messages");
-        drop(socket);
-        scene.mesh.check()?;
-        a_call_works(&scene).await
-    });
+            assert!(sent >= 40, "only {sent} messages");
+            drop(socket);
+            scene.mesh.check()?;
+            a_call_works(&scene).await
+        });
+    }
 }
 
 #[test]

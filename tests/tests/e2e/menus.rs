@@ -1,13 +1,14 @@
 //! A menu that the mesh keeps, as its callers hear it.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use chaos::endpoint::prompts::{CODEC, Prompts};
 use chaos::endpoint::{Agent, Config, Dial};
 use chaos::lab::web::WebServer;
 use chaos::lab::{Apps, Mesh, SIP_PORT, Topology, bin_dir};
+use chaos::peers::eventually;
 
 use crate::run;
 
@@ -23,12 +24,7 @@ message = { play.en = 'WEB/2.wav', play.de = 'WEB/3.wav', voicemail = 'WEB/mail'
 const LATER: &str = "languages = ['en']\nsteps.start.play.en = 'WEB/4.wav'";
 
 async fn until(what: &str, is_true: impl Fn() -> bool) -> Result<()> {
-    let began = Instant::now();
-    while !is_true() {
-        ensure!(began.elapsed() < TIMEOUT, "waited in vain for {what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    Ok(())
+    eventually(what, TIMEOUT, async || Ok(is_true().then_some(()))).await
 }
 
 /// Runs a command, and waits until all nodes know what it changed.

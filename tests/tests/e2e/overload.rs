@@ -11,7 +11,7 @@ use tokio::net::UdpSocket;
 
 use crate::run;
 
-/// These are more than may wait, so some are refused however quick the machine is.
+/// More calls than may wait, so some are refused however quick the machine is.
 const BURST: usize = 800;
 
 async fn invite(socket: &UdpSocket, number: &str, call: &str, more: &str) -> Result<()> {

@@ -14,7 +14,7 @@ use crate::machine::{TIMEOUT, run_apart, sh};
 const CALLS: usize = 100;
 const PIDS: &str = "pidof pop-node control-plane";
 
-/// These are the operator's computer and the hosts from 192.0.2.1 on.
+/// The operator's computer and the hosts from 192.0.2.1 on.
 struct Site {
     _hosts: Vec<Container>,
     dir: TempDir,

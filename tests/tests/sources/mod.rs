@@ -1,6 +1,6 @@
-//! Reads just enough Rust to tell which rooms a file names and what its functions take.
+//! Reads just enough Rust to tell which modules a file imports and what its functions take.
 //!
-//! A room is a module at the top of a crate. Tests may look into any room, so they are left out.
+//! Only the top-level modules of a crate count. Tests may import any module, so they are left out.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
@@ -8,7 +8,7 @@ use std::path::Path;
 /// Maps the path of each file, relative to the directory that was read, to its text.
 pub(crate) type Files = BTreeMap<String, String>;
 
-/// Maps a room to the rooms that it names, each with a file that does so.
+/// Maps a module to the modules that it names, each with a file that does so.
 pub(crate) type Imports = BTreeMap<String, BTreeMap<String, String>>;
 
 pub(crate) fn read(root: &Path) -> Files {
@@ -155,17 +155,17 @@ fn paths(file: &str, text: &str) -> Vec<Vec<String>> {
     found
 }
 
-/// What `lib.rs` re-exports counts for the room that it comes from.
+/// What `lib.rs` re-exports counts for the module that it comes from.
 pub(crate) fn imports(files: &Files) -> Imports {
-    let room_of = |file: &str| file.split(['/', '.']).next().unwrap_or(file).to_owned();
-    let rooms: BTreeSet<String> = files.keys().map(|file| room_of(file)).collect();
+    let module_of = |file: &str| file.split(['/', '.']).next().unwrap_or(file).to_owned();
+    let modules: BTreeSet<String> = files.keys().map(|file| module_of(file)).collect();
     let exports = paths("lib.rs", &files["lib.rs"]);
-    let rooms_behind = |name: &String| -> Vec<String> {
-        if rooms.contains(name) {
+    let modules_behind = |name: &String| -> Vec<String> {
+        if modules.contains(name) {
             return vec![name.clone()];
         }
         if name == "*" {
-            return rooms.iter().cloned().collect();
+            return modules.iter().cloned().collect();
         }
         let gives =
             |path: &&Vec<String>| path.last().is_some_and(|last| last == name || last == "*");
@@ -173,9 +173,10 @@ pub(crate) fn imports(files: &Files) -> Imports {
     };
     let mut imports = Imports::new();
     for (file, text) in files.iter().filter(|(file, _)| *file != "lib.rs") {
-        let from = room_of(file);
+        let from = module_of(file);
         let named = imports.entry(from.clone()).or_default();
-        for to in paths(file, text).iter().filter_map(|path| path.first()).flat_map(rooms_behind) {
+        for to in paths(file, text).iter().filter_map(|path| path.first()).flat_map(modules_behind)
+        {
             if to != from {
                 named.insert(to, file.clone());
             }
@@ -184,19 +185,19 @@ pub(crate) fn imports(files: &Files) -> Imports {
     imports
 }
 
-/// Returns the files that make the shortest cycle through `room`, if there is one.
-pub(crate) fn cycle(imports: &Imports, room: &str) -> Option<Vec<String>> {
-    let mut seen = BTreeSet::new();
-    let mut ways = VecDeque::from([(room, Vec::new())]);
-    while let Some((from, way)) = ways.pop_front() {
+/// Returns the files that make the shortest cycle through `module`, if there is one.
+pub(crate) fn cycle(imports: &Imports, module: &str) -> Option<Vec<String>> {
+    let mut visited = BTreeSet::new();
+    let mut chains = VecDeque::from([(module, Vec::new())]);
+    while let Some((from, chain)) = chains.pop_front() {
         for (to, file) in imports.get(from).into_iter().flatten() {
-            let mut way = way.clone();
-            way.push(format!("{file} names {to}"));
-            if to == room {
-                return Some(way);
+            let mut chain = chain.clone();
+            chain.push(format!("{file} names {to}"));
+            if to == module {
+                return Some(chain);
             }
-            if seen.insert(to) {
-                ways.push_back((to.as_str(), way));
+            if visited.insert(to) {
+                chains.push_back((to.as_str(), chain));
             }
         }
     }

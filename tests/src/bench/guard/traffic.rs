@@ -44,9 +44,9 @@ pub(super) struct Outcome {
     pub(super) calls: Share,
     pub(super) emergencies: Share,
     pub(super) byes: Share,
-    /// These got 503 with Retry-After in time.
+    /// Calls that got 503 with Retry-After in time.
     pub(super) refused: u32,
-    /// These are sorted.
+    /// In ascending order.
     pub(super) setups_ms: Vec<f64>,
 }
 
@@ -71,7 +71,7 @@ struct Traffic {
     socket: UdpSocket,
     own: SocketAddr,
     pop: SocketAddr,
-    /// This keeps the calls of two runs apart.
+    /// A label that keeps the calls of two runs apart.
     name: &'static str,
     sdp: String,
     calls: Vec<Call>,

@@ -81,7 +81,7 @@ pub(super) struct Phone {
     pub(super) index: u32,
     pub(super) kind: Kind,
     pub(super) has_rung: AtomicBool,
-    /// These count each transmission of REGISTER, and the requests of POPs that are part of no call.
+    /// Counts of REGISTER transmissions, and of the POPs' requests outside calls.
     pub(super) registers: AtomicU32,
     pub(super) pings: AtomicU32,
 }

@@ -26,7 +26,7 @@ const CAUSES: &str = "ack_missing cut_on_hold interrupts_on_one_core large_invit
     socket_drops conntrack_full wrong_upstream media_ports_used_up certificate_will_not_renew calls_to_closed_pop \
     clock_off control_disk_slow";
 const DEFENCES: &str = "pop_sick trunk_down overloaded not_registered cap_reached destination_closed sudden_change source_banned";
-/// These may be true of the busy machine that runs the test.
+/// Findings that may be true of the busy machine that runs the test.
 const OF_THE_MACHINE: [&str; 4] =
     ["control_disk_slow", "disk_low", "poor_audio", "interrupts_on_one_core"];
 

@@ -50,7 +50,7 @@ impl Line {
 pub(super) struct Ward {
     tracer: Option<Process>,
     carriers: Vec<Carrier>,
-    /// These hold media ports, as another program would.
+    /// Sockets that hold media ports, as another program would.
     squatters: Vec<UdpSocket>,
     pub(super) mesh: Mesh,
 }
