@@ -98,9 +98,9 @@ impl Host {
             .spawn()
             .context("cannot start unshare: apt-get install util-linux")?;
         let mut host = Self { keeper, dir };
-        let mut said = String::new();
-        BufReader::new(host.keeper.stdout.take().context("no pipe")?).read_line(&mut said)?;
-        ensure!(said == "up\n", "no namespaces and mounts for a host: this test needs root");
+        let mut printed = String::new();
+        BufReader::new(host.keeper.stdout.take().context("no pipe")?).read_line(&mut printed)?;
+        ensure!(printed == "up\n", "no namespaces and mounts for a host: this test needs root");
         Ok(host)
     }
 
@@ -115,22 +115,23 @@ impl Host {
     pub fn attempt(&self, script: &str) -> Result<(bool, String)> {
         let output =
             Command::new("nsenter").args(self.entrance()).args(["sh", "-ec", script]).output()?;
-        let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        Ok((output.status.success(), said))
+        let printed =
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        Ok((output.status.success(), printed))
     }
 
-    /// Runs a shell script that must succeed; what it said.
+    /// Runs a shell script that must succeed, and returns its output.
     pub fn run(&self, script: &str) -> Result<String> {
-        let (good, said) = self.attempt(script)?;
-        ensure!(good, "`{script}` failed:\n{said}");
-        Ok(said)
+        let (good, printed) = self.attempt(script)?;
+        ensure!(good, "`{script}` failed:\n{printed}");
+        Ok(printed)
     }
 
-    /// Runs a shell script that must fail; what it said.
+    /// Runs a shell script that must fail, and returns its output.
     pub fn refused(&self, script: &str) -> Result<String> {
-        let (good, said) = self.attempt(script)?;
-        ensure!(!good, "`{script}` succeeded:\n{said}");
-        Ok(said)
+        let (good, printed) = self.attempt(script)?;
+        ensure!(!good, "`{script}` succeeded:\n{printed}");
+        Ok(printed)
     }
 
     /// Writes a file of this machine.

@@ -24,9 +24,9 @@ const POOR: f64 = 0.2;
 const SETTLE: Duration = Duration::from_secs(40);
 const STEP: Duration = Duration::from_millis(1);
 
-/// What a way is like, both directions alike.
+/// The same in both directions.
 #[derive(Debug, Clone, Copy)]
-struct Way {
+struct LinkConditions {
     /// Round trip, ms.
     rtt: f64,
     /// Share, 0 to 1.
@@ -35,7 +35,7 @@ struct Way {
     jitter: f64,
 }
 
-impl Way {
+impl LinkConditions {
     fn is_poor(self) -> bool {
         self.rtt > 320.0 || self.loss > 0.012 || self.jitter > 12.0
     }
@@ -58,7 +58,7 @@ struct Mesh {
     ids: Vec<PopId>,
     pops: Vec<Paths>,
     /// By both ends, the lower first.
-    ways: BTreeMap<(usize, usize), Way>,
+    ways: BTreeMap<(usize, usize), LinkConditions>,
     routes: BTreeMap<(usize, usize), Route>,
     /// By arrival.
     flying: BTreeMap<(Instant, u64), Flight>,
@@ -69,13 +69,13 @@ struct Mesh {
 }
 
 /// As far as the earth is wide, and now and then poor.
-fn ways(random: &mut Rng) -> BTreeMap<(usize, usize), Way> {
+fn ways(random: &mut Rng) -> BTreeMap<(usize, usize), LinkConditions> {
     let places: Vec<(f64, f64)> =
         (0..POPS).map(|_| (random.next_f64() * 160.0, random.next_f64() * 80.0)).collect();
     let mut ways = BTreeMap::new();
     for (a, (x, y)) in places.iter().enumerate() {
         for (b, (u, v)) in places.iter().enumerate().skip(a + 1) {
-            let mut way = Way {
+            let mut way = LinkConditions {
                 rtt: 10.0 + (x - u).hypot(y - v),
                 loss: random.next_f64() * 0.004,
                 jitter: random.next_f64() * 3.0,
@@ -126,11 +126,11 @@ impl Mesh {
         self.ids.iter().position(|known| known == id)
     }
 
-    fn way(&self, a: usize, b: usize) -> Option<Way> {
+    fn way(&self, a: usize, b: usize) -> Option<LinkConditions> {
         self.ways.get(&(a.min(b), a.max(b))).copied()
     }
 
-    fn through(&self, a: usize, relay: usize, b: usize) -> Option<Way> {
+    fn through(&self, a: usize, relay: usize, b: usize) -> Option<LinkConditions> {
         Some(self.way(a, relay)?.then(self.way(relay, b)?))
     }
 
@@ -213,7 +213,7 @@ impl Mesh {
     }
 
     /// What calls from `a` to `b` get by the route in use.
-    fn felt(&self, a: usize, b: usize) -> Option<Way> {
+    fn felt(&self, a: usize, b: usize) -> Option<LinkConditions> {
         let route = self.routes.get(&(a, b))?;
         let of = |hop: &pop_media::overlay::Hop| match &hop.via {
             Some(relay) => self.through(a, self.index(relay)?, b),

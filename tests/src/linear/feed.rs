@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use prost::Message as _;
 use proto::control::{Change, Event, Resource, ResourceKey, change, resource, resource_key};
 
-use super::judge::{Complaint, Rule};
+use super::judge::{Rule, Violation};
 
 /// One thing a watcher was sent.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Seen {
+pub enum WatchMessage {
     /// Everything at a revision: the watcher begins anew.
     Snapshot {
         /// Where it stands.
@@ -26,7 +26,7 @@ pub enum Seen {
 #[derive(Debug, Clone, Default)]
 pub struct Feed {
     /// In order of arrival.
-    pub seen: Vec<Seen>,
+    pub seen: Vec<WatchMessage>,
 }
 
 /// Resources by key, encoded.
@@ -34,26 +34,26 @@ type View = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// Judges all watchers of a run together. `end`: the resources at the end, and their revision, if
 /// a watcher ought to know them.
-pub fn check(feeds: &[Feed], found: &mut Vec<Complaint>) {
+pub fn check(feeds: &[Feed], found: &mut Vec<Violation>) {
     let events = one_history(feeds, found);
     snapshots(feeds, &events, found);
 }
 
 /// Each watcher's events follow each other, and all watchers saw the same ones.
-fn one_history<'a>(feeds: &'a [Feed], found: &mut Vec<Complaint>) -> BTreeMap<u64, &'a Event> {
+fn one_history<'a>(feeds: &'a [Feed], found: &mut Vec<Violation>) -> BTreeMap<u64, &'a Event> {
     let mut events: BTreeMap<u64, &Event> = BTreeMap::new();
     for (watcher, feed) in feeds.iter().enumerate() {
         let mut holds = 0;
         for seen in &feed.seen {
             match seen {
                 // Never back: what a watcher acted on must not be undone.
-                Seen::Snapshot { revision, .. } if *revision < holds => {
+                WatchMessage::Snapshot { revision, .. } if *revision < holds => {
                     found.push(Rule::Watch.broken(format!(
                         "watcher {watcher} held revision {holds} and got a snapshot of {revision}"
                     )));
                 }
-                Seen::Snapshot { revision, .. } => holds = *revision,
-                Seen::Event(event) => {
+                WatchMessage::Snapshot { revision, .. } => holds = *revision,
+                WatchMessage::Event(event) => {
                     if event.prev_revision != holds || event.revision != holds + 1 {
                         found.push(Rule::Watch.broken(format!(
                             "watcher {watcher} held revision {holds} and got the event from {} to {}",
@@ -76,11 +76,11 @@ fn one_history<'a>(feeds: &'a [Feed], found: &mut Vec<Complaint>) -> BTreeMap<u6
 }
 
 /// A snapshot equals the events before it, as far as all of them were seen.
-fn snapshots(feeds: &[Feed], events: &BTreeMap<u64, &Event>, found: &mut Vec<Complaint>) {
+fn snapshots(feeds: &[Feed], events: &BTreeMap<u64, &Event>, found: &mut Vec<Violation>) {
     let mut snapshots: BTreeMap<u64, Vec<(usize, View)>> = BTreeMap::new();
     for (watcher, feed) in feeds.iter().enumerate() {
         for seen in &feed.seen {
-            if let Seen::Snapshot { revision, resources } = seen {
+            if let WatchMessage::Snapshot { revision, resources } = seen {
                 snapshots.entry(*revision).or_default().push((watcher, view(resources)));
             }
         }

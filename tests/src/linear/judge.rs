@@ -54,26 +54,26 @@ pub enum Rule {
 
 impl Rule {
     /// Reports a violation of the rule.
-    pub const fn broken(self, what: String) -> Complaint {
-        Complaint { rule: self, what }
+    pub const fn broken(self, what: String) -> Violation {
+        Violation { rule: self, what }
     }
 }
 
 /// A rule and how it was broken.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Complaint {
+pub struct Violation {
     pub rule: Rule,
     pub what: String,
 }
 
-impl fmt::Display for Complaint {
+impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "[{:?}] {}", self.rule, self.what)
     }
 }
 
 /// Everything wrong with what clients and watchers saw; nothing is what we want.
-pub fn judge(history: &History, feeds: &[Feed]) -> Vec<Complaint> {
+pub fn judge(history: &History, feeds: &[Feed]) -> Vec<Violation> {
     let mut found = Vec::new();
     rules::check(history, &mut found);
     feed::check(feeds, &mut found);
@@ -81,7 +81,7 @@ pub fn judge(history: &History, feeds: &[Feed]) -> Vec<Complaint> {
     found
 }
 
-fn registers(history: &History, found: &mut Vec<Complaint>) {
+fn registers(history: &History, found: &mut Vec<Violation>) {
     let mut numbers = BTreeMap::new();
     let mut trunks = BTreeMap::new();
     let mut reservations = BTreeMap::new();
@@ -134,7 +134,7 @@ fn complain<M: Model>(
     name: &str,
     model: &M,
     calls: &[Call<M::Op>],
-    found: &mut Vec<Complaint>,
+    found: &mut Vec<Violation>,
 ) {
     match linearize(model, calls) {
         Ok(_) => {}

@@ -28,6 +28,6 @@ pub mod search;
 mod tests;
 pub mod trunk;
 
-pub use feed::{Feed, Seen};
+pub use feed::{Feed, WatchMessage};
 pub use history::{Answer, Held, History, Operation, Request, Reserved};
-pub use judge::{Complaint, Rule, judge};
+pub use judge::{Rule, Violation, judge};

@@ -6,10 +6,10 @@ use proto::control::NumberState;
 use proto::raft::Reason;
 
 use super::history::{Answer, Held, History, NEVER, Operation, Request, UNSEEN};
-use super::judge::{Complaint, Rule};
+use super::judge::{Rule, Violation};
 
 /// All of them.
-pub fn check(history: &History, found: &mut Vec<Complaint>) {
+pub fn check(history: &History, found: &mut Vec<Violation>) {
     once(history, found);
     owners(history, found);
     generations(history, found);
@@ -20,7 +20,7 @@ pub fn check(history: &History, found: &mut Vec<Complaint>) {
 }
 
 /// A request has one outcome, however often it is asked for.
-fn once(history: &History, found: &mut Vec<Complaint>) {
+fn once(history: &History, found: &mut Vec<Violation>) {
     for (operation, answer) in history.answered() {
         if let Some(other) = operation.echoes.iter().find(|echo| *echo != answer) {
             found.push(Rule::Once.broken(format!(
@@ -50,7 +50,7 @@ fn written(history: &History) -> impl Iterator<Item = (&Operation, &Held)> {
 }
 
 /// All that was asked for at once, or nothing; and nothing twice.
-fn whole(history: &History, found: &mut Vec<Complaint>) {
+fn whole(history: &History, found: &mut Vec<Violation>) {
     let reserved = history.reserved();
     for (operation, answer) in history.answered() {
         let mut got: Vec<&str> = match answer {
@@ -82,7 +82,7 @@ fn whole(history: &History, found: &mut Vec<Complaint>) {
 }
 
 /// A state in which something is over does not show it as going on.
-fn ends(history: &History, found: &mut Vec<Complaint>) {
+fn ends(history: &History, found: &mut Vec<Violation>) {
     for (operation, answer) in history.answered().filter(|(o, _)| o.request.is_read()) {
         let Answer::Number(Some(held)) = answer else { continue };
         let ends = matches!(held.state(), NumberState::Reserved | NumberState::Quarantine);
@@ -96,7 +96,7 @@ fn ends(history: &History, found: &mut Vec<Complaint>) {
 }
 
 /// No number is acknowledged to two owners without a release between.
-fn owners(history: &History, found: &mut Vec<Complaint>) {
+fn owners(history: &History, found: &mut Vec<Violation>) {
     let mut owners: BTreeMap<(&str, u64), (&str, &str)> = BTreeMap::new();
     for (operation, held) in written(history) {
         if held.state() != NumberState::Active {
@@ -115,7 +115,7 @@ fn owners(history: &History, found: &mut Vec<Complaint>) {
 }
 
 /// Each change of a number has its own generation, and a later one has a higher one.
-fn generations(history: &History, found: &mut Vec<Complaint>) {
+fn generations(history: &History, found: &mut Vec<Violation>) {
     let mut changes: BTreeMap<&str, Vec<(&Operation, &Held)>> = BTreeMap::new();
     for (operation, held) in written(history) {
         changes.entry(held.e164.as_str()).or_default().push((operation, held));
@@ -143,7 +143,7 @@ fn generations(history: &History, found: &mut Vec<Complaint>) {
 
 /// Revisions follow real time over all registers: what is answered before another is asked has no
 /// higher revision.
-fn revisions(history: &History, found: &mut Vec<Complaint>) {
+fn revisions(history: &History, found: &mut Vec<Violation>) {
     let counted =
         || history.operations.iter().filter(|o| o.answer.is_some() && o.revision != UNSEEN);
     let mut by_return: Vec<&Operation> = counted().collect();
@@ -166,7 +166,7 @@ fn revisions(history: &History, found: &mut Vec<Complaint>) {
 }
 
 /// A local read shows something that was written, by somebody who had asked already.
-fn local_reads(history: &History, found: &mut Vec<Complaint>) {
+fn local_reads(history: &History, found: &mut Vec<Violation>) {
     let mut numbers: BTreeMap<&Held, u64> = BTreeMap::new();
     for (operation, held) in written(history) {
         let invoked = numbers.entry(held).or_insert(operation.invoked);

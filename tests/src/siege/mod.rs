@@ -31,7 +31,7 @@ use nodes::Nodes;
 use tonic::transport::Channel;
 
 use crate::linear::history::UNSEEN;
-use crate::linear::{Complaint, Feed, History, judge};
+use crate::linear::{Feed, History, Violation, judge};
 
 /// After everything healed, all is answered within this.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -56,7 +56,7 @@ pub struct Options {
 #[derive(Debug)]
 pub struct Verdict {
     /// Nothing is what we want.
-    pub complaints: Vec<Complaint>,
+    pub complaints: Vec<Violation>,
     /// In words: how much happened.
     pub summary: String,
 }

@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 
 use super::Shared;
 use super::faults::index;
-use crate::linear::{Feed, Seen};
+use crate::linear::{Feed, WatchMessage};
 
 /// A watch says something each second; one that is silent for so long is dead.
 const SILENCE: Duration = Duration::from_secs(3);
@@ -98,11 +98,11 @@ impl Watcher {
                 self.revision = part.revision;
                 self.cluster_id = message.cluster_id;
                 self.anew = false;
-                self.feed.seen.push(Seen::Snapshot { revision: part.revision, resources });
+                self.feed.seen.push(WatchMessage::Snapshot { revision: part.revision, resources });
             }
             Some(Kind::Event(event)) => {
                 self.revision = event.revision;
-                self.feed.seen.push(Seen::Event(event));
+                self.feed.seen.push(WatchMessage::Event(event));
             }
             Some(Kind::Progress(_)) | None => {}
         }

@@ -45,12 +45,12 @@ pub struct Net {
     far_cut: BTreeSet<Pair>,
     raft_cut: BTreeSet<Pair>,
     /// When the last message of an ordered way arrives, by way.
-    ordered: BTreeMap<(usize, usize, Way), Instant>,
+    ordered: BTreeMap<(usize, usize, StreamKind), Instant>,
 }
 
-/// Ordered ways between regions.
+/// The kinds of ordered streams between regions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Way {
+pub enum StreamKind {
     /// Call streams of two POPs.
     Calls,
     /// Raft messages of two control nodes.
@@ -83,7 +83,7 @@ impl Net {
     }
 
     /// When a message on a reliable, ordered way arrives.
-    pub fn ordered(&mut self, from: usize, to: usize, way: Way, now: Instant) -> Instant {
+    pub fn ordered(&mut self, from: usize, to: usize, way: StreamKind, now: Instant) -> Instant {
         let jitter = Duration::from_micros(self.rng.below(2_000));
         let due = now + delay(from, to) + jitter;
         let last = self.ordered.entry((from, to, way)).or_default();

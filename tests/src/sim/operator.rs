@@ -42,7 +42,7 @@ pub struct Operator {
     /// Not before, and what.
     queue: VecDeque<(Instant, Command)>,
     /// Asked now: node, its life, proposal, since when.
-    asked: Option<Asked>,
+    asked: Option<PendingProposal>,
     next_node: usize,
     not_before: Instant,
     /// Acknowledged allocations: number, tenant.
@@ -57,7 +57,7 @@ pub struct Operator {
 
 /// An attempt under way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Asked {
+pub struct PendingProposal {
     pub node: usize,
     pub life: u64,
     pub proposal: u64,
@@ -143,7 +143,7 @@ impl Operator {
 
     /// The node took the proposal.
     pub fn taken(&mut self, node: usize, life: u64, proposal: u64, now: Instant) {
-        self.asked = Some(Asked { node, life, proposal, since: now });
+        self.asked = Some(PendingProposal { node, life, proposal, since: now });
     }
 
     /// The node did not take it, lost it or is dead: try the leader it names, or the next.

@@ -23,7 +23,7 @@ impl Trace {
     pub fn note(&mut self, now: Instant, line: Arguments<'_>, bytes: &[u8]) {
         let line = format!("{now} {line} [{}]", bytes.len());
         if self.print {
-            println!("{line}{}", said(bytes));
+            println!("{line}{}", sip_summary(bytes));
         }
         self.lines += 1;
         self.hash.update(line.as_bytes());
@@ -43,7 +43,7 @@ impl Trace {
 }
 
 /// What a SIP message says, in short; empty for anything else.
-fn said(bytes: &[u8]) -> String {
+fn sip_summary(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     if !text.lines().next().is_some_and(|line| line.contains("SIP/2.0")) {
         return String::new();

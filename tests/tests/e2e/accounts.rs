@@ -45,13 +45,13 @@ async fn put(scene: &Scene, line: &str) -> Result<()> {
 
 /// Waits until a command says this, whether it succeeds or not.
 async fn says(scene: &Scene, line: &str, wanted: &str) -> Result<()> {
-    let mut said = String::new();
+    let mut printed = String::new();
     let found = eventually(wanted, TIMEOUT, async || {
-        said = meshctl(scene, line).await.unwrap_or_else(|error| error.to_string());
-        Ok(said.contains(wanted).then_some(()))
+        printed = meshctl(scene, line).await.unwrap_or_else(|error| error.to_string());
+        Ok(printed.contains(wanted).then_some(()))
     })
     .await;
-    println!("{said}");
+    println!("{printed}");
     found
 }
 

@@ -114,9 +114,12 @@ fn frr_announces_a_pop_that_serves() {
         // The operator adds what the announcer says is missing, until the example is whole.
         logged(announcer.log(), &format!("give it `ip route {PREFIX} blackhole 254`")).await?;
         configure(&["prefix-list"])?;
-        let said = logged(announcer.log(), "outbound policy").await?;
+        let printed = logged(announcer.log(), "outbound policy").await?;
         let success = format!("{PREFIX} is announced to {UPSTREAM}");
-        ensure!(!said.contains(&success) && heard(UPSTREAM, PREFIX)? != Heard::Route, "{said}");
+        ensure!(
+            !printed.contains(&success) && heard(UPSTREAM, PREFIX)? != Heard::Route,
+            "{printed}"
+        );
         configure(&[])?;
         logged(announcer.log(), &success).await?;
 

@@ -14,9 +14,9 @@ use crate::run;
 pub(crate) fn check(program: &str, config: &Path) -> Result<(bool, String)> {
     let program = bin_dir()?.join(program);
     let output = Command::new(program).arg("check").arg("--config").arg(config).output()?;
-    let mut said = String::from_utf8_lossy(&output.stderr).into_owned();
-    said.push_str(&String::from_utf8_lossy(&output.stdout));
-    Ok((output.status.success(), said))
+    let mut printed = String::from_utf8_lossy(&output.stderr).into_owned();
+    printed.push_str(&String::from_utf8_lossy(&output.stdout));
+    Ok((output.status.success(), printed))
 }
 
 /// A copy of a node's configuration with one text replaced everywhere.
@@ -84,8 +84,8 @@ fn a_good_configuration_passes() {
         for (program, node) in
             [("pop-node", Node::pop("fra1")), ("control-plane", Node::Control(1))]
         {
-            let (good, said) = check(program, &mesh.config(&node))?;
-            assert!(good, "{program} check refuses a good file: {said}");
+            let (good, printed) = check(program, &mesh.config(&node))?;
+            assert!(good, "{program} check refuses a good file: {printed}");
         }
         Ok(())
     });
@@ -100,13 +100,13 @@ fn each_mistake_has_its_sentence() {
             let node =
                 if case.program == "pop-node" { Node::pop("fra1") } else { Node::Control(1) };
             let config = broken(&mesh.config(&node), &case.from, &case.to)?;
-            let (good, said) = check(case.program, &config)?;
-            println!("{} check, {}:\n  {}", case.program, case.what, said.trim());
+            let (good, printed) = check(case.program, &config)?;
+            println!("{} check, {}:\n  {}", case.program, case.what, printed.trim());
             if good
-                || case.names.iter().any(|name| !said.contains(name.as_str()))
-                || said.contains("panicked")
+                || case.names.iter().any(|name| !printed.contains(name.as_str()))
+                || printed.contains("panicked")
             {
-                wrong.push(format!("{} check, {}: {}", case.program, case.what, said.trim()));
+                wrong.push(format!("{} check, {}: {}", case.program, case.what, printed.trim()));
             }
         }
         assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -120,14 +120,14 @@ fn a_taken_port_is_named() {
         let mesh = Mesh::prepare(&Topology::three_regions(&bin_dir()?))?;
         let site = mesh.site("fra1")?;
         let _sip = UdpSocket::bind(site.sip)?;
-        let (good, said) = check("pop-node", &mesh.config(&Node::pop("fra1")))?;
-        println!("{said}");
-        assert!(!good && said.contains(&site.sip.to_string()), "pop-node check: {said}");
+        let (good, printed) = check("pop-node", &mesh.config(&Node::pop("fra1")))?;
+        println!("{printed}");
+        assert!(!good && printed.contains(&site.sip.to_string()), "pop-node check: {printed}");
         let api = *mesh.api().first().context("an API address")?;
         let _api = TcpListener::bind(api)?;
-        let (good, said) = check("control-plane", &mesh.config(&Node::Control(1)))?;
-        println!("{said}");
-        assert!(!good && said.contains(&api.to_string()), "control-plane check: {said}");
+        let (good, printed) = check("control-plane", &mesh.config(&Node::Control(1)))?;
+        println!("{printed}");
+        assert!(!good && printed.contains(&api.to_string()), "control-plane check: {printed}");
         Ok(())
     });
 }
@@ -152,10 +152,10 @@ fn a_clock_behind_the_certificate_is_named() {
             std::fs::write(pki.join("ca.pem"), &certificate)?;
             std::fs::write(pki.join(format!("{node}.pem")), &certificate)?;
             std::fs::write(pki.join(format!("{node}.key")), key.serialize_pem())?;
-            let (good, said) = check(program, &mesh.config(&node))?;
-            println!("{said}");
-            let named = said.contains("clock") && said.contains(".pem");
-            assert!(!good && named, "{program} check: {said}");
+            let (good, printed) = check(program, &mesh.config(&node))?;
+            println!("{printed}");
+            let named = printed.contains("clock") && printed.contains(".pem");
+            assert!(!good && named, "{program} check: {printed}");
         }
         Ok(())
     });

@@ -25,8 +25,8 @@ async fn ask(scene: &Scene, line: &str) -> Result<Value> {
 }
 
 async fn is_refused(scene: &Scene, line: &str, why: &str) -> Result<()> {
-    let said = format!("{:?}", say(scene, line).await);
-    ensure!(said.starts_with("Err") && said.contains(why), "{line}: {said}");
+    let printed = format!("{:?}", say(scene, line).await);
+    ensure!(printed.starts_with("Err") && printed.contains(why), "{line}: {printed}");
     Ok(())
 }
 

@@ -19,11 +19,11 @@ const SATELLITE: &str = "+881612345678";
 /// Runs a command, and waits until the POPs know of it.
 async fn meshctl(scene: &Scene, line: &str) -> Result<Value> {
     let words: Vec<_> = line.split(' ').chain(["--output", "json"]).collect();
-    let said: Value = serde_json::from_str(&scene.mesh.meshctl(&words).await?)?;
-    if let Some(revision) = said["revision"].as_u64() {
+    let printed: Value = serde_json::from_str(&scene.mesh.meshctl(&words).await?)?;
+    if let Some(revision) = printed["revision"].as_u64() {
         scene.mesh.in_view(revision, TIMEOUT).await?;
     }
-    Ok(said)
+    Ok(printed)
 }
 
 async fn wait_for(scene: &Scene, line: &str, field: &str, expected: Value) -> Result<()> {

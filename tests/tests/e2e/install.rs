@@ -53,13 +53,13 @@ impl Reader {
 
     /// Types a section's commands; what the last one said.
     fn follow(&mut self, heading: &str) -> Result<String> {
-        let mut said = String::new();
+        let mut printed = String::new();
         for (host, command) in commands(heading) {
             let mut command = command.to_owned();
             if command.contains("vxj1-…") {
-                let token = said.split(' ').find(|word| word.starts_with("vxj1-"));
+                let token = printed.split(' ').find(|word| word.starts_with("vxj1-"));
                 command = command.replace("vxj1-…", token.context("no token was printed")?);
-                assert!(said.starts_with(&command), "another line was printed: {said}");
+                assert!(printed.starts_with(&command), "another line was printed: {printed}");
             }
             // A person types more slowly than a POP registers.
             if command.starts_with("meshctl trunks put") {
@@ -69,15 +69,15 @@ impl Reader {
                     until(&self.hosts[host], &alive, &mut self.services)?;
                 }
             }
-            said = self.hosts[host].run(&command)?;
-            println!("{host}# {command}\n{said}");
+            printed = self.hosts[host].run(&command)?;
+            println!("{host}# {command}\n{printed}");
             for host in self.hosts.values() {
                 for unit in host.run("cat /run/to-start; : > /run/to-start")?.lines() {
                     self.services.push(Unit::shipped(unit)?.start(host)?);
                 }
             }
         }
-        Ok(said)
+        Ok(printed)
     }
 }
 
@@ -93,11 +93,11 @@ fn the_page_leads_to_a_first_call() -> Result<()> {
     let mut reader = Reader::at(&switch)?;
     reader.services.extend([carrier("192.0.2.10")?, carrier("192.0.2.20")?]);
 
-    let said = reader.follow("First region")?;
-    assert!(said.contains("carrier-de works"), "{said}");
+    let printed = reader.follow("First region")?;
+    assert!(printed.contains("carrier-de works"), "{printed}");
     reader.follow("Each further region")?;
-    let said = reader.hosts["fra1"].run("meshctl trunks test carrier-us --to +12025550123")?;
-    assert!(said.contains("carrier-us works"), "{said}");
+    let printed = reader.hosts["fra1"].run("meshctl trunks test carrier-us --to +12025550123")?;
+    assert!(printed.contains("carrier-us works"), "{printed}");
     reader.follow("Routes and numbers")?;
     reader.follow("Check a configuration")?;
     reader.hosts["fra2"].run("test -e /var/lib/voxmesh-signer/ca.key")?;
@@ -115,8 +115,8 @@ fn the_page_leads_to_a_first_call() -> Result<()> {
         assert_eq!(may_order, user != "voxmesh");
     }
     first.run("meshctl pki issue --ca acme --kind operator --name bob --region eu --out .")?;
-    let said = first.refused("meshctl --cert bob.pem --key bob.key pops")?;
-    assert!(said.contains("operator/bob may not read"), "{said}");
+    let printed = first.refused("meshctl --cert bob.pem --key bob.key pops")?;
+    assert!(printed.contains("operator/bob may not read"), "{printed}");
     reader.services.iter_mut().try_for_each(Process::check)
 }
 
@@ -126,9 +126,9 @@ fn init_asks_and_nothing_is_replaced() -> Result<()> {
     host.run("make install")?;
     let answers = "acme\na eu 127.0.0.300\na eu ::1\na us 192.0.2.2\nb us 192.0.2.2\n\n\
                    c ap 192.0.2.3 control\n\n";
-    let said = host.run(&format!("printf '{answers}' | meshctl init"))?;
+    let printed = host.run(&format!("printf '{answers}' | meshctl init"))?;
     for part in ["no IP address", "two hosts are called a", "1, 3, 5 or 7", "< acme/c.host"] {
-        assert!(said.contains(part), "{said}");
+        assert!(printed.contains(part), "{printed}");
     }
     assert_eq!(host.run("find acme .config -perm /077 ! -name ca.pem")?, "");
     host.refused("grep pop-node acme/c.host")?;
@@ -141,8 +141,8 @@ fn init_asks_and_nothing_is_replaced() -> Result<()> {
          pop-node check --config /etc/voxmesh/pop-node.toml
          control-plane check --config /etc/voxmesh/control-plane.toml",
     )?;
-    let said = host.run("meshctl init --mesh other --host a,eu,::1")?;
-    assert!(said.contains("meshctl --config other/meshctl.toml status"), "{said}");
+    let printed = host.run("meshctl init --mesh other --host a,eu,::1")?;
+    assert!(printed.contains("meshctl --config other/meshctl.toml status"), "{printed}");
     for (command, says) in [
         ("init", "give --mesh and --host"),
         ("init --mesh acme --host a,eu,::1", "acme is not empty"),
@@ -150,8 +150,8 @@ fn init_asks_and_nothing_is_replaced() -> Result<()> {
         ("setup acme/ca.key", "is no host file"),
         ("setup other/a.host", "has another node already"),
     ] {
-        let said = host.refused(&format!("meshctl {command}"))?;
-        assert!(said.contains(says) && !said.contains("PRIVATE"), "{said}");
+        let printed = host.refused(&format!("meshctl {command}"))?;
+        assert!(printed.contains(says) && !printed.contains("PRIVATE"), "{printed}");
     }
     Ok(())
 }

@@ -43,14 +43,14 @@ impl Lab {
         let mut lab = Self { dir, up: Process::start(recipe)? };
         eventually("the lab is up", UP, async || {
             lab.up.check()?;
-            Ok(lab.said()?.contains("change:").then_some(()))
+            Ok(lab.printed()?.contains("change:").then_some(()))
         })
         .await?;
         Ok(lab)
     }
 
     /// What `chaos lab up` printed.
-    fn said(&self) -> Result<String> {
+    fn printed(&self) -> Result<String> {
         Ok(std::fs::read_to_string(self.dir.path().join("up.log"))?)
     }
 
@@ -67,9 +67,9 @@ impl Lab {
     }
 
     fn done(&self, words: &str) -> Result<String> {
-        let (code, said) = self.tell(words)?;
-        ensure!(code == Some(0), "{words}: {code:?} {said}");
-        Ok(said)
+        let (code, printed) = self.tell(words)?;
+        ensure!(code == Some(0), "{words}: {code:?} {printed}");
+        Ok(printed)
     }
 
     fn facts(&self) -> Result<Value> {
@@ -117,8 +117,8 @@ fn wrong_orders_are_told_their_cure(lab: &Lab) -> Result<()> {
         ("link fra1 sin1", "say what changes"),
         ("link fra1 sin1 --delay 80", "is no duration"),
     ] {
-        let (code, said) = lab.tell(words)?;
-        ensure!(code == Some(2) && said.contains(cure), "{words}: {code:?} {said}");
+        let (code, printed) = lab.tell(words)?;
+        ensure!(code == Some(2) && printed.contains(cure), "{words}: {code:?} {printed}");
     }
     Ok(())
 }
@@ -160,7 +160,7 @@ fn a_lab_is_brought_up_hurt_healed_and_taken_down() {
         .await?;
 
         // What the lab said can be typed.
-        let command = lab.said()?;
+        let command = lab.printed()?;
         let command = command.lines().find_map(|line| line.strip_prefix("BGP:")).context("BGP")?;
         let command = command.split("(").next().unwrap_or_default().trim().to_owned();
         let mut words = command.split_whitespace();
@@ -209,8 +209,8 @@ fn a_mistake_in_a_lab_is_named_before_anything_starts() {
             .arg("--socket")
             .arg(&socket)
             .output()?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.code() == Some(2) && said.contains("frr or gobgp"), "{said}");
+        let printed = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.code() == Some(2) && printed.contains("frr or gobgp"), "{printed}");
         ensure!(!socket.exists(), "a socket is left");
         Ok(())
     });

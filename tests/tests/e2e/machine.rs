@@ -23,16 +23,16 @@ pub(crate) fn run_apart(test: &str, scenario: impl Future<Output = Result<()>>) 
     again.args(["--net", "--mount"]).arg(std::env::current_exe().expect("this program"));
     let output = again.args(["--exact", test, "--nocapture"]).env(INSIDE, test).output();
     let output = output.expect("unshare (util-linux)");
-    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert!(output.status.success() && said.contains(" 1 passed"), "{said}");
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.success() && printed.contains(" 1 passed"), "{printed}");
 }
 
 /// Runs lines of shell, all of which must succeed; what they printed.
 pub(crate) fn sh(lines: &str) -> Result<String> {
     let output = Command::new("sh").args(["-ec", lines]).output()?;
-    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    ensure!(output.status.success(), "{lines}: {said}");
-    Ok(said)
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    ensure!(output.status.success(), "{lines}: {printed}");
+    Ok(printed)
 }
 
 /// The files of a mesh with so many control nodes and POPs, to be changed before it is launched.

@@ -76,8 +76,10 @@ async fn renewed(dir: &Path, aged: &str) -> Result<()> {
 /// Waits until `meshctl status` lists these nodes, and those with `true` answer.
 async fn listed(mesh: &Mesh, nodes: &[(u64, bool)]) -> Result<()> {
     eventually(&format!("status lists {nodes:?}"), TIMEOUT, async || {
-        let Ok(said) = mesh.meshctl(&["--output", "json", "status"]).await else { return Ok(None) };
-        let status: Value = serde_json::from_str(&said)?;
+        let Ok(printed) = mesh.meshctl(&["--output", "json", "status"]).await else {
+            return Ok(None);
+        };
+        let status: Value = serde_json::from_str(&printed)?;
         let row = |node: &Value| (node["node_id"].as_u64().unwrap_or(0), node["error"].is_null());
         let rows: Vec<_> = status["nodes"].as_array().into_iter().flatten().map(row).collect();
         Ok((rows == nodes).then_some(()))

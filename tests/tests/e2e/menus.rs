@@ -48,8 +48,8 @@ async fn look_as_operator(mesh: &Mesh) -> Result<()> {
         (format!("routes explain {NUMBER} --pop fra1"), "app/desk at fra1--apps"),
         ("drill preview pop-loss fra1".into(), "No node would be left"),
     ] {
-        let said = mesh.meshctl(&line.split(' ').collect::<Vec<_>>()).await?;
-        ensure!(said.contains(wanted), "{line}: {said}");
+        let printed = mesh.meshctl(&line.split(' ').collect::<Vec<_>>()).await?;
+        ensure!(printed.contains(wanted), "{line}: {printed}");
     }
     Ok(())
 }

@@ -72,8 +72,8 @@ fn prometheus_scrapes_with_the_shipped_file() {
             let scrape = async || Ok(admin::get(at, "/metrics").await.ok());
             let text = eventually("a scrape", TIMEOUT, scrape).await?;
             fs::write(&file, &text)?;
-            let said = sh(&format!("promtool check metrics <{file:?}"))?;
-            ensure!(said.is_empty(), "{at}: {said}");
+            let printed = sh(&format!("promtool check metrics <{file:?}"))?;
+            ensure!(printed.is_empty(), "{at}: {printed}");
             if text.contains("\npop_info{") {
                 ensure!(text.contains("# TYPE pop_rated_jitter_seconds histogram\n"), "{text}");
                 let uptime = sum(&text, "pop_uptime_seconds");

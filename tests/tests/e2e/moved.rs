@@ -188,8 +188,9 @@ fn an_operator_ends_a_takeover_that_a_carrier_does_not_take() {
         scene.mesh.kill(&Node::pop("iad1"))?;
         let list = ["--output", "json", "takeover", "list"];
         eventually("the call waits to be called over", MOVED, async || {
-            let said: Value = serde_json::from_str(&scene.mesh.meshctl(&list).await?)?;
-            let at_fra1 = said.as_array().into_iter().flatten().find(|left| left["pop"] == "fra1");
+            let printed: Value = serde_json::from_str(&scene.mesh.meshctl(&list).await?)?;
+            let at_fra1 =
+                printed.as_array().into_iter().flatten().find(|left| left["pop"] == "fra1");
             let Some(left) = at_fra1 else { return Ok(None) };
             ensure!(left["trunk"] == "carrier-iad1" && left["legs"] == 1, "{left}");
             Ok(Some(()))

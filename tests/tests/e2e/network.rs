@@ -71,8 +71,8 @@ fn dns_answers_from_the_address_that_was_asked() {
             "-b 127.0.0.1 @127.0.0.53 -p 54",
             "-b ::1 @2001:db8::53 -p 54",
         ] {
-            let said = sh(&format!("dig {way} +short sip.example NS"))?;
-            ensure!(said.ends_with("ns1.sip.example.\n"), "{way}: {said}");
+            let printed = sh(&format!("dig {way} +short sip.example NS"))?;
+            ensure!(printed.ends_with("ns1.sip.example.\n"), "{way}: {printed}");
         }
         Ok(())
     });

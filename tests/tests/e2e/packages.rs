@@ -204,18 +204,18 @@ fn three_hosts_come_from_the_release_under_calls() {
             site.on(n, "apt-get install -y ./deb/*.deb | grep 'hides the unit'")?;
         }
         // Who overlooks that note is stopped at the first node.
-        let said = site.run("! meshctl upgrade --wait-at-most 60s")?;
-        ensure!(said.contains("runs 0.1.0, not") && !said.contains("[2/6]"), "{said}");
+        let printed = site.run("! meshctl upgrade --wait-at-most 60s")?;
+        ensure!(printed.contains("runs 0.1.0, not") && !printed.contains("[2/6]"), "{printed}");
         let page = include_str!("../../../docs/guides/install.md");
         let steps =
             page.split("```").find(|block| block.starts_with("sh\n") && block.contains("reenable"));
         let steps = steps.context("the page does not say how to change to packages")?;
         (1..=3).try_for_each(|n| site.on(n, &steps[3..]).map(drop))?;
 
-        let said =
+        let printed =
             site.run("meshctl upgrade --wait-at-most 60s").with_context(|| site.journal())?;
-        ensure!(said.contains("6 nodes were upgraded"), "{said}");
-        all_talk(&agents).await.context(said)?;
+        ensure!(printed.contains("6 nodes were upgraded"), "{printed}");
+        all_talk(&agents).await.context(printed)?;
         for n in 1..=3 {
             let programs =
                 site.on(n, &format!("for id in $({PIDS}); do readlink /proc/$id/exe; done"))?;

@@ -56,8 +56,9 @@ async fn provision(scene: &mut Scene) -> Result<()> {
 async fn explain(scene: &Scene) -> Result<()> {
     let ask = "routes explain 03012345678 --from pbx --at";
     let saturday = meshctl(scene, &format!("{ask} 2090-01-07T22:59:00Z")).await?;
-    for said in ["1. cheap at fra1", "costs 0.03125", "2. dear", "not sunday: outside its hours"] {
-        assert!(saturday.contains(said), "{saturday}");
+    for printed in ["1. cheap at fra1", "costs 0.03125", "2. dear", "not sunday: outside its hours"]
+    {
+        assert!(saturday.contains(printed), "{saturday}");
     }
     let sunday = document(scene, &format!("{ask} 2090-01-07T23:00:00Z")).await?;
     assert_eq!(sunday["candidates"][0]["trunk"], "sunday");

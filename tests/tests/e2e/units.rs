@@ -16,13 +16,13 @@ pub(crate) fn until(host: &Host, script: &str, services: &mut [Process]) -> Resu
     let deadline = Instant::now() + TIMEOUT;
     loop {
         services.iter_mut().try_for_each(Process::check)?;
-        let (good, said) = host.attempt(script)?;
+        let (good, printed) = host.attempt(script)?;
         if good {
             return Ok(());
         }
         if Instant::now() >= deadline {
             let logs: Vec<String> = services.iter().map(|service| service.log_tail(8)).collect();
-            bail!("`{script}` still fails: {said}\n{}", logs.join("\n\n"));
+            bail!("`{script}` still fails: {printed}\n{}", logs.join("\n\n"));
         }
         std::thread::sleep(Duration::from_millis(300));
     }
@@ -77,8 +77,8 @@ impl Pair {
 
     /// `PROGRAM join TOKEN`
     fn join_line(&self, who: &str) -> Result<String> {
-        let said = self.first.run(&format!("meshctl token create {who} --region eu"))?;
-        Ok(said.split(' ').take(3).collect::<Vec<_>>().join(" "))
+        let printed = self.first.run(&format!("meshctl token create {who} --region eu"))?;
+        Ok(printed.split(' ').take(3).collect::<Vec<_>>().join(" "))
     }
 
     /// Until a certificate of the second host is good beyond the first 90 days.
@@ -103,8 +103,9 @@ fn joined_nodes_start_and_outlive_their_first_certificates() -> Result<()> {
     let mut pair = Pair::start()?;
     for (who, unit) in [("--pop fra1", "pop-node"), ("--control 2", "control-plane")] {
         pair.second.run(&format!("umask 077; {}", pair.join_line(who)?))?;
-        let said = pair.second.run(&format!("{unit} check --config /etc/voxmesh/{unit}.toml"))?;
-        assert!(!said.contains(".service"), "{said}");
+        let printed =
+            pair.second.run(&format!("{unit} check --config /etc/voxmesh/{unit}.toml"))?;
+        assert!(!printed.contains(".service"), "{printed}");
         pair.start_second(unit)?;
     }
     pair.pop_follows()?;
@@ -138,9 +139,9 @@ fn check_mends_a_machine_that_joined_below_etc() -> Result<()> {
     pair.second.run(&format!("{} --dir /etc/voxmesh", pair.join_line("--pop fra1")?))?;
     let mut failed = Unit::shipped("pop-node")?.start(&pair.second)?;
     assert_eq!(failed.wait(TIMEOUT).and_then(|status| status.code()), Some(1));
-    let said = failed.log_tail(10);
+    let printed = failed.log_tail(10);
     for part in ["Permission denied", "Read-only file system", "cannot write its data"] {
-        assert!(said.contains(part), "{said}");
+        assert!(printed.contains(part), "{printed}");
     }
 
     // What people did to make it start: it still does, but it would not renew.
@@ -150,18 +151,18 @@ fn check_mends_a_machine_that_joined_below_etc() -> Result<()> {
     )?;
     pair.start_second("pop-node")?;
     pair.pop_follows()?;
-    let said = pair.second.run(CHECK_POP)?;
-    let advice = said.lines().find(|line| line.contains("cannot be renewed"));
-    let (_, fix) = advice.and_then(|line| line.split_once("as root: ")).context(said.clone())?;
+    let printed = pair.second.run(CHECK_POP)?;
+    let advice = printed.lines().find(|line| line.contains("cannot be renewed"));
+    let (_, fix) = advice.and_then(|line| line.split_once("as root: ")).context(printed.clone())?;
 
     pair.wake_on(61)?;
-    let said = pair.second.run(&format!("{fix}\n{CHECK_POP}"))?;
-    assert!(!said.contains(".service"), "{said}");
+    let printed = pair.second.run(&format!("{fix}\n{CHECK_POP}"))?;
+    assert!(!printed.contains(".service"), "{printed}");
     pair.start_second("pop-node")?;
     pair.renewed("voxmesh/pop/fra1.pem")?;
-    let said =
+    let printed =
         pair.second.run(&format!("chown root /var/lib/voxmesh/pop/*.pem; {CHECK_POP} || :"))?;
-    assert!(said.contains("chown -R voxmesh: /var/lib/voxmesh/pop/fra1.pem"), "{said}");
+    assert!(printed.contains("chown -R voxmesh: /var/lib/voxmesh/pop/fra1.pem"), "{printed}");
     Ok(())
 }
 
@@ -179,7 +180,7 @@ fn check_tests_a_change_beside_the_running_node_and_says_all() -> Result<()> {
         let check = format!("{program} check --config new");
         pair.first.run(&format!("cp {file} new; {check}"))?;
         // Two unknown keys, two wrong values, a missing file, and the other program's port.
-        let said = pair.first.refused(&format!(
+        let printed = pair.first.refused(&format!(
             "sed 's/{ports}/; s/^cert = .*/cert = \"gone.pem\"/' {file} > new
              echo 'colour = 1\n{wrong}\nsize = 2' >> new
              {check}"
@@ -187,12 +188,12 @@ fn check_tests_a_change_beside_the_running_node_and_says_all() -> Result<()> {
         let keys = wrong.lines().filter_map(|line| Some(line.split_once(" = ")?.0));
         let values: Vec<String> = keys.map(|key| format!("{key} is ")).collect();
         for part in ["`colour`", "`size`", &values[0], &values[1], "gone.pem", "is taken"] {
-            assert!(said.contains(part), "no {part} in: {said}");
+            assert!(printed.contains(part), "no {part} in: {printed}");
         }
-        assert_eq!(said.lines().count(), 6, "{said}");
+        assert_eq!(printed.lines().count(), 6, "{printed}");
         // To another node these ports are taken.
-        let said = pair.first.refused(&format!("sed s,/data,/other, {file} > new; {check}"))?;
-        assert!(said.contains("is taken"), "{said}");
+        let printed = pair.first.refused(&format!("sed s,/data,/other, {file} > new; {check}"))?;
+        assert!(printed.contains("is taken"), "{printed}");
     }
     Ok(())
 }
@@ -233,10 +234,10 @@ fn a_node_that_shares_user_and_key_goes_on_and_is_separated_as_the_page_says() -
 #[test]
 fn pki_renew_says_when_it_shortens() -> Result<()> {
     let pair = Pair::start()?;
-    let said = pair.first.run("meshctl pki renew")?;
-    assert!(said.contains("valid for 90 days, the old one was for 397"), "{said}");
-    let said = pair.first.run("meshctl pki renew")?;
-    assert!(said.contains("valid 90 days") && !said.contains("warning"), "{said}");
+    let printed = pair.first.run("meshctl pki renew")?;
+    assert!(printed.contains("valid for 90 days, the old one was for 397"), "{printed}");
+    let printed = pair.first.run("meshctl pki renew")?;
+    assert!(printed.contains("valid 90 days") && !printed.contains("warning"), "{printed}");
     Ok(())
 }
 
@@ -252,8 +253,8 @@ fn systemd_takes_the_units_and_never_gives_up_on_them() -> Result<()> {
         assert_eq!(unit.value("Service", "LimitCORE")?, "0");
         assert_eq!(unit.value("Service", "ProtectSystem")?, "strict");
         // A key that it does not know, or that is in the wrong section, is only a warning.
-        let said = host.run(&format!("systemd-analyze verify {name}.service"))?;
-        assert!(!said.contains(name), "{said}");
+        let printed = host.run(&format!("systemd-analyze verify {name}.service"))?;
+        assert!(!printed.contains(name), "{printed}");
         host.run(&format!(
             "systemd-analyze security --offline=true --threshold=20 {name}.service"
         ))?;

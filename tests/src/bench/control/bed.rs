@@ -45,8 +45,8 @@ impl Spot {
     }
 }
 
-/// The ground one system stands on.
-pub(super) struct Bed {
+/// The environment in which one system runs.
+pub(super) struct Testbed {
     // Processes end before their disks and their directory go.
     processes: Vec<Process>,
     disks: Vec<Disk>,
@@ -57,7 +57,7 @@ pub(super) struct Bed {
     directory: TempDir,
 }
 
-impl Bed {
+impl Testbed {
     pub(super) fn new(name: &str, spots: Vec<Spot>) -> Result<Self> {
         let disk = std::env::current_exe()?.parent().context("no directory")?.join("bench-data");
         std::fs::create_dir_all(&disk)?;
@@ -213,8 +213,8 @@ fn run(program: &str, arguments: &[&str]) -> Result<()> {
     if output.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    bail!("{program} {} (as root?): {}", arguments.join(" "), said.trim())
+    let printed = String::from_utf8_lossy(&output.stderr);
+    bail!("{program} {} (as root?): {}", arguments.join(" "), printed.trim())
 }
 
 /// Freezes a mounted file system, or thaws it.

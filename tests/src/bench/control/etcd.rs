@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use tonic::Status;
 use tonic::transport::Channel;
 
-use super::bed::{Bed, Spot, until};
+use super::bed::{Spot, Testbed, until};
 use super::system::{Got, Session, System};
 
 #[allow(
@@ -49,19 +49,19 @@ const FILL_AT_ONCE: u64 = 128;
 /// A value whose record is as large as the trunk we write.
 const VALUE: &[u8] = &[b'v'; 112];
 
-pub(super) struct Etcd(Bed);
+pub(super) struct Etcd(Testbed);
 
 impl Etcd {
     pub(super) async fn start(spots: Vec<Spot>) -> Result<Self> {
-        Self::launch(Bed::new("etcd-", spots)?).await
+        Self::launch(Testbed::new("etcd-", spots)?).await
     }
 
     /// Each node on a file system of its own.
     pub(super) async fn start_on_disks(spots: Vec<Spot>) -> Result<Self> {
-        Self::launch(Bed::new("etcd-", spots)?.with_disks()?).await
+        Self::launch(Testbed::new("etcd-", spots)?.with_disks()?).await
     }
 
-    async fn launch(mut bed: Bed) -> Result<Self> {
+    async fn launch(mut bed: Testbed) -> Result<Self> {
         let cluster: Vec<String> = bed
             .spots
             .iter()
@@ -81,7 +81,7 @@ impl Etcd {
     }
 }
 
-fn arguments(bed: &Bed, index: usize, cluster: &str) -> Result<Vec<String>> {
+fn arguments(bed: &Testbed, index: usize, cluster: &str) -> Result<Vec<String>> {
     let spot = bed.spots.get(index).context("no such spot")?;
     let certs = bed.certs.get(index).context("no such certificate")?;
     let client = format!("https://{}:{CLIENT_PORT}", spot.client);
@@ -113,11 +113,11 @@ impl System for Etcd {
     type Session = EtcdSession;
     const NAME: &'static str = "etcd";
 
-    fn bed(&self) -> &Bed {
+    fn bed(&self) -> &Testbed {
         &self.0
     }
 
-    fn bed_mut(&mut self) -> &mut Bed {
+    fn bed_mut(&mut self) -> &mut Testbed {
         &mut self.0
     }
 

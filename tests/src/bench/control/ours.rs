@@ -22,7 +22,7 @@ use proto::control::{
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::bed::{Bed, POP, Spot, until};
+use super::bed::{POP, Spot, Testbed, until};
 use super::system::{Got, Session, System};
 
 const API_PORT: u16 = 7000;
@@ -34,19 +34,19 @@ const BEAT: Duration = Duration::from_millis(500);
 /// Numbers a pool has room for.
 const POOL: u64 = 10_000_000;
 
-pub(super) struct Ours(Bed);
+pub(super) struct Ours(Testbed);
 
 impl Ours {
     pub(super) async fn start(spots: Vec<Spot>) -> Result<Self> {
-        Self::launch(Bed::new("voxmesh-", spots)?).await
+        Self::launch(Testbed::new("voxmesh-", spots)?).await
     }
 
     /// Each node on a file system of its own.
     pub(super) async fn start_on_disks(spots: Vec<Spot>) -> Result<Self> {
-        Self::launch(Bed::new("voxmesh-", spots)?.with_disks()?).await
+        Self::launch(Testbed::new("voxmesh-", spots)?.with_disks()?).await
     }
 
-    async fn launch(mut bed: Bed) -> Result<Self> {
+    async fn launch(mut bed: Testbed) -> Result<Self> {
         let program = chaos::lab::bin_dir()?.join("control-plane");
         for index in 0..bed.spots.len() {
             let file = configuration(&bed, index)?;
@@ -139,7 +139,7 @@ impl OurSession {
     }
 }
 
-fn configuration(bed: &Bed, index: usize) -> Result<PathBuf> {
+fn configuration(bed: &Testbed, index: usize) -> Result<PathBuf> {
     let spot = bed.spots.get(index).context("no such spot")?;
     let certs = bed.certs.get(index).context("no such certificate")?;
     let dir = bed.data(index);
@@ -174,11 +174,11 @@ impl System for Ours {
     type Session = OurSession;
     const NAME: &'static str = "ours";
 
-    fn bed(&self) -> &Bed {
+    fn bed(&self) -> &Testbed {
         &self.0
     }
 
-    fn bed_mut(&mut self) -> &mut Bed {
+    fn bed_mut(&mut self) -> &mut Testbed {
         &mut self.0
     }
 

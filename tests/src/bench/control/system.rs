@@ -5,7 +5,7 @@ use std::future::Future;
 use anyhow::Result;
 use tonic::Status;
 
-use super::bed::Bed;
+use super::bed::Testbed;
 
 /// What one try to get a number came to.
 #[derive(Debug, Clone, Copy)]
@@ -21,8 +21,8 @@ pub(super) trait System: Send + Sync + Sized + 'static {
     type Session: Session;
     const NAME: &'static str;
 
-    fn bed(&self) -> &Bed;
-    fn bed_mut(&mut self) -> &mut Bed;
+    fn bed(&self) -> &Testbed;
+    fn bed_mut(&mut self) -> &mut Testbed;
     /// A new connection to one node.
     fn session(&self, node: usize) -> Result<Self::Session>;
     /// Which node leads; all must agree, and answer.

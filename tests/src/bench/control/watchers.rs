@@ -49,7 +49,7 @@ impl Log {
     }
 }
 
-struct Seen {
+struct WatchFigures {
     p99_ms: f64,
     missing: f64,
     cpu_us: f64,
@@ -57,7 +57,7 @@ struct Seen {
 }
 
 #[allow(clippy::cast_precision_loss, reason = "counts")]
-async fn measure<S: System>(mut system: S) -> Result<Seen> {
+async fn measure<S: System>(mut system: S) -> Result<WatchFigures> {
     let leader = system.leader().await?;
     let log = Arc::new(Log::default());
     let mut watchers = JoinSet::new();
@@ -104,7 +104,7 @@ async fn measure<S: System>(mut system: S) -> Result<Seen> {
     late.sort_by(f64::total_cmp);
     let expected = CALM * WATCHERS as u64;
     let around = STORM * living as u64;
-    Ok(Seen {
+    Ok(WatchFigures {
         p99_ms: percentile(&late, 0.99),
         missing: expected.saturating_sub(late.len() as u64) as f64,
         cpu_us: cpu.as_secs_f64() * 1e6 / expected as f64,

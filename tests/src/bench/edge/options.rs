@@ -22,7 +22,7 @@ const FIRST_GATEWAY: Ipv4Addr = Ipv4Addr::new(127, 2, 0, 1);
 
 /// One OPTIONS that was answered.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Asked {
+struct AnsweredPing {
     by: IpAddr,
     gateway: SocketAddr,
 }
@@ -67,7 +67,7 @@ pub(super) async fn watch_trunks(table: &mut Table, quick: bool) -> Result<()> {
     while told.try_recv().is_ok() {}
     let (ours, theirs) =
         tokio::try_join!(measure_share(&ours, interval), measure_share(&theirs, interval))?;
-    let asked: BTreeSet<Asked> = std::iter::from_fn(|| told.try_recv().ok()).collect();
+    let asked: BTreeSet<AnsweredPing> = std::iter::from_fn(|| told.try_recv().ok()).collect();
     let count = |by| asked.iter().filter(|asked| asked.by == by).count() as f64;
 
     let name = format!("OPTIONS to {trunks} trunks every {seconds} s: CPU of the whole POP");
@@ -89,7 +89,7 @@ async fn measure_share(pids: &[u32], window: Duration) -> Result<f64> {
 }
 
 /// A gateway that answers each OPTIONS with 200 and the request's own headers.
-async fn answer(socket: UdpSocket, tell: mpsc::Sender<Asked>) -> Result<()> {
+async fn answer(socket: UdpSocket, tell: mpsc::Sender<AnsweredPing>) -> Result<()> {
     let mut bytes = Vec::with_capacity(2_048);
     loop {
         bytes.clear();
@@ -97,6 +97,6 @@ async fn answer(socket: UdpSocket, tell: mpsc::Sender<Asked>) -> Result<()> {
         let request = std::str::from_utf8(&bytes)?.strip_prefix("OPTIONS ");
         let Some((_, headers)) = request.and_then(|rest| rest.split_once("\r\n")) else { continue };
         socket.send_to(format!("SIP/2.0 200 OK\r\n{headers}").as_bytes(), from).await?;
-        tell.send(Asked { by: from.ip(), gateway: socket.local_addr()? }).await?;
+        tell.send(AnsweredPing { by: from.ip(), gateway: socket.local_addr()? }).await?;
     }
 }

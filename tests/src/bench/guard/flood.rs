@@ -9,7 +9,7 @@ use proto::control::{Transport, Trunk};
 use tokio::task::spawn_blocking;
 
 use super::quota::Quota;
-use super::talk::{Heard, Talk};
+use super::talk::{AudioFigures, Talk};
 use super::traffic::{Load, Outcome, offer};
 use crate::bench::Target::{AtLeast, AtMost, Told};
 use crate::bench::media::cpu;
@@ -25,13 +25,13 @@ const JUNK: &[u8] =
     From: <sip:a@b>;tag=1\r\nTo: <sip:100@mesh>\r\nCall-ID: junk\r\nCSeq: 1 OPTIONS\r\n\r\n";
 
 /// A POP that has just started, and calls that talk through it.
-struct Bed {
+struct Testbed {
     scene: Scene,
     talk: Talk,
     length: Duration,
 }
 
-impl Bed {
+impl Testbed {
     async fn start(sheds: bool, calls: usize, quick: bool) -> Result<Self> {
         let mut plan = Topology::three_regions(&bin_dir()?);
         plan.control.truncate(1);
@@ -67,7 +67,7 @@ impl Bed {
         Ok(self.scene.mesh.process(&Node::pop(POP)).context("the POP does not run")?.pid())
     }
 
-    async fn offer(&mut self, name: &'static str, load: Load) -> Result<(Outcome, Heard)> {
+    async fn offer(&mut self, name: &'static str, load: Load) -> Result<(Outcome, AudioFigures)> {
         let carrier = self.scene.carrier(POP)?;
         let pop = self.scene.sip(POP)?;
         let length = self.length;
@@ -82,11 +82,11 @@ impl Bed {
 struct Overloaded {
     per_second: f64,
     outcome: Outcome,
-    heard: Heard,
+    heard: AudioFigures,
 }
 
 async fn hold_and_offer(sheds: bool, load: Load, quick: bool) -> Result<Overloaded> {
-    let mut bed = Bed::start(sheds, 1, quick).await?;
+    let mut bed = Testbed::start(sheds, 1, quick).await?;
     let _quota = Quota::hold(bed.pid()?, SHARE)?;
     let (outcome, heard) = bed.offer("call", load).await?;
     let per_second = f64::from(outcome.calls.served) / bed.length.as_secs_f64();
@@ -143,11 +143,11 @@ struct Littered {
     rate: f64,
     calm_ms: f64,
     outcome: Outcome,
-    heard: Heard,
+    heard: AudioFigures,
 }
 
 async fn litter(sheds: bool, quick: bool) -> Result<Littered> {
-    let mut bed = Bed::start(sheds, 100, quick).await?;
+    let mut bed = Testbed::start(sheds, 100, quick).await?;
     let load = Load::PerSecond(20.0);
     let calm_ms = percentile(&bed.offer("calm", load).await?.0.setups_ms, 0.99);
     let sip = bed.scene.sip(POP)?;

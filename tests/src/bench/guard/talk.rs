@@ -24,7 +24,7 @@ pub(super) struct Talk {
     rounds: u16,
 }
 
-pub(super) struct Heard {
+pub(super) struct AudioFigures {
     pub(super) loss_percent: f64,
     pub(super) delay_p99_ms: f64,
 }
@@ -45,7 +45,7 @@ impl Talk {
     }
 
     /// Each packet carries the time at which it was sent.
-    pub(super) async fn listen(&mut self, length: Duration) -> Result<Heard> {
+    pub(super) async fn listen(&mut self, length: Duration) -> Result<AudioFigures> {
         let began = Instant::now();
         let mut sent = 0_u32;
         let mut delays = Vec::new();
@@ -75,7 +75,7 @@ impl Talk {
         }
         delays.retain(|delay| (0.0..TIMEOUT.as_secs_f64()).contains(delay));
         delays.sort_by(f64::total_cmp);
-        Ok(Heard {
+        Ok(AudioFigures {
             loss_percent: 100.0 - 100.0 * delays.len() as f64 / f64::from(sent),
             delay_p99_ms: percentile(&delays, 0.99) * 1e3,
         })

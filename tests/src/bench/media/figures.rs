@@ -3,14 +3,21 @@
 use anyhow::Result;
 
 use super::bare::Kind;
-use super::pop::Way;
+use super::pop::RelayMode;
 use super::{Figure, Table, Target, Turns, add, bare_turn, median, pop_turn, rtpengine_turn};
 
 /// G.711 relayed by one POP, by rtpengine, and by a bare forwarder of the POP's kind.
-pub(super) async fn relay(table: &mut Table, turns: usize, calls: usize, way: Way) -> Result<()> {
+pub(super) async fn relay(
+    table: &mut Table,
+    turns: usize,
+    calls: usize,
+    way: RelayMode,
+) -> Result<()> {
     let (kind, name, share) = match way {
-        Way::SharedPort | Way::TwoThreads => (Kind::OnePort, "one port", 0.5),
-        Way::OnePop | Way::Encrypted | Way::TwoPops => (Kind::PortPerLeg, "port per leg", 0.6),
+        RelayMode::SharedPort | RelayMode::TwoThreads => (Kind::OnePort, "one port", 0.5),
+        RelayMode::OnePop | RelayMode::Encrypted | RelayMode::TwoPops => {
+            (Kind::PortPerLeg, "port per leg", 0.6)
+        }
     };
     let mut peer = Turns::default();
     let mut bare = Turns::default();
@@ -59,7 +66,7 @@ pub(super) async fn srtp(table: &mut Table, turns: usize, calls: usize) -> Resul
     let mut ours = Turns::default();
     for _ in 0..turns {
         rtpengine_turn(calls, true, &mut peer).await?;
-        pop_turn(calls, Way::Encrypted, &mut ours).await?;
+        pop_turn(calls, RelayMode::Encrypted, &mut ours).await?;
     }
     let what = format!("SRTP to RTP (AES-CM-128, SHA1-80), {calls} calls");
     for (name, unit, of, target) in [
@@ -88,8 +95,8 @@ pub(super) async fn threads(table: &mut Table, turns: usize, calls: usize) -> Re
     let mut one = Turns::default();
     let mut two = Turns::default();
     for _ in 0..turns {
-        pop_turn(calls, Way::SharedPort, &mut one).await?;
-        pop_turn(calls, Way::TwoThreads, &mut two).await?;
+        pop_turn(calls, RelayMode::SharedPort, &mut one).await?;
+        pop_turn(calls, RelayMode::TwoThreads, &mut two).await?;
     }
     let what = format!("media threads 1 → 2, {calls} calls");
     let (before, after) = (median(&one.cpu_us), median(&two.cpu_us));
@@ -117,7 +124,7 @@ pub(super) async fn overlay(
 ) -> Result<()> {
     let mut ours = Turns::default();
     for _ in 0..turns {
-        pop_turn(calls, Way::TwoPops, &mut ours).await?;
+        pop_turn(calls, RelayMode::TwoPops, &mut ours).await?;
     }
     let what = format!("two POPs over QUIC, {calls} calls");
     add(table, format!("{what}: CPU of both a packet"), None, median(&ours.cpu_us), target, "µs");

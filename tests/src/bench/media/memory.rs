@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use super::pop::{Calls, Way};
+use super::pop::{Calls, RelayMode};
 use super::rtpengine::Rtpengine;
 use super::{PHONES, Sockets, Table, add, cpu};
 
@@ -25,7 +25,7 @@ pub(super) async fn memory(table: &mut Table) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let mut engine = Rtpengine::start(dir.path()).await?;
     let sockets = Sockets::bind(PHONES.into(), PHONES.into())?;
-    let mut up = Calls::ready(CALLS.1, Way::OnePop).await?;
+    let mut up = Calls::ready(CALLS.1, RelayMode::OnePop).await?;
     let mut theirs = Vec::new();
     let mut kib = Vec::new();
     for calls in [CALLS.0, CALLS.1] {
@@ -56,7 +56,7 @@ pub(super) async fn memory(table: &mut Table) -> Result<()> {
 
 /// Memory after very many calls, beside that after the first ones.
 pub(super) async fn churn(table: &mut Table) -> Result<()> {
-    let mut up = Calls::start(0, Way::SharedPort).await?;
+    let mut up = Calls::start(0, RelayMode::SharedPort).await?;
     up.come_and_go(0..CHURN_WARM).await?;
     let before = up.rss()?;
     up.come_and_go(CHURN_WARM..CHURN_WARM + CHURN).await?;

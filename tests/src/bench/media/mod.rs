@@ -14,13 +14,13 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-
-use super::{Figure, Table, Target, percentile};
 use bare::{Forwarder, Kind};
 pub(super) use bare::{NAME as BARE, run as bare};
 use generator::{Report, Run, Sockets};
-use pop::{Calls, Way};
+use pop::{Calls, RelayMode};
 use rtpengine::Rtpengine;
+
+use super::{Figure, Table, Target, percentile};
 
 const WARM: Duration = Duration::from_secs(2);
 const WINDOW: Duration = Duration::from_secs(6);
@@ -137,7 +137,7 @@ async fn bare_turn(kind: Kind, calls: usize, turns: &mut Turns) -> Result<()> {
     Ok(())
 }
 
-async fn pop_turn(calls: usize, way: Way, turns: &mut Turns) -> Result<()> {
+async fn pop_turn(calls: usize, way: RelayMode, turns: &mut Turns) -> Result<()> {
     let mut up = Calls::start(calls, way).await?;
     let spare = Sockets::bind(PHONES.into(), PHONES.into())?;
     let sockets = std::mem::replace(&mut up.sockets, spare);
@@ -188,8 +188,8 @@ fn parts(group: &str) -> (&str, usize) {
 
 async fn measure(group: &str, table: &mut Table, turns: usize) -> Result<()> {
     match parts(group) {
-        ("relay", calls) => figures::relay(table, turns, calls, Way::OnePop).await,
-        ("shared", calls) => figures::relay(table, turns, calls, Way::SharedPort).await,
+        ("relay", calls) => figures::relay(table, turns, calls, RelayMode::OnePop).await,
+        ("shared", calls) => figures::relay(table, turns, calls, RelayMode::SharedPort).await,
         ("srtp", calls) => figures::srtp(table, turns, calls).await,
         ("threads", _) => figures::threads(table, turns, 800).await,
         ("memory", _) => memory::memory(table).await,

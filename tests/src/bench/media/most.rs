@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::generator::{Run, Sockets, judge};
-use super::pop::{Calls, Way};
+use super::pop::{Calls, RelayMode};
 use super::{PHONES, Table, Target, add, attempt, cpu, percentile, say};
 
 /// Calls at first.
@@ -19,7 +19,10 @@ const WINDOW: Duration = Duration::from_millis(3_500);
 
 /// With a port for each leg, and with one for all.
 pub(super) async fn most(table: &mut Table) -> Result<()> {
-    let ways = [(Way::OnePop, "port per leg", 1_600.0), (Way::SharedPort, "one port", 1_900.0)];
+    let ways = [
+        (RelayMode::OnePop, "port per leg", 1_600.0),
+        (RelayMode::SharedPort, "one port", 1_900.0),
+    ];
     for (way, name, target) in ways {
         let calls = search(way).await?;
         let name = format!("most calls on one core, {name} (lost < 0.1 %, latency p99 ≤ 10 ms)");
@@ -29,7 +32,7 @@ pub(super) async fn most(table: &mut Table) -> Result<()> {
 }
 
 /// 0 if not even the first were relayed well.
-async fn search(way: Way) -> Result<f64> {
+async fn search(way: RelayMode) -> Result<f64> {
     let mut up = Calls::ready(FIRST + STEP * RUNS_MAX, way).await?;
     up.grow(FIRST).await?;
     let (mut carried, mut missed) = (0, false);

@@ -26,7 +26,7 @@ const CHURN_EVERY: std::time::Duration = std::time::Duration::from_millis(4);
 
 /// How calls pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum RelayMode {
     /// One POP, a port for each leg.
     OnePop,
     /// One POP, one port for all legs.
@@ -55,21 +55,22 @@ pub(super) struct Calls {
 
 impl Calls {
     /// `count` calls that enter at `fra1` and leave there, or at `iad1`.
-    pub(super) async fn start(count: usize, way: Way) -> Result<Self> {
+    pub(super) async fn start(count: usize, way: RelayMode) -> Result<Self> {
         let mut running = Self::ready(count, way).await?;
         running.grow(count).await?;
         Ok(running)
     }
 
     /// A mesh that takes so many calls, and has none yet.
-    pub(super) async fn ready(most: usize, way: Way) -> Result<Self> {
-        let (far, number) = if way == Way::TwoPops { ("iad1", IAD) } else { ("fra1", FRA) };
+    pub(super) async fn ready(most: usize, way: RelayMode) -> Result<Self> {
+        let (far, number) = if way == RelayMode::TwoPops { ("iad1", IAD) } else { ("fra1", FRA) };
         let most = u32::try_from(most)? + 10;
         let scene = Scene::with(
             |topology| {
                 topology.max_calls = most;
-                topology.shared_media = matches!(way, Way::SharedPort | Way::TwoThreads);
-                topology.media_threads = Some(if way == Way::TwoThreads { 2 } else { 1 });
+                topology.shared_media =
+                    matches!(way, RelayMode::SharedPort | RelayMode::TwoThreads);
+                topology.media_threads = Some(if way == RelayMode::TwoThreads { 2 } else { 1 });
             },
             |_| {},
         )
@@ -87,7 +88,7 @@ impl Calls {
         let there = scene.carrier(far)?;
         let sip = scene.sip("fra1")?;
         let carriers = Carriers::new((here, 6_070).into(), (there, SIP_PORT).into(), sip).await?;
-        let carriers = carriers.encrypted((way == Way::Encrypted).then_some(KEY));
+        let carriers = carriers.encrypted((way == RelayMode::Encrypted).then_some(KEY));
         let mut running = Self {
             sockets: Sockets::bind(here, there)?,
             carriers,

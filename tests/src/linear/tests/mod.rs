@@ -266,10 +266,10 @@ fn a_request_with_two_outcomes() {
 #[test]
 fn watchers() {
     let event = |prev_revision, revision| {
-        Seen::Event(Event { prev_revision, revision, changes: Vec::new() })
+        WatchMessage::Event(Event { prev_revision, revision, changes: Vec::new() })
     };
-    let start = |revision| Seen::Snapshot { revision, resources: Vec::new() };
-    let broken = |seen: Vec<Seen>| judge(&History::default(), &[Feed { seen }]).len();
+    let start = |revision| WatchMessage::Snapshot { revision, resources: Vec::new() };
+    let broken = |seen: Vec<WatchMessage>| judge(&History::default(), &[Feed { seen }]).len();
     assert_eq!(broken(vec![start(0), event(0, 1), event(1, 2), start(5), event(5, 6)]), 0);
     assert_eq!(broken(vec![start(0), event(0, 1), event(2, 3)]), 1, "a gap");
     assert_eq!(broken(vec![start(0), event(0, 1), event(0, 1)]), 1, "twice");
@@ -277,7 +277,7 @@ fn watchers() {
     let trunk = proto::control::Trunk { trunk_id: "t".into(), ..<_>::default() };
     let trunk = proto::control::resource::Kind::Trunk(trunk);
     let resources = vec![proto::control::Resource { kind: Some(trunk) }];
-    let full = Seen::Snapshot { revision: 1, resources };
+    let full = WatchMessage::Snapshot { revision: 1, resources };
     assert_eq!(broken(vec![start(0), event(0, 1), full.clone()]), 1, "from where?");
     assert_eq!(broken(vec![full, event(1, 2)]), 0);
 }

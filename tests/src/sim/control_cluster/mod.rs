@@ -34,12 +34,12 @@ pub mod world;
 pub use plan::{Fault, MemberFault, Mutant, Plan, PopFault};
 pub use shrink::shrink;
 
-use crate::linear::Complaint;
+use crate::linear::Violation;
 
 /// What a run came to.
 pub struct Report {
     /// What was wrong.
-    pub complaints: Vec<Complaint>,
+    pub complaints: Vec<Violation>,
     /// Equal for equal runs.
     pub digest: u64,
     /// What happened, when asked for.

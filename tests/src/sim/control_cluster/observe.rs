@@ -13,7 +13,7 @@ use proto::raft::allocate_number::Which;
 use proto::raft::command::Kind;
 use raft::prelude::{Message, MessageType};
 
-use crate::linear::{Complaint, Rule};
+use crate::linear::{Rule, Violation};
 
 /// What replicas showed so far.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ pub struct Observed {
 
 impl Observed {
     /// Equal replicas at equal log indices.
-    pub fn state(&mut self, node: usize, replica: &Replica, found: &mut Vec<Complaint>) {
+    pub fn state(&mut self, node: usize, replica: &Replica, found: &mut Vec<Violation>) {
         let index = replica.applied();
         if self.applied.insert(node, index) == Some(index) {
             return;
@@ -45,7 +45,7 @@ impl Observed {
     }
 
     /// At most one leader a term.
-    pub fn leader(&mut self, node: usize, term: u64, found: &mut Vec<Complaint>) {
+    pub fn leader(&mut self, node: usize, term: u64, found: &mut Vec<Violation>) {
         let known = *self.leaders.entry(term).or_insert(node);
         if known != node {
             let what = format!("term {term} has the leaders {known} and {node}");
@@ -54,7 +54,7 @@ impl Observed {
     }
 
     /// Log time and revision do not fall.
-    pub fn end(&self, found: &mut Vec<Complaint>) {
+    pub fn end(&self, found: &mut Vec<Violation>) {
         let mut before = (0, 0);
         for (index, (_, log_time_ms, revision)) in &self.states {
             if *log_time_ms < before.0 || *revision < before.1 {

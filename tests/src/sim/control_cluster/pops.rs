@@ -178,8 +178,8 @@ impl World {
                     epoch: pop.epoch,
                     hearing: PopHearing::Silent.into(),
                 };
-                let said = asked.iter().map(silent).collect();
-                self.pops_said(to, from, life, said);
+                let sightings = asked.iter().map(silent).collect();
+                self.handle_sightings(to, from, life, sightings);
                 continue;
             }
             for at in self.links.between(from, to, self.now) {
@@ -190,17 +190,23 @@ impl World {
 
     pub fn pops_asked(&mut self, from: usize, to: usize, life: u64, asked: &[PopEpoch]) {
         let Some(liveness) = &self.nodes[to].liveness else { return };
-        let said = liveness.answer(asked, instant(self.now));
+        let sightings = liveness.answer(asked, instant(self.now));
         for at in self.links.between(to, from, self.now) {
-            self.push(at, Due::PopsSaid { from: to, to: from, life, said: said.clone() });
+            self.push(at, Due::PopsSaid { from: to, to: from, life, sightings: sightings.clone() });
         }
     }
 
-    pub fn pops_said(&mut self, from: usize, to: usize, life: u64, said: Vec<PopSighting>) {
+    pub fn handle_sightings(
+        &mut self,
+        from: usize,
+        to: usize,
+        life: u64,
+        sightings: Vec<PopSighting>,
+    ) {
         let now = instant(self.now);
         let place = &mut self.nodes[to];
         if let Some(liveness) = place.liveness.as_mut().filter(|_| place.life == life) {
-            liveness.handle_answer(node_id(from).0, &said, now);
+            liveness.handle_answer(node_id(from).0, &sightings, now);
         }
     }
 

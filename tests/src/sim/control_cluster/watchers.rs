@@ -6,7 +6,7 @@ use proto::id::Revision;
 
 use super::plan::{MS, Micros, Mutant, below};
 use super::world::{Due, Phase, World};
-use crate::linear::{Feed, Seen};
+use crate::linear::{Feed, WatchMessage};
 use crate::sim::control::begin_watch;
 
 /// Something on its way to a watcher.
@@ -115,12 +115,12 @@ impl World {
             Item::Broken => self.hang_up(watcher),
             Item::Update(ViewUpdate::Event(event)) => {
                 place.revision = event.revision;
-                place.feed.seen.push(Seen::Event(event));
+                place.feed.seen.push(WatchMessage::Event(event));
             }
             Item::Update(ViewUpdate::Snapshot { cluster_id, revision, resources }) => {
                 place.cluster_id = cluster_id;
                 place.revision = revision.0;
-                place.feed.seen.push(Seen::Snapshot { revision: revision.0, resources });
+                place.feed.seen.push(WatchMessage::Snapshot { revision: revision.0, resources });
             }
         }
     }

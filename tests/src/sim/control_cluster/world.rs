@@ -20,7 +20,7 @@ use super::pops::Pops;
 use super::trace::{Trace, sum};
 use super::watchers::{Item, Watcher};
 use super::{Counts, Report};
-use crate::linear::{Answer, Complaint, History, Rule, judge};
+use crate::linear::{Answer, History, Rule, Violation, judge};
 use crate::sim::control::{Rows, Taken, index_of, node_id};
 
 /// Grain of raft's time.
@@ -129,7 +129,7 @@ pub enum Due {
         from: usize,
         to: usize,
         life: u64,
-        said: Vec<PopSighting>,
+        sightings: Vec<PopSighting>,
     },
     /// A change of members is asked for, until it is done.
     Member(Change),
@@ -173,7 +173,7 @@ pub struct World {
     pub passes_ms: Option<u64>,
     /// Operations before it are from before time passed; nobody asks for them again.
     pub era: usize,
-    pub complaints: Vec<Complaint>,
+    pub complaints: Vec<Violation>,
     /// For [`Mutant::HeldTooLong`].
     pub promises: Promises,
     pub rng: Rng,
@@ -307,7 +307,9 @@ impl World {
             Due::Beat { pop, node, epoch } => self.beat(pop, node, epoch),
             Due::Broken { pop, node, epoch } => self.broken(pop, node, epoch),
             Due::PopsAsked { from, to, life, asked } => self.pops_asked(from, to, life, &asked),
-            Due::PopsSaid { from, to, life, said } => self.pops_said(from, to, life, said),
+            Due::PopsSaid { from, to, life, sightings } => {
+                self.handle_sightings(from, to, life, sightings)
+            }
             Due::Member(change) => self.change_members(change),
             Due::BeginPop(fault) => self.begin_pop(fault),
             Due::EndPop(fault) => self.end_pop(fault),

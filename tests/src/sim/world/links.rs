@@ -6,7 +6,7 @@ use pop_core::pop::{CallStream, LinkState, StreamEvent};
 use proto::time::Duration;
 
 use super::super::control::TICK;
-use super::super::net::{IDLE_TIMEOUT, Pair, RECONNECT, REGIONS, Way, delay, pair};
+use super::super::net::{IDLE_TIMEOUT, Pair, RECONNECT, REGIONS, StreamKind, delay, pair};
 use super::super::plan::{Fault, Mutation};
 use super::super::pop::{Wire, pop_id};
 use super::{Due, World};
@@ -53,7 +53,7 @@ impl World {
             return;
         }
         let link = (ends, link.generation);
-        let at = self.net.ordered(region, to, Way::Calls, self.now);
+        let at = self.net.ordered(region, to, StreamKind::Calls, self.now);
         self.schedule(at, Due::Stream { to, link, wire, event });
     }
 
@@ -177,7 +177,7 @@ impl World {
         for (to, wire, event) in waiting {
             let from = if to == ends.0 { ends.1 } else { ends.0 };
             let generation = self.links.get(&ends).map_or(0, |link| link.generation);
-            let at = self.net.ordered(from, to, Way::Calls, self.now);
+            let at = self.net.ordered(from, to, StreamKind::Calls, self.now);
             self.schedule(at, Due::Stream { to, link: (ends, generation), wire, event });
         }
         self.changed(ends, RECONNECT);

@@ -7,7 +7,7 @@ use proto::id::{Epoch, NodeId};
 use proto::time::Duration;
 
 use super::super::control::{ControlNode, Taken, index_of};
-use super::super::net::{REGIONS, Way};
+use super::super::net::{REGIONS, StreamKind};
 use super::super::operator::POPS;
 use super::{Due, WATCH_AGAIN, World};
 
@@ -37,7 +37,7 @@ impl World {
                 self.trace.note(now, format_args!("raft {index} > {to}"), &message);
                 let there = self.control.get(to).map_or(0, |node| node.life);
                 if self.net.raft_passes(index, to) {
-                    let at = self.net.ordered(index, to, Way::Raft, now);
+                    let at = self.net.ordered(index, to, StreamKind::Raft, now);
                     self.schedule(at, Due::Raft { from: index, to, life: there, bytes: message });
                 }
             }
@@ -109,7 +109,7 @@ impl World {
         let taken = self.control.get(index).and_then(|node| node.taken.clone());
         let taken = taken.filter(|taken| taken.at == at && self.net.raft_passes(index, there));
         if let Some(Taken { rows, .. }) = taken {
-            let when = self.net.ordered(index, there, Way::Raft, self.now);
+            let when = self.net.ordered(index, there, StreamKind::Raft, self.now);
             self.schedule(when, Due::Tables { from: index, to: there, life, message, at, rows });
         } else if let Some(replica) = self.control.get_mut(index).and_then(|n| n.replica.as_mut()) {
             replica.handle_snapshot_failed(to);
@@ -172,7 +172,7 @@ impl World {
             .filter_map(|p| p.watching.filter(|(n, _, _)| *n == index).map(|w| (p.region, w.2)))
             .collect();
         for (pop, connection) in watchers {
-            let at = self.net.ordered(index, pop, Way::Watch, self.now);
+            let at = self.net.ordered(index, pop, StreamKind::Watch, self.now);
             self.schedule(at, Due::View { pop, connection, update: update.clone() });
         }
     }
@@ -181,7 +181,7 @@ impl World {
         for pop in 0..REGIONS {
             let watching = self.pops.get(pop).and_then(|p| p.watching);
             if let Some((_, _, connection)) = watching.filter(|(node, _, _)| *node == index) {
-                let at = self.net.ordered(index, pop, Way::Watch, self.now);
+                let at = self.net.ordered(index, pop, StreamKind::Watch, self.now);
                 self.schedule(at, Due::WatchClosed { pop, connection });
             }
         }
@@ -206,7 +206,7 @@ impl World {
         let connection = node.connections;
         node.watching = Some((index, control.life, connection));
         for update in first {
-            let at = self.net.ordered(index, pop, Way::Watch, now);
+            let at = self.net.ordered(index, pop, StreamKind::Watch, now);
             self.schedule(at, Due::View { pop, connection, update });
         }
     }

@@ -39,11 +39,11 @@ async fn meshctl(mesh: &Mesh, words: &str) -> Result<(Option<i32>, String)> {
 
 /// Returns the findings as "CODE TRUNK" or "CODE NODE". This is all that a search may use.
 async fn search(mesh: &Mesh, words: &str) -> Result<BTreeMap<String, Value>> {
-    let (code, said) = meshctl(mesh, &format!("{words} --output json")).await?;
-    let report: Value = serde_json::from_str(&said)?;
-    let Some(findings) = report["findings"].as_array() else { anyhow::bail!("{said}") };
+    let (code, printed) = meshctl(mesh, &format!("{words} --output json")).await?;
+    let report: Value = serde_json::from_str(&printed)?;
+    let Some(findings) = report["findings"].as_array() else { anyhow::bail!("{printed}") };
     let is_well = findings.is_empty() && report["missing"] == serde_json::json!({});
-    assert_eq!(code, Some(i32::from(!is_well)), "{said}");
+    assert_eq!(code, Some(i32::from(!is_well)), "{printed}");
     let name = |one: &Value| {
         let place = if one["trunk"].is_null() { &one["node"] } else { &one["trunk"] };
         (format!("{} {place}", one["code"]).replace('"', ""), one.clone())
@@ -75,9 +75,9 @@ async fn finds(mesh: &Mesh, words: &str, planted: &[String]) -> Result<BTreeMap<
 async fn says(mesh: &Mesh, words: &str, code: i32, parts: &[&str]) -> Result<()> {
     // On a busy machine a node may be missing from one answer.
     eventually(&format!("it says {parts:?} and exits with {code}"), TIMEOUT, async || {
-        let (ended, said) = meshctl(mesh, words).await?;
-        println!("$ meshctl {words}\n{said}");
-        Ok((ended == Some(code) && parts.iter().all(|part| said.contains(part))).then_some(()))
+        let (ended, printed) = meshctl(mesh, words).await?;
+        println!("$ meshctl {words}\n{printed}");
+        Ok((ended == Some(code) && parts.iter().all(|part| printed.contains(part))).then_some(()))
     })
     .await
 }
@@ -136,9 +136,9 @@ fn long_each_cause_is_named_and_none_on_a_healthy_mesh() {
         // This call is healthy for a minute, until its session expires.
         let mut planted = vec![format!("session_timeout {}", ward.plant("session_timeout").await?)];
         eventually("the sound of healthy calls is rated", TIMEOUT, async || {
-            let (_, said) = meshctl(&ward.mesh, "top --output json").await?;
+            let (_, printed) = meshctl(&ward.mesh, "top --output json").await?;
             tokio::time::sleep(Duration::from_secs(1)).await;
-            Ok(said.contains("rated_intervals").then_some(()))
+            Ok(printed.contains("rated_intervals").then_some(()))
         })
         .await?;
         finds(&ward.mesh, "doctor", &[]).await?;

@@ -20,9 +20,9 @@ fn early_media_keys_hold_fax_and_forward_over_tls_with_srtp() {
             .connect_peer("--like asterisk --set tls.mutual=true --set identity.trust=both")
             .await?;
         let log = pbx.log().to_owned();
-        let said = || std::fs::read_to_string(&log).unwrap_or_default();
-        call_pbx(&mut stage, &mut pbx).await.with_context(said)?;
-        stage.call_forwarded().await.with_context(said)?;
+        let printed = || std::fs::read_to_string(&log).unwrap_or_default();
+        call_pbx(&mut stage, &mut pbx).await.with_context(printed)?;
+        stage.call_forwarded().await.with_context(printed)?;
         stage.scene.idle(TIMEOUT).await
     });
 }

@@ -26,12 +26,12 @@ fn options_hold_and_forward_follow_its_route_over_tls_with_srtp() {
             "--set tls.mutual=true --set identity.trust=both --set health.interval_seconds=5";
         stage.connect_peer(flags).await?;
 
-        let said = || std::fs::read_to_string(proxy.log()).unwrap_or_default();
+        let printed = || std::fs::read_to_string(proxy.log()).unwrap_or_default();
         let uri = format!("sip:{FRA}@{}", stage.peer);
-        stage.call_both_ways(&mut bert, &uri).await.with_context(said)?;
+        stage.call_both_ways(&mut bert, &uri).await.with_context(printed)?;
         let pop = stage.pop.ip();
         logged(proxy.log(), &format!("BYE by tls from {pop}")).await?;
-        stage.call_forwarded().await.with_context(said)?;
+        stage.call_forwarded().await.with_context(printed)?;
         logged(proxy.log(), &format!("OPTIONS by tls from {pop} for sip:{}", stage.peer)).await?;
         stage.scene.idle(TIMEOUT).await
     });

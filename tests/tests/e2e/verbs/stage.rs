@@ -81,9 +81,9 @@ impl Stage {
 
     /// Changes something, and waits until the nodes know.
     pub(super) async fn put(&self, line: &str) -> Result<()> {
-        let said: Value =
+        let printed: Value =
             serde_json::from_str(&self.meshctl(&format!("--output json {line}")).await?)?;
-        self.mesh.in_view(said["revision"].as_u64().context("no revision")?, TIMEOUT).await
+        self.mesh.in_view(printed["revision"].as_u64().context("no revision")?, TIMEOUT).await
     }
 
     /// Starts a server. The command may begin with variables.
