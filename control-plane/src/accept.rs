@@ -21,7 +21,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
-use crate::shares::{Share, Shares, Taker, prefix};
+use crate::shares::{Share, ShareKey, Shares, prefix};
 use crate::telemetry::{self, ConnectionRefused};
 use crate::tls;
 
@@ -46,7 +46,7 @@ const HANDSHAKES_PER_IP: usize = 32;
 /// A handshake takes two round trips; longer than this is no client of ours.
 const HANDSHAKE: Duration = Duration::from_secs(5);
 
-/// This says who is at the other end, or why nobody of this mesh is.
+/// Who is at the other end, or why nobody of this mesh is.
 pub type Caller = Result<Holder, Arc<str>>;
 
 pub struct Connection {
@@ -64,11 +64,11 @@ impl Drop for Open {
 }
 
 #[derive(Debug, Clone)]
-pub enum Guests {
+pub enum ClientAuth {
     /// Callers need a certificate, and those of this mesh have a name afterwards.
     Mesh(Arc<str>, Revocations),
     /// TLS asks for no certificate, so everybody is let in.
-    Strangers,
+    Anonymous,
 }
 
 /// Open connections keep the TLS settings that they began with.
@@ -78,7 +78,7 @@ pub type Tls = watch::Receiver<Arc<ServerConfig>>;
 pub async fn run(
     listener: TcpListener,
     tls: Tls,
-    guests: Guests,
+    client_auth: ClientAuth,
     connections: mpsc::Sender<io::Result<Connection>>,
 ) {
     let slots = Slots::default();
@@ -98,11 +98,11 @@ pub async fn run(
             continue;
         };
         let tls = TlsAcceptor::from(tls.borrow().clone());
-        let guests = guests.clone();
+        let client_auth = client_auth.clone();
         let connections = connections.clone();
         let slots = slots.clone();
         tokio::spawn(async move {
-            let connection = handshake(stream, &tls, &guests, &slots).await;
+            let connection = handshake(stream, &tls, &client_auth, &slots).await;
             drop(begun);
             if let Some(connection) = connection {
                 // This only fails when the server is gone.
@@ -114,9 +114,9 @@ pub async fn run(
 
 fn begin_handshake(handshakes: &Shares, address: IpAddr) -> Option<Share> {
     handshakes.take(&[
-        (Taker::All, HANDSHAKES_MAX),
-        (Taker::Prefix(prefix(address)), HANDSHAKES_PER_PREFIX),
-        (Taker::Address(address), HANDSHAKES_PER_IP),
+        (ShareKey::All, HANDSHAKES_MAX),
+        (ShareKey::Prefix(prefix(address)), HANDSHAKES_PER_PREFIX),
+        (ShareKey::Address(address), HANDSHAKES_PER_IP),
     ])
 }
 
@@ -129,12 +129,12 @@ struct Slots {
 
 impl Slots {
     fn take(&self, address: IpAddr, principal: Option<String>) -> Option<Share> {
-        let all = (Taker::All, CONNECTIONS_MAX);
-        let network = Taker::Prefix(prefix(address));
+        let all = (ShareKey::All, CONNECTIONS_MAX);
+        let network = ShareKey::Prefix(prefix(address));
         let Some(principal) = principal else {
             return self.strangers.take(&[all, (network, STRANGERS_PER_PREFIX)]);
         };
-        let own = (Taker::Principal(principal), CONNECTIONS_PER_IDENTITY);
+        let own = (ShareKey::Principal(principal), CONNECTIONS_PER_IDENTITY);
         self.members.take(&[all, (network, CONNECTIONS_PER_PREFIX), own])
     }
 }
@@ -142,7 +142,7 @@ impl Slots {
 async fn handshake(
     stream: TcpStream,
     tls: &TlsAcceptor,
-    guests: &Guests,
+    client_auth: &ClientAuth,
     slots: &Slots,
 ) -> Option<Connection> {
     let address = stream.peer_addr().ok()?;
@@ -159,9 +159,9 @@ async fn handshake(
             return None;
         }
     };
-    let caller = match guests {
-        Guests::Strangers => Err("was not asked for here".into()),
-        Guests::Mesh(mesh, _) => {
+    let caller = match client_auth {
+        ClientAuth::Anonymous => Err("was not asked for here".into()),
+        ClientAuth::Mesh(mesh, _) => {
             let caller = caller_of(&stream, mesh);
             if let Err(why) = &caller {
                 tracing::warn!(?address, "a caller was refused: its certificate {why}");
@@ -169,8 +169,8 @@ async fn handshake(
             caller
         }
     };
-    let (stream, principal) = match (&caller, guests) {
-        (Ok(holder), Guests::Mesh(_, revocations)) => {
+    let (stream, principal) = match (&caller, client_auth) {
+        (Ok(holder), ClientAuth::Mesh(_, revocations)) => {
             let revoked = revocations.clone().wait_for(holder.clone());
             let end = async {
                 revoked.await;

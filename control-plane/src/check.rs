@@ -1,4 +1,4 @@
-//! What can only be known by touching the machine: `control-plane check`, and the start itself.
+//! Checks that need the machine itself, for `control-plane check` and for the start.
 //!
 //! It binds each listening address for a moment, except those that this node holds because it runs.
 
@@ -155,10 +155,11 @@ mod tests {
     fn a_taken_port_is_named() {
         let taken = listen("api.listen", "127.0.0.1:0".parse().unwrap()).unwrap();
         let address = taken.local_addr().unwrap();
-        let said = listen("api.listen", address).unwrap_err().to_string();
-        assert!(said.starts_with(&format!("api.listen {address} is taken: stop what")), "{said}");
-        let said = listen("api.listen", "192.0.2.1:7000".parse().unwrap()).unwrap_err().to_string();
-        assert!(said.contains("is no address of this machine"), "{said}");
+        let error = listen("api.listen", address).unwrap_err().to_string();
+        assert!(error.starts_with(&format!("api.listen {address} is taken: stop what")), "{error}");
+        let error =
+            listen("api.listen", "192.0.2.1:7000".parse().unwrap()).unwrap_err().to_string();
+        assert!(error.contains("is no address of this machine"), "{error}");
     }
 
     #[test]
@@ -167,7 +168,10 @@ mod tests {
         data_dir(&dir.path().join("new/deep")).unwrap();
         let file = dir.path().join("file");
         fs::write(&file, "x").unwrap();
-        let said = data_dir(&file.join("below")).unwrap_err().to_string();
-        assert!(said.starts_with("node.data_dir ") && said.contains("is not writable"), "{said}");
+        let error = data_dir(&file.join("below")).unwrap_err().to_string();
+        assert!(
+            error.starts_with("node.data_dir ") && error.contains("is not writable"),
+            "{error}"
+        );
     }
 }

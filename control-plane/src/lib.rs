@@ -1,6 +1,6 @@
 //! The shell of a control node, and what `meshctl` shares with it.
 //!
-//! This crate holds the sockets, the disk and the clock around `control_core`, which decides.
+//! The crate holds the sockets, the disk and the clock; `control_core` makes the decisions.
 
 pub mod accept;
 pub mod access;

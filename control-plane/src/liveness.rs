@@ -1,5 +1,5 @@
-//! Which POPs this node hears: heartbeats into the core's machine, its questions and answers on
-//! the connections between control nodes, what it finds into the log.
+//! The shell of POP failure detection: feeds heartbeats to the core, exchanges its questions and answers with
+//! the other control nodes, and proposes its findings.
 //!
 //! Every POP beats to every control node, so that a new leader already knows who is silent.
 
@@ -18,7 +18,7 @@ use crate::driver::Driver;
 use crate::pace::Pace;
 use crate::telemetry;
 
-/// This is more POPs than any mesh has; certificates bound them before this does.
+/// More POPs than any mesh has; certificates limit their number first.
 const POPS_MAX: usize = 10_000;
 const EVERY: Duration = Duration::from_millis(100);
 /// All POPs of the state are looked at this often.
@@ -50,7 +50,7 @@ pub struct Liveness {
 
 struct Inner {
     beats: BTreeMap<String, Beat>,
-    /// This holds the last heartbeat stream of each POP.
+    /// The last heartbeat stream of each POP.
     streams: BTreeMap<String, u64>,
     begun: u64,
     core: core::Liveness,
@@ -93,7 +93,7 @@ impl Liveness {
         let at = self.time(now);
         let mut inner = self.lock();
         let Inner { beats, core, .. } = &mut *inner;
-        named.into_iter().for_each(|named| core.handle_named(named, at));
+        named.into_iter().for_each(|named| core.handle_registered(named, at));
         let counts = core.handle_beat(&beat.pop_id, beat.epoch, at);
         core.handle_word(&beat.pop_id, beat.epoch, &beat.unseen);
         if !counts || (beats.len() >= POPS_MAX && !beats.contains_key(&beat.pop_id)) {

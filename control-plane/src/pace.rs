@@ -1,4 +1,4 @@
-//! How far apart the nodes are, and how fast raft's time goes because of it.
+//! Derives raft's tick from the round trips between the nodes.
 //!
 //! Each stream to a member measures its round trip. The tick is 25 ms and a fifth of the longest
 //! one: next door a heartbeat every 50 ms and an election after 0.4 to 0.6 s of silence, across

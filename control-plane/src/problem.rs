@@ -1,11 +1,11 @@
-//! What stands in the way of a start, said to the person who can remove it.
+//! Reasons why a node cannot start, worded for the operator.
 
 use std::fmt;
 
 /// A problem names the thing, what is wrong with it, and what to do. It prints as one sentence.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
-    /// This names the configuration field, file or address, such as `api.listen`.
+    /// The configuration field, file or address, such as `api.listen`.
     pub field: String,
     pub what: String,
     pub fix: String,

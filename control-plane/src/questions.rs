@@ -6,19 +6,19 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use proto::control::{PopAnswer, PopQuestion};
 use tokio::sync::{mpsc, oneshot};
 
-/// This many questions may wait for a POP's stream.
+/// Questions that may wait for a POP's stream.
 const WAITING_MAX: usize = 8;
-/// This many questions to all POPs together may lack an answer.
+/// Limit on unanswered questions to all POPs together.
 const OPEN_MAX: usize = 1_024;
 
-/// This holds which POPs can be asked, and what they were asked.
+/// Which POPs can be asked, and what they were asked.
 #[derive(Debug, Default)]
 pub struct Questions(Mutex<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
     next: u64,
-    /// This holds the newest heartbeat stream of each POP.
+    /// The newest heartbeat stream of each POP.
     streams: BTreeMap<String, (u64, mpsc::Sender<PopQuestion>)>,
     open: BTreeMap<u64, (String, oneshot::Sender<PopAnswer>)>,
 }
@@ -105,12 +105,12 @@ mod tests {
         let questions = Questions::default();
         assert_eq!(questions.ask("fra1", PopQuestion::default()).unwrap_err(), NotAsked::NotHeard);
         let (_, mut asked) = questions.begin("fra1");
-        let said = questions.ask("fra1", PopQuestion::default()).unwrap();
+        let pending = questions.ask("fra1", PopQuestion::default()).unwrap();
         let number = asked.recv().await.unwrap().number;
         questions.answered("sin1", answer(number, "forged"));
         questions.answered("fra1", answer(number + 1, "never asked"));
         questions.answered("fra1", answer(number, "true"));
-        assert_eq!(said.await.unwrap().words, "true");
+        assert_eq!(pending.await.unwrap().words, "true");
     }
 
     #[tokio::test]

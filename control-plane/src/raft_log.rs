@@ -1,7 +1,7 @@
-//! What raft-rs says, in this process's log: its library speaks slog.
+//! Forwards the slog output of raft-rs to this process's log.
 //!
 //! Its "info" tells each step of each election and message of a node that is behind: ours is
-//! `debug`. Who leads is said once, by the driver.
+//! `debug`. The leader is logged once, by the driver.
 
 use std::fmt::{self, Write as _};
 
@@ -11,7 +11,7 @@ pub fn logger() -> Logger {
     Logger::root(Tracing, slog::o!())
 }
 
-/// This hands records to `tracing`, under the target "raft".
+/// A drain that hands records to `tracing`, under the target "raft".
 struct Tracing;
 
 impl Drain for Tracing {

@@ -19,7 +19,7 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::accept::{self, Guests};
+use crate::accept::{self, ClientAuth};
 use crate::admin;
 use crate::api::{self, Api, Cluster, Issuing};
 use crate::archive;
@@ -48,7 +48,7 @@ const HAND_OVER: Duration = Duration::from_millis(300);
 const ROOM_AGAIN: Duration = Duration::from_secs(1);
 /// The state changes all the time, so looks for revocations are this far apart.
 const REVOCATIONS_EVERY: Duration = Duration::from_millis(100);
-/// This many connections may wait to be served after their handshake.
+/// Connections that may wait to be served after their handshake.
 const ACCEPTED: usize = 64;
 
 #[derive(Debug, thiserror::Error)]
@@ -94,7 +94,7 @@ impl RunError {
     }
 }
 
-/// This node has everything but has not begun.
+/// A node that has all its resources but has not started.
 struct Ready {
     config: Config,
     credentials: Credentials,
@@ -106,7 +106,7 @@ struct Ready {
     prometheus: PrometheusHandle,
 }
 
-/// This holds the replica, and what is known of the others' data directories.
+/// The replica, and what is known of the others' data directories.
 struct Restored {
     replica: Replica,
     wal: Wal,
@@ -175,7 +175,7 @@ impl Ready {
         let credentials = Arc::new(self.credentials);
         if joins {
             let own = joining(&self.config, &incarnation);
-            let_in(self.config.node.join.clone(), credentials, driver.clone(), own);
+            join_cluster(self.config.node.join.clone(), credentials, driver.clone(), own);
         }
         let sender = Sender { node: self.config.node.id, incarnation };
         let liveness = Liveness::start(self.config.node.id, &driver, &pace);
@@ -202,10 +202,7 @@ impl Ready {
         tokio::spawn(api.clone().audit_reads());
         tokio::spawn(api.clone().name_first_admin(self.config.node.first_admin.clone()));
         serve_joins(self.join, &rotation, &api);
-        let (accepted, connections) = mpsc::channel(ACCEPTED);
-        let guests =
-            Guests::Mesh(self.config.node.mesh.as_str().into(), rotation.client().revocations);
-        tokio::spawn(accept::run(self.api, rotation.server(), guests, accepted));
+        let connections = accept_mesh(self.api, &self.config, &rotation);
         let mut serving = tokio::spawn(api.serve(connections));
         let node = self.config.node.id;
         // The node asks itself too: it may be the one that issues.
@@ -235,8 +232,8 @@ fn ship(config: &Config, driver: &Driver) -> std::io::Result<()> {
 
 /// Answers DNS, on a node that is told to.
 fn steer(config: &Config, ready: Option<dns::Ready>, driver: &Driver) -> std::io::Result<()> {
-    let told = config.dns.as_ref().zip(ready);
-    told.map_or(Ok(()), |(config, ready)| dns::start(config, ready, driver))
+    let configured = config.dns.as_ref().zip(ready);
+    configured.map_or(Ok(()), |(config, ready)| dns::start(config, ready, driver))
 }
 
 /// Returns the revocations of the applied state, now and from now on.
@@ -260,7 +257,7 @@ fn revocations(driver: &Driver) -> Revocations {
 }
 
 /// Asks the members to let this node in.
-fn let_in(at: Vec<String>, tls: Arc<Credentials>, driver: Driver, own: ClusterMember) {
+fn join_cluster(at: Vec<String>, tls: Arc<Credentials>, driver: Driver, own: ClusterMember) {
     tokio::spawn(async move {
         let members = peer::join(&at, &tls, &own).await;
         // This fails when this node is stopping.
@@ -268,11 +265,24 @@ fn let_in(at: Vec<String>, tls: Arc<Credentials>, driver: Driver, own: ClusterMe
     });
 }
 
+/// Accepts the API's connections, whose clients need a certificate of this mesh.
+fn accept_mesh(
+    listener: TcpListener,
+    config: &Config,
+    rotation: &Rotation,
+) -> mpsc::Receiver<std::io::Result<accept::Connection>> {
+    let (accepted, connections) = mpsc::channel(ACCEPTED);
+    let client_auth =
+        ClientAuth::Mesh(config.node.mesh.as_str().into(), rotation.client().revocations);
+    tokio::spawn(accept::run(listener, rotation.server(), client_auth, accepted));
+    connections
+}
+
 /// Serves joins on nodes that let new machines in.
 fn serve_joins(listener: Option<TcpListener>, rotation: &Rotation, api: &Api) {
     if let (Some(listener), Some(tls)) = (listener, rotation.join()) {
         let (accepted, connections) = mpsc::channel(ACCEPTED);
-        tokio::spawn(accept::run(listener, tls, Guests::Strangers, accepted));
+        tokio::spawn(accept::run(listener, tls, ClientAuth::Anonymous, accepted));
         tokio::spawn(api.clone().serve_joins(connections));
     }
 }

@@ -13,7 +13,7 @@ pub fn prefix(address: IpAddr) -> IpAddr {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Taker {
+pub enum ShareKey {
     All,
     Address(IpAddr),
     Prefix(IpAddr),
@@ -21,24 +21,24 @@ pub enum Taker {
 }
 
 #[derive(Debug, Default, Clone)]
-pub struct Shares(Arc<Mutex<BTreeMap<Taker, usize>>>);
+pub struct Shares(Arc<Mutex<BTreeMap<ShareKey, usize>>>);
 
 /// A share is held until it is dropped.
 #[derive(Debug)]
 pub struct Share {
     of: Shares,
-    takers: Vec<Taker>,
+    takers: Vec<ShareKey>,
 }
 
 impl Shares {
     /// Takes one in the name of all these, unless one of them has reached its limit.
-    pub fn take(&self, limits: &[(Taker, usize)]) -> Option<Share> {
+    pub fn take(&self, limits: &[(ShareKey, usize)]) -> Option<Share> {
         let mut taken = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if limits.iter().any(|(taker, limit)| taken.get(taker).unwrap_or(&0) >= limit) {
+        if limits.iter().any(|(key, limit)| taken.get(key).unwrap_or(&0) >= limit) {
             return None;
         }
-        let takers: Vec<Taker> = limits.iter().map(|(taker, _)| taker.clone()).collect();
-        takers.iter().for_each(|taker| *taken.entry(taker.clone()).or_default() += 1);
+        let takers: Vec<ShareKey> = limits.iter().map(|(key, _)| key.clone()).collect();
+        takers.iter().for_each(|key| *taken.entry(key.clone()).or_default() += 1);
         Some(Share { of: self.clone(), takers })
     }
 }
@@ -46,10 +46,10 @@ impl Shares {
 impl Drop for Share {
     fn drop(&mut self) {
         let mut taken = self.of.0.lock().unwrap_or_else(PoisonError::into_inner);
-        for taker in &self.takers {
-            match taken.get_mut(taker) {
+        for key in &self.takers {
+            match taken.get_mut(key) {
                 Some(count) if *count > 1 => *count -= 1,
-                _ => _ = taken.remove(taker),
+                _ => _ = taken.remove(key),
             }
         }
     }

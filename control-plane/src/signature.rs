@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::TlsFiles;
 use crate::hex::{hex, unhex};
 
-/// This comes before all that is signed, so that no signature can pass for one of a TLS handshake.
+/// Precedes all signed data, so that no signature can pass for one of a TLS handshake.
 const PREFIX: &str = "voxmesh signature 1\n";
 
 /// A signature is written in hexadecimal digits.

@@ -565,12 +565,12 @@ pub fn watchers(change: f64) {
     gauge!(WATCHERS).increment(change);
 }
 
-/// This node ended a watch.
+/// Counts a watch that this node ended.
 pub fn watcher_cut(reason: &'static str) {
     counter!(WATCHERS_CUT, "reason" => reason).increment(1);
 }
 
-/// This many lines of the log may wait, which is about 2 MB.
+/// Log lines that may wait, which is about 2 MB.
 const LOG_LINES_MAX: usize = 8_192;
 static LOG_QUEUE: OnceLock<ErrorCounter> = OnceLock::new();
 

@@ -12,7 +12,7 @@ use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 pub struct Decoded {
     /// The text has no byte order mark.
     pub text: String,
-    /// This is the first line that is not UTF-8, if Windows-1252 had to be assumed.
+    /// The first line that is not UTF-8, if Windows-1252 had to be assumed.
     pub guessed_at: Option<usize>,
 }
 

@@ -1,4 +1,4 @@
-//! What `meshctl doctor` is told of this process beyond raft. Like metrics, it is noted where it happens.
+//! Health figures of this process for `meshctl doctor`. Like metrics, they are recorded where they arise.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};

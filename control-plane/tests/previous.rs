@@ -1,4 +1,4 @@
-//! This version beside the one before it: log, snapshots and API both ways, and the upgrade of a
+//! The current version beside the previous one: log, snapshots and API both ways, and the upgrade of a
 //! running cluster, node by node.
 //!
 //! `VOXMESH_PREVIOUS` names the directory with the programs of the last release; `tests/run long`
@@ -30,9 +30,9 @@ fn previous() -> Program {
         .expect("VOXMESH_PREVIOUS names the programs of the last release: run `tests/run long`");
     let path = Path::new(&dir).join("control-plane");
     let version = |path: &Path| {
-        let said = Command::new(path).arg("--version").output();
-        let said = said.unwrap_or_else(|why| panic!("{}: {why}", path.display()));
-        String::from_utf8(said.stdout).unwrap()
+        let printed = Command::new(path).arg("--version").output();
+        let printed = printed.unwrap_or_else(|why| panic!("{}: {why}", path.display()));
+        String::from_utf8(printed.stdout).unwrap()
     };
     assert_ne!(version(&path), version(&Program::current().path), "that is this version");
     Program { path, level_max: None }

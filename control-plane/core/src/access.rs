@@ -4,8 +4,8 @@
 //! binding grants is denied. The decision depends on the replicated tables and its arguments
 //! alone, so that every node comes to the same one at the same revision.
 //!
-//! This module deliberately leaves out which request needs what (the API's table), and any "deny" rule:
-//! rights only add up, so an order of rules never matters.
+//! Deliberately left out: which request needs what (the API's table), and "deny" rules. Rights only add up,
+//! so the order of rules never matters.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,7 +28,7 @@ pub const VERBS: &[(&str, &str)] = &[
     ("write", "create or change"),
 ];
 
-/// This role may do everything, and the last binding to it cannot be removed.
+/// The role that may do everything. Its last binding cannot be removed.
 pub const ADMIN: &str = "admin";
 
 /// A role that comes with the software has an id, a purpose and pairs of verbs and resources.
@@ -100,7 +100,7 @@ const BUILT_IN: &[BuiltIn] = &[
     ),
 ];
 
-/// These bindings exist until somebody removes them: whoever holds the mesh's authority can make the first
+/// Bindings that exist until somebody removes them, so that whoever holds the mesh's CA can create the first
 /// operator.
 pub(crate) const BOOTSTRAP: &[(&str, &str)] =
     &[("control/*", "control"), ("operator/*", ADMIN), ("pop/*", "pop")];

@@ -2,7 +2,7 @@
 
 use proto::raft::command::Kind;
 
-/// This version knows the feature levels from the first to the second.
+/// The oldest and the newest feature level that this version knows.
 ///
 /// Level 1 has POPs, trunks, routes, single numbers. Level 2 adds members, feature levels, and every command
 /// with a tag of 20 or more. At level 3 POPs expire and return. Level 4 adds media encryption of trunks.
@@ -16,25 +16,25 @@ use proto::raft::command::Kind;
 /// At that level POPs are also found sick, and phones register.
 pub const LEVELS: (u32, u32) = (1, 9);
 
-/// From here on there are caps and closed destinations.
+/// The level that adds caps and closed destinations.
 pub const CAPS: u32 = 9;
 
 /// A trunk may name only these codecs below level 7.
 const FIRST_CODECS: [&str; 4] = ["opus", "G722", "PCMU", "PCMA"];
 
-/// From here on there are programs, and tenants are given trunks.
+/// The level that adds programs, and grants of trunks to tenants.
 pub const PROGRAMS: u32 = 8;
 
-/// From here on POPs are found sick.
+/// The level that adds the detection of sick POPs.
 pub const SICKNESS: u32 = 9;
 
-/// From here on trunks may be accounts, and POPs have addresses for phones.
+/// The level that adds phone accounts, and the addresses of POPs for phones.
 const PHONES: u32 = 9;
 
-/// From here on POPs are fenced.
+/// The level that adds the fencing of POPs.
 pub(crate) const FENCING: u32 = 6;
 
-/// From here on certificates are revoked.
+/// The level that adds the revocation of certificates.
 pub const REVOKING: u32 = 8;
 
 fn has_phone_options(trunk: &proto::control::Trunk) -> bool {

@@ -4,7 +4,7 @@
 use proto::control::{Transport, Trunk};
 use proto::profile::headers::split_secret;
 
-/// This stands for the value of a header rule. Written back, it keeps the stored one.
+/// Placeholder for the value of a header rule. Written back, it keeps the stored value.
 const HIDDEN: &str = "(hidden)";
 
 /// Tells whether this POP may carry calls of the trunk, from their start or as their guardian.

@@ -10,15 +10,15 @@ use proto::id::Revision;
 /// The events that are held take at most this many bytes when encoded.
 const BYTES_MAX: usize = 16 << 20;
 
-/// This many bytes of the newest events are held ready to be shared. Decoded they take four times the memory,
-/// and older ones only serve those who come back.
+/// Bytes of the newest events that are kept decoded, ready to be shared. Decoded events take four times the
+/// memory, and older ones only serve watchers that reconnect.
 const READY_BYTES: usize = 1 << 20;
 
 /// The events after this revision are no longer here: begin with a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("events after revision {asked} are gone; the oldest here follows {oldest}")]
+#[error("events after revision {requested} are gone; the oldest here follows {oldest}")]
 pub struct Compacted {
-    pub asked: Revision,
+    pub requested: Revision,
     /// Events after this one are here.
     pub oldest: Revision,
 }
@@ -29,7 +29,7 @@ pub struct WatchLog {
     capacity: usize,
     /// Events count with their encoded size.
     bytes: usize,
-    /// This revision precedes the first event that is held.
+    /// The revision before the first event that is held.
     oldest: Revision,
     newest: Revision,
     /// The older events are kept encoded, each with its revision.
@@ -114,7 +114,7 @@ impl WatchLog {
     /// too: it belongs to another history.
     pub fn since(&self, revision: Revision) -> Result<impl Iterator<Item = Arc<Event>>, Compacted> {
         if revision < self.oldest || revision > self.newest {
-            return Err(Compacted { asked: revision, oldest: self.oldest });
+            return Err(Compacted { requested: revision, oldest: self.oldest });
         }
         let packed = self.packed.partition_point(|(at, _)| *at <= revision.0);
         let ready = self.ready.partition_point(|(event, _)| event.revision <= revision.0);
@@ -146,7 +146,8 @@ mod tests {
         }
         assert_eq!(after(&log, 11), Ok(vec![12, 13, 14]));
         assert_eq!(after(&log, 14), Ok(vec![]));
-        let compacted = |asked| Err(Compacted { asked: Revision(asked), oldest: Revision(11) });
+        let compacted =
+            |requested| Err(Compacted { requested: Revision(requested), oldest: Revision(11) });
         assert_eq!(after(&log, 10), compacted(10));
         assert_eq!(after(&log, 15), compacted(15));
     }
@@ -192,7 +193,7 @@ mod tests {
         let mut log = WatchLog::new(3, Revision(0));
         log.push(event(0, 1));
         log.push(event(5, 6));
-        assert_eq!(after(&log, 1), Err(Compacted { asked: Revision(1), oldest: Revision(5) }));
+        assert_eq!(after(&log, 1), Err(Compacted { requested: Revision(1), oldest: Revision(5) }));
         assert_eq!(after(&log, 5), Ok(vec![6]));
         log.reset(Revision(9));
         assert_eq!(log.revision(), Revision(9));

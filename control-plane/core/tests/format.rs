@@ -362,7 +362,7 @@ fn caps() -> [Kind; 3] {
     [Kind::EditDestinations(edit), Kind::PutCap(cap), Kind::LeaseCaps(report)]
 }
 
-/// This version, as it writes.
+/// Returns what this version writes.
 fn written() -> Golden {
     let mut shell = Shell::default();
     let mut leader = Replica::new(config(1, &[1]), Restored::default()).unwrap();

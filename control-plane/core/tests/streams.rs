@@ -28,7 +28,7 @@ proptest! {
         for (at, record) in commands::read(&bytes).iter().enumerate() {
             let command = record.command.clone().unwrap();
             let hash = state.hash();
-            let predicted = state.rehearse(record.log_time_ms, &command);
+            let predicted = state.dry_run(record.log_time_ms, &command);
             prop_assert_eq!(state.hash(), hash);
             let applied = state.apply(record.log_time_ms, &command);
             prop_assert_eq!(&predicted, &applied.outcome);

@@ -83,14 +83,14 @@ impl Access for Api {
     async fn list(&self, request: Request<ListAccessRequest>) -> Answer<ListAccessResponse> {
         answer("Access.List", async {
             let (_, request) = authorise(request)?;
-            let look = |replica: &Replica| {
+            let inspect = |replica: &Replica| {
                 (
                     replica.state().policy().clone(),
                     replica.state().revocations().collect::<Vec<_>>(),
                 )
             };
             let ((policy, revocations), header) =
-                self.0.cluster.read(request.freshness()?, look).await?;
+                self.0.cluster.read(request.freshness()?, inspect).await?;
             let policy: Arc<Policy> = policy;
             Ok(ListAccessResponse {
                 header: Some(header),
@@ -112,8 +112,8 @@ impl Access for Api {
                 let message = format!("verb {verb:?} is none of {}", known.join(", "));
                 return Err(Failure::invalid(message));
             }
-            let look = |replica: &Replica| replica.state().policy().clone();
-            let (policy, header) = self.0.cluster.read(Freshness::Linearizable, look).await?;
+            let inspect = |replica: &Replica| replica.state().policy().clone();
+            let (policy, header) = self.0.cluster.read(Freshness::Linearizable, inspect).await?;
             let policy: Arc<Policy> = policy;
             let allowed = policy.check(&principal, &verb, &resource);
             let why = allowed.as_ref().map_or_else(

@@ -1,4 +1,4 @@
-//! `Admin`: how this node stands.
+//! `Admin`: the status of this node.
 
 use control_core::replica::Replica;
 use proto::control::admin_server::Admin;
@@ -14,8 +14,8 @@ impl Admin for Api {
         answer("Admin.Status", async {
             authorise(request)?;
             let driver = self.0.cluster.driver();
-            let look = |replica: &Replica| (replica.status(), Progress::of(replica).header());
-            let (status, header) = driver.query(look).await?;
+            let inspect = |replica: &Replica| (replica.status(), Progress::of(replica).header());
+            let (status, header) = driver.query(inspect).await?;
             let all = driver.members().borrow().clone();
             let members = all.iter().filter(|member| member.role() != MemberRole::Removed);
             let members = members.map(|member| {

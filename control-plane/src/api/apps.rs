@@ -39,12 +39,12 @@ impl Apps for Api {
             let gate = request.extensions().get::<Gate>().cloned();
             let (caller, r) = authorise(request)?;
             let id = r.app_id.clone();
-            let look = move |replica: &Replica| {
+            let inspect = move |replica: &Replica| {
                 let tokens = replica.state().app_tokens().filter(|token| token.app_id == id);
                 let tokens = tokens.map(|token| AppToken { secret_sha256: Vec::new(), ..token });
                 (replica.state().app(&id), tokens.collect::<Vec<_>>())
             };
-            let ((app, tokens), header) = self.0.cluster.read(r.freshness()?, look).await?;
+            let ((app, tokens), header) = self.0.cluster.read(r.freshness()?, inspect).await?;
             let mut app =
                 app.ok_or_else(|| Failure::not_found(format!("there is no app {:?}", r.app_id)))?;
             match gate.filter(|_| r.reveal) {
@@ -64,11 +64,11 @@ impl Apps for Api {
             let (_, r) = authorise(request)?;
             let freshness = r.freshness()?;
             let limit = page(r.page_size, 10_000, 10_000)?;
-            let look = move |replica: &Replica| {
+            let inspect = move |replica: &Replica| {
                 let apps = replica.state().apps(given(&r.page_token)).map(summarise);
                 paged(apps, |_| true, limit, |app| app.app_id.clone())
             };
-            let ((apps, next_page_token), header) = self.0.cluster.read(freshness, look).await?;
+            let ((apps, next_page_token), header) = self.0.cluster.read(freshness, inspect).await?;
             Ok(ListAppsResponse { header: Some(header), apps, next_page_token })
         })
         .await
@@ -115,8 +115,8 @@ impl Apps for Api {
     async fn list_domains(&self, request: Request<ListRequest>) -> Answer<ListDomainsResponse> {
         answer("Apps.ListDomains", async {
             let (_, r) = authorise(request)?;
-            let look = |replica: &Replica| replica.state().domains().collect::<Vec<_>>();
-            let (domains, header) = self.0.cluster.read(r.freshness()?, look).await?;
+            let inspect = |replica: &Replica| replica.state().domains().collect::<Vec<_>>();
+            let (domains, header) = self.0.cluster.read(r.freshness()?, inspect).await?;
             Ok(ListDomainsResponse { header: Some(header), domains })
         })
         .await

@@ -24,17 +24,17 @@ impl Audit for Api {
             let (_, request) = authorise(request)?;
             let limit = match usize::try_from(request.page_size).unwrap_or(usize::MAX) {
                 0 => PAGE,
-                asked if asked <= PAGE_MAX => asked,
+                requested if requested <= PAGE_MAX => requested,
                 _ => return Err(Failure::invalid(format!("page_size is more than {PAGE_MAX}"))),
             };
             let after = request.after;
-            let look = move |replica: &Replica| {
+            let inspect = move |replica: &Replica| {
                 let state = replica.state();
                 let (sequence, hash) = state.audit_head();
                 let rows: Vec<_> = state.audit_rows(after).take(limit).collect();
                 (rows, sequence, hash.to_vec())
             };
-            let read = self.0.cluster.read(request.freshness()?, look).await?;
+            let read = self.0.cluster.read(request.freshness()?, inspect).await?;
             let ((rows, head_sequence, head_hash), header) = read;
             Ok(ListAuditResponse { header: Some(header), rows, head_sequence, head_hash })
         })

@@ -36,13 +36,13 @@ impl Caps for Api {
     async fn list(&self, request: Request<ListRequest>) -> Answer<ListCapsResponse> {
         answer("Caps.List", async {
             let (_, r) = authorise(request)?;
-            let look = |replica: &Replica| {
+            let inspect = |replica: &Replica| {
                 let caps: Vec<_> = replica.state().caps().collect();
                 let ledgers =
                     caps.iter().map(|cap| replica.state().cap_ledger(&cap.cap_id)).collect();
                 ListCapsResponse { header: None, caps, ledgers }
             };
-            let (list, header) = self.0.cluster.read(r.freshness()?, look).await?;
+            let (list, header) = self.0.cluster.read(r.freshness()?, inspect).await?;
             Ok(ListCapsResponse { header: Some(header), ..list })
         })
         .await
@@ -53,8 +53,10 @@ impl Caps for Api {
             let (caller, report) = authorise(request)?;
             let copy = report.clone();
             let now_ms = wall_ms();
-            let look = move |replica: &Replica| replica.state().answer_idle_report(&copy, now_ms);
-            if let (Some(grants), _) = self.0.cluster.read(Freshness::Linearizable, look).await? {
+            let inspect =
+                move |replica: &Replica| replica.state().answer_idle_report(&copy, now_ms);
+            if let (Some(grants), _) = self.0.cluster.read(Freshness::Linearizable, inspect).await?
+            {
                 return Ok(grants);
             }
             let request_id = format!("lease-{}-{}", report.epoch, report.sequence);
@@ -87,11 +89,12 @@ impl Caps for Api {
             let (_, r) = authorise(request)?;
             let freshness = r.freshness()?;
             let limit = page(r.page_size, 100, 1_000)?;
-            let look = move |replica: &Replica| {
+            let inspect = move |replica: &Replica| {
                 let rules = replica.state().destination_rules(given(&r.page_token));
                 paged(rules, |_| true, limit, |rules| rules.subject.clone())
             };
-            let ((rules, next_page_token), header) = self.0.cluster.read(freshness, look).await?;
+            let ((rules, next_page_token), header) =
+                self.0.cluster.read(freshness, inspect).await?;
             Ok(ListDestinationsResponse { header: Some(header), rules, next_page_token })
         })
         .await

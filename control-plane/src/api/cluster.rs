@@ -22,21 +22,21 @@ use tonic::Code;
 use super::failure::NO_REASON;
 use super::read::{Freshness, recent};
 use super::{Failure, growth};
-use crate::driver::{self, Driver, Led, Progress, Proposed, Unread, wall_ms};
+use crate::driver::{self, Driver, LeaderTerm, Progress, Proposed, ReadFailure, wall_ms};
 use crate::peer::{Peers, jittered};
 use crate::telemetry;
 use crate::wal::Health;
 
 /// A request goes on trying for this long, so that an election and what follows fit in.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// One try at the leader may take this long.
-const ATTEMPT: Duration = Duration::from_secs(2);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The next try at the same leader waits this long, ± a half.
 const PAUSE: Duration = Duration::from_millis(40);
 /// Every released version knows this feature level.
 const LEVEL_OF_ALL: u32 = 6;
 
-/// This node reaches the replicated state through this.
+/// A node's access to the replicated state.
 #[derive(Clone)]
 pub struct Cluster {
     driver: Driver,
@@ -44,7 +44,7 @@ pub struct Cluster {
     health: Arc<Health>,
 }
 
-enum Again {
+enum Retry {
     /// No further try helps, so the caller is told.
     No(Failure),
     /// Another try may help. The caller gets this failure if time is up.
@@ -92,8 +92,8 @@ impl Cluster {
                 let why = "options.request_id is empty: send a new UUID per write";
                 return Err(Failure::invalid(why));
             }
-            (true, false) => return Err(Failure::invalid(REHEARSAL_WITH_ID)),
-            (true, true) => REHEARSAL.to_owned(),
+            (true, false) => return Err(Failure::invalid(DRY_RUN_WITH_ID)),
+            (true, true) => DRY_RUN_ID.to_owned(),
             (false, false) => request_id,
         };
         let command = Command { request_id, principal, kind: Some(kind) };
@@ -103,8 +103,8 @@ impl Cluster {
         }
         let (outcome, header) = if validate_only {
             // No client can have used this one.
-            let request_id = format!("{REHEARSAL} only");
-            self.rehearse(Command { request_id, ..command }).await?
+            let request_id = format!("{DRY_RUN_ID} only");
+            self.dry_run(Command { request_id, ..command }).await?
         } else {
             self.agree(&command).await?
         };
@@ -129,25 +129,25 @@ impl Cluster {
     }
 
     /// Asks this node's state, which holds all that was acknowledged, what a write would come to.
-    async fn rehearse(&self, command: Command) -> Result<(Outcome, ResponseHeader), Failure> {
+    async fn dry_run(&self, command: Command) -> Result<(Outcome, ResponseHeader), Failure> {
         let node = self.driver.progress().borrow().node;
         growth::check(node, &self.health, command.kind.as_ref())?;
         let now_ms = wall_ms();
-        let look = move |replica: &Replica| replica.rehearse(now_ms, &command);
-        let (rehearsed, header) = self.read(Freshness::Linearizable, look).await?;
-        Ok((rehearsed?, header))
+        let inspect = move |replica: &Replica| replica.dry_run(now_ms, &command);
+        let (predicted, header) = self.read(Freshness::Linearizable, inspect).await?;
+        Ok((predicted?, header))
     }
 
     async fn agree(&self, command: &Command) -> Result<(Outcome, ResponseHeader), Failure> {
-        let deadline = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
         let mut unknown = None;
         loop {
             let led = self.led();
             let failure = match self.try_write(command, led, deadline).await {
                 Ok(answer) => return Ok(answer),
                 // A later refusal says nothing of the try whose answer got lost.
-                Err(Again::No(failure)) => return Err(unknown.unwrap_or(failure)),
-                Err(Again::Soon(failure)) => failure,
+                Err(Retry::No(failure)) => return Err(unknown.unwrap_or(failure)),
+                Err(Retry::Soon(failure)) => failure,
             };
             if failure.reason == OUTCOME_UNKNOWN {
                 unknown = Some(failure.clone());
@@ -162,33 +162,33 @@ impl Cluster {
     async fn try_write(
         &self,
         command: &Command,
-        led: Led,
+        led: LeaderTerm,
         deadline: Instant,
-    ) -> Result<(Outcome, ResponseHeader), Again> {
+    ) -> Result<(Outcome, ResponseHeader), Retry> {
         let proposed = tokio::select! {
             proposed = self.propose(command.clone()) => proposed,
-            () = self.replaced(led) => return Err(Again::Soon(outcome_unknown())),
-            () = self.stalled() => return Err(Again::No(outcome_unknown())),
+            () = self.replaced(led) => return Err(Retry::Soon(outcome_unknown())),
+            () = self.stalled() => return Err(Retry::No(outcome_unknown())),
             () = tokio::time::sleep_until(deadline) => {
-                return Err(Again::Soon(outcome_unknown()));
+                return Err(Retry::Soon(outcome_unknown()));
             }
         };
-        match proposed.map_err(Again::No)? {
+        match proposed.map_err(Retry::No)? {
             Proposed::Applied(applied) => Ok(*applied),
-            Proposed::Lost => Err(Again::Soon(outcome_unknown())),
-            Proposed::Refused(ProposeError::Overloaded) => Err(Again::No(Failure::overloaded())),
+            Proposed::Lost => Err(Retry::Soon(outcome_unknown())),
+            Proposed::Refused(ProposeError::Overloaded) => Err(Retry::No(Failure::overloaded())),
             Proposed::Refused(ProposeError::Members(MembersError::InProgress)) => {
-                Err(Again::Soon(MembersError::InProgress.into()))
+                Err(Retry::Soon(MembersError::InProgress.into()))
             }
-            Proposed::Refused(ProposeError::Members(error)) => Err(Again::No(error.into())),
+            Proposed::Refused(ProposeError::Members(error)) => Err(Retry::No(error.into())),
             Proposed::Refused(error @ ProposeError::TooLarge) => {
-                Err(Again::No(Failure::invalid(error.to_string())))
+                Err(Retry::No(Failure::invalid(error.to_string())))
             }
             Proposed::Refused(ProposeError::NotLeader { leader }) => {
                 let leader = self.other(leader)?;
                 tokio::select! {
                     answer = self.forward(leader, command, deadline) => answer,
-                    () = self.replaced(led) => Err(Again::Soon(outcome_unknown())),
+                    () = self.replaced(led) => Err(Retry::Soon(outcome_unknown())),
                 }
             }
         }
@@ -199,12 +199,12 @@ impl Cluster {
         leader: NodeId,
         command: &Command,
         deadline: Instant,
-    ) -> Result<(Outcome, ResponseHeader), Again> {
-        let timeout = ATTEMPT.min(deadline.saturating_duration_since(Instant::now()));
+    ) -> Result<(Outcome, ResponseHeader), Retry> {
+        let timeout = ATTEMPT_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()));
         match self.peers.propose(leader, command.clone(), timeout).await {
             Ok(answer) => match answer.outcome {
                 Some(outcome) => Ok((outcome, answer.header.unwrap_or_default())),
-                None => Err(Again::No(Failure::internal("the leader answered without outcome"))),
+                None => Err(Retry::No(Failure::internal("the leader answered without outcome"))),
             },
             Err(status) => Err(after(&status)),
         }
@@ -226,16 +226,16 @@ impl Cluster {
     pub(super) async fn read<T: Send + 'static>(
         &self,
         freshness: Freshness,
-        look: impl FnOnce(&Replica) -> T + Send + 'static,
+        inspect: impl FnOnce(&Replica) -> T + Send + 'static,
     ) -> Result<(T, ResponseHeader), Failure> {
-        let deadline = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
         // The header is made on the driver's thread too: it must not be newer than what was seen.
-        let look = move |replica: &Replica| (look(replica), driver::header(replica));
+        let inspect = move |replica: &Replica| (inspect(replica), driver::header(replica));
         if !self.fresh(freshness, deadline).await? {
-            return self.agreed(look, deadline).await;
+            return self.agreed(inspect, deadline).await;
         }
         tokio::select! {
-            found = self.driver.query(look) => Ok(found?),
+            found = self.driver.query(inspect) => Ok(found?),
             () = self.stalled() => Err(disk_stalled()),
             () = tokio::time::sleep_until(deadline) => Err(busy()),
         }
@@ -262,13 +262,13 @@ impl Cluster {
     /// Looks when this node has applied everything acknowledged before the call.
     async fn agreed<T: Send + 'static>(
         &self,
-        mut look: impl FnOnce(&Replica) -> T + Send + 'static,
+        mut inspect: impl FnOnce(&Replica) -> T + Send + 'static,
         deadline: Instant,
     ) -> Result<T, Failure> {
         let began = Instant::now();
         loop {
             let read = tokio::select! {
-                read = self.driver.read(look) => read?,
+                read = self.driver.read(inspect) => read?,
                 () = self.stalled() => return Err(disk_stalled()),
                 () = tokio::time::sleep_until(deadline) => return Err(no_quorum()),
             };
@@ -277,24 +277,26 @@ impl Cluster {
                     telemetry::read(began.elapsed());
                     return Ok(found);
                 }
-                Err((Unread::Lost, again)) if Instant::now() < deadline => look = again,
-                Err((Unread::Lost, _)) => return Err(no_quorum()),
-                Err((Unread::Refused(ReadError::Overloaded), _)) => {
+                Err((ReadFailure::Lost, again)) if Instant::now() < deadline => inspect = again,
+                Err((ReadFailure::Lost, _)) => return Err(no_quorum()),
+                Err((ReadFailure::Refused(ReadError::Overloaded), _)) => {
                     return Err(Failure::overloaded());
                 }
-                Err((Unread::Refused(ReadError::Halted), _)) => return Err(driver::Stopped.into()),
+                Err((ReadFailure::Refused(ReadError::Halted), _)) => {
+                    return Err(driver::Stopped.into());
+                }
             }
         }
     }
 
     /// Returns the leader and its term, as known here.
-    fn led(&self) -> Led {
+    fn led(&self) -> LeaderTerm {
         *self.driver.led().borrow()
     }
 
     /// Returns when another leader is known.
-    async fn replaced(&self, led: Led) {
-        let other = |now: &Led| now.0.is_some() && *now != led;
+    async fn replaced(&self, led: LeaderTerm) {
+        let other = |now: &LeaderTerm| now.0.is_some() && *now != led;
         if self.driver.led().wait_for(other).await.is_err() {
             std::future::pending::<()>().await; // This node is stopping; the driver says so.
         }
@@ -309,7 +311,7 @@ impl Cluster {
 
     /// Returns whether there is time for another try: at a new leader at once, at the same one a little
     /// later.
-    async fn pause(&self, led: Led, deadline: Instant) -> bool {
+    async fn pause(&self, led: LeaderTerm, deadline: Instant) -> bool {
         let soon = async {
             match self.led().0 {
                 Some(_) => tokio::time::sleep(jittered(PAUSE)).await,
@@ -339,32 +341,32 @@ impl Cluster {
     }
 
     /// Returns the leader, unless nobody or this node is believed to be it.
-    fn other(&self, leader: Option<NodeId>) -> Result<NodeId, Again> {
+    fn other(&self, leader: Option<NodeId>) -> Result<NodeId, Retry> {
         let own = self.driver.progress().borrow().node;
-        leader.filter(|leader| *leader != own).ok_or_else(|| Again::Soon(no_leader()))
+        leader.filter(|leader| *leader != own).ok_or_else(|| Retry::Soon(no_leader()))
     }
 }
 
 const OUTCOME_UNKNOWN: &str = "OUTCOME_UNKNOWN";
-/// This names a rehearsal where a write has its id.
-const REHEARSAL: &str = "rehearsal";
-const REHEARSAL_WITH_ID: &str = "options.request_id must be empty with options.validate_only: a \
+/// The request id of a dry run.
+const DRY_RUN_ID: &str = "rehearsal";
+const DRY_RUN_WITH_ID: &str = "options.request_id must be empty with options.validate_only: a \
     node that knows no rehearsals refuses that, and would carry out a write with an id";
 /// A node that was taken for the leader answers with this reason.
 pub(super) const NOT_LEADER: &str = "NOT_LEADER";
 
 /// Returns what to do after the leader, or the connection to it, answered a write with `status`.
-fn after(status: &tonic::Status) -> Again {
+fn after(status: &tonic::Status) -> Retry {
     let failure = Failure::from_peer(status);
     match status.code() {
-        Code::Unavailable if failure.reason == NOT_LEADER => Again::Soon(no_leader()),
+        Code::Unavailable if failure.reason == NOT_LEADER => Retry::Soon(no_leader()),
         // The connection broke, or it took too long: the leader may have it.
         Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown => {
-            Again::Soon(outcome_unknown())
+            Retry::Soon(outcome_unknown())
         }
         // A node always says why: this comes from the transport, with a reset stream maybe.
-        _ if failure.reason == NO_REASON => Again::Soon(outcome_unknown()),
-        _ => Again::No(failure),
+        _ if failure.reason == NO_REASON => Retry::Soon(outcome_unknown()),
+        _ => Retry::No(failure),
     }
 }
 
@@ -398,13 +400,13 @@ mod tests {
     #[test]
     fn a_status_of_the_transport_leaves_the_outcome_unknown() {
         for code in [Code::Internal, Code::ResourceExhausted, Code::Unavailable, Code::Cancelled] {
-            let Again::Soon(failure) = after(&Status::new(code, "h2 broke")) else {
+            let Retry::Soon(failure) = after(&Status::new(code, "h2 broke")) else {
                 panic!("{code:?} was taken for a refusal");
             };
             assert_eq!(failure.reason, OUTCOME_UNKNOWN);
         }
-        assert!(matches!(after(&Failure::overloaded().into()), Again::No(_)));
+        assert!(matches!(after(&Failure::overloaded().into()), Retry::No(_)));
         let not_leader = Failure::unavailable(NOT_LEADER, "ask another one").into();
-        assert!(matches!(after(&not_leader), Again::Soon(f) if f.reason == "NO_QUORUM"));
+        assert!(matches!(after(&not_leader), Retry::Soon(f) if f.reason == "NO_QUORUM"));
     }
 }

@@ -1,4 +1,4 @@
-//! `Compliance`: what countries ask for, and what tenants have shown.
+//! `Compliance`: the regulatory requirements of countries, and the records that tenants supplied.
 
 use control_core::replica::Replica;
 use proto::control::compliance_server::Compliance;
@@ -58,11 +58,11 @@ impl Compliance for Api {
         answer("Compliance.ListRequirements", async {
             let (_, r) = authorise(request)?;
             let freshness = r.freshness()?;
-            let look = move |replica: &Replica| {
+            let inspect = move |replica: &Replica| {
                 let all = replica.state().requirements();
                 all.filter(|rule| fits(&r.country, &rule.country)).collect::<Vec<_>>()
             };
-            let (requirements, header) = self.0.cluster.read(freshness, look).await?;
+            let (requirements, header) = self.0.cluster.read(freshness, inspect).await?;
             Ok(ListRequirementsResponse { header: Some(header), requirements })
         })
         .await
@@ -100,11 +100,11 @@ impl Compliance for Api {
         answer("Compliance.ListPolicies", async {
             let (_, r) = authorise(request)?;
             let freshness = r.freshness()?;
-            let look = move |replica: &Replica| {
+            let inspect = move |replica: &Replica| {
                 let all = replica.state().number_policies();
                 all.filter(|rule| fits(&r.country, &rule.country)).collect::<Vec<_>>()
             };
-            let (policies, header) = self.0.cluster.read(freshness, look).await?;
+            let (policies, header) = self.0.cluster.read(freshness, inspect).await?;
             Ok(ListNumberPoliciesResponse { header: Some(header), policies })
         })
         .await
@@ -142,11 +142,11 @@ impl Compliance for Api {
     ) -> Answer<GetComplianceRecordResponse> {
         answer("Compliance.GetRecord", async {
             let (_, r) = authorise(request)?;
-            let look = {
+            let inspect = {
                 let id = r.record_id.clone();
                 move |replica: &Replica| replica.state().compliance_record(&id)
             };
-            let (record, header) = self.0.cluster.read(r.freshness()?, look).await?;
+            let (record, header) = self.0.cluster.read(r.freshness()?, inspect).await?;
             let missing = || Failure::not_found(format!("record {:?} is not known", r.record_id));
             let record = Some(record.ok_or_else(missing)?);
             Ok(GetComplianceRecordResponse { header: Some(header), record })
@@ -162,12 +162,13 @@ impl Compliance for Api {
             let (_, r) = authorise(request)?;
             let freshness = r.freshness()?;
             let limit = page(r.page_size, 100, 1_000)?;
-            let look = move |replica: &Replica| {
+            let inspect = move |replica: &Replica| {
                 let all = replica.state().compliance_records(given(&r.page_token));
                 let wanted = |one: &ComplianceRecord| fits(&r.tenant, &one.tenant);
                 paged(all, wanted, limit, |one| one.record_id.clone())
             };
-            let ((records, next_page_token), header) = self.0.cluster.read(freshness, look).await?;
+            let ((records, next_page_token), header) =
+                self.0.cluster.read(freshness, inspect).await?;
             Ok(ListComplianceRecordsResponse { header: Some(header), records, next_page_token })
         })
         .await

@@ -1,5 +1,5 @@
-//! Keeps the service of a tenant to what is the tenant's. The gate judges what a message names; whose
-//! a number is and what a tenant was given, only the state knows.
+//! Confines a tenant's service to that tenant's resources. The gate checks the names in a message; only the
+//! state knows who owns a number and what a tenant was granted.
 
 use control_core::level::PROGRAMS;
 use control_core::replica::Replica;
@@ -36,7 +36,7 @@ impl Api {
         // More than these are refused for their count.
         let candidates: Vec<_> =
             kind.candidates().iter().take(control_core::command::LIST_MAX).cloned().collect();
-        let look = move |replica: &Replica| {
+        let inspect = move |replica: &Replica| {
             let foreign = candidates.iter().find(|way| !replica.state().is_given(&tenant, way));
             // Until an upgrade is complete, no tenant can be given anything.
             let target = foreign.filter(|_| replica.feature_level() >= PROGRAMS)?.target();
@@ -45,7 +45,7 @@ impl Api {
                  put --trunks`, or makes an app with --tenant"
             ))
         };
-        let (refusal, _) = self.0.cluster.read(Freshness::Linearizable, look).await?;
+        let (refusal, _) = self.0.cluster.read(Freshness::Linearizable, inspect).await?;
         refusal.map_or(Ok(()), |why| Err(Failure::forbidden(why)))
     }
 
@@ -63,7 +63,7 @@ impl Api {
         let e164 = e164.to_owned();
         let principal = caller.principal();
         let named = expect.as_ref().map_or(0, |expect| expect.generation);
-        let look = move |replica: &Replica| {
+        let inspect = move |replica: &Replica| {
             let number = replica.state().number(&e164).unwrap_or_default();
             let owner = format!("tenants/{}", number.tenant);
             let is_foreign = !number.tenant.is_empty()
@@ -79,7 +79,7 @@ impl Api {
             // A request that is sent again after it freed the number must be the same command.
             Ok(number.generation.saturating_sub(u64::from(number.tenant.is_empty())))
         };
-        let generation = self.0.cluster.read(Freshness::Linearizable, look).await?.0?;
+        let generation = self.0.cluster.read(Freshness::Linearizable, inspect).await?.0?;
         if named == 0 {
             // A number that never had an owner must match none, and 0 would match all.
             expect.get_or_insert_default().generation =

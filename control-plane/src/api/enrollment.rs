@@ -16,7 +16,7 @@ use tonic::{Code, Request};
 use super::read::Freshness;
 use super::{Answer, Api, Failure, answer, authorise, holder};
 use crate::pki::signer::Order;
-use crate::pki::{Requested, SignError};
+use crate::pki::{SignError, VerifiedCsr};
 
 #[tonic::async_trait]
 impl Enrollment for Api {
@@ -24,10 +24,10 @@ impl Enrollment for Api {
         answer("Enrollment.Join", async {
             self.issuing()?;
             let JoinRequest { secret, csr } = request.into_inner();
-            let requested = Requested::read(&csr)?;
+            let requested = VerifiedCsr::read(&csr)?;
             let secret_sha256 = Sha256::digest(&secret).to_vec();
             let key_sha256 = requested.key_sha256();
-            self.look_at_token(&secret_sha256, &key_sha256).await?;
+            self.check_redeemable(&secret_sha256, &key_sha256).await?;
             let token = self.redeem(secret_sha256, key_sha256).await?;
             let identity = identity_of(&self.0.mesh, &token)?;
             tracing::info!(
@@ -45,7 +45,7 @@ impl Enrollment for Api {
             // So a revocation that this node has yet to hear of ends the new certificate too.
             let first_issued_ms = holder(request.extensions())?.first_issued_ms;
             let (caller, request) = authorise(request)?;
-            Requested::read(&request.csr)?;
+            VerifiedCsr::read(&request.csr)?;
             let answer = self.certificate(&caller, request.csr, first_issued_ms).await?;
             tracing::info!(identity = caller.to_uri(), "a certificate was renewed");
             Ok(answer)
@@ -56,10 +56,10 @@ impl Enrollment for Api {
 
 impl Api {
     /// Refuses what cannot be redeemed, without writing.
-    async fn look_at_token(&self, secret_sha256: &[u8], key: &[u8]) -> Result<(), Failure> {
+    async fn check_redeemable(&self, secret_sha256: &[u8], key: &[u8]) -> Result<(), Failure> {
         let id = token_id(secret_sha256);
-        let look = move |replica: &Replica| replica.state().token(&id);
-        let (token, header) = self.0.cluster.read(Freshness::Linearizable, look).await?;
+        let inspect = move |replica: &Replica| replica.state().token(&id);
+        let (token, header) = self.0.cluster.read(Freshness::Linearizable, inspect).await?;
         let refused =
             |reason: &str, message: &str| Failure::new(Code::PermissionDenied, reason, message);
         let token = token.filter(|token| token.secret_sha256 == secret_sha256).ok_or_else(|| {

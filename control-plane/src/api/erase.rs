@@ -41,7 +41,7 @@ impl Api {
         } else if erasure.begin {
             self.0.reads.note(&caller, "people/records");
         }
-        let report = self.asked(pop_id, About::Erasure(erasure)).await?.document;
+        let report = self.ask_pop(pop_id, About::Erasure(erasure)).await?.document;
         if changes && let Ok(Report { records, left, unread }) = serde_json::from_str(&report) {
             let action = if left == 0 && unread.is_empty() { "erased" } else { "erased_in_part" };
             self.write_row(Read { action: action.into(), count: records, ..row }).await?;

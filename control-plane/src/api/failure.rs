@@ -21,7 +21,7 @@ use crate::driver::Stopped;
 /// ErrorInfo.domain says whose reasons these are.
 pub(super) const DOMAIN: &str = "voxmesh";
 
-/// This lists what the caller can do, by reason. One that is not here has its fix in the message only.
+/// What the caller can do, by reason. A reason that is not listed has its fix in the message only.
 const FIXES: &[(&str, &str)] = &[
     ("ALREADY_EXISTS", "choose another id, or change the one that is there"),
     ("BEHIND", "ask another control node"),
@@ -224,11 +224,11 @@ impl From<Stopped> for Failure {
     }
 }
 
-/// This stands for the reason of a status that has none: the transport made it, not a node.
+/// The reason given to a status that has none: the transport made it, not a node.
 pub(super) const NO_REASON: &str = "PEER";
-/// This metadata key holds the reason.
+/// The metadata key of the reason.
 pub(super) const REASON: &str = "voxmesh-reason";
-/// This metadata key holds the fact of that name. A process that was fenced by verdict may register anew.
+/// The metadata key of the fact of that name. A process that was fenced by verdict may register again.
 const VERDICT: &str = "voxmesh-verdict";
 
 impl From<Failure> for Status {

@@ -52,12 +52,12 @@ impl Cluster for Api {
     ) -> Answer<ListMembersResponse> {
         answer("Cluster.ListMembers", async {
             let (_, request) = authorise(request)?;
-            let look = |replica: &Replica| {
+            let inspect = |replica: &Replica| {
                 let state = replica.state();
                 let members: Vec<ClusterMember> = state.members().collect();
                 (members, state.conf().is_joint(), replica.feature_level())
             };
-            let (found, header) = self.0.cluster.read(request.freshness()?, look).await?;
+            let (found, header) = self.0.cluster.read(request.freshness()?, inspect).await?;
             let (members, joint, feature_level) = found;
             Ok(ListMembersResponse { header: Some(header), members, joint, feature_level })
         })
@@ -114,14 +114,14 @@ impl Api {
             _ => None,
         });
         let named: Vec<u64> = named.collect();
-        let look = move |replica: &Replica| {
+        let inspect = move |replica: &Replica| {
             let state = replica.state();
             // Until the first leader has written them, nobody has a record.
             state.members().next()?;
             let conf = state.conf();
             named.into_iter().find(|id| conf.contains(*id) && state.member(*id).is_none())
         };
-        let (Some(id), _) = self.0.cluster.read(Freshness::Local, look).await? else {
+        let (Some(id), _) = self.0.cluster.read(Freshness::Local, inspect).await? else {
             return Ok(());
         };
         let message = format!(

@@ -85,7 +85,7 @@ struct Shared {
     /// Other nodes came with these data directories.
     incarnations: Mutex<BTreeMap<NodeId, String>>,
     inbox: Arc<Inbox>,
-    /// This limits how many backups run at once.
+    /// Limits how many backups run at once.
     backups: Arc<Semaphore>,
     stop: signal::Receiver<bool>,
 }
@@ -109,7 +109,7 @@ pub struct Parts {
     /// Other nodes are known to have these data directories.
     pub incarnations: BTreeMap<NodeId, String>,
     pub inbox: Inbox,
-    /// This turns true when long streams have to end.
+    /// Becomes true when long streams have to end.
     pub stop: signal::Receiver<bool>,
 }
 

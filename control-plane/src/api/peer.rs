@@ -25,7 +25,7 @@ use super::{Answer, Api, Failure, answer, caller};
 use crate::driver::{Proposed, wall_ms};
 use crate::telemetry::{self, PeerDrop};
 
-/// This many answers may wait for a member.
+/// Answers that may wait for a member.
 const ACKS: usize = 256;
 
 type Acks = Pin<Box<dyn Stream<Item = Result<RaftAck, Status>> + Send>>;
@@ -104,7 +104,7 @@ impl Peer for Api {
             let caller = caller(request.extensions())?;
             let JoinRequest { member, group } = request.into_inner();
             super::cluster::check_group(group)?;
-            self.let_in(&caller, member.unwrap_or_default()).await?;
+            self.admit_learner(&caller, member.unwrap_or_default()).await?;
             let members = self.0.cluster.driver().members().borrow().to_vec();
             Ok(JoinResponse { members })
         })
@@ -198,7 +198,7 @@ impl Api {
     }
 
     /// Lets a new node in as a learner, or recognises one that was let in before.
-    async fn let_in(&self, caller: &Identity, member: ClusterMember) -> Result<(), Failure> {
+    async fn admit_learner(&self, caller: &Identity, member: ClusterMember) -> Result<(), Failure> {
         let id = member.node_id;
         if caller.name != id.to_string() || member.incarnation.is_empty() {
             return Err(Failure::invalid("member.node_id or incarnation is not the caller's"));
@@ -230,7 +230,8 @@ impl Api {
         acks: mpsc::Sender<Result<RaftAck, Status>>,
     ) {
         let mut stop = self.0.stop.clone();
-        let (mut admitted, mut told_low) = (false, false);
+        let mut admitted = false;
+        let mut reported_low = false;
         loop {
             let frame = tokio::select! {
                 frame = frames.message() => frame,
@@ -248,7 +249,7 @@ impl Api {
             admitted = true;
             // An import could fill the disk before the next ping.
             let storage_low = self.0.cluster.driver().health().is_low();
-            let changed = std::mem::replace(&mut told_low, storage_low) != storage_low;
+            let changed = std::mem::replace(&mut reported_low, storage_low) != storage_low;
             let ended = match taken.map(|ack| ack.or_else(|| changed.then(RaftAck::default))) {
                 Ok(None) => false,
                 // This fails when the peer is gone, or takes no answers.

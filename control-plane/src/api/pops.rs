@@ -139,7 +139,7 @@ impl Pops for Api {
                 ));
             }
             self.admit_history(&caller, &about)?;
-            Ok(AskPopResponse { answer: Some(self.asked(pop_id, about).await?) })
+            Ok(AskPopResponse { answer: Some(self.ask_pop(pop_id, about).await?) })
         })
         .await
     }
@@ -152,7 +152,7 @@ impl Pops for Api {
                 return Err(Failure::invalid(problem));
             }
             let lift = LiftBan { address, principal: caller.principal() };
-            Ok(LiftBanResponse { answer: Some(self.asked(pop_id, About::LiftBan(lift)).await?) })
+            Ok(LiftBanResponse { answer: Some(self.ask_pop(pop_id, About::LiftBan(lift)).await?) })
         })
         .await
     }
@@ -168,7 +168,7 @@ impl Pops for Api {
                     .map_err(|error| Failure::invalid(format!("trunk_id {trunk_id:?} {error}")))?;
             }
             let abort = AbortTakeover { trunk_id, principal: caller.principal() };
-            let answer = self.asked(pop_id, About::AbortTakeover(abort)).await?;
+            let answer = self.ask_pop(pop_id, About::AbortTakeover(abort)).await?;
             Ok(AbortTakeoverResponse { answer: Some(answer) })
         })
         .await
@@ -194,7 +194,7 @@ impl Api {
         Ok(SteerPopResponse { header: Some(header), pop: Some(pop) })
     }
 
-    pub(super) async fn asked(&self, pop_id: String, about: About) -> Result<PopAnswer, Failure> {
+    pub(super) async fn ask_pop(&self, pop_id: String, about: About) -> Result<PopAnswer, Failure> {
         let question = PopQuestion { number: 0, about: Some(about) };
         let unavailable = |reason: &str, message: String| {
             let failure = Failure::unavailable(reason, message);
@@ -250,7 +250,7 @@ async fn next(asked: &mut Option<(u64, mpsc::Receiver<PopQuestion>)>) -> Option<
 }
 
 enum StreamEnd {
-    /// This node stops, or refused them.
+    /// The node is stopping, or refused the heartbeats.
     Ours,
     /// The POP ended it in order.
     Goodbye,
@@ -346,11 +346,11 @@ impl HeartStream {
         }
         let cluster = &self.api.0.cluster;
         let pop_id = self.pop_id.clone();
-        let look = move |replica: &control_core::replica::Replica| {
+        let inspect = move |replica: &control_core::replica::Replica| {
             let state = replica.state();
             (state.pop(&pop_id), state.revision())
         };
-        let (named, revision) = cluster.driver().query(look).await?;
+        let (named, revision) = cluster.driver().query(inspect).await?;
         if self.is_child && named.as_ref().is_some_and(|pop| !pop.runs_apps) {
             return Err(Failure::forbidden(format!("\"{}\" is a POP of its own", self.pop_id)));
         }

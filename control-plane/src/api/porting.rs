@@ -44,11 +44,11 @@ impl Porting for Api {
     async fn get(&self, request: Request<GetPortOrderRequest>) -> Answer<PortOrderResponse> {
         answer("Porting.Get", async {
             let (_, r) = authorise(request)?;
-            let look = {
+            let inspect = {
                 let id = r.port_order_id.clone();
                 move |replica: &Replica| replica.state().port_order(&id)
             };
-            let (order, header) = self.0.cluster.read(r.freshness()?, look).await?;
+            let (order, header) = self.0.cluster.read(r.freshness()?, inspect).await?;
             let missing =
                 || Failure::not_found(format!("port order {:?} is not known", r.port_order_id));
             let order = Some(order.ok_or_else(missing)?);
@@ -67,7 +67,7 @@ impl Porting for Api {
             let limit = page(r.page_size, 100, 1_000)?;
             let state = PortState::try_from(r.state)
                 .map_err(|_| Failure::invalid(format!("state {} is unknown", r.state)))?;
-            let look = move |replica: &Replica| {
+            let inspect = move |replica: &Replica| {
                 let orders = replica.state().port_orders(given(&r.page_token));
                 let wanted = |order: &PortOrder| {
                     (r.tenant.is_empty() || order.tenant == r.tenant)
@@ -75,7 +75,8 @@ impl Porting for Api {
                 };
                 paged(orders, wanted, limit, |order| order.port_order_id.clone())
             };
-            let ((orders, next_page_token), header) = self.0.cluster.read(freshness, look).await?;
+            let ((orders, next_page_token), header) =
+                self.0.cluster.read(freshness, inspect).await?;
             Ok(ListPortOrdersResponse { header: Some(header), orders, next_page_token })
         })
         .await

@@ -59,14 +59,14 @@ reads! {
 impl Freshness {
     /// The options win over the old field.
     pub(super) fn of(consistency: i32, options: Option<&ReadOptions>) -> Result<Self, Failure> {
-        let (name, asked) = match options {
+        let (name, requested) = match options {
             Some(options) => ("read.consistency", options.consistency),
             None => ("consistency", consistency),
         };
         let options = options.copied().unwrap_or_default();
-        let asked = ReadConsistency::try_from(asked)
-            .map_err(|_| Failure::invalid(format!("{name} {asked} is unknown: 0 to 3")))?;
-        match asked {
+        let requested = ReadConsistency::try_from(requested)
+            .map_err(|_| Failure::invalid(format!("{name} {requested} is unknown: 0 to 3")))?;
+        match requested {
             ReadConsistency::Linearizable => Ok(Self::Linearizable),
             ReadConsistency::Local => Ok(Self::Local),
             ReadConsistency::AtLeastRevision => match options.min_revision {
@@ -89,11 +89,11 @@ impl Freshness {
 }
 
 /// Returns the page size that was asked for, or `usual` for 0.
-pub(super) fn page(asked: u32, usual: u32, most: u32) -> Result<usize, Failure> {
-    match asked {
+pub(super) fn page(requested: u32, usual: u32, most: u32) -> Result<usize, Failure> {
+    match requested {
         0 => Ok(usual as usize),
-        asked if asked <= most => Ok(asked as usize),
-        _ => Err(Failure::invalid(format!("page_size {asked} is more than {most}"))),
+        requested if requested <= most => Ok(requested as usize),
+        _ => Err(Failure::invalid(format!("page_size {requested} is more than {most}"))),
     }
 }
 

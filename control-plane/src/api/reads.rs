@@ -24,7 +24,7 @@ const DENIAL_PLACES: usize = 32;
 const TURNS_PER_DENIAL: usize = 12;
 /// One principal gets this many rows in a write, so that it hides nobody else.
 const PLACES_EACH: usize = 4;
-/// This stands for all that has no place of its own.
+/// The subject of everything that has no entry of its own.
 const OTHERS: &str = "others";
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,7 +34,7 @@ struct Subject {
     resource: String,
 }
 
-/// This counts by subject. What finds no place loses its details, never its count.
+/// Counts by subject. What does not fit loses its details, never its count.
 #[derive(Default)]
 struct Tally(BTreeMap<Subject, u64>);
 
@@ -71,7 +71,7 @@ impl Tally {
     }
 }
 
-/// This holds what happened since the last write.
+/// What happened since the last write.
 #[derive(Default)]
 pub(super) struct Reads(Mutex<Waiting>);
 

@@ -80,7 +80,7 @@ impl Router {
         }
     }
 
-    /// This is asked before the body is read: nobody sends megabytes to be told no.
+    /// Runs before the body is read, so that nobody sends megabytes only to be refused.
     fn admit(&self, request: &mut http::Request<Body>) -> Result<(), Failure> {
         let row = access::row(request.uri().path()).ok_or_else(|| {
             let message = "this node has no such method: it may be older than you";

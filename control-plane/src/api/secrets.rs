@@ -11,7 +11,7 @@ use super::Failure;
 pub(super) struct Audience {
     /// The name comes from the POP's certificate.
     pop: String,
-    /// This stands for a password that callers must know.
+    /// Placeholder for a password that callers must know.
     decoy: String,
 }
 

@@ -1,7 +1,8 @@
 //! Where numbers belong when they come in: country, area and type by the numbering plans.
 //!
-//! This is done here, before a command is proposed, and written into it: replicas of two versions with
-//! different plans still agree. What the caller says is kept; what it leaves open is filled in.
+//! The lookup happens before a command is proposed, and its result is written into the command, so that
+//! replicas of two versions with different plans still agree. Values that the caller gives are kept; the
+//! others are filled in.
 
 use control_core::command::{IMPORT_MAX, check_block};
 use proto::control::{Block, ImportNumbersRequest, NumberType, Shelf, Tag};

@@ -36,11 +36,11 @@ impl Tenants for Api {
     async fn get(&self, request: Request<GetTenantRequest>) -> Answer<TenantResponse> {
         answer("Tenants.Get", async {
             let (_, r) = authorise(request)?;
-            let look = {
+            let inspect = {
                 let tenant = r.tenant.clone();
                 move |replica: &Replica| replica.state().tenant(&tenant)
             };
-            let (tenant, header) = self.0.cluster.read(r.freshness()?, look).await?;
+            let (tenant, header) = self.0.cluster.read(r.freshness()?, inspect).await?;
             let missing = || Failure::not_found(format!("tenant {:?} is not known", r.tenant));
             let tenant = Some(tenant.ok_or_else(missing)?);
             Ok(TenantResponse { header: Some(header), tenant })
@@ -53,11 +53,12 @@ impl Tenants for Api {
             let (_, r) = authorise(request)?;
             let freshness = r.freshness()?;
             let limit = page(r.page_size, 100, 1_000)?;
-            let look = move |replica: &Replica| {
+            let inspect = move |replica: &Replica| {
                 let tenants = replica.state().tenants(given(&r.page_token));
                 paged(tenants, |_| true, limit, |tenant| tenant.tenant.clone())
             };
-            let ((tenants, next_page_token), header) = self.0.cluster.read(freshness, look).await?;
+            let ((tenants, next_page_token), header) =
+                self.0.cluster.read(freshness, inspect).await?;
             Ok(ListTenantsResponse { header: Some(header), tenants, next_page_token })
         })
         .await

@@ -45,11 +45,11 @@ impl Tokens for Api {
     async fn list(&self, request: Request<ListTokensRequest>) -> Answer<ListTokensResponse> {
         answer("Tokens.List", async {
             let (_, request) = authorise(request)?;
-            let look = |replica: &Replica| {
+            let inspect = |replica: &Replica| {
                 let public = |token| Token { secret_sha256: Vec::new(), ..token };
                 replica.state().tokens().map(public).collect::<Vec<_>>()
             };
-            let (tokens, header) = self.0.cluster.read(request.freshness()?, look).await?;
+            let (tokens, header) = self.0.cluster.read(request.freshness()?, inspect).await?;
             Ok(ListTokensResponse { header: Some(header), tokens })
         })
         .await
@@ -102,8 +102,8 @@ impl Api {
             return Ok(request.region.clone());
         }
         let name = request.name.clone();
-        let look = move |replica: &Replica| replica.state().pop(&name);
-        let pop = self.0.cluster.driver().query(look).await?;
+        let inspect = move |replica: &Replica| replica.state().pop(&name);
+        let pop = self.0.cluster.driver().query(inspect).await?;
         pop.map(|pop| pop.region).ok_or_else(|| {
             let message = format!("region is empty, and there is no POP {} yet", request.name);
             Failure::invalid(message)

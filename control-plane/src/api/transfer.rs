@@ -28,7 +28,7 @@ pub(super) type BackupParts = Pin<Box<dyn Stream<Item = Result<BackupPart, Statu
 pub(super) const HAVES: usize = 2 * WINDOW;
 /// Further backups wait.
 pub(super) const BACKUPS_MAX: usize = 2;
-/// This many pieces of a backup may wait to be sent.
+/// Pieces of a backup that may wait to be sent.
 pub(super) const PIECES: usize = 2;
 /// The sender hears so often that the file is being read.
 const STILL_HERE: Duration = Duration::from_secs(2);

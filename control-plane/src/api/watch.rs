@@ -35,7 +35,7 @@ const CATCH_UP: Duration = Duration::from_secs(5);
 const PART: usize = 500;
 /// A part ends once it has so many bytes: far below the 4 MiB that clients take.
 const PART_BYTES: usize = 512 * 1024;
-/// This many messages may wait for a client. Then it is the client's turn.
+/// Messages that may wait for a client before the watch pauses.
 const WAITING: usize = 4;
 
 /// Clients are sent away after this many marks in a row without a leader, which outlasts any election.
@@ -78,8 +78,8 @@ struct Watcher {
     changes: mpsc::Sender<Result<WatchResponse, Status>>,
 }
 
-/// This counts marks in a row without a leader. A node that is cut off knows of no change any more, and would
-/// keep its clients from those that do.
+/// Consecutive marks without a leader. A node that is cut off learns of no more changes, and would keep its
+/// clients from nodes that do.
 #[derive(Default)]
 struct Leaderless(u32);
 
@@ -199,7 +199,7 @@ impl Watcher {
         }
         // The snapshot is looked for again when it is our turn: of all that came at once, the first one takes
         // it.
-        let look = move |replica: &Replica| {
+        let inspect = move |replica: &Replica| {
             hub.recent_snapshot(Instant::now()).unwrap_or_else(|| {
                 let state = replica.state();
                 let revision = replica.state().revision();
@@ -209,7 +209,7 @@ impl Watcher {
                 snapshot
             })
         };
-        Ok(self.api.0.cluster.driver().query(look).await?)
+        Ok(self.api.0.cluster.driver().query(inspect).await?)
     }
 
     async fn send(&self, mut item: Item) -> Result<(), End> {

@@ -1,4 +1,4 @@
-//! Writes by what they come to.
+//! Helpers for writes, one for each type of outcome.
 
 use proto::control::{
     Number, NumberResponse, NumbersChangedResponse, PortOrderResponse, ReservationResponse,

@@ -14,8 +14,8 @@ use crate::rescue::{MANIFEST, Manifest};
 /// Writes a backup that is in a directory; never over another one.
 pub async fn put_backup(store: &Store, dir: &Path) -> Result<()> {
     check_free(store).await?;
-    let said = || dir.display().to_string();
-    for entry in fs::read_dir(dir).with_context(said)? {
+    let context = || dir.display().to_string();
+    for entry in fs::read_dir(dir).with_context(context)? {
         let path = entry?.path();
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
         let name = name.filter(|name| name != MANIFEST);
@@ -24,7 +24,7 @@ pub async fn put_backup(store: &Store, dir: &Path) -> Result<()> {
         }
     }
     // With it the backup is whole.
-    let manifest = fs::read(dir.join(MANIFEST)).with_context(said)?;
+    let manifest = fs::read(dir.join(MANIFEST)).with_context(context)?;
     store.put(MANIFEST, manifest).await
 }
 

@@ -134,26 +134,26 @@ fn write_segment(dir: &Path, segment: &Segment, text: &[u8]) -> Result<Segment> 
     Ok(Segment { path, ..*segment })
 }
 
-/// This yields the entries of a segment one by one and checks every byte. What is damaged ends it with an
-/// error; what comes before is good.
+/// An iterator over the entries of a segment that checks every byte. Damage ends it with an error; the
+/// entries before that are good.
 struct Entries<'a> {
     segment: &'a Segment,
     bytes: Bytes,
-    /// This entry comes next.
+    /// The index of the next entry.
     next: u64,
     ended: bool,
 }
 
 impl<'a> Entries<'a> {
     fn of(segment: &'a Segment, cluster: &str, opening: Option<&Opening>) -> Result<Self> {
-        let said = || segment.path.display().to_string();
+        let context = || segment.path.display().to_string();
         let mut bytes = Vec::new();
         match opening {
             Some(opening) => opening.open(&segment.path, &segment.label(cluster), &mut bytes)?,
-            None => bytes = fs::read(&segment.path).with_context(said)?,
+            None => bytes = fs::read(&segment.path).with_context(context)?,
         }
         let Some(rest) = bytes.strip_prefix(MAGIC.as_slice()) else {
-            bail!("{} is damaged: it does not begin as a part of the log does", said());
+            bail!("{} is damaged: it does not begin as a part of the log does", context());
         };
         let begins = bytes.len() - rest.len();
         let bytes = Bytes::from(bytes).slice(begins..);

@@ -162,12 +162,12 @@ impl Place {
         let oldest = kept.first().map_or(0, |(index, _)| *index);
         let old = contents.segments.iter().filter(|segment| segment.last <= oldest);
         let mut old = old.map(|segment| &segment.path);
-        let said = |path: &PathBuf| path.display().to_string();
+        let context = |path: &PathBuf| path.display().to_string();
         match &self.site {
             Site::Directory(_) => {
-                old.try_for_each(|path| fs::remove_file(path).with_context(|| said(path)))
+                old.try_for_each(|path| fs::remove_file(path).with_context(|| context(path)))
             }
-            Site::Bucket(store) => store.remove(old.map(said).collect()).await,
+            Site::Bucket(store) => store.remove(old.map(context).collect()).await,
         }
     }
 

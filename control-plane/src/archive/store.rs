@@ -31,12 +31,12 @@ const RETRY: Duration = Duration::from_secs(180);
 pub struct Store {
     store: AmazonS3,
     prefix: String,
-    said: String,
+    url: String,
 }
 
 impl std::fmt::Display for Store {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.said)
+        f.write_str(&self.url)
     }
 }
 
@@ -51,16 +51,16 @@ impl Store {
     /// Asks nothing of it yet.
     pub fn open(bucket: &str, prefix: &str) -> Result<Self> {
         let target = Target::Bucket { bucket: bucket.to_owned(), prefix: prefix.to_owned() };
-        let said = target.to_string();
+        let url = target.to_string();
         let retry = RetryConfig { max_retries: RETRIES, retry_timeout: RETRY, ..<_>::default() };
         let store = mesh_storage::bucket::open(bucket, retry)
-            .map_err(|error| anyhow!("{said}: {error:#}"))?;
-        Ok(Self { store, prefix: prefix.to_owned(), said })
+            .map_err(|error| anyhow!("{url}: {error:#}"))?;
+        Ok(Self { store, prefix: prefix.to_owned(), url })
     }
 
     pub fn below(self, name: &str) -> Self {
         let prefix = if self.prefix.is_empty() { String::new() } else { self.prefix + "/" };
-        Self { prefix: prefix + name, said: format!("{}/{name}", self.said), ..self }
+        Self { prefix: prefix + name, url: format!("{}/{name}", self.url), ..self }
     }
 
     /// Lists all objects, by name.
@@ -102,9 +102,9 @@ impl Store {
 
     /// Writes a file as an object, whole or not at all.
     pub async fn put_file(&self, name: &str, from: &FilePath) -> Result<()> {
-        let said = || from.display().to_string();
-        if from.metadata().with_context(said)?.len() <= PART_BYTES {
-            return self.put(name, std::fs::read(from).with_context(said)?).await;
+        let context = || from.display().to_string();
+        if from.metadata().with_context(context)?.len() <= PART_BYTES {
+            return self.put(name, std::fs::read(from).with_context(context)?).await;
         }
         let id = self.store.create_multipart(&self.path(name)).await;
         let id = id.with_context(|| self.failed(&format!("take {name}")))?;
@@ -121,14 +121,14 @@ impl Store {
     }
 
     async fn put_parts(&self, name: &str, id: &MultipartId, from: &FilePath) -> Result<()> {
-        let said = || from.display().to_string();
+        let context = || from.display().to_string();
         let failed = || self.failed(&format!("take {name}"));
-        let file = File::open(from).with_context(said)?;
+        let file = File::open(from).with_context(context)?;
         let path = self.path(name);
         let mut parts = Vec::new();
         loop {
             let mut part = Vec::new();
-            if (&file).take(PART_BYTES).read_to_end(&mut part).with_context(said)? == 0 {
+            if (&file).take(PART_BYTES).read_to_end(&mut part).with_context(context)? == 0 {
                 break;
             }
             let put = self.store.put_part(&path, id, parts.len(), part.into()).await;
@@ -163,14 +163,14 @@ impl Store {
     /// Reads an object into a new file.
     pub async fn get_file(&self, name: &str, to: &FilePath) -> Result<()> {
         let failed = || self.failed(&format!("give {name}"));
-        let said = || to.display().to_string();
+        let context = || to.display().to_string();
         let got = self.store.get(&self.path(name)).await.with_context(failed)?;
-        let mut file = File::create_new(to).with_context(said)?;
+        let mut file = File::create_new(to).with_context(context)?;
         let mut pieces = got.into_stream();
         while let Some(piece) = pieces.next().await {
-            file.write_all(&piece.with_context(failed)?).with_context(said)?;
+            file.write_all(&piece.with_context(failed)?).with_context(context)?;
         }
-        file.sync_all().with_context(said)
+        file.sync_all().with_context(context)
     }
 
     /// Removes objects, a thousand with one request.
@@ -191,7 +191,7 @@ impl Store {
     fn failed(&self, what: &str) -> String {
         format!(
             "{} cannot {what}: check the bucket, its rights, AWS_ENDPOINT_URL and AWS_REGION",
-            self.said
+            self.url
         )
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! After a start it goes on where the files end: the last one is verified, a line that was torn by
 //! a crash is cut off, and rows that came meanwhile follow. Rows that left the state before they
-//! were written are a gap: it is said, counted, and `verify` finds it. A file that does not fit the
+//! were written are a gap: it is logged, counted, and `verify` finds it. A file that does not fit the
 //! chain is left as it is, and nothing is written: somebody changed it.
 
 use std::fs::{File, OpenOptions};
@@ -201,8 +201,8 @@ mod tests {
         let node = member(home.path(), "control/1");
         let trust = Trust::read(&node.ca).unwrap();
         let refused = |why: &str| {
-            let said = format!("{:#}", head::verify(&dir, &trust).unwrap_err());
-            assert!(said.contains(why), "{said}");
+            let error = format!("{:#}", head::verify(&dir, &trust).unwrap_err());
+            assert!(error.contains(why), "{error}");
         };
         Files::open(config(home.path())).unwrap().append(rows[..8].to_vec()).unwrap();
         refused("no signed head");

@@ -63,7 +63,7 @@ async fn watch(driver: Driver, exported: Arc<AtomicU64>) {
     }
 }
 
-/// Runs until this node stops. A failure is said, and tried again from what is on the disk.
+/// Runs until this node stops. A failure is logged, and tried again from what is on the disk.
 async fn run(config: Config, driver: Driver, exported: Arc<AtomicU64>) {
     let mut progress = driver.progress();
     let cluster = match progress.wait_for(|progress| !progress.cluster_id.is_empty()).await {
@@ -89,11 +89,11 @@ async fn follow(
     // The last row is fetched again: only what the state confirms is signed, never a file's word.
     let mut after = files.last().saturating_sub(1);
     loop {
-        let look = move |replica: &Replica| {
+        let inspect = move |replica: &Replica| {
             let state = replica.state();
             (state.audit_rows(after).take(ROWS).collect::<Vec<_>>(), state.audit_head().0)
         };
-        let Ok((rows, newest)) = driver.query(look).await else { return Ok(Stopped) };
+        let Ok((rows, newest)) = driver.query(inspect).await else { return Ok(Stopped) };
         let full = rows.len() == ROWS;
         let mut missing = 0;
         if let Some(last) = rows.last().cloned() {

@@ -25,9 +25,9 @@ struct Head {
 
 #[derive(Debug)]
 pub struct Signed {
-    /// This is the principal of the control node.
+    /// The principal of the control node.
     pub by: String,
-    /// These rows cannot have been changed.
+    /// Rows that cannot have been changed.
     pub rows: RangeInclusive<u64>,
     /// The whole chain may have grown since it was signed.
     pub chain: Verifier,

@@ -15,13 +15,13 @@ pub struct Row {
     pub sequence: u64,
     /// The state has this revision after the row.
     pub revision: u64,
-    /// This is Unix time in milliseconds, by the log.
+    /// Unix time in milliseconds, by the log.
     pub log_time_ms: u64,
     pub principal: String,
     pub action: String,
     pub resource: String,
     pub request_id: String,
-    /// This is "accepted", or the reason of the refusal.
+    /// "accepted", or the reason of the refusal.
     pub outcome: String,
     /// What was changed had this hash before.
     pub before: String,

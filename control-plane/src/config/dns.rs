@@ -17,7 +17,7 @@ use crate::problem::Problem;
 
 /// Resolvers forget what they heard after this, unless told otherwise.
 const TTL: Duration = Duration::from_secs(5);
-/// This is far more than resolvers with a cache ask.
+/// Far more than caching resolvers ask.
 const ANSWERS_PER_SECOND: u32 = 500;
 /// A longer time would defeat steering.
 const TTL_MAX: Duration = Duration::from_secs(300);

@@ -32,18 +32,18 @@ pub struct Config {
     pub api: SocketAddr,
     /// `/metrics` and `/healthz` are served here over plain HTTP, so the address should be private.
     pub admin: SocketAddr,
-    /// This lists all voters, this node among them, by id.
+    /// All voters, this node among them, by id.
     pub members: Vec<Member>,
     pub tls: TlsFiles,
     /// Only nodes that let new machines in have this.
     pub ca: Option<CaConfig>,
     pub timers: Timers,
     pub storage: Storage,
-    /// This says where the log is shipped.
+    /// Where the log is shipped.
     pub backup: Option<BackupConfig>,
-    /// This says where this node answers DNS for the SIP domain, if it does.
+    /// Where this node answers DNS for the SIP domain, if it does.
     pub dns: Option<DnsConfig>,
-    /// This says where this node keeps the whole audit log, if it does.
+    /// Where this node keeps the whole audit log, if it does.
     pub audit: Option<Export>,
 }
 
@@ -57,7 +57,7 @@ pub struct BackupConfig {
     pub tables_every: Duration,
     /// So many of these stay.
     pub keep: usize,
-    /// This public key seals the archive.
+    /// The public key that seals the archive.
     pub seal_with: Option<PathBuf>,
 }
 
@@ -84,9 +84,9 @@ pub struct Node {
     pub join: Vec<String>,
     /// Others reach the API of a joining node at this `host:port`. The default is `api.listen`.
     pub address: Option<String>,
-    /// This node may know no newer feature level, which holds an upgrade back.
+    /// The newest feature level that this node may use, to hold an upgrade back.
     pub feature_level_max: Option<u32>,
-    /// This operator becomes the administrator of a mesh that has never named one.
+    /// The operator who becomes the administrator of a mesh that has never named one.
     pub first_admin: Option<String>,
 }
 
@@ -181,12 +181,12 @@ fn ticks(period: Duration, tick: Duration) -> u32 {
 impl Config {
     /// Reads and validates a file.
     pub fn load(path: &Path) -> Result<Self, Problems> {
-        Self::flawless(Self::examine(path))
+        Self::require_no_problems(Self::examine(path))
     }
 
     /// Validates the text of a file; `name` is for messages.
     pub fn parse(text: &str, name: &str) -> Result<Self, Problems> {
-        Self::flawless(Self::examine_text(text, name))
+        Self::require_no_problems(Self::examine_text(text, name))
     }
 
     /// Returns all problems of a file, and as much of it as can be understood. With problems, harmless values
@@ -209,7 +209,9 @@ impl Config {
         (file.and_then(|file| file.validate(&mut problems)), problems)
     }
 
-    fn flawless((config, problems): (Option<Self>, Vec<Problem>)) -> Result<Self, Problems> {
+    fn require_no_problems(
+        (config, problems): (Option<Self>, Vec<Problem>),
+    ) -> Result<Self, Problems> {
         config.filter(|_| problems.is_empty()).ok_or(Problems(problems))
     }
 

@@ -181,7 +181,7 @@ impl File {
 /// A loss of all nodes may cost the writes of this long.
 const SHIP_EVERY: Duration = Duration::from_secs(5);
 const TABLES_EVERY: Duration = Duration::from_secs(24 * 3_600);
-/// This many backups of all tables stay.
+/// Full backups to keep.
 const KEEP: usize = 7;
 
 /// Fewer would send tables for nothing, more would not fit into memory.

@@ -60,24 +60,24 @@ fn an_archive_is_a_directory_and_has_usual_times() {
         ("target = \"/b\"\nevery = \"fast\"", "backup.every is \"fast\""),
         ("target = \"/b\"\nkeep = 0", "backup.keep is 0"),
     ] {
-        let said = refusal(&text(lines));
-        assert!(said.contains(says), "{said}");
+        let error = refusal(&text(lines));
+        assert!(error.contains(says), "{error}");
     }
-    let said = refusal(&format!("{GOOD}[storage]\nlog_entries = 3\n"));
-    assert!(said.contains("storage.log_entries is 3"), "{said}");
+    let error = refusal(&format!("{GOOD}[storage]\nlog_entries = 3\n"));
+    assert!(error.contains("storage.log_entries is 3"), "{error}");
 }
 
 #[test]
 fn an_unknown_key_is_named_with_its_line() {
-    let said = refusal(&GOOD.replace("mesh =", "mash ="));
-    assert!(said.starts_with("x.toml line 5 is not valid (unknown field `mash`"), "{said}");
-    assert!(said.ends_with("correct the spelling or remove the key."), "{said}");
+    let error = refusal(&GOOD.replace("mesh =", "mash ="));
+    assert!(error.starts_with("x.toml line 5 is not valid (unknown field `mash`"), "{error}");
+    assert!(error.ends_with("correct the spelling or remove the key."), "{error}");
 }
 
 #[test]
 fn a_missing_key_is_named() {
-    let said = refusal(&GOOD.replace("mesh = \"demo\"", ""));
-    assert!(said.contains("missing field `mesh`"), "{said}");
+    let error = refusal(&GOOD.replace("mesh = \"demo\"", ""));
+    assert!(error.contains("missing field `mesh`"), "{error}");
 }
 
 #[test]
@@ -97,9 +97,9 @@ fn values_out_of_range_name_the_field() {
     ];
     for (from, to, expected) in cases {
         assert!(GOOD.contains(from), "{from}");
-        let said = refusal(&GOOD.replacen(from, to, 1));
-        assert!(said.starts_with(expected), "{said}");
-        assert_eq!(said.lines().count(), 1, "{said}");
+        let error = refusal(&GOOD.replacen(from, to, 1));
+        assert!(error.starts_with(expected), "{error}");
+        assert_eq!(error.lines().count(), 1, "{error}");
     }
 }
 
@@ -107,8 +107,8 @@ fn values_out_of_range_name_the_field() {
 fn two_voters_are_refused() {
     let (head, rest) = GOOD.split_once("[[members]]").unwrap();
     let (_, rest) = rest.split_once("[[members]]").unwrap();
-    let said = refusal(&format!("{head}[[members]]{rest}"));
-    assert!(said.starts_with("[[members]] lists 2 voters: list 1, 3, 5 or 7"), "{said}");
+    let error = refusal(&format!("{head}[[members]]{rest}"));
+    assert!(error.starts_with("[[members]] lists 2 voters: list 1, 3, 5 or 7"), "{error}");
 }
 
 #[test]

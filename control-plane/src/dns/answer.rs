@@ -11,11 +11,11 @@ use hickory_proto::rr::{DNSClass, RecordType};
 use super::regions::{Located, width};
 use super::zone::Zone;
 
-/// These are the sizes a datagram may have on any path (DNS flag day 2020), and without EDNS.
+/// The sizes a datagram may have on any path (DNS flag day 2020), and without EDNS.
 const DATAGRAM_MAX: u16 = 1_232;
 const DATAGRAM_MIN: u16 = 512;
-/// This EDNS option of ours (RFC 6891 §9: for local use) asks for an answer as to clients in the region named
-/// by it. So an operator sees what callers elsewhere are told.
+/// Our EDNS option (RFC 6891 §9: for local use) that asks for the answer given to clients in the named
+/// region. It lets an operator see what callers elsewhere get.
 pub const REGION: u16 = 65_001;
 /// A DNS header has this many bytes.
 const HEADER: usize = 12;
@@ -54,7 +54,7 @@ impl Outcome {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Way {
+pub enum Transport {
     /// The answer must fit into one datagram.
     Udp,
     Tcp,
@@ -63,8 +63,8 @@ pub enum Way {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Arrival {
     pub source: IpAddr,
-    pub way: Way,
-    /// This is unix time, in seconds.
+    pub transport: Transport,
+    /// Unix time, in seconds.
     pub now: u64,
 }
 
@@ -83,7 +83,11 @@ pub fn answer(zone: &Zone, query: &[u8], arrival: Arrival) -> (Outcome, Option<V
             None => return (Outcome::Dropped, None),
         },
     };
-    let limit = if arrival.way == Way::Udp { usize::from(limit) } else { usize::from(u16::MAX) };
+    let limit = if arrival.transport == Transport::Udp {
+        usize::from(limit)
+    } else {
+        usize::from(u16::MAX)
+    };
     match fit(reply, limit) {
         Some((bytes, true)) => (Outcome::Truncated, Some(bytes)),
         Some((bytes, false)) => (outcome, Some(bytes)),
@@ -129,15 +133,15 @@ fn reply(zone: &Zone, query: &Message, arrival: Arrival) -> (Outcome, Message) {
     if query.metadata.op_code != OpCode::Query {
         return refuse(reply, ResponseCode::NotImp, Outcome::Refused);
     }
-    let [asked] = query.queries.as_slice() else {
+    let [question] = query.queries.as_slice() else {
         return refuse(reply, ResponseCode::FormErr, Outcome::Malformed);
     };
     let Ok(subnet) = subnet(query) else {
         return refuse(reply, ResponseCode::FormErr, Outcome::Malformed);
     };
-    let transfers = matches!(asked.query_type(), RecordType::AXFR | RecordType::IXFR);
-    let is_ours = zone.settings().zone.zone_of(&asked.name().to_lowercase());
-    if !is_ours || asked.query_class() != DNSClass::IN || transfers {
+    let transfers = matches!(question.query_type(), RecordType::AXFR | RecordType::IXFR);
+    let is_ours = zone.settings().zone.zone_of(&question.name().to_lowercase());
+    if !is_ours || question.query_class() != DNSClass::IN || transfers {
         return refuse(reply, ResponseCode::Refused, Outcome::Refused);
     }
     let named = query.edns.as_ref().and_then(|edns| edns.option(EdnsCode::Unknown(REGION)));
@@ -148,19 +152,19 @@ fn reply(zone: &Zone, query: &Message, arrival: Arrival) -> (Outcome, Message) {
         _ => locate(zone, subnet, arrival.source),
     };
     if let (Some(edns), Some(subnet)) = (&mut reply.edns, subnet) {
-        let mut told = subnet;
-        told.set_scope_prefix(if subnet.source_prefix() == 0 { 0 } else { located.scope });
-        edns.options_mut().insert(EdnsOption::Subnet(told));
+        let mut scoped = subnet;
+        scoped.set_scope_prefix(if subnet.source_prefix() == 0 { 0 } else { located.scope });
+        edns.options_mut().insert(EdnsOption::Subnet(scoped));
     }
-    let outcome = fill(zone, asked, located.region, &mut reply);
-    sign(zone, asked, arrival.now, &mut reply);
+    let outcome = fill(zone, question, located.region, &mut reply);
+    sign(zone, question, arrival.now, &mut reply);
     (outcome, reply)
 }
 
-fn fill(zone: &Zone, asked: &Query, region: Option<&str>, reply: &mut Message) -> Outcome {
+fn fill(zone: &Zone, question: &Query, region: Option<&str>, reply: &mut Message) -> Outcome {
     reply.metadata.authoritative = true;
     let turn = reply.metadata.id;
-    let found = zone.find(asked.name(), asked.query_type(), region, turn);
+    let found = zone.find(question.name(), question.query_type(), region, turn);
     if found.answers.is_empty() {
         if !found.exists {
             reply.metadata.response_code = ResponseCode::NXDomain;
@@ -174,12 +178,12 @@ fn fill(zone: &Zone, asked: &Query, region: Option<&str>, reply: &mut Message) -
 }
 
 /// Adds signatures, and the proof of what is not there, for who understands them (RFC 4035 §3.1).
-fn sign(zone: &Zone, asked: &Query, now: u64, reply: &mut Message) {
+fn sign(zone: &Zone, question: &Query, now: u64, reply: &mut Message) {
     let is_wanted = reply.edns.as_ref().is_some_and(|edns| edns.flags().dnssec_ok);
-    let by_name = asked.query_type() == RecordType::RRSIG;
+    let by_name = question.query_type() == RecordType::RRSIG;
     let Some(signer) = zone.signer().filter(|_| is_wanted || by_name) else { return };
     if reply.answers.is_empty() {
-        reply.add_authorities(zone.deny(asked.name(), asked.query_type()));
+        reply.add_authorities(zone.deny(question.name(), question.query_type()));
     }
     for section in [&mut reply.answers, &mut reply.authorities, &mut reply.additionals] {
         section.extend(signer.sign(section, now));

@@ -20,7 +20,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use answer::{Arrival, Way};
+use answer::{Arrival, Transport};
 use rate::{Rate, Verdict};
 use signer::Signer;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -29,7 +29,7 @@ use tokio::sync::watch;
 use zone::{Settings, Zone};
 
 use crate::driver::Driver;
-use crate::shares::{Shares, Taker, prefix};
+use crate::shares::{ShareKey, Shares, prefix};
 use crate::telemetry;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub struct DnsConfig {
     pub settings: Settings,
     /// The private key in this PEM file signs the zone. Without it the zone is not signed.
     pub dnssec_key: Option<PathBuf>,
-    /// This limits the answers over UDP to one network, at each address. 0 means no limit.
+    /// Limit on the answers over UDP to one network, at each address. 0 means no limit.
     pub answers_per_second: u32,
 }
 
@@ -92,11 +92,11 @@ async fn follow(driver: Driver, zones: watch::Sender<Arc<Zone>>) {
     let mut progress = driver.progress();
     let mut known = None;
     loop {
-        let look = |replica: &control_core::replica::Replica| {
+        let inspect = |replica: &control_core::replica::Replica| {
             let state = replica.state();
             (state.revision().0, state.pops().collect::<Vec<_>>())
         };
-        let Ok((revision, pops)) = driver.query(look).await else { return };
+        let Ok((revision, pops)) = driver.query(inspect).await else { return };
         if revision > 0 && known.as_ref() != Some(&pops) {
             let before = zones.borrow().clone();
             let zone = Zone::new(before.settings().clone(), revision, &pops);
@@ -112,10 +112,10 @@ async fn follow(driver: Driver, zones: watch::Sender<Arc<Zone>>) {
     }
 }
 
-fn answered(zone: &Current, query: &[u8], source: IpAddr, way: Way) -> Option<Vec<u8>> {
+fn answered(zone: &Current, query: &[u8], source: IpAddr, transport: Transport) -> Option<Vec<u8>> {
     let zone = zone.borrow().clone();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let (outcome, reply) = answer::answer(&zone, query, Arrival { source, way, now });
+    let (outcome, reply) = answer::answer(&zone, query, Arrival { source, transport, now });
     telemetry::dns_query(outcome);
     reply
 }
@@ -131,7 +131,7 @@ async fn datagrams(mut socket: udp::Socket, zone: Current, mut rate: Rate) {
         };
         let query = buffer.get(..length).unwrap_or_default();
         let reply = match rate.judge(client.address.ip(), began.elapsed().as_secs()) {
-            Verdict::Answer => answered(&zone, query, client.address.ip(), Way::Udp),
+            Verdict::Answer => answered(&zone, query, client.address.ip(), Transport::Udp),
             verdict => {
                 telemetry::dns_query(answer::Outcome::Limited);
                 if verdict == Verdict::SendToTcp { answer::send_to_tcp(query) } else { None }
@@ -151,8 +151,8 @@ async fn connections(listener: TcpListener, zone: Current, slots: Shares) {
             tokio::time::sleep(PAUSE).await;
             continue;
         };
-        let network = (Taker::Prefix(prefix(source.ip())), CONNECTIONS_PER_PREFIX);
-        let Some(slot) = slots.take(&[(Taker::All, CONNECTIONS_MAX), network]) else {
+        let network = (ShareKey::Prefix(prefix(source.ip())), CONNECTIONS_PER_PREFIX);
+        let Some(slot) = slots.take(&[(ShareKey::All, CONNECTIONS_MAX), network]) else {
             telemetry::dns_query(answer::Outcome::Limited);
             continue;
         };
@@ -177,7 +177,7 @@ async fn connection(mut stream: TcpStream, source: IpAddr, zone: &Current) -> st
         };
         let length = tokio::time::timeout(IDLE, read).await??;
         let query = buffer.get(..length).unwrap_or_default();
-        let Some(reply) = answered(zone, query, source, Way::Tcp) else { return Ok(()) };
+        let Some(reply) = answered(zone, query, source, Transport::Tcp) else { return Ok(()) };
         let length = u16::try_from(reply.len()).unwrap_or(u16::MAX).to_be_bytes();
         let framed = [length.as_slice(), &reply].concat();
         tokio::time::timeout(IDLE, stream.write_all(&framed)).await??;

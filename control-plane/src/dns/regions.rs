@@ -16,7 +16,7 @@ pub struct Regions(Vec<Prefix>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Located<'a> {
-    /// This is `None` for an address in no prefix.
+    /// `None` for an address in no prefix.
     pub region: Option<&'a str>,
     /// The same holds for all addresses with so many first bits in common (RFC 7871 §7.2.1).
     pub scope: u8,

@@ -32,12 +32,12 @@ pub struct Signer {
     zone: Name,
     dnskey: DNSKEY,
     tag: u16,
-    made: Mutex<Made>,
+    made: Mutex<SignatureCache>,
 }
 
-/// This keeps the signatures of an hour, by the hash of what they sign.
+/// The signatures of one hour, by the hash of what they sign.
 #[derive(Default)]
-struct Made {
+struct SignatureCache {
     hour: u64,
     signatures: BTreeMap<[u8; 32], Vec<u8>>,
 }
@@ -115,7 +115,7 @@ impl Signer {
         let signature = self.key.sign(data).ok()?;
         let mut made = made();
         if made.hour != hour || made.signatures.len() >= KEPT_MAX {
-            *made = Made { hour, ..Made::default() };
+            *made = SignatureCache { hour, ..SignatureCache::default() };
         }
         made.signatures.insert(hash, signature.clone());
         Some(signature)

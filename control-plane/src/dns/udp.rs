@@ -20,15 +20,15 @@ pub(super) struct Socket {
     control: Vec<u8>,
 }
 
-/// This says who asked, and which of our addresses.
+/// The sender of a query, and which of our addresses it went to.
 pub(super) struct Client {
     pub(super) address: SocketAddr,
-    asked: Option<Asked>,
+    local: Option<LocalAddress>,
 }
 
-enum Asked {
+enum LocalAddress {
     V4(in_pktinfo),
-    /// This includes IPv4 that came to `[::]`, as a mapped address.
+    /// Includes IPv4 that came to `[::]`, as a mapped address.
     V6(in6_pktinfo),
 }
 
@@ -47,11 +47,11 @@ impl Socket {
         socket.async_io(Interest::READABLE, || read(socket, buffer, control)).await
     }
 
-    /// This never waits.
+    /// Sends a reply without blocking.
     pub(super) fn answer(&self, client: &Client, reply: &[u8]) -> io::Result<usize> {
-        let from = client.asked.as_ref().map(|asked| match asked {
-            Asked::V4(info) => ControlMessage::Ipv4PacketInfo(info),
-            Asked::V6(info) => ControlMessage::Ipv6PacketInfo(info),
+        let from = client.local.as_ref().map(|local| match local {
+            LocalAddress::V4(info) => ControlMessage::Ipv4PacketInfo(info),
+            LocalAddress::V6(info) => ControlMessage::Ipv6PacketInfo(info),
         });
         let fd = self.socket.as_raw_fd();
         let to = SockaddrStorage::from(client.address);
@@ -64,12 +64,12 @@ fn read(socket: &UdpSocket, buffer: &mut [u8], control: &mut [u8]) -> io::Result
     let mut parts = [IoSliceMut::new(buffer)];
     let message = recvmsg::<SockaddrStorage>(fd, &mut parts, Some(control), MsgFlags::empty())?;
     // The interface is left out: the way back may be another one than the way here.
-    let asked = message.cmsgs()?.find_map(|told| match told {
+    let local = message.cmsgs()?.find_map(|cmsg| match cmsg {
         ControlMessageOwned::Ipv4PacketInfo(info) => {
-            Some(Asked::V4(in_pktinfo { ipi_ifindex: 0, ..info }))
+            Some(LocalAddress::V4(in_pktinfo { ipi_ifindex: 0, ..info }))
         }
         ControlMessageOwned::Ipv6PacketInfo(info) => {
-            Some(Asked::V6(in6_pktinfo { ipi6_ifindex: 0, ..info }))
+            Some(LocalAddress::V6(in6_pktinfo { ipi6_ifindex: 0, ..info }))
         }
         _ => None,
     });
@@ -77,5 +77,5 @@ fn read(socket: &UdpSocket, buffer: &mut [u8], control: &mut [u8]) -> io::Result
         let v4 = from.as_sockaddr_in().map(|v4| SocketAddr::V4((*v4).into()));
         v4.or_else(|| from.as_sockaddr_in6().map(|v6| SocketAddr::V6((*v6).into())))
     });
-    Ok((message.bytes, Client { address: address.ok_or(io::ErrorKind::InvalidData)?, asked }))
+    Ok((message.bytes, Client { address: address.ok_or(io::ErrorKind::InvalidData)?, local }))
 }

@@ -1,4 +1,4 @@
-//! What a turn answers, handed over as a whole.
+//! The answers of one turn, delivered as a batch.
 //!
 //! Woken one by one from the driver's thread, each caller costs a wake of a thread, and a
 //! connection writes each answer alone. So a task of the API's runtime takes all of a turn and
@@ -11,7 +11,7 @@ use super::Proposed;
 /// A delivery tells somebody who waits.
 pub(super) type Delivery = Box<dyn FnOnce() + Send>;
 
-/// This many turns may wait to be handed out; beyond that the driver does it itself.
+/// Turns that may wait to be handed out; beyond that the driver delivers them itself.
 const TURNS: usize = 64;
 /// So few are not worth another task's turn.
 const FEW: usize = 2;
@@ -52,7 +52,7 @@ impl Answers {
         self.turn.push(answer);
     }
 
-    /// This must be called before anything that takes long.
+    /// Hands the answers over for delivery. Must be called before anything that takes long.
     pub(super) fn hand_over(&mut self) {
         if self.turn.len() <= FEW {
             return self.turn.drain(..).for_each(Answer::deliver);

@@ -12,7 +12,7 @@ const AWAY_MAX_MS: u64 = 500;
 /// What a node said longer ago says nothing of its clock now.
 const AGE_MAX: Duration = Duration::from_secs(60);
 
-/// This holds the clocks of the other nodes, as they told.
+/// The clocks of the other nodes, as they reported them.
 #[derive(Debug, Default)]
 pub(super) struct Clocks(BTreeMap<NodeId, (u64, Instant)>);
 
@@ -23,13 +23,13 @@ impl Clocks {
 
     /// Returns `own_ms` within the bounds that it and the clocks of `voters` set, as far as they told.
     pub(super) fn bounded(&self, own_ms: u64, voters: &[u64], now: Instant) -> u64 {
-        let told = |id: &u64| {
+        let reported = |id: &u64| {
             let (wall_ms, at) = self.0.get(&NodeId(*id))?;
             let age = now.saturating_duration_since(*at);
             let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
             (age <= AGE_MAX).then(|| wall_ms.saturating_add(age_ms))
         };
-        let mut clocks: Vec<u64> = voters.iter().filter_map(told).chain([own_ms]).collect();
+        let mut clocks: Vec<u64> = voters.iter().filter_map(reported).chain([own_ms]).collect();
         clocks.sort_unstable_by(|a, b| b.cmp(a));
         // The middle clock counts, and of two the one behind: waiting is better than expiring too early.
         let Some(middle) = clocks.get(clocks.len() / 2) else { return own_ms };

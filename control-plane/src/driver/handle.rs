@@ -12,7 +12,7 @@ use proto::raft::{Command, RecordPops};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::answers::Delivery;
-use super::{ApiInput, Members, PeerInput, Proposed, Unread};
+use super::{ApiInput, Members, PeerInput, Proposed, ReadFailure};
 use crate::snapshot::inbox::Arrival;
 use crate::wal::spool::Spool;
 use crate::wal::{Health, Tables, WalError};
@@ -22,7 +22,7 @@ use crate::wal::{Health, Tables, WalError};
 #[error("this node is stopping")]
 pub struct Stopped;
 
-/// This tells waiting readers where the replica stands.
+/// The replica's progress, for waiting readers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Progress {
     pub node: NodeId,
@@ -32,7 +32,7 @@ pub struct Progress {
     pub term: u64,
     pub leader: Option<NodeId>,
     pub leads: bool,
-    /// This is empty until the cluster has one.
+    /// Empty until the cluster has one.
     pub cluster_id: Arc<str>,
     pub policy: Arc<Policy>,
     /// The loop last turned at this time, which grows old when the disk hangs.
@@ -87,8 +87,8 @@ pub(crate) fn header(replica: &Replica) -> ResponseHeader {
     }
 }
 
-/// This is the leader and its term.
-pub type Led = (Option<NodeId>, u64);
+/// The leader and its term.
+pub type LeaderTerm = (Option<NodeId>, u64);
 
 #[derive(Clone)]
 pub struct Driver {
@@ -98,11 +98,11 @@ pub struct Driver {
     shared: Shared,
 }
 
-/// These can be seen without the driver's turn.
+/// Values that can be read without waiting for the driver's turn.
 #[derive(Clone)]
 pub(super) struct Shared {
     pub(super) progress: watch::Receiver<Progress>,
-    pub(super) led: watch::Receiver<Led>,
+    pub(super) led: watch::Receiver<LeaderTerm>,
     pub(super) stalled: watch::Receiver<bool>,
     pub(super) log_end: Arc<Mutex<Position>>,
     pub(super) members: watch::Receiver<Members>,
@@ -134,30 +134,30 @@ impl Driver {
     }
 
     /// Looks, on the driver's thread, when the state holds everything acknowledged before the
-    /// call; or gives `look` back. Be quick.
+    /// call; or gives `inspect` back. Be quick.
     pub async fn read<T: Send + 'static, F>(
         &self,
-        look: F,
-    ) -> Result<Result<T, (Unread, F)>, Stopped>
+        inspect: F,
+    ) -> Result<Result<T, (ReadFailure, F)>, Stopped>
     where
         F: FnOnce(&Replica) -> T + Send + 'static,
     {
         let (reply, answer) = oneshot::channel();
-        let reader = Box::new(move |ready: Result<&Replica, Unread>| -> Delivery {
+        let reader = Box::new(move |ready: Result<&Replica, ReadFailure>| -> Delivery {
             // The caller may have left: then nobody needs the work.
             if reply.is_closed() {
                 return Box::new(|| ());
             }
             let found = match ready {
-                Ok(replica) => Ok(look(replica)),
-                Err(why) => Err((why, look)),
+                Ok(replica) => Ok(inspect(replica)),
+                Err(why) => Err((why, inspect)),
             };
             Box::new(move || drop(reply.send(found)))
         });
         if let Err(mpsc::error::TrySendError::Full(ApiInput::Read(reader))) =
             self.api.try_send(ApiInput::Read(reader))
         {
-            reader(Err(Unread::Refused(ReadError::Overloaded)))();
+            reader(Err(ReadFailure::Refused(ReadError::Overloaded)))();
         }
         answer.await.map_err(|_| Stopped)
     }
@@ -180,7 +180,7 @@ impl Driver {
     /// Looks at the replica, on the driver's thread: be quick.
     pub async fn query<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&Replica) -> T + Send + 'static,
+        inspect: impl FnOnce(&Replica) -> T + Send + 'static,
     ) -> Result<T, Stopped> {
         let (reply, answer) = oneshot::channel();
         let query = Box::new(move |replica: &Replica| -> Delivery {
@@ -188,7 +188,7 @@ impl Driver {
             if reply.is_closed() {
                 return Box::new(|| ());
             }
-            let found = look(replica);
+            let found = inspect(replica);
             Box::new(move || drop(reply.send(found)))
         });
         self.api.send(ApiInput::Query(query)).await.map_err(|_| Stopped)?;
@@ -279,7 +279,7 @@ impl Driver {
     }
 
     /// Returns who leads. That changes seldom, so that each write under way can wait for it.
-    pub fn led(&self) -> watch::Receiver<Led> {
+    pub fn led(&self) -> watch::Receiver<LeaderTerm> {
         self.shared.led.clone()
     }
 

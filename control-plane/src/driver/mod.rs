@@ -28,7 +28,7 @@ use control_core::replica::{
 };
 use handle::Shared;
 pub(crate) use handle::header;
-pub use handle::{Driver, Led, Progress, Stopped};
+pub use handle::{Driver, LeaderTerm, Progress, Stopped};
 use proto::control::{ClusterMember, ResponseHeader};
 use proto::id::NodeId;
 use proto::raft::{Command, Outcome, RecordPops};
@@ -38,7 +38,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::hub::Hub;
 use crate::pace::Pace;
-use crate::peer::{Outboxes, Parcel};
+use crate::peer::{Outboxes, PeerMessage};
 use crate::snapshot::inbox::Arrival;
 use crate::telemetry::{self, PeerDrop};
 use crate::wal::spool::Spool;
@@ -71,7 +71,7 @@ pub enum Proposed {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unread {
+pub enum ReadFailure {
     /// No majority answered in time.
     Lost,
     Refused(ReadError),
@@ -80,7 +80,7 @@ pub enum Unread {
 type Query = Box<dyn FnOnce(&Replica) -> Delivery + Send>;
 
 /// A reader looks when the state holds everything acknowledged before, or is told why not.
-type Reader = Box<dyn FnOnce(Result<&Replica, Unread>) -> Delivery + Send>;
+type Reader = Box<dyn FnOnce(Result<&Replica, ReadFailure>) -> Delivery + Send>;
 
 enum ApiInput {
     Propose(Box<Command>, oneshot::Sender<Proposed>),
@@ -123,13 +123,13 @@ pub struct Parts {
     pub hub: Arc<Hub>,
     pub outboxes: Outboxes,
     pub pace: Pace,
-    /// These are the members until the state knows them.
+    /// The members until the state knows them.
     pub founders: Vec<ClusterMember>,
-    /// This node may know these feature levels.
+    /// The feature levels that this node may use.
     pub levels: (u32, u32),
 }
 
-/// These are all that are or were members.
+/// All current and former members.
 pub type Members = Arc<Vec<ClusterMember>>;
 
 /// Returns whom this node knows. A cluster that begins anew forgot who was a member, and its configuration
@@ -156,7 +156,7 @@ struct Loop {
     hub: Arc<Hub>,
     outboxes: Outboxes,
     progress: watch::Sender<Progress>,
-    led: watch::Sender<Led>,
+    led: watch::Sender<LeaderTerm>,
     proposals: BTreeMap<u64, Waiting>,
     reads: BTreeMap<u64, Vec<Reader>>,
     /// The readers of this turn share one round.
@@ -288,7 +288,7 @@ impl Loop {
             telemetry::replica(&self.replica);
             self.hub.measure();
             self.hub.forget_old_snapshot(now);
-            self.look_after_snapshots(now);
+            self.expire_snapshots(now);
         }
         self.make_snapshot();
         Ok(())
@@ -319,7 +319,7 @@ impl Loop {
                 PeerInput::Remember(node, incarnation) => {
                     self.wal.remember_incarnation(node, &incarnation)?;
                 }
-                PeerInput::Snapshot(from, arrival) => self.snapshot_came(from, *arrival),
+                PeerInput::Snapshot(from, arrival) => self.handle_received_snapshot(from, *arrival),
                 PeerInput::SnapshotProgress(to) => self.replica.handle_snapshot_progress(to),
                 PeerInput::SnapshotTaken(made) => self.snapshot_made(made),
                 PeerInput::Unreachable(node) => self.replica.report_unreachable(node),
@@ -394,7 +394,7 @@ impl Loop {
             Ok(()) => {
                 self.reads.insert(self.next, readers);
             }
-            Err(error) => self.answer_readers(readers, Some(Unread::Refused(error))),
+            Err(error) => self.answer_readers(readers, Some(ReadFailure::Refused(error))),
         }
     }
 
@@ -418,7 +418,9 @@ impl Loop {
     fn execute(&mut self) -> Result<(), DriverError> {
         while let Some(command) = self.poll() {
             match command {
-                ReplicaCommand::Ask { to, round } => self.outboxes.push(to, Parcel::Ask(round)),
+                ReplicaCommand::Ask { to, round } => {
+                    self.outboxes.push(to, PeerMessage::Ask(round))
+                }
                 ReplicaCommand::Event(event) => self.hub.push(event),
                 ReplicaCommand::Members => {
                     self.members.send_replace(members(&self.replica, &self.founders));
@@ -439,7 +441,7 @@ impl Loop {
                 }
                 ReplicaCommand::ReadLost { read } => {
                     let readers = self.reads.remove(&read).unwrap_or_default();
-                    self.answer_readers(readers, Some(Unread::Lost));
+                    self.answer_readers(readers, Some(ReadFailure::Lost));
                 }
                 ReplicaCommand::ReadReady { read } => {
                     let readers = self.reads.remove(&read).unwrap_or_default();
@@ -447,7 +449,7 @@ impl Loop {
                 }
                 ReplicaCommand::Role { leader, term, role } => self.role(leader, term, role),
                 ReplicaCommand::Send { to, message } => {
-                    self.outboxes.push(to, Parcel::Raft(message));
+                    self.outboxes.push(to, PeerMessage::Raft(message));
                 }
                 ReplicaCommand::SendSnapshot { to, at, message } => {
                     self.ship_snapshot(to, at, message);
@@ -490,7 +492,7 @@ impl Loop {
         }
     }
 
-    fn answer_readers(&mut self, readers: Vec<Reader>, unread: Option<Unread>) {
+    fn answer_readers(&mut self, readers: Vec<Reader>, unread: Option<ReadFailure>) {
         for reader in readers {
             let delivery = reader(unread.map_or(Ok(&self.replica), Err));
             self.answers.push(Answer::Other(delivery));

@@ -10,8 +10,8 @@ use proto::id::NodeId;
 use tokio::sync::mpsc;
 
 use super::{Loop, PeerInput};
-use crate::snapshot::courier::Shipment;
 use crate::snapshot::inbox::Arrival;
+use crate::snapshot::sender::OutgoingSnapshot;
 use crate::telemetry::{self, PeerDrop};
 use crate::wal::spool::{self, Spool};
 use crate::wal::{Health, Tables, WalError};
@@ -34,7 +34,8 @@ pub(super) struct Snapshots {
 impl Snapshots {
     /// `own` is the driver's own queue.
     pub(super) fn new(own: mpsc::Sender<PeerInput>) -> Self {
-        let (making, no_room) = (false, false);
+        let making = false;
+        let no_room = false;
         Self { own, wanted: None, making, no_room, spool: None, shipped: BTreeSet::new() }
     }
 }
@@ -107,7 +108,7 @@ impl Loop {
         let spool = self.snapshots.spool.as_ref().map(|(spool, _)| spool.clone());
         let shipped = spool
             .filter(|spool| spool.at == at)
-            .is_some_and(|spool| self.outboxes.ship(to, Shipment { spool, message }));
+            .is_some_and(|spool| self.outboxes.ship(to, OutgoingSnapshot { spool, message }));
         if shipped {
             self.snapshots.shipped.insert(to);
         } else {
@@ -115,7 +116,7 @@ impl Loop {
         }
     }
 
-    pub(super) fn snapshot_came(&mut self, from: NodeId, arrival: Arrival) {
+    pub(super) fn handle_received_snapshot(&mut self, from: NodeId, arrival: Arrival) {
         let Arrival { at, message, file, state } = arrival;
         match self.replica.handle_snapshot(from, &message, at, state) {
             Ok(true) => return self.wal.stage(at, file),
@@ -130,7 +131,7 @@ impl Loop {
     }
 
     /// Ends what nobody needs.
-    pub(super) fn look_after_snapshots(&mut self, now: Instant) {
+    pub(super) fn expire_snapshots(&mut self, now: Instant) {
         let replica = &self.replica;
         let outboxes = &self.outboxes;
         self.snapshots.shipped.retain(|to| {

@@ -13,11 +13,11 @@ use crate::telemetry;
 
 const LOOK_EVERY: Duration = Duration::from_millis(25);
 
-/// This says since when a write is under way.
+/// The start time of the write in progress.
 #[derive(Debug)]
 pub(super) struct Writing {
     start: Instant,
-    /// This is the milliseconds after `start` plus one, or 0 when no write is under way.
+    /// The milliseconds after `start` plus one, or 0 when no write is under way.
     since: AtomicU64,
 }
 

@@ -21,7 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
-use super::outbox::{Outbox, Parcel};
+use super::outbox::{Outbox, PeerMessage};
 use super::{Sender, jittered};
 use crate::driver::Driver;
 use crate::liveness::Liveness;
@@ -35,7 +35,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// A refusal by the peer (wrong data directory, not a member) needs a person: try rarely.
 const BACKOFF_REFUSED: Duration = Duration::from_secs(5);
 const PING_EVERY: Duration = Duration::from_millis(500);
-/// This many unanswered pings are remembered.
+/// Unanswered pings that are remembered.
 const PINGS_MAX: usize = 16;
 /// A look at whether an address refuses connections may take this long.
 const PROBE: Duration = Duration::from_millis(500);
@@ -75,13 +75,13 @@ impl Link {
                 backoff = backoff.saturating_mul(2).clamp(BACKOFF_MIN, BACKOFF_MAX);
             }
             self.liveness.peer_lost(self.to);
-            let told = if began && has_ended(&self.address).await {
+            let delivered = if began && has_ended(&self.address).await {
                 tracing::warn!(to = %self.to, "the member's process has ended");
                 self.driver.peer_gone(self.to).await
             } else {
                 self.driver.unreachable(self.to).await
             };
-            if told.is_err() {
+            if delivered.is_err() {
                 return; // This node is stopping.
             }
             tokio::time::sleep(jittered(backoff)).await;
@@ -140,8 +140,8 @@ impl Link {
         let _open = self.outbox.open();
         loop {
             let frame = match self.outbox.next().await {
-                Parcel::Raft(message) => RaftFrame { message: message.into(), ..self.frame() },
-                Parcel::Ask(round) => RaftFrame { ask: round, ..self.frame() },
+                PeerMessage::Raft(message) => RaftFrame { message: message.into(), ..self.frame() },
+                PeerMessage::Ask(round) => RaftFrame { ask: round, ..self.frame() },
             };
             if frames.send(frame).await.is_err() {
                 return;

@@ -15,7 +15,7 @@ use std::time::Duration;
 use control_core::group::GroupId;
 use link::Link;
 use mesh_identity::dial::{self, Tls};
-pub use outbox::{Outbox, Outboxes, Parcel};
+pub use outbox::{Outbox, Outboxes, PeerMessage};
 use proto::control::{ClusterMember, MemberRole};
 use proto::id::NodeId;
 use proto::identity::CONTROL_DNS_NAME;
@@ -30,10 +30,10 @@ use crate::driver::Driver;
 use crate::liveness::Liveness;
 use crate::pace::Pace;
 use crate::problem::Problem;
-use crate::snapshot::courier::Courier;
+use crate::snapshot::sender::SnapshotSender;
 use crate::tls::Credentials;
 
-/// This covers both TCP and TLS.
+/// Covers both TCP and TLS.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// HTTP/2 pings notice a dead peer after this interval and the timeout.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
@@ -49,11 +49,11 @@ const JOIN_AGAIN: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 pub struct Sender {
     pub node: NodeId,
-    /// This names the sender's data directory.
+    /// The id of the sender's data directory.
     pub incarnation: String,
 }
 
-/// This holds clients of all other members, who come and go.
+/// Clients for all other members, which may be added and removed.
 #[derive(Clone)]
 pub struct Peers(Arc<Shared>);
 
@@ -63,14 +63,14 @@ struct Shared {
 }
 
 pub struct Parts {
-    /// This holds this node's certificate and the authorities, of the moment.
+    /// The node's current certificate and authorities.
     pub tls: Tls,
     pub sender: Sender,
     pub outboxes: Outboxes,
     pub driver: Driver,
-    /// This learns of round trips.
+    /// Receives the measured round trips.
     pub pace: Pace,
-    /// This asks the others which POPs they hear.
+    /// Asks the other nodes which POPs send them heartbeats.
     pub liveness: Arc<Liveness>,
 }
 
@@ -78,7 +78,7 @@ struct Peer {
     address: String,
     channel: Channel,
     link: AbortHandle,
-    courier: AbortHandle,
+    snapshot_sender: AbortHandle,
 }
 
 impl Peers {
@@ -114,7 +114,7 @@ impl Peers {
             if !stays {
                 tracing::info!(to = %id, address = peer.address, "no connection to it any more");
                 peer.link.abort();
-                peer.courier.abort();
+                peer.snapshot_sender.abort();
                 outboxes.remove(*id);
                 pace.forget(*id);
             }
@@ -145,15 +145,15 @@ impl Peers {
             liveness: liveness.clone(),
         };
         let link = tokio::spawn(link.run()).abort_handle();
-        let courier = Courier {
+        let snapshot_sender = SnapshotSender {
             to,
             address: address.to_owned(),
             tls: tls.clone(),
             sender: sender.clone(),
             driver: driver.clone(),
         };
-        let courier = tokio::spawn(courier.run(outboxes.slot(to))).abort_handle();
-        Ok(Peer { address: address.to_owned(), channel, link, courier })
+        let snapshot_sender = tokio::spawn(snapshot_sender.run(outboxes.slot(to))).abort_handle();
+        Ok(Peer { address: address.to_owned(), channel, link, snapshot_sender })
     }
 
     /// Returns the channels to all other members.

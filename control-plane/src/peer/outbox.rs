@@ -7,22 +7,22 @@ use bytes::Bytes;
 use proto::id::NodeId;
 use tokio::sync::{Notify, watch};
 
-use crate::snapshot::courier::{Shipment, Slot};
+use crate::snapshot::sender::{OutgoingSnapshot, Slot};
 use crate::telemetry::{self, PeerDrop};
 
 /// The queue holds a few more messages than raft keeps in flight.
 const MESSAGES_MAX: usize = 2_048;
-/// This limit applies only if more than one message waits.
+/// Applies only if more than one message waits.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Parcel {
+pub enum PeerMessage {
     Raft(Bytes),
     /// Where does its log end?
     Ask(u64),
 }
 
-impl Parcel {
+impl PeerMessage {
     fn len(&self) -> usize {
         match self {
             Self::Raft(message) => message.len(),
@@ -39,13 +39,13 @@ pub struct Outbox {
 
 #[derive(Default)]
 struct Queue {
-    messages: VecDeque<Parcel>,
+    messages: VecDeque<PeerMessage>,
     bytes: usize,
     open: bool,
 }
 
 impl Queue {
-    fn pop(&mut self) -> Option<Parcel> {
+    fn pop(&mut self) -> Option<PeerMessage> {
         let message = self.messages.pop_front()?;
         self.bytes -= message.len();
         Some(message)
@@ -53,8 +53,8 @@ impl Queue {
 }
 
 impl Outbox {
-    /// Takes a parcel; drops it when there is no connection, the oldest when there is no room.
-    pub fn push(&self, message: Parcel) {
+    /// Queues a message; drops it when there is no connection, the oldest when there is no room.
+    pub fn push(&self, message: PeerMessage) {
         let mut queue = self.lock();
         if !queue.open {
             telemetry::frame_dropped(PeerDrop::Unconnected);
@@ -79,7 +79,7 @@ impl Outbox {
     }
 
     /// Returns the oldest message, when there is one.
-    pub(super) async fn next(&self) -> Parcel {
+    pub(super) async fn next(&self) -> PeerMessage {
         loop {
             let message = self.lock().pop();
             match message {
@@ -94,7 +94,7 @@ impl Outbox {
     }
 }
 
-/// This guard stands for a connection that drains the queue.
+/// A guard held by the connection that drains the queue.
 pub(super) struct Open<'a>(&'a Outbox);
 
 impl Drop for Open<'_> {
@@ -103,7 +103,7 @@ impl Drop for Open<'_> {
     }
 }
 
-/// This holds the queues to all other members, who come and go.
+/// The queues to all other members, which may be added and removed.
 #[derive(Clone, Default)]
 pub struct Outboxes {
     queues: Arc<Mutex<BTreeMap<NodeId, Arc<Outbox>>>>,
@@ -123,22 +123,22 @@ impl Outboxes {
         self.slots().remove(&node);
     }
 
-    pub fn push(&self, to: NodeId, parcel: Parcel) {
+    pub fn push(&self, to: NodeId, message: PeerMessage) {
         let outbox = self.lock().get(&to).cloned();
         if let Some(outbox) = outbox {
-            outbox.push(parcel);
+            outbox.push(message);
         }
     }
 
-    /// Returns where a courier to this node waits for tables.
-    pub fn slot(&self, node: NodeId) -> watch::Receiver<Option<Shipment>> {
+    /// Returns where the snapshot sender for this node waits for tables.
+    pub fn slot(&self, node: NodeId) -> watch::Receiver<Option<OutgoingSnapshot>> {
         self.slots().entry(node).or_insert_with(|| watch::channel(None).0).subscribe()
     }
 
     /// Sends tables to this node, and returns whether it is a member.
-    pub fn ship(&self, to: NodeId, shipment: Shipment) -> bool {
+    pub fn ship(&self, to: NodeId, snapshot: OutgoingSnapshot) -> bool {
         let slots = self.slots();
-        slots.get(&to).is_some_and(|slot| slot.send(Some(shipment)).is_ok())
+        slots.get(&to).is_some_and(|slot| slot.send(Some(snapshot)).is_ok())
     }
 
     /// No tables go to this node any more.
@@ -161,8 +161,8 @@ impl Outboxes {
 mod tests {
     use super::*;
 
-    fn raft(bytes: impl Into<Vec<u8>>) -> Parcel {
-        Parcel::Raft(Bytes::from(bytes.into()))
+    fn raft(bytes: impl Into<Vec<u8>>) -> PeerMessage {
+        PeerMessage::Raft(Bytes::from(bytes.into()))
     }
 
     fn waiting(outbox: &Outbox) -> (usize, usize) {

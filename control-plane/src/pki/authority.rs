@@ -24,17 +24,17 @@ pub enum SignError {
     Authority(rcgen::Error),
 }
 
-/// This holds a key and the certificate of the mesh's authority that belongs to it.
+/// A key and the certificate of the mesh's authority that belongs to it.
 pub struct Authority {
     certificate: CertificateDer<'static>,
     issuer: Issuer<'static, KeyPair>,
     mesh: String,
 }
 
-/// This request has proved its key.
-pub struct Requested(CertificateSigningRequestParams);
+/// A certificate signing request whose signature was verified.
+pub struct VerifiedCsr(CertificateSigningRequestParams);
 
-impl Requested {
+impl VerifiedCsr {
     pub fn read(csr: &[u8]) -> Result<Self, SignError> {
         let der = CertificateSigningRequestDer::from(csr);
         CertificateSigningRequestParams::from_der(&der).map(Self).map_err(SignError::Request)
@@ -92,7 +92,7 @@ impl Authority {
     pub fn sign(
         &self,
         identity: &Identity,
-        request: &Requested,
+        request: &VerifiedCsr,
         days: u32,
         first_issued_ms: u64,
     ) -> Result<String, SignError> {
@@ -131,8 +131,8 @@ mod tests {
         assert_eq!(authority.mesh(), "demo");
         let expected = Authority::load(&new.join("ca.pem"), &new.join("ca.key")).unwrap();
         assert_eq!(authority.certificate(), expected.certificate());
-        let said = Authority::load(&old.join("ca.pem"), &new.join("ca.key")).err().unwrap();
-        assert!(said.to_string().contains("belongs to no certificate of tls.ca"), "{said}");
+        let error = Authority::load(&old.join("ca.pem"), &new.join("ca.key")).err().unwrap();
+        assert!(error.to_string().contains("belongs to no certificate of tls.ca"), "{error}");
     }
 
     #[test]
@@ -144,13 +144,13 @@ mod tests {
         let key = KeyPair::generate().unwrap();
         let mut request = csr(&key);
         let identity = Identity::new("demo", "eu", Kind::Pop, "fra1").unwrap();
-        let pem = authority.sign(&identity, &Requested::read(&request).unwrap(), 90, 7).unwrap();
+        let pem = authority.sign(&identity, &VerifiedCsr::read(&request).unwrap(), 90, 7).unwrap();
         let leaf = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
         assert_eq!(crate::tls::identity_of(&leaf).unwrap(), identity);
         assert_eq!(mesh_identity::revocation::Holder::of(&leaf).unwrap().first_issued_ms, 7);
         let last = request.len() - 1;
         request[last] ^= 1;
-        assert!(matches!(Requested::read(&request), Err(SignError::Request(_))));
-        assert!(Requested::read(b"nonsense").is_err());
+        assert!(matches!(VerifiedCsr::read(&request), Err(SignError::Request(_))));
+        assert!(VerifiedCsr::read(b"nonsense").is_err());
     }
 }

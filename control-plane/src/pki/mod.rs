@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-pub use authority::{Authority, Requested, SignError};
+pub use authority::{Authority, SignError, VerifiedCsr};
 use mesh_host::files;
 use mesh_identity::revocation::serial_number;
 use proto::identity::{Identity, Kind};
@@ -34,10 +34,10 @@ pub const LEAF_DAYS: u32 = 397;
 #[derive(Debug, Clone)]
 pub struct Request {
     pub kind: Kind,
-    /// This is the POP id, node id, or operator's name.
+    /// The POP id, node id, or operator's name.
     pub name: String,
     pub region: String,
-    /// These are addresses for clients that verify those instead of our names.
+    /// Addresses for clients that verify those instead of our names.
     pub ips: Vec<IpAddr>,
     pub days: u32,
     pub force: bool,
@@ -259,8 +259,8 @@ mod tests {
         for key in [issued.key.clone(), ca.join("ca.key")] {
             assert_eq!(fs::metadata(key).unwrap().permissions().mode() & 0o777, 0o600);
         }
-        let said = issue(&ca, &request, &out).unwrap_err().to_string();
-        assert!(said.contains("exists") && said.contains("--force"), "{said}");
+        let error = issue(&ca, &request, &out).unwrap_err().to_string();
+        assert!(error.contains("exists") && error.contains("--force"), "{error}");
         issue(&ca, &Request { force: true, ..request }, &out).unwrap();
     }
 
@@ -287,10 +287,10 @@ mod tests {
         ];
         for (kind, name) in bad {
             let request = Request { kind, name: name.into(), force: true, ..request.clone() };
-            let said = issue(dir.path(), &request, dir.path()).unwrap_err().to_string();
-            assert!(said.starts_with("--name "), "{said}");
+            let error = issue(dir.path(), &request, dir.path()).unwrap_err().to_string();
+            assert!(error.starts_with("--name "), "{error}");
         }
-        let said = issue(Path::new("/nowhere"), &request, dir.path()).unwrap_err().to_string();
-        assert!(said.starts_with("--ca /nowhere/ca.pem cannot be read"), "{said}");
+        let error = issue(Path::new("/nowhere"), &request, dir.path()).unwrap_err().to_string();
+        assert!(error.starts_with("--ca /nowhere/ca.pem cannot be read"), "{error}");
     }
 }

@@ -16,12 +16,12 @@ use rustix::fs::Mode;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::{Authority, BACKDATE, Requested, now_ms};
+use super::{Authority, BACKDATE, VerifiedCsr, now_ms};
 
 /// An order and its answer are far smaller.
 const MESSAGE_BYTES_MAX: u64 = 128 * 1024;
 /// One exchange may take this long.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const SIGNER_TIMEOUT: Duration = Duration::from_secs(5);
 /// `[ca] days` can be no more than this.
 const DAYS_MAX: u32 = 825;
 
@@ -48,7 +48,7 @@ impl Signer {
         match self {
             Self::Here(authority) => fulfil(authority, order),
             Self::At(socket) => {
-                let answer = tokio::time::timeout(TIMEOUT, ask(socket, order)).await;
+                let answer = tokio::time::timeout(SIGNER_TIMEOUT, ask(socket, order)).await;
                 let answer = answer.map_err(io::Error::from).flatten();
                 let silent = || format!("the signer at {} does not answer", socket.display());
                 answer.with_context(silent)?.map_err(anyhow::Error::msg)
@@ -73,7 +73,7 @@ fn fulfil(authority: &Authority, order: &Order) -> anyhow::Result<String> {
     ensure!(*days <= DAYS_MAX, "it signs for {DAYS_MAX} days at most");
     // No revocation would reach a certificate that is dated far ahead.
     let first_issued_ms = (now_ms() + BACKDATE.as_secs() * 1_000).min(*first_issued_ms);
-    Ok(authority.sign(&identity, &Requested::read(csr)?, *days, first_issued_ms)?)
+    Ok(authority.sign(&identity, &VerifiedCsr::read(csr)?, *days, first_issued_ms)?)
 }
 
 /// Signs with `ca.pem` and `ca.key` of `dir` for this process's user and group, until it is ended.
@@ -98,8 +98,8 @@ pub fn serve(dir: &Path, socket: &Path) -> anyhow::Result<std::convert::Infallib
 }
 
 fn answer(authority: &Authority, stream: &UnixStream) -> io::Result<()> {
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    stream.set_write_timeout(Some(TIMEOUT))?;
+    stream.set_read_timeout(Some(SIGNER_TIMEOUT))?;
+    stream.set_write_timeout(Some(SIGNER_TIMEOUT))?;
     let mut bytes = Vec::new();
     stream.take(MESSAGE_BYTES_MAX).read_to_end(&mut bytes)?;
     let order: Order = serde_json::from_slice(&bytes)?;

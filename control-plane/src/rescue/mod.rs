@@ -1,9 +1,9 @@
 //! What an operator does with data directories: verify, back up, restore, and recover a cluster
 //! that lost its majority for good.
 //!
-//! This module works on files only; nothing here talks to a node. A backup may be made beside a running node:
-//! table files never change; `crate::archive` keeps many and the log between them. Everything that writes
-//! builds a directory beside and renames it; what was there before is kept.
+//! Everything here works on files; nothing talks to a node. A backup may be made beside a running node,
+//! because table files never change; `crate::archive` keeps many backups and the log between them. Every
+//! writer builds a temporary directory and renames it; what was there before is kept.
 
 mod recover;
 mod sealed;
@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use control_core::replica::{Examined, HardState, Position, Restored, examine};
+use control_core::replica::{CheckedData, HardState, Position, Restored, examine};
 use control_core::state::State;
 use mesh_host::durable;
 use proto::id::NodeId;
@@ -30,7 +30,7 @@ use crate::wal::offline::{self, Inspected};
 /// A restored cluster's revisions begin so far behind the old ones: no watcher of the old cluster
 /// can go on in the new one by chance.
 const REVISIONS_APART: u64 = 1_000_000_000;
-/// This numbers the layout of a backup and of a plan.
+/// The format version of a backup and of a plan.
 const FORMAT: u32 = 1;
 pub(crate) const MANIFEST: &str = "manifest.json";
 
@@ -39,7 +39,7 @@ pub(crate) const MANIFEST: &str = "manifest.json";
 pub struct Report {
     pub mesh: String,
     pub node: u64,
-    /// This names the directory.
+    /// The id of the data directory.
     pub incarnation: String,
     pub cluster_id: String,
     pub voters: Vec<u64>,
@@ -67,13 +67,13 @@ pub fn verify(dir: &Path) -> Result<Report> {
     Ok(report(&inspected, &examined))
 }
 
-fn read(dir: &Path) -> Result<(Inspected, Examined)> {
+fn read(dir: &Path) -> Result<(Inspected, CheckedData)> {
     let inspected = offline::inspect(dir)?;
     let examined = examine(&inspected.restored).with_context(|| dir.display().to_string())?;
     Ok((inspected, examined))
 }
 
-fn report(inspected: &Inspected, examined: &Examined) -> Report {
+fn report(inspected: &Inspected, examined: &CheckedData) -> Report {
     let Restored { hard_state, entries, tables, applied, .. } = &inspected.restored;
     Report {
         mesh: inspected.owner.mesh.clone(),
@@ -222,7 +222,7 @@ pub fn restore(
         id_list(&voters)
     );
     let cluster = format!("{}-r{}", manifest.cluster_id, manifest.revision);
-    state.found_anew(&voters, &cluster, REVISIONS_APART);
+    state.restore_as_new_cluster(&voters, &cluster, REVISIONS_APART);
     let restored = Restored {
         hard_state: HardState { term: at.term, vote: 0, commit: at.index },
         base: at,

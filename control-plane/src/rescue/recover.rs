@@ -22,11 +22,11 @@ pub struct Plan {
     pub survivors: Vec<Report>,
     /// Nobody left knows these entries to be committed. They are kept: some may have been acknowledged.
     pub uncertain: Vec<Uncertain>,
-    /// This names the new cluster.
+    /// The id of the new cluster.
     pub cluster_id: String,
 }
 
-/// This entry of the log is not known to be committed.
+/// A log entry that is not known to be committed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Uncertain {
@@ -109,7 +109,7 @@ pub fn apply_plan(file: &Path, dir: &Path) -> Result<PathBuf> {
     for entry in restored.entries.iter().filter(unapplied) {
         replay(&mut state, entry)?;
     }
-    state.found_anew(&[owner.node.0], &plan.cluster_id, 0);
+    state.restore_as_new_cluster(&[owner.node.0], &plan.cluster_id, 0);
     let restored = Restored { hard_state, applied: commit, tables: rows_of(&state), ..restored };
     let kept = free_name(dir, "before-recovery");
     let beside = dir.with_extension("recovered");

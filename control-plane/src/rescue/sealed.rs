@@ -23,7 +23,7 @@ const SIGNATURE_BYTES_MAX: u64 = 64 * 1024;
 
 #[derive(Debug)]
 pub struct Sealing {
-    /// This key opens nothing.
+    /// The public key, which cannot decrypt.
     pub key: PublicKey,
     /// The files are signed with these credentials.
     pub signer: TlsFiles,
@@ -78,9 +78,9 @@ impl Sealing {
 pub struct Opening {
     pub key: PrivateKey,
     pub trust: Trust,
-    /// This principal must have signed. `None` accepts any control node.
+    /// The principal that must have signed. `None` accepts any control node.
     pub signed_by: Option<String>,
-    /// This new directory holds the tables while they are read.
+    /// A new directory that holds the tables while they are read.
     pub scratch: PathBuf,
 }
 

@@ -95,8 +95,8 @@ fn a_directory_is_verified_whole_or_said_to_be_damaged() {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 4;
     fs::write(&run, bytes).unwrap();
-    let said = format!("{:#}", verify(&dir).unwrap_err());
-    assert!(said.contains("is damaged"), "{said}");
+    let error = format!("{:#}", verify(&dir).unwrap_err());
+    assert!(error.contains("is damaged"), "{error}");
     assert!(verify(home.path()).is_err(), "no data directory");
 }
 
@@ -133,10 +133,10 @@ fn a_backup_of_a_running_node_comes_back_as_another_cluster() {
     let manifest_file = copy.join(MANIFEST);
     let text = fs::read_to_string(&manifest_file).unwrap();
     fs::write(&manifest_file, text.replace(&manifest.hash, &hex(&[0; 32]))).unwrap();
-    let said = restore(&copy, &home.path().join("x"), &owner(1), Voters::named(&[1]), None, None)
+    let error = restore(&copy, &home.path().join("x"), &owner(1), Voters::named(&[1]), None, None)
         .unwrap_err()
         .to_string();
-    assert!(said.contains("not those of its manifest"), "{said}");
+    assert!(error.contains("not those of its manifest"), "{error}");
     assert!(!home.path().join("x").exists());
 }
 
@@ -148,7 +148,7 @@ fn the_last_of_three_goes_on_with_all_it_has() {
     // As a voter of three, it holds entries it does not know to be committed.
     let (inspected, examined) = read(&dir).unwrap();
     let mut state = examined.state;
-    state.found_anew(&[1, 2, 3], "old", 0);
+    state.restore_as_new_cluster(&[1, 2, 3], "old", 0);
     let Restored { mut hard_state, .. } = inspected.restored;
     let tail: Vec<_> = inspected.restored.entries.iter().map(|entry| entry.index).collect();
     let base = Position { index: 1, term: 1 };
@@ -195,8 +195,8 @@ fn the_last_of_three_goes_on_with_all_it_has() {
             assert_eq!(told, Err(PeerMisbehaved::NotAMember), "node {node}, type {kind}");
         }
     }
-    let said = super::plan(&[dir]).unwrap_err().to_string();
-    assert!(said.contains("a majority needs no recovery"), "{said}");
+    let error = super::plan(&[dir]).unwrap_err().to_string();
+    assert!(error.contains("a majority needs no recovery"), "{error}");
 }
 
 /// Runs a node alone on its disk, with nodes 8 and 9 let in and 9 gone again; what did so is in the log and,

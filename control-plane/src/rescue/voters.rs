@@ -13,7 +13,7 @@ use crate::problem::Problem;
 pub struct Voters<'a> {
     /// An empty list means the voters of the backup.
     pub ids: &'a [u64],
-    /// This is the file that the node will be started with, and what it says.
+    /// The path and content of the configuration that the node will be started with.
     pub config: Option<(&'a Path, &'a Config)>,
 }
 

@@ -47,11 +47,11 @@ pub struct Arrival {
 pub struct Inbox {
     dir: PathBuf,
     health: Arc<Health>,
-    now: Mutex<Now>,
+    now: Mutex<InboxState>,
 }
 
 #[derive(Debug, Default)]
-struct Now {
+struct InboxState {
     tickets: u64,
     part: Option<Part>,
 }
@@ -105,7 +105,7 @@ impl Inbox {
     /// Takes a piece, and returns how much is here now.
     pub fn chunk(&self, ticket: Ticket, chunk: &FileChunk) -> Result<SnapshotHave, Refused> {
         let mut now = self.lock();
-        let part = mine(&mut now, ticket)?;
+        let part = part_of(&mut now, ticket)?;
         let have = |damaged, bytes| SnapshotHave { bytes, damaged, taken: false };
         let end = chunk.offset.saturating_add(chunk.data.len() as u64);
         let fits = chunk.data.len() <= spool::CHUNK_BYTES && end <= part.head.bytes;
@@ -127,7 +127,7 @@ impl Inbox {
     /// Returns the file when all of it is here and right. A file that is not right is begun anew.
     pub fn finish(&self, ticket: Ticket) -> Result<Option<Arrival>, Refused> {
         let mut now = self.lock();
-        let part = mine(&mut now, ticket)?;
+        let part = part_of(&mut now, ticket)?;
         if part.have < part.head.bytes {
             return Ok(None);
         }
@@ -169,12 +169,12 @@ impl Inbox {
         named.err().map_or(Refused::Head, Refused::Disk)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Now> {
+    fn lock(&self) -> MutexGuard<'_, InboxState> {
         self.now.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn mine(now: &mut Now, ticket: Ticket) -> Result<&mut Part, Refused> {
+fn part_of(now: &mut InboxState, ticket: Ticket) -> Result<&mut Part, Refused> {
     now.part.as_mut().filter(|part| part.ticket == ticket).ok_or(Refused::Superseded)
 }
 

@@ -12,8 +12,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::courier::transfer;
 use super::inbox::{Arrival, Inbox, Refused};
+use super::sender::transfer;
 use crate::wal::spool::{CHUNK_BYTES, Spool};
 use crate::wal::{Health, Tables, WalError};
 
@@ -22,7 +22,7 @@ const AT: Position = Position { index: 90, term: 3 };
 /// Returns tables of some megabytes, as a leader has them.
 fn spool(dir: &Path) -> Arc<Spool> {
     let mut state = State::bootstrap(&[1, 2, 3]);
-    state.found_anew(&[1, 2, 3], "a-cluster", 7);
+    state.restore_as_new_cluster(&[1, 2, 3], "a-cluster", 7);
     let mut rows: Vec<(Vec<u8>, Bytes)> =
         state.entries().map(|(k, v)| (k.to_vec(), Bytes::copy_from_slice(v))).collect();
     let filler = |n: u32| {
@@ -60,7 +60,7 @@ fn head(spool: &Spool) -> SnapshotHead {
     }
 }
 
-/// This says what happens to the n-th piece on its way.
+/// What happens to the n-th piece on its way.
 enum Fate {
     Arrives,
     Damaged,
@@ -191,9 +191,9 @@ fn the_newest_sender_is_the_one() {
 }
 
 /// Returns whether it was refused for lack of space, in words that help.
-fn is_low(said: &WalError) -> bool {
-    let text = said.to_string();
-    matches!(said, WalError::Low { .. })
+fn is_low(error: &WalError) -> bool {
+    let text = error.to_string();
+    matches!(error, WalError::Low { .. })
         && text.contains("the low-water mark is 1000000 bytes: free space, it is tried again")
 }
 

@@ -26,7 +26,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use crate::config::{Config, TlsFiles};
 use crate::problem::Problem;
 
-/// This holds a party's certificate, key and the authority it trusts.
+/// A party's certificate, key and the authority it trusts.
 pub struct Credentials {
     files: TlsFiles,
     pem: Pem,

@@ -22,7 +22,7 @@ use crate::config::Config;
 use crate::peer::Peers;
 use crate::telemetry;
 
-/// This holds what connections are made with now.
+/// The TLS configuration for new connections.
 pub struct Rotation {
     config: Config,
     /// The join address shows this authority too.
@@ -106,11 +106,11 @@ impl Rotation {
         let now = SystemTime::now();
         let credentials = check::credentials(&self.config, now).map_err(|e| e.to_string())?;
         let validity = credentials.validity().map_err(|e| e.to_string())?;
-        let said = |error: rustls::Error| error.to_string();
-        let server = credentials.server_config().map_err(said)?;
-        let client = credentials.dial_config().map_err(said)?;
+        let to_text = |error: rustls::Error| error.to_string();
+        let server = credentials.server_config().map_err(to_text)?;
+        let client = credentials.dial_config().map_err(to_text)?;
         if let (Some(join), Some(authority)) = (&self.join, &self.authority) {
-            let config = credentials.join_config(authority.clone()).map_err(said)?;
+            let config = credentials.join_config(authority.clone()).map_err(to_text)?;
             join.send_replace(Arc::new(config));
         }
         self.server.send_replace(Arc::new(server));

@@ -1,21 +1,21 @@
 use super::*;
 use crate::pki;
 
-struct Made {
+struct TestFiles {
     _dir: tempfile::TempDir,
     files: TlsFiles,
 }
 
-fn made(mesh: &str, kind: Kind, name: &str) -> Made {
+fn made(mesh: &str, kind: Kind, name: &str) -> TestFiles {
     let dir = tempfile::tempdir().unwrap();
     pki::init(mesh, dir.path()).unwrap();
     let request = pki::Request { kind, name: name.into(), region: "eu".into(), ..<_>::default() };
     let issued = pki::issue(dir.path(), &request, dir.path()).unwrap();
     let files = TlsFiles { ca: dir.path().join("ca.pem"), cert: issued.cert, key: issued.key };
-    Made { _dir: dir, files }
+    TestFiles { _dir: dir, files }
 }
 
-fn config(made: &Made) -> Config {
+fn config(made: &TestFiles) -> Config {
     let text = format!(
         "[node]\nid=1\nregion='eu'\nmesh='demo'\ndata_dir='/x'\n[api]\nlisten='127.0.0.1:1'\n\
          [[members]]\nid=1\naddress='127.0.0.1:1'\nregion='eu'\n\
@@ -25,7 +25,7 @@ fn config(made: &Made) -> Config {
     Config::parse(&text, "x").unwrap()
 }
 
-fn refusal(made: &Made) -> String {
+fn refusal(made: &TestFiles) -> String {
     let credentials = Credentials::load(&made.files).unwrap();
     credentials.check_for(&config(made), SystemTime::now()).unwrap_err().to_string()
 }
@@ -41,13 +41,13 @@ fn an_issued_certificate_passes_and_serves() {
 
 #[test]
 fn the_wrong_owner_is_named_with_the_field() {
-    let said = refusal(&made("other", Kind::Control, "1"));
-    assert!(said.starts_with("node.mesh is \"demo\", but "), "{said}");
-    assert!(said.contains("was issued to \"other\""), "{said}");
-    let said = refusal(&made("demo", Kind::Pop, "fra1"));
-    assert!(said.starts_with("node.id is \"1\", but "), "{said}");
-    let said = refusal(&made("demo", Kind::Control, "2"));
-    assert!(said.contains("was issued to \"control/2\""), "{said}");
+    let error = refusal(&made("other", Kind::Control, "1"));
+    assert!(error.starts_with("node.mesh is \"demo\", but "), "{error}");
+    assert!(error.contains("was issued to \"other\""), "{error}");
+    let error = refusal(&made("demo", Kind::Pop, "fra1"));
+    assert!(error.starts_with("node.id is \"1\", but "), "{error}");
+    let error = refusal(&made("demo", Kind::Control, "2"));
+    assert!(error.contains("was issued to \"control/2\""), "{error}");
 }
 
 #[test]
@@ -55,31 +55,37 @@ fn a_clock_outside_the_validity_is_named() {
     let made = made("demo", Kind::Control, "1");
     let credentials = Credentials::load(&made.files).unwrap();
     let day = Duration::from_secs(86_400);
-    let said = credentials.check(SystemTime::now() - 30 * day).unwrap_err().to_string();
-    assert!(said.contains("is not valid yet: its validity begins in 29 days: set this"), "{said}");
-    let said = credentials.check(SystemTime::now() + 4_000 * day).unwrap_err().to_string();
-    assert!(said.contains("expired") && said.contains("days ago"), "{said}");
+    let error = credentials.check(SystemTime::now() - 30 * day).unwrap_err().to_string();
+    assert!(
+        error.contains("is not valid yet: its validity begins in 29 days: set this"),
+        "{error}"
+    );
+    let error = credentials.check(SystemTime::now() + 4_000 * day).unwrap_err().to_string();
+    assert!(error.contains("expired") && error.contains("days ago"), "{error}");
 }
 
 #[test]
 fn another_authority_or_key_is_named() {
     let (mut ours, theirs) = (made("demo", Kind::Control, "1"), made("demo", Kind::Control, "1"));
     let own_ca = std::mem::replace(&mut ours.files.ca, theirs.files.ca.clone());
-    let said = refusal(&ours);
-    assert!(said.starts_with("tls.cert ") && said.contains("was not signed by"), "{said}");
+    let error = refusal(&ours);
+    assert!(error.starts_with("tls.cert ") && error.contains("was not signed by"), "{error}");
     ours.files.ca = own_ca;
     ours.files.key = theirs.files.key.clone();
-    let said = refusal(&ours);
-    assert!(said.starts_with("tls.key ") && said.contains("does not belong"), "{said}");
+    let error = refusal(&ours);
+    assert!(error.starts_with("tls.key ") && error.contains("does not belong"), "{error}");
 }
 
 #[test]
 fn unreadable_files_are_named() {
     let mut ours = made("demo", Kind::Control, "1");
     std::fs::write(&ours.files.cert, "no PEM").unwrap();
-    let said = Credentials::load(&ours.files).err().unwrap().to_string();
-    assert!(said.starts_with("tls.cert ") && said.contains("holds no PEM certificate"), "{said}");
+    let error = Credentials::load(&ours.files).err().unwrap().to_string();
+    assert!(
+        error.starts_with("tls.cert ") && error.contains("holds no PEM certificate"),
+        "{error}"
+    );
     ours.files.cert = "/nowhere/x.pem".into();
-    let said = Credentials::load(&ours.files).err().unwrap().to_string();
-    assert!(said.starts_with("tls.cert /nowhere/x.pem cannot be read"), "{said}");
+    let error = Credentials::load(&ours.files).err().unwrap().to_string();
+    assert!(error.starts_with("tls.cert /nowhere/x.pem cannot be read"), "{error}");
 }

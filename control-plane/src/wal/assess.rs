@@ -1,4 +1,4 @@
-//! What a node may do with what its disk holds.
+//! Decides whether and how a node may start from what its disk holds.
 //!
 //! A node that cannot read what it promised must not help to elect a leader without it: it would
 //! undo acknowledged writes (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based
@@ -16,7 +16,7 @@ use control_core::replica::{HardState, Position, Repair, Restored};
 use super::error::{WalError, damaged};
 use super::log::vote_path;
 use super::scan::Scanned;
-use super::slots::Found;
+use super::slots::SlotValues;
 
 pub(super) struct Image {
     pub(super) applied: Position,
@@ -27,9 +27,9 @@ pub(super) struct Evidence {
     pub(super) log: Scanned,
     /// An error says what is damaged.
     pub(super) tables: Result<Image, WalError>,
-    pub(super) vote: Found,
-    pub(super) acked: Found,
-    /// This repair has not ended.
+    pub(super) vote: SlotValues,
+    pub(super) acked: SlotValues,
+    /// An unfinished repair.
     pub(super) repair: Option<Repair>,
     /// No other node could bring back what is lost.
     pub(super) alone: bool,
@@ -44,31 +44,31 @@ pub(super) struct Verdict {
     pub(super) rewrite_log: bool,
     /// The tables are to be moved aside.
     pub(super) discard_tables: bool,
-    pub(super) said: Vec<String>,
+    pub(super) findings: Vec<String>,
 }
 
 /// Judges the evidence as the module's comment describes.
 pub(super) fn assess(dir: &Path, mut evidence: Evidence) -> Result<Verdict, WalError> {
     let hard_state = hard_state(dir, &evidence)?;
-    let mut said = std::mem::take(&mut evidence.log.damage);
-    let log_damaged = !said.is_empty();
+    let mut findings = std::mem::take(&mut evidence.log.damage);
+    let log_damaged = !findings.is_empty();
     let (image, gap) = match evidence.tables {
         Ok(image) => {
             let gap = !log_damaged && evidence.log.base.index > image.applied.index;
             if gap {
-                said.push(format!("tables after index {}", image.applied.index));
+                findings.push(format!("tables after index {}", image.applied.index));
             }
             (Some(image), gap)
         }
         Err(error) => {
-            said.push(error.to_string());
+            findings.push(error.to_string());
             (None, false)
         }
     };
     let image = image.filter(|_| !gap);
     let discard_tables = image.is_none();
-    if !said.is_empty() && evidence.alone {
-        return Err(damaged(dir, said.join(", ")));
+    if !findings.is_empty() && evidence.alone {
+        return Err(damaged(dir, findings.join(", ")));
     }
     let acked = evidence.acked.values.map_or(0, |[_, index]| index);
     let loss = Repair { index: evidence.log.highest.max(acked), term: hard_state.term };
@@ -82,7 +82,7 @@ pub(super) fn assess(dir: &Path, mut evidence: Evidence) -> Result<Verdict, WalE
             reset: None,
             rewrite_log: true,
             discard_tables,
-            said,
+            findings,
         });
     };
     let kept = keep(evidence.log, image.applied);
@@ -90,7 +90,7 @@ pub(super) fn assess(dir: &Path, mut evidence: Evidence) -> Result<Verdict, WalE
         if evidence.acked.unreadable > 0 && evidence.acked.values.is_none() {
             return Err(damaged(
                 dir,
-                format!("the mark of what was acknowledged, beside {}", said.join(", ")),
+                format!("the mark of what was acknowledged, beside {}", findings.join(", ")),
             ));
         }
         repair = Some(worse(repair, loss));
@@ -101,10 +101,10 @@ pub(super) fn assess(dir: &Path, mut evidence: Evidence) -> Result<Verdict, WalE
     // A snapshot's term can be newer than the last promise: nothing was voted in it yet.
     let (term, vote) = if term < applied.term { (applied.term, 0) } else { (term, vote) };
     let hard_state = HardState { term, vote, commit: commit.min(last).max(applied.index) };
-    let Kept { base, entries, reset, is_whole: _ } = kept;
+    let RetainedLog { base, entries, reset, is_whole: _ } = kept;
     let restored =
         Restored { hard_state, base, entries, tables: image.rows, applied: applied.index };
-    Ok(Verdict { restored, repair, reset, rewrite_log: log_damaged, discard_tables, said })
+    Ok(Verdict { restored, repair, reset, rewrite_log: log_damaged, discard_tables, findings })
 }
 
 fn worse(known: Option<Repair>, new: Repair) -> Repair {
@@ -136,8 +136,8 @@ fn hard_state(dir: &Path, evidence: &Evidence) -> Result<HardState, WalError> {
     }
 }
 
-/// This holds what of the log goes with the tables.
-struct Kept {
+/// The part of the log that goes with the tables.
+struct RetainedLog {
     base: Position,
     entries: Vec<control_core::replica::LogEntry>,
     reset: Option<Position>,
@@ -145,19 +145,24 @@ struct Kept {
     is_whole: bool,
 }
 
-fn keep(log: Scanned, applied: Position) -> Kept {
+fn keep(log: Scanned, applied: Position) -> RetainedLog {
     let tail_lost = log.tail_lost;
     let fits = |base: Position, entries: &std::collections::VecDeque<_>| {
         term_at(base, entries, applied.index) == Some(applied.term)
     };
     if !tail_lost && fits(log.base, &log.entries) {
-        return Kept { base: log.base, entries: log.entries.into(), reset: None, is_whole: true };
+        return RetainedLog {
+            base: log.base,
+            entries: log.entries.into(),
+            reset: None,
+            is_whole: true,
+        };
     }
     let from_tables =
-        Kept { base: applied, entries: Vec::new(), reset: Some(applied), is_whole: false };
+        RetainedLog { base: applied, entries: Vec::new(), reset: Some(applied), is_whole: false };
     match log.before_damage {
         Some((base, entries)) if fits(base, &entries) => {
-            Kept { base, entries: entries.into(), reset: None, is_whole: false }
+            RetainedLog { base, entries: entries.into(), reset: None, is_whole: false }
         }
         _ => from_tables,
     }

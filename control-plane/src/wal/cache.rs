@@ -1,4 +1,4 @@
-//! What a start reads is on the disk, not only in the page cache.
+//! Makes sure that what a start reads is on the disk, not only in the page cache.
 //!
 //! After a failed sync Linux keeps the pages and marks them clean: the next process reads them, and
 //! its own sync succeeds without writing them. After a kill between write and sync they are merely

@@ -1,4 +1,4 @@
-//! Why the disk cannot be used, said to the person who can help.
+//! Reasons why the disk cannot be used, worded for the operator.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -50,7 +50,7 @@ pub enum WalError {
         path: PathBuf,
         needed: u64,
         free: u64,
-        /// This is `storage.low_water`.
+        /// `storage.low_water`.
         low: u64,
     },
     #[error("{file} cannot be {action} ({source}): check the disk")]
@@ -62,7 +62,7 @@ pub enum WalError {
     },
 }
 
-/// This adds the file and what was done to it.
+/// Adds the file and the action to an I/O error.
 pub(crate) trait Named<T> {
     fn named(self, file: &Path, action: &'static str) -> Result<T, WalError>;
 }

@@ -19,7 +19,7 @@ use super::health::Health;
 use super::runs::{self, Merge, Run, Writer};
 use crate::telemetry;
 
-/// This holds the runs that make up the tables now, for whoever reads them beside the flusher.
+/// The runs that currently make up the tables, for readers beside the flusher.
 #[derive(Debug, Clone, Default)]
 pub struct Tables {
     runs: Arc<Mutex<Vec<Run>>>,
@@ -67,16 +67,16 @@ impl Tables {
     }
 }
 
-/// This holds changes up to an index.
+/// Changes up to an index.
 pub(super) struct Job {
     pub(super) changes: Vec<TableChange>,
     pub(super) applied: Position,
 }
 
 /// `Some` means that there was no space, so the job is to be tried again later.
-type Ended = Result<Option<Job>, WalError>;
+type JobResult = Result<Option<Job>, WalError>;
 
-pub(super) enum Turn {
+pub(super) enum FlushState {
     Busy,
     Idle,
     /// There was no space for this.
@@ -85,7 +85,7 @@ pub(super) enum Turn {
 
 pub(super) struct Flusher {
     jobs: Option<SyncSender<Job>>,
-    done: Receiver<Ended>,
+    done: Receiver<JobResult>,
     thread: Option<JoinHandle<()>>,
     tables: Tables,
     busy: bool,
@@ -116,29 +116,29 @@ impl Flusher {
     }
 
     /// Returns how things stand. An error is for good.
-    pub(super) fn turn(&mut self) -> Result<Turn, WalError> {
+    pub(super) fn turn(&mut self) -> Result<FlushState, WalError> {
         if !self.busy {
-            return Ok(Turn::Idle);
+            return Ok(FlushState::Idle);
         }
         match self.done.try_recv() {
             Ok(ended) => self.finish_job(ended),
-            Err(TryRecvError::Empty) => Ok(Turn::Busy),
+            Err(TryRecvError::Empty) => Ok(FlushState::Busy),
             Err(TryRecvError::Disconnected) => Err(self.gone()),
         }
     }
 
     /// Waits until no flush is under way.
-    pub(super) fn wait(&mut self) -> Result<Turn, WalError> {
+    pub(super) fn wait(&mut self) -> Result<FlushState, WalError> {
         if !self.busy {
-            return Ok(Turn::Idle);
+            return Ok(FlushState::Idle);
         }
         let ended = self.done.recv().map_err(|_| self.gone())?;
         self.finish_job(ended)
     }
 
-    fn finish_job(&mut self, ended: Ended) -> Result<Turn, WalError> {
+    fn finish_job(&mut self, ended: JobResult) -> Result<FlushState, WalError> {
         self.busy = false;
-        Ok(ended?.map_or(Turn::Idle, Turn::Full))
+        Ok(ended?.map_or(FlushState::Idle, FlushState::Full))
     }
 
     /// Begins a flush; only when idle.
@@ -179,7 +179,7 @@ struct Worker {
 }
 
 impl Worker {
-    fn work(&self, mut job: Job) -> Ended {
+    fn work(&self, mut job: Job) -> JobResult {
         // Of the same key the last change counts; the sort keeps their order.
         job.changes.sort_by(|a, b| a.key.cmp(&b.key));
         match write(&self.dir, self.tables.applied(), &job, &self.health) {

@@ -17,10 +17,10 @@ const BODY_BYTES_MAX: usize = 1 << 30;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Frame {
     pub(super) sequence: u64,
-    /// This sequence was known to be durable when the frame was written.
+    /// The sequence known to be durable when the frame was written.
     pub(super) durable: u64,
     pub(super) hard_state: HardState,
-    /// This precedes the first entry; without entries it is the end of the log.
+    /// The position before the first entry; without entries, the end of the log.
     pub(super) previous: Position,
     /// The log begins anew after this position.
     pub(super) reset: Option<Position>,

@@ -1,4 +1,4 @@
-//! How the disk is: shared by who writes, who refuses growth, and who tells.
+//! Disk health, shared by the writers, the API that refuses growth, and status reports.
 //!
 //! Below the low-water mark commands that make the state grow are refused, all else goes on. What
 //! waits to be written to the tables counts as written. The last quarter of the mark belongs to
@@ -44,9 +44,9 @@ pub struct Health {
     marks: Marks,
     total: u64,
     free: AtomicU64,
-    /// This many bytes wait to be written to the tables.
+    /// Bytes that wait to be written to the tables.
     unwritten: AtomicU64,
-    /// This holds other voters whose disk is low, and when they said so.
+    /// Other voters whose disk is low, and when they reported it.
     low_voters: Mutex<BTreeMap<NodeId, Instant>>,
     low: AtomicBool,
     has_reserve: AtomicBool,
@@ -108,7 +108,7 @@ impl Health {
     /// Another voter said how its disk is.
     pub fn note_voter(&self, node: NodeId, low: bool) {
         let mut voters = self.low_voters.lock().unwrap_or_else(PoisonError::into_inner);
-        voters.retain(|voter, said| *voter != node && said.elapsed() < BELIEVED_FOR);
+        voters.retain(|voter, reported| *voter != node && reported.elapsed() < BELIEVED_FOR);
         if low {
             voters.insert(node, Instant::now());
         }
@@ -117,7 +117,10 @@ impl Health {
     /// Returns another voter that runs and whose disk is low.
     pub fn low_voter(&self) -> Option<NodeId> {
         let voters = self.low_voters.lock().unwrap_or_else(PoisonError::into_inner);
-        voters.iter().find(|(_, said)| said.elapsed() < BELIEVED_FOR).map(|(voter, _)| *voter)
+        voters
+            .iter()
+            .find(|(_, reported)| reported.elapsed() < BELIEVED_FOR)
+            .map(|(voter, _)| *voter)
     }
 
     /// Returns the bytes that a merge may write: what is above the mark. Small ones go on below it, or files

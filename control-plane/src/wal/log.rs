@@ -21,7 +21,7 @@ use super::scan::{self, SEGMENT_HEAD_BYTES, Scanned, Segment, segment_path};
 use super::slots::{self, Slots};
 use crate::telemetry;
 
-/// This many files are kept for the next segments.
+/// Files kept for the next segments.
 const SPARES_MAX: usize = 2;
 
 pub(super) fn log_dir(dir: &Path) -> PathBuf {
@@ -43,11 +43,11 @@ pub(super) struct Append<'a> {
     pub(super) entries: &'a [LogEntry],
 }
 
-/// This says where a log that was read goes on.
-pub(super) struct Found<'a> {
-    /// This holds the segments and the sequence.
+/// Where to continue a log that was read.
+pub(super) struct ResumePoint<'a> {
+    /// The segments and the sequence.
     pub(super) place: &'a Scanned,
-    /// This position precedes the entries.
+    /// The position before the entries.
     pub(super) base: Position,
     pub(super) entries: &'a [LogEntry],
 }
@@ -79,10 +79,10 @@ impl Log {
         data: &Path,
         incarnation: &str,
         segment_bytes: u64,
-        found: &Found<'_>,
+        found: &ResumePoint<'_>,
         health: Arc<Health>,
     ) -> Result<Self, WalError> {
-        let Found { place: scanned, base, entries } = *found;
+        let ResumePoint { place: scanned, base, entries } = *found;
         let dir = log_dir(data);
         let acked_path = acked_path(data);
         let vote_path = vote_path(data);

@@ -8,8 +8,8 @@
 //! cut if it was never acknowledged; damage never is (`wal/assess.rs`). Opening changes no byte in
 //! a directory that is refused. Any error while writing ends the process.
 //!
-//! This is not an embedded database: each write changes the log and two or three rows, and redb's B-trees
-//! cost more CPU for that than raft itself.
+//! An embedded database is deliberately not used: each write changes the log and two or three rows, and
+//! B-trees (measured with redb) cost more CPU for that than raft itself.
 
 mod assess;
 mod cache;
@@ -41,11 +41,11 @@ pub(crate) use error::Named;
 pub use error::WalError;
 use error::damaged;
 pub use flusher::Tables;
-use flusher::{Flusher, Job, Turn};
+use flusher::{FlushState, Flusher, Job};
 pub use health::{Health, Marks};
 use log::{Append, Log, acked_path, log_dir, vote_path};
-use owner::Deed;
 pub use owner::Owner;
+use owner::OwnerFile;
 use proto::id::NodeId;
 use runs::{Merge, state_dir};
 use scan::Scanned;
@@ -68,15 +68,15 @@ const SEGMENT_BYTES_MIN: u64 = MIB / 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Options {
-    /// This is the low-water mark of free space. With `None` the size of the disk decides.
+    /// The low-water mark of free space. With `None` the size of the disk decides.
     pub low_bytes: Option<u64>,
-    /// This node is the only voter: nobody else has what it loses.
+    /// Whether this node is the only voter, so that nobody else has what it loses.
     pub alone: bool,
     /// With `None` the size of the disk decides.
     pub segment_bytes: Option<u64>,
 }
 
-/// This says whether what was found may be started from.
+/// Decides whether the node may start from the restored data.
 pub type Check<'a> = &'a dyn Fn(&Restored) -> Result<(), RestoreError>;
 
 pub struct Opened {
@@ -84,7 +84,7 @@ pub struct Opened {
     pub restored: Restored,
     /// Something this node promised is lost: it must not vote before that came back.
     pub repair: Option<Repair>,
-    /// This name is made with the data directory; a wiped one comes back with another.
+    /// An id created with the data directory; a wiped directory gets a new one.
     pub incarnation: String,
 }
 
@@ -95,12 +95,12 @@ pub struct Wal {
     tables: Tables,
     health: Arc<Health>,
     hard_state: HardState,
-    /// This goes with the next frame.
+    /// Written with the next frame.
     reset: Option<Position>,
-    /// These changes wait, in order, to be handed to the flusher.
+    /// Changes that wait, in order, to be handed to the flusher.
     pending: Vec<TableChange>,
     pending_since: Option<Instant>,
-    /// These count what `pending` will take on disk, and what the flush under way will.
+    /// Bytes that `pending` will take on disk, and those of the flush in progress.
     pending_bytes: u64,
     flushing_bytes: u64,
     /// The last flush found no space: the next one waits its full time.
@@ -111,7 +111,7 @@ pub struct Wal {
     compact_to: u64,
     /// Tables are wanted up to here.
     wanted: u64,
-    /// This holds files of tables that came from a leader.
+    /// Files of tables that came from a leader.
     staged: BTreeMap<Position, PathBuf>,
     looked: Instant,
     bytes_since_look: u64,
@@ -122,7 +122,7 @@ pub struct Wal {
 /// The directory is accepted, and nothing in it is changed yet.
 struct Place<'a> {
     dir: &'a Path,
-    deed: Deed,
+    owner_file: OwnerFile,
     options: Options,
     /// The log goes on here.
     place: Scanned,
@@ -140,15 +140,15 @@ impl Wal {
         options: Options,
         check: Check<'_>,
     ) -> Result<Opened, WalError> {
-        let deed = match owner::read(dir)? {
-            Some(deed) => deed,
+        let owner_file = match owner::read(dir)? {
+            Some(owner_file) => owner_file,
             None => found(dir, owner, new_incarnation)?,
         };
-        owner::check(dir, &deed, owner)?;
+        owner::check(dir, &owner_file, owner)?;
         let lock = owner::lock(dir)?;
         cache::settle(dir)?;
         let peers = read_peers(dir)?;
-        let evidence = evidence(dir, &deed, options.alone)?;
+        let evidence = evidence(dir, &owner_file, options.alone)?;
         let fresh = evidence.log.frames == 0 && evidence.log.damage.is_empty();
         let mut place = place_of(&evidence.log);
         let acked = evidence.acked.values.map_or(0, |[sequence, _]| sequence);
@@ -158,31 +158,32 @@ impl Wal {
         if fresh && tables_fresh && !verdict.discard_tables {
             let restored = Restored::default();
             let verdict = Verdict { restored, ..verdict };
-            return Self::begin(Place { dir, deed, options, place, lock, peers }, verdict);
+            return Self::begin(Place { dir, owner_file, options, place, lock, peers }, verdict);
         }
         if let Some(repair) = verdict.repair {
             write_repair(dir, repair)?;
         }
-        for what in &verdict.said {
+        for what in &verdict.findings {
             tracing::error!(dir = %dir.display(), %what, "damaged: kept aside");
         }
         if verdict.rewrite_log {
             place = Scanned { sequence: place.sequence.max(acked), ..Scanned::default() };
             set_aside(dir, verdict.discard_tables)?;
         }
-        Self::begin(Place { dir, deed, options, place, lock, peers }, verdict)
+        Self::begin(Place { dir, owner_file, options, place, lock, peers }, verdict)
     }
 
     fn begin(begin: Place<'_>, verdict: Verdict) -> Result<Opened, WalError> {
-        let Place { dir, deed, options, place, lock, peers } = begin;
+        let Place { dir, owner_file, options, place, lock, peers } = begin;
         let health = Arc::new(Health::new(dir, options.low_bytes));
         remove_leftovers(dir)?;
         health.look();
         let segment_bytes = options.segment_bytes.unwrap_or_else(|| segment_bytes(&health));
         let Verdict { restored, repair, reset, rewrite_log, .. } = verdict;
         let entries = if rewrite_log { &[] } else { restored.entries.as_slice() };
-        let found = log::Found { place: &place, base: restored.base, entries };
-        let mut log = Log::open(dir, &deed.incarnation, segment_bytes, &found, health.clone())?;
+        let found = log::ResumePoint { place: &place, base: restored.base, entries };
+        let mut log =
+            Log::open(dir, &owner_file.incarnation, segment_bytes, &found, health.clone())?;
         if rewrite_log && !restored.tables.is_empty() {
             let reset = Some(restored.base);
             let hard_state = restored.hard_state;
@@ -215,7 +216,7 @@ impl Wal {
             peers,
             _lock: lock,
         };
-        Ok(Opened { wal, restored, repair, incarnation: deed.incarnation })
+        Ok(Opened { wal, restored, repair, incarnation: owner_file.incarnation })
     }
 
     /// Makes durable what `persist` promises. Tables follow later: the log has them.
@@ -277,13 +278,13 @@ impl Wal {
     pub fn flush(&mut self) -> Result<(), WalError> {
         // The flush under way ends first, then the rest; without space it stays in the log.
         for _ in 0..2 {
-            if let Turn::Full(job) = self.flusher.wait()? {
+            if let FlushState::Full(job) = self.flusher.wait()? {
                 self.take_back(job);
                 break;
             }
             self.flush_if_due(true)?;
         }
-        if let Turn::Full(job) = self.flusher.wait()? {
+        if let FlushState::Full(job) = self.flusher.wait()? {
             self.take_back(job);
         }
         self.log.sync_marks()
@@ -395,9 +396,9 @@ impl Wal {
 
     fn flush_if_due(&mut self, now: bool) -> Result<(), WalError> {
         match self.flusher.turn()? {
-            Turn::Busy => return Ok(()),
-            Turn::Full(job) => self.take_back(job),
-            Turn::Idle => {}
+            FlushState::Busy => return Ok(()),
+            FlushState::Full(job) => self.take_back(job),
+            FlushState::Idle => {}
         }
         self.log.release(self.compact_to.min(self.tables.applied()))?;
         let waited = self.pending_since.is_some_and(|since| since.elapsed() >= FLUSH_AFTER);
@@ -449,7 +450,7 @@ fn remove_leftovers(dir: &Path) -> Result<(), WalError> {
 
 /// Makes a new directory: the places first, then the deed that makes it one. One that holds data of nobody
 /// knows whom is not new: what it promised, and to which mesh, cannot be told.
-fn found(dir: &Path, owner: &Owner, incarnation: &str) -> Result<Deed, WalError> {
+fn found(dir: &Path, owner: &Owner, incarnation: &str) -> Result<OwnerFile, WalError> {
     let what = kept(dir)?;
     if !what.is_empty() {
         return Err(WalError::Unowned { dir: dir.to_owned(), what: what.join(", ") });
@@ -457,9 +458,9 @@ fn found(dir: &Path, owner: &Owner, incarnation: &str) -> Result<Deed, WalError>
     for part in [log_dir(dir), state_dir(dir)] {
         mesh_host::durable::create_dir(&part, 0o777).named(&part, "made")?;
     }
-    let deed = Deed { owner: owner.clone(), incarnation: incarnation.to_owned() };
-    owner::write(dir, &deed)?;
-    Ok(deed)
+    let owner_file = OwnerFile { owner: owner.clone(), incarnation: incarnation.to_owned() };
+    owner::write(dir, &owner_file)?;
+    Ok(owner_file)
 }
 
 /// Returns what of a node's data is there. Empty places may be: a first start was interrupted.
@@ -476,12 +477,12 @@ fn kept(dir: &Path) -> Result<Vec<String>, WalError> {
     Ok(kept.iter().filter_map(name).collect())
 }
 
-fn evidence(dir: &Path, deed: &Deed, alone: bool) -> Result<Evidence, WalError> {
+fn evidence(dir: &Path, owner_file: &OwnerFile, alone: bool) -> Result<Evidence, WalError> {
     let vote = slots::read(&vote_path(dir))?;
     let acked = slots::read(&acked_path(dir))?;
     let sequence = acked.values.map_or(0, |[sequence, _]| sequence);
     let log = if log_dir(dir).exists() {
-        scan::scan(&log_dir(dir), &deed.incarnation, sequence)?
+        scan::scan(&log_dir(dir), &owner_file.incarnation, sequence)?
     } else {
         Scanned { damage: vec![format!("{} is missing", log_dir(dir).display())], ..<_>::default() }
     };

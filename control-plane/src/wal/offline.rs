@@ -8,7 +8,7 @@ use control_core::replica::{Position, Repair, Restored};
 use super::assess::assess;
 use super::error::{WalError, damaged};
 use super::health::Health;
-use super::log::{Append, Found, Log};
+use super::log::{Append, Log, ResumePoint};
 use super::owner::{self, Owner};
 use super::runs::{self, Merge, Run, Writer, state_dir};
 use super::scan::Scanned;
@@ -20,7 +20,7 @@ pub struct Inspected {
     pub incarnation: String,
     /// A start would see this.
     pub restored: Restored,
-    /// This repair has not ended.
+    /// An unfinished repair.
     pub repair: Option<Repair>,
     pub segments: usize,
     pub frames: u64,
@@ -30,18 +30,18 @@ pub struct Inspected {
 
 /// Reads and checks every byte; any damage is an error. Changes nothing.
 pub fn inspect(dir: &Path) -> Result<Inspected, WalError> {
-    let Some(deed) = owner::read(dir)? else {
+    let Some(owner_file) = owner::read(dir)? else {
         return Err(damaged(&dir.join("owner"), "who owns this directory (it is missing)"));
     };
-    let mut evidence = evidence(dir, &deed, true)?;
+    let mut evidence = evidence(dir, &owner_file, true)?;
     let segments = evidence.log.segments.len();
     let frames = evidence.log.frames;
     let torn = evidence.log.torn.take();
     let verdict = assess(dir, evidence)?;
     let restored = verdict.restored;
     let repair = verdict.repair;
-    let owner = deed.owner;
-    let incarnation = deed.incarnation;
+    let owner = owner_file.owner;
+    let incarnation = owner_file.incarnation;
     Ok(Inspected { owner, incarnation, restored, repair, segments, frames, torn })
 }
 
@@ -55,16 +55,16 @@ pub fn write_new(
     if owner::read(dir)?.is_some() {
         return Err(WalError::InUse { file: dir.to_owned() });
     }
-    let deed = found(dir, owner, incarnation)?;
+    let owner_file = found(dir, owner, incarnation)?;
     let term = restored.entries.iter().find(|entry| entry.index == restored.applied);
     let term = term.map_or(restored.base.term, |entry| entry.term);
     let applied = Position { index: restored.applied, term };
     let tables = Tables::new(Vec::new());
     flusher::replace_all(&state_dir(dir), &tables, applied, &restored.tables)?;
     let place = Scanned::default();
-    let at = Found { place: &place, base: restored.base, entries: &[] };
+    let at = ResumePoint { place: &place, base: restored.base, entries: &[] };
     let health = Arc::new(Health::new(dir, Some(0)));
-    let mut log = Log::open(dir, &deed.incarnation, super::SEGMENT_BYTES_MIN, &at, health)?;
+    let mut log = Log::open(dir, &owner_file.incarnation, super::SEGMENT_BYTES_MIN, &at, health)?;
     let hard_state = restored.hard_state;
     let entries = restored.entries.as_slice();
     log.append(Append { hard_state, reset: Some(restored.base), entries })?;

@@ -10,7 +10,7 @@ use proto::id::NodeId;
 use super::error::{Named as _, WalError, damaged};
 use super::files;
 
-/// This version reads and writes this layout of the directory. Format 1 was one redb file.
+/// The layout of the directory that this version reads and writes. Format 1 was one redb file.
 pub(super) const FORMAT_NOW: u64 = 2;
 
 const TITLE: &str = "voxmesh control data";
@@ -22,9 +22,9 @@ pub struct Owner {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Deed {
+pub(super) struct OwnerFile {
     pub(super) owner: Owner,
-    /// This name is made with the directory; a wiped one comes back with another.
+    /// An id created with the directory; a wiped directory gets a new one.
     pub(super) incarnation: String,
 }
 
@@ -33,7 +33,7 @@ pub(super) fn path(dir: &Path) -> PathBuf {
 }
 
 /// Returns what the file says, or `None` for a directory without one.
-pub(super) fn read(dir: &Path) -> Result<Option<Deed>, WalError> {
+pub(super) fn read(dir: &Path) -> Result<Option<OwnerFile>, WalError> {
     let file = path(dir);
     let Some(bytes) = files::read(&file)? else {
         let old = dir.join("control.redb");
@@ -54,26 +54,26 @@ pub(super) fn read(dir: &Path) -> Result<Option<Deed>, WalError> {
     }
     let node = NodeId(line("node")?.parse().map_err(|_| unreadable())?);
     let owner = Owner { mesh: line("mesh")?.to_owned(), node };
-    Ok(Some(Deed { owner, incarnation: line("incarnation")?.to_owned() }))
+    Ok(Some(OwnerFile { owner, incarnation: line("incarnation")?.to_owned() }))
 }
 
 /// Makes the file of a new directory.
-pub(super) fn write(dir: &Path, deed: &Deed) -> Result<(), WalError> {
+pub(super) fn write(dir: &Path, owner_file: &OwnerFile) -> Result<(), WalError> {
     let lines = [
         ("format", FORMAT_NOW.to_string()),
-        ("mesh", deed.owner.mesh.clone()),
-        ("node", deed.owner.node.to_string()),
-        ("incarnation", deed.incarnation.clone()),
+        ("mesh", owner_file.owner.mesh.clone()),
+        ("node", owner_file.owner.node.to_string()),
+        ("incarnation", owner_file.incarnation.clone()),
     ];
     files::replace(&path(dir), files::seal_lines(TITLE, &lines).as_bytes())
 }
 
-pub(super) fn check(dir: &Path, deed: &Deed, owner: &Owner) -> Result<(), WalError> {
-    if deed.owner == *owner {
+pub(super) fn check(dir: &Path, owner_file: &OwnerFile, owner: &Owner) -> Result<(), WalError> {
+    if owner_file.owner == *owner {
         return Ok(());
     }
     let name = |owner: &Owner| format!("node {} of mesh \"{}\"", owner.node, owner.mesh);
-    let (stored, configured) = (name(&deed.owner), name(owner));
+    let (stored, configured) = (name(&owner_file.owner), name(owner));
     Err(WalError::Owner { file: path(dir), stored, configured })
 }
 

@@ -19,9 +19,9 @@ use super::health::Health;
 
 const MAGIC: &[u8; 8] = b"VXMRUN02";
 const HEAD_BYTES: usize = 36;
-/// This stands for the length of a value that is not there.
+/// The value length that marks a deleted key.
 const DELETED: u32 = u32::MAX;
-/// This stands for the length of a key after the last row.
+/// The key length that marks the end of the rows.
 const END: u32 = u32::MAX;
 /// No key or value is longer: a length beyond is damage.
 const FIELD_BYTES_MAX: u32 = 64 * 1024 * 1024;
@@ -84,7 +84,7 @@ pub(super) fn row_bytes(key: &[u8], value: Option<&[u8]>) -> u64 {
     (ROW_HEAD_BYTES + key.len() + value.map_or(0, <[u8]>::len)) as u64
 }
 
-/// This writes one run; one that is not finished leaves no file.
+/// A writer of one run. An unfinished run leaves no file.
 pub(crate) struct Writer<'a> {
     health: Option<&'a Health>,
     out: BufWriter<File>,
@@ -186,7 +186,7 @@ fn row_crc(lengths: [u32; 2], key: &[u8], value: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(crc32c::crc32c(&lengths), key), value)
 }
 
-/// This reads one run and checks every byte of it.
+/// A reader of one run that checks every byte.
 pub(crate) struct Reader {
     input: BufReader<File>,
     path: PathBuf,
@@ -285,7 +285,7 @@ impl Reader {
     }
 }
 
-/// This yields the rows of several runs by key. Of rows with the same key, the newest wins.
+/// An iterator over the rows of several runs by key. Of rows with the same key, the newest wins.
 pub(crate) struct Merge {
     /// The newest run comes first, and each has its next row with it.
     sources: Vec<(Reader, Option<Row>)>,

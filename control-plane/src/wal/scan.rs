@@ -26,10 +26,10 @@ pub(super) struct Segment {
 
 #[derive(Debug, Default)]
 pub(super) struct Scanned {
-    /// This precedes the first entry.
+    /// The position before the first entry.
     pub(super) base: Position,
     pub(super) entries: VecDeque<LogEntry>,
-    /// This comes from the newest readable frame.
+    /// From the newest readable frame.
     pub(super) hard_state: HardState,
     pub(super) sequence: u64,
     pub(super) frames: u64,
@@ -38,13 +38,13 @@ pub(super) struct Scanned {
     pub(super) end: usize,
     /// No readable frame ever held a higher index.
     pub(super) highest: u64,
-    /// This holds what cannot be read and was promised.
+    /// Descriptions of acknowledged data that cannot be read.
     pub(super) damage: Vec<String>,
-    /// This describes the bytes of a write that never finished.
+    /// A description of the bytes of a write that never finished.
     pub(super) torn: Option<String>,
     /// What is missing was the end.
     pub(super) tail_lost: bool,
-    /// These are the entries up to the first damage. `base` and `entries` are those after the last.
+    /// The entries up to the first damage. `base` and `entries` are those after the last.
     pub(super) before_damage: Option<(Position, VecDeque<LogEntry>)>,
 }
 
@@ -107,7 +107,7 @@ struct Scan {
     out: Scanned,
     /// No frame was read yet.
     first: bool,
-    /// This is an unreadable place with nothing readable after it so far.
+    /// An unreadable place with nothing readable after it so far.
     suspect: Option<String>,
     acked: u64,
 }

@@ -11,8 +11,8 @@ const SLOT_BYTES: usize = 32;
 const SLOT_AT: [u64; 2] = [0, 4096];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Found {
-    /// This holds the newest readable values.
+pub(super) struct SlotValues {
+    /// The newest readable values.
     pub(super) values: Option<[u64; 2]>,
     generation: u64,
     /// Slots that were written and cannot be read.
@@ -20,15 +20,15 @@ pub(super) struct Found {
 }
 
 /// Reads without changing anything; a file that is not there holds nothing.
-pub(super) fn read(path: &Path) -> Result<Found, WalError> {
+pub(super) fn read(path: &Path) -> Result<SlotValues, WalError> {
     let bytes = super::files::read(path)?.unwrap_or_default();
-    let mut found = Found::default();
+    let mut found = SlotValues::default();
     for at in SLOT_AT.map(|at| usize::try_from(at).unwrap_or(usize::MAX)) {
         let slot = bytes.get(at..).unwrap_or_default();
         let slot = slot.get(..SLOT_BYTES).unwrap_or(slot);
         match decode(slot) {
             Some((generation, values)) if generation > found.generation => {
-                found = Found { values: Some(values), generation, ..found };
+                found = SlotValues { values: Some(values), generation, ..found };
             }
             Some(_) => {}
             None => found.unreadable += usize::from(slot.iter().any(|byte| *byte != 0)),
@@ -45,7 +45,7 @@ pub(super) struct Slots {
 
 impl Slots {
     /// Goes on after what was found.
-    pub(super) fn open(path: PathBuf, found: Found) -> Result<Self, WalError> {
+    pub(super) fn open(path: PathBuf, found: SlotValues) -> Result<Self, WalError> {
         let file = File::options().create(true).write(true).truncate(false).open(&path);
         let file = file.named(&path, "opened")?;
         // It may be new, and a vote in a file without a name is lost.
@@ -89,8 +89,8 @@ mod tests {
     fn the_newest_readable_slot_counts() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("vote");
-        assert_eq!(read(&path).unwrap(), Found::default());
-        let mut slots = Slots::open(path.clone(), Found::default()).unwrap();
+        assert_eq!(read(&path).unwrap(), SlotValues::default());
+        let mut slots = Slots::open(path.clone(), SlotValues::default()).unwrap();
         for n in 1..=5 {
             slots.write([n, 10 * n]).unwrap();
             assert_eq!(read(&path).unwrap().values, Some([n, 10 * n]));

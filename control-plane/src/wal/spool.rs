@@ -30,7 +30,7 @@ pub struct Spool {
     file: File,
     /// The tables stand here in the log.
     pub at: Position,
-    /// This says what they say about themselves.
+    /// The summary read from the tables.
     pub headline: Headline,
     pub bytes: u64,
     /// The checksum covers the whole file.

@@ -227,15 +227,15 @@ fn a_directory_that_is_refused_stays_as_it_is() {
     let dir = tempfile::tempdir().unwrap();
     let mut wal = begin(dir.path());
     fill(&mut wal, 20);
-    let said = refusal(dir.path(), &owner());
-    assert!(said.contains("is in use: stop the other"), "{said}");
+    let error = refusal(dir.path(), &owner());
+    assert!(error.contains("is in use: stop the other"), "{error}");
     wal.flush().unwrap();
     drop(wal);
     let before = files_of(dir.path());
-    let said = refusal(dir.path(), &Owner { node: NodeId(2), ..owner() });
-    assert!(said.contains("belongs to node 1 of mesh \"demo\", but"), "{said}");
-    let said = refusal(dir.path(), &Owner { mesh: "other".into(), ..owner() });
-    assert!(said.contains("the configuration says node 1 of mesh \"other\""), "{said}");
+    let error = refusal(dir.path(), &Owner { node: NodeId(2), ..owner() });
+    assert!(error.contains("belongs to node 1 of mesh \"demo\", but"), "{error}");
+    let error = refusal(dir.path(), &Owner { mesh: "other".into(), ..owner() });
+    assert!(error.contains("the configuration says node 1 of mesh \"other\""), "{error}");
     assert!(files_of(dir.path()) == before);
 
     // A later version wrote this.
@@ -243,15 +243,15 @@ fn a_directory_that_is_refused_stays_as_it_is() {
     let text = files::seal_lines("voxmesh control data", &newer);
     fs::write(dir.path().join("owner"), text).unwrap();
     let before = files_of(dir.path());
-    let said = refusal(dir.path(), &owner());
-    assert!(said.contains("has format 3, this version reads 2"), "{said}");
+    let error = refusal(dir.path(), &owner());
+    assert!(error.contains("has format 3, this version reads 2"), "{error}");
     assert!(files_of(dir.path()) == before);
 
     // The first version wrote this.
     let old = tempfile::tempdir().unwrap();
     fs::write(old.path().join("control.redb"), "x").unwrap();
-    let said = refusal(old.path(), &owner());
-    assert!(said.contains("control.redb has format 1"), "{said}");
+    let error = refusal(old.path(), &owner());
+    assert!(error.contains("control.redb has format 1"), "{error}");
     assert_eq!(files_of(old.path()).len(), 1);
 }
 
@@ -411,8 +411,8 @@ fn flipped_bits_in_who_and_votes_refuse_or_are_made_up_for() {
             dir.path(),
             |path| path.ends_with(name),
             |opened, what| {
-                let said = opened.err().unwrap_or_else(|| panic!("{what}: taken")).to_string();
-                assert!(said.contains("is damaged"), "{what}: {said}");
+                let error = opened.err().unwrap_or_else(|| panic!("{what}: taken")).to_string();
+                assert!(error.contains("is damaged"), "{what}: {error}");
             },
         );
     }
@@ -434,8 +434,8 @@ fn flipped_bits_in_who_and_votes_refuse_or_are_made_up_for() {
     vote[4096 + 9] ^= 1;
     fs::write(vote_path(dir.path()), vote).unwrap();
     let before = files_of(dir.path());
-    let said = refusal(dir.path(), &owner());
-    assert!(said.contains("term and vote is damaged: this node must not vote"), "{said}");
+    let error = refusal(dir.path(), &owner());
+    assert!(error.contains("term and vote is damaged: this node must not vote"), "{error}");
     assert!(files_of(dir.path()) == before);
 }
 
@@ -451,8 +451,8 @@ fn a_node_alone_refuses_what_nobody_can_bring_back() {
     fs::write(&segment, log).unwrap();
     let before = files_of(dir.path());
     let alone = Options { alone: true, ..OPTIONS };
-    let said = Wal::open(dir.path(), &owner(), "x", alone, ANY).err().unwrap().to_string();
-    assert!(said.contains("is damaged"), "{said}");
+    let error = Wal::open(dir.path(), &owner(), "x", alone, ANY).err().unwrap().to_string();
+    assert!(error.contains("is damaged"), "{error}");
     assert!(files_of(dir.path()) == before);
 }
 
@@ -488,9 +488,12 @@ fn data_of_nobody_knows_whom_is_left_as_it_is() {
             .collect();
         assert!(!kept.is_empty(), "{part} is a part");
         restore_files(&dir, &kept);
-        let said = refusal(&dir, &owner());
-        assert!(said.contains("the file owner that says whose data this is is missing"), "{said}");
-        assert!(said.contains(part.trim_end_matches('/')) && said.contains("replace the node"));
+        let error = refusal(&dir, &owner());
+        assert!(
+            error.contains("the file owner that says whose data this is is missing"),
+            "{error}"
+        );
+        assert!(error.contains(part.trim_end_matches('/')) && error.contains("replace the node"));
         assert_eq!(files_of(&dir), kept, "untouched");
         let found = fs::read_dir(&dir).unwrap().count();
         let tops: std::collections::BTreeSet<_> = kept

@@ -24,7 +24,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 /// Generous: the machine may be busy.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Node {
     pub(crate) id: u64,
@@ -67,7 +67,7 @@ pub(crate) async fn eventually<T>(what: &str, found: impl AsyncFn() -> Option<T>
         if let Some(found) = found().await {
             return found;
         }
-        assert!(began.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
+        assert!(began.elapsed() < WAIT_TIMEOUT, "not within {WAIT_TIMEOUT:?}: {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -250,7 +250,7 @@ impl Cluster {
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     }
 
-    /// This node as the only member, running; the others are gone for good.
+    /// Makes this node the only member and starts it; the others are gone for good.
     pub(crate) fn go_on_alone(&mut self, id: u64) {
         let text = fs::read_to_string(self.config(id)).unwrap();
         let (before, rest) = text.split_once("[[members]]").unwrap();
@@ -262,7 +262,7 @@ impl Cluster {
         self.spawn(id);
     }
 
-    /// These nodes on other addresses, configured as all the members there are; none runs.
+    /// Moves these nodes to other addresses and configures them as the only members. None is started.
     pub(crate) fn move_away(&mut self, ids: &[u64]) {
         self.nodes.retain(|node| ids.contains(&node.id));
         for node in &mut self.nodes {
@@ -372,7 +372,11 @@ impl Cluster {
                     Some(status) => break status,
                     None => tokio::time::sleep(Duration::from_millis(20)).await,
                 }
-                assert!(began.elapsed() < TIMEOUT, "node {id} does not stop: {}", self.log(id));
+                assert!(
+                    began.elapsed() < WAIT_TIMEOUT,
+                    "node {id} does not stop: {}",
+                    self.log(id)
+                );
             };
             assert!(status.success(), "node {id} ended with {status}: {}", self.log(id));
         }
@@ -413,7 +417,7 @@ impl Cluster {
             if let Some(status) = child.try_wait().unwrap() {
                 return status.code();
             }
-            assert!(began.elapsed() < TIMEOUT, "node {id} does not end: {}", self.log(id));
+            assert!(began.elapsed() < WAIT_TIMEOUT, "node {id} does not end: {}", self.log(id));
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }

@@ -96,8 +96,8 @@ async fn a_cluster_is_saved_in_a_bucket_and_comes_back() {
     .await;
     let path = |cluster: &Cluster, name: &str| cluster.path().join(name);
     let refused = |cluster: &Cluster, to: &str, what: &str| {
-        let said = control(cluster, &["backup", "--to", to]).unwrap_err();
-        assert!(said.contains(what), "{said}");
+        let error = control(cluster, &["backup", "--to", to]).unwrap_err();
+        assert!(error.contains(what), "{error}");
     };
     refused(&cluster, "s3://saves/x", "no credentials: set AWS_ACCESS_KEY_ID");
     eventually("a node says that it cannot ship", async || {
@@ -139,8 +139,8 @@ async fn a_cluster_is_saved_in_a_bucket_and_comes_back() {
     .await;
     assert_eq!(restored["revision"].as_u64(), Some(between));
     let several = eventually("another node ships, too", async || {
-        let said = restore(&cluster, "s3://saves/archive", 1, &path(&cluster, "x"), &[]).err()?;
-        said.contains("several archives: name one of").then_some(said)
+        let error = restore(&cluster, "s3://saves/archive", 1, &path(&cluster, "x"), &[]).err()?;
+        error.contains("several archives: name one of").then_some(error)
     })
     .await;
     assert!(several.contains(&node_1), "{several}");
@@ -226,8 +226,8 @@ async fn an_archive_goes_on_over_a_bad_link_and_leaves_no_parts() {
         cluster.write(heavy_import(batch), ask).await;
     }
     uplink.state().cuts = Some("partNumber=2");
-    let said = control(&cluster, &["backup", "--to", "s3://saves/one"]).unwrap_err();
-    assert!(said.contains("s3://saves/one cannot take"), "{said}");
+    let error = control(&cluster, &["backup", "--to", "s3://saves/one"]).unwrap_err();
+    assert!(error.contains("s3://saves/one cannot take"), "{error}");
     assert_eq!(server.unfinished(), 0);
 
     // The log passes tables that hang. Then the node dies, and cleans up when it is back.

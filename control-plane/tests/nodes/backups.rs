@@ -74,8 +74,8 @@ async fn a_running_cluster_is_saved_and_any_revision_comes_back() {
         .args(["control", "backup", "--to", path("stolen").to_str().unwrap()])
         .output()
         .unwrap();
-    let said = String::from_utf8(stranger.stderr).unwrap();
-    assert!(stranger.status.code() == Some(1) && said.contains("PERMISSION_DENIED"), "{said}");
+    let error = String::from_utf8(stranger.stderr).unwrap();
+    assert!(stranger.status.code() == Some(1) && error.contains("PERMISSION_DENIED"), "{error}");
     assert!(!path("stolen").exists());
 
     let between = import(&cluster, 2).await;
@@ -212,9 +212,9 @@ async fn a_restore_after_a_replacement_says_which_file_to_change() {
     };
     for (id, fix) in [(2, "--voters 1,2,3"), (4, "in place of node.join")] {
         cluster.wipe(id);
-        let said = by_file(&cluster, id).unwrap_err();
+        let error = by_file(&cluster, id).unwrap_err();
         let file = format!("[[members]] in {}", cluster.config(id).display());
-        assert!(said.contains(&file) && said.contains(fix), "{said}");
+        assert!(error.contains(&file) && error.contains(fix), "{error}");
     }
     cluster.move_away(&[1, 2, 4]);
     by_file(&cluster, 2).unwrap();
@@ -250,8 +250,8 @@ async fn a_voter_that_an_older_restore_left_without_address_has_a_way_back() {
     cluster.ready().await;
     for verb in ["update", "add"] {
         let change = ["members", verb, "4", "--address", "127.0.0.1:1", "--region", "eu"];
-        let said = control(&cluster, &change).unwrap_err();
-        assert!(said.contains("meshctl control members remove 4"), "{said}");
+        let error = control(&cluster, &change).unwrap_err();
+        assert!(error.contains("meshctl control members remove 4"), "{error}");
     }
     eventually("it is removed", async || control(&cluster, &["members", "remove", "4"]).ok()).await;
     cluster.join(4, "eu");

@@ -147,8 +147,8 @@ async fn a_data_directory_that_is_not_for_this_node_is_left_as_it_is() {
     let before = tree(&dir);
     let mut refused = |text: &str, says: &str| {
         fs::write(cluster.config(1), text).unwrap();
-        let said = cluster.refused(1);
-        assert!(said.contains(says), "{said}");
+        let error = cluster.refused(1);
+        assert!(error.contains(says), "{error}");
         assert_eq!(tree(&dir), before, "{says}");
     };
     // Of another node.
@@ -168,7 +168,7 @@ async fn a_data_directory_that_is_not_for_this_node_is_left_as_it_is() {
     fs::write(&owner, &bad).unwrap();
     let before = tree(&dir);
     fs::write(cluster.config(1), &config).unwrap();
-    let said = cluster.refused(1);
-    assert!(said.contains("is damaged"), "{said}");
+    let error = cluster.refused(1);
+    assert!(error.contains("is damaged"), "{error}");
     assert_eq!(tree(&dir), before);
 }

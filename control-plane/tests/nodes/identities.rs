@@ -66,9 +66,8 @@ async fn shut_out(cluster: &Cluster, who: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn one_stolen_key_is_one_stolen_key() {
     let cluster = Cluster::start().await;
-    let rehearsal =
-        async || attempt(&cluster, "anna", "pki revoke pop/x --dry-run").0.then_some(());
-    eventually("the feature level has risen", rehearsal).await;
+    let dry_run = async || attempt(&cluster, "anna", "pki revoke pop/x --dry-run").0.then_some(());
+    eventually("the feature level has risen", dry_run).await;
     secrets_go_only_where_they_are_needed(&cluster).await;
     a_living_pop_is_replaced_only_on_purpose(&cluster).await;
     a_revocation_ends_renewals_and_open_connections(&cluster).await;

@@ -17,9 +17,9 @@ fn command(cluster: &Cluster, line: &str) -> Command {
 /// What it prints, and what it says beside that.
 fn run(cluster: &Cluster, line: &str, code: i32) -> (String, String) {
     let output = command(cluster, line).output().unwrap();
-    let [out, said] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
-    assert_eq!(output.status.code(), Some(code), "{line}: {out}{said}");
-    (out, said)
+    let [out, error] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
+    assert_eq!(output.status.code(), Some(code), "{line}: {out}{error}");
+    (out, error)
 }
 
 fn json(cluster: &Cluster, line: &str) -> Value {
@@ -27,9 +27,9 @@ fn json(cluster: &Cluster, line: &str) -> Value {
 }
 
 fn refused(cluster: &Cluster, line: &str, because: &str) -> String {
-    let (_, said) = run(cluster, line, 1);
-    assert!(said.contains(because), "{line}: {said}");
-    said
+    let (_, error) = run(cluster, line, 1);
+    assert!(error.contains(because), "{line}: {error}");
+    error
 }
 
 fn save(cluster: &Cluster, name: &str, bytes: impl AsRef<[u8]>) {
@@ -47,8 +47,8 @@ async fn files_are_read_as_people_save_them() {
     save(cluster, "a.csv", "number,pool,count\n+496990008000,a,1\n+496990009000,a,1,000\n");
     refused(cluster, "numbers import --csv a.csv", "line 3: 4 cells");
     save(cluster, "a.csv", b"Number;Count;Area\r\n(0221) 4710000;10;K\xf6ln\r\n;;\r\n");
-    let (_, said) = run(cluster, "numbers import --csv a.csv --pool a --country DE", 0);
-    assert!(said.contains("Windows-1252"), "{said}");
+    let (_, error) = run(cluster, "numbers import --csv a.csv --pool a --country DE", 0);
+    assert!(error.contains("Windows-1252"), "{error}");
     assert_eq!(json(cluster, "numbers get tel:0049-221-4710009")["area"], "Köln");
     // Neighbours as integers, in two areas.
     let list = "\u{feff}12029999999\r\n12030000000\r\n".encode_utf16();
@@ -90,8 +90,8 @@ async fn a_mistaken_import_is_undone_or_moved() {
     let import = "numbers import-block +496990000000 --pool a --count";
     json(cluster, &format!("{import} 2000"));
     assert_eq!(json(cluster, &format!("{import} 9000"))["imported"], 7_000);
-    let said = refused(cluster, &format!("{import} 9000 --undo"), "7000 of them");
-    let since = said.split_whitespace().find(|word| word.ends_with('Z')).unwrap();
+    let error = refused(cluster, &format!("{import} 9000 --undo"), "7000 of them");
+    let since = error.split_whitespace().find(|word| word.ends_with('Z')).unwrap();
     let undo = format!("{import} 9000 --undo --since {since}");
     assert_eq!(json(cluster, &format!("{undo} --dry-run"))["removed"], 7_000);
     assert_eq!(json(cluster, &undo)["removed"], 7_000);
@@ -112,11 +112,11 @@ async fn lists_say_where_they_stop_and_stream() {
     assert_eq!(run(cluster, "--output json numbers list", 0).0, "[]\n");
     json(cluster, "numbers import-block +49301000000 --count 2000 --pool a");
     json(cluster, "numbers import-block +4915100000000 --count 100000000 --pool b");
-    let (out, said) = run(cluster, "numbers list", 0);
-    assert!(out.lines().count() == 1_001 && said.contains("stops at 1000"), "{said}");
+    let (out, error) = run(cluster, "numbers list", 0);
+    assert!(out.lines().count() == 1_001 && error.contains("stops at 1000"), "{error}");
     assert!(run(cluster, "numbers blocks --limit 1", 0).1.contains("stops at 1,"));
-    let (out, said) = run(cluster, "--output json numbers list --prefix +4930 --limit 2000", 0);
-    assert_eq!((serde_json::from_str::<Vec<Value>>(&out).unwrap().len(), &*said), (2_000, ""));
+    let (out, error) = run(cluster, "--output json numbers list --prefix +4930 --limit 2000", 0);
+    assert_eq!((serde_json::from_str::<Vec<Value>>(&out).unwrap().len(), &*error), (2_000, ""));
     // No machine holds all of them, so lines come only if they are printed page by page.
     let mut all = command(cluster, "numbers list --all").stdout(Stdio::piped()).spawn().unwrap();
     let line = BufReader::new(all.stdout.take().unwrap()).lines().nth(3_001);

@@ -94,9 +94,9 @@ async fn beat(channel: Channel, mut pop: Beating) {
             let mut pops = PopsClient::new(channel.clone());
             if let Ok(answers) = pops.heartbeat(ReceiverStream::new(stream)).await {
                 let mut answers = answers.into_inner();
-                while let Ok(Some(said)) = answers.message().await {
+                while let Ok(Some(received)) = answers.message().await {
                     let Some(document) = asked.document else { continue };
-                    for question in said.questions {
+                    for question in received.questions {
                         let number = question.number;
                         let document = document.to_owned();
                         let answers = vec![PopAnswer { number, document, ..<_>::default() }];
@@ -270,9 +270,9 @@ async fn a_pop_that_died_is_given_up_and_one_that_others_see_only_expires() {
         let beats = tokio_stream::iter([fra1.beat()]);
         let mut answers = pops.heartbeat(beats).await.unwrap().into_inner();
         let refused = answers.message().await.unwrap_err();
-        let said = |key| refused.metadata().get(key).and_then(|value| value.to_str().ok());
-        assert_eq!(said("voxmesh-reason"), Some("FENCED"), "{refused:?}");
-        assert_eq!(said("voxmesh-verdict"), Some("fenced"));
+        let received = |key| refused.metadata().get(key).and_then(|value| value.to_str().ok());
+        assert_eq!(received("voxmesh-reason"), Some("FENCED"), "{refused:?}");
+        assert_eq!(received("voxmesh-verdict"), Some("fenced"));
         assert!(refused.message().contains("register anew"), "{refused:?}");
     }
     let again = register_as(&cluster, "fra1", "again").await;
@@ -368,7 +368,8 @@ async fn a_pop_that_beats_and_answers_nothing_is_named_and_hides_no_other() {
     );
     let _beating = [beats_of(&cluster, &silent), beats_of(&cluster, &sin1)];
     all_hear(&cluster, 2).await;
-    let (row, missing) = ("no answer: it is silent", "The calls of fra1 are missing");
+    let row = "no answer: it is silent";
+    let missing = "The calls of fra1 are missing";
     let running = [
         ("call list", 0, ["c0ffee", "it is silent  fra1"]),
         ("--output json call list", 0, ["c0ffee", "\"error\": \"it is silent"]),

@@ -35,9 +35,9 @@ async fn prometheus_takes_what_a_node_shows() {
             panic!("promtool does not run ({error}): install the Debian package prometheus")
         });
         promtool.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
-        let said = promtool.wait_with_output().unwrap();
-        let words = String::from_utf8([said.stdout, said.stderr].concat()).unwrap();
-        assert!(said.status.success() && words.is_empty(), "node {}: {words}\n{text}", node.id);
+        let printed = promtool.wait_with_output().unwrap();
+        let words = String::from_utf8([printed.stdout, printed.stderr].concat()).unwrap();
+        assert!(printed.status.success() && words.is_empty(), "node {}: {words}\n{text}", node.id);
         // Committing takes a round trip and a sync, applying neither: two metrics.
         assert!(value(text, "control_apply_seconds_count") > 0.0);
         if node.id == leader {

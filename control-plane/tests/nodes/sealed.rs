@@ -30,7 +30,8 @@ fn sealed_archive(dir: &Path) -> String {
     let mut command = Command::new(meshctl_program());
     command.current_dir(dir).args(["control", "backup-key", "backup.key"]);
     assert!(command.output().unwrap().status.success());
-    let (target, key) = (dir.join("archive"), dir.join("backup.key.pub"));
+    let target = dir.join("archive");
+    let key = dir.join("backup.key.pub");
     format!("[backup]\ntarget = {target:?}\nevery = \"100ms\"\nseal_with = {key:?}\n")
 }
 
@@ -45,8 +46,8 @@ async fn only_the_key_opens(cluster: &Cluster) {
         ("--from sealed --open-with backup.key", "operator/anna signed it"),
         ("--from plain --open-with backup.key", "not a sealed file"),
     ] {
-        let said = restore(&format!("--data-dir a {flags}")).unwrap_err();
-        assert!(said.contains(why), "{said}");
+        let error = restore(&format!("--data-dir a {flags}")).unwrap_err();
+        assert!(error.contains(why), "{error}");
     }
     let back =
         restore("--data-dir a --from sealed --open-with backup.key --signed-by operator/anna");

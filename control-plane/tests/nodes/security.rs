@@ -90,12 +90,12 @@ async fn nobody_gets_in_without_a_role() {
     let refused = get("+33142685300").await.unwrap_err();
     assert_eq!((refused.code(), reason(&refused)), (Code::PermissionDenied, "PERMISSION_DENIED"));
     let (code, text) = meshctl_as(&cluster, "nobody", "--output json numbers get +33142685300");
-    let said: Value = serde_json::from_str(&text).unwrap();
-    let facts = &said["error"]["metadata"];
+    let printed: Value = serde_json::from_str(&text).unwrap();
+    let facts = &printed["error"]["metadata"];
     assert_eq!(code, Some(1));
     assert_eq!((&facts["principal"], &facts["verb"]), (&"service/nobody".into(), &"read".into()));
     assert_eq!(facts["resource"], "numbers/fr/33142685300");
-    assert!(said["error"]["fix"].as_str().unwrap().contains("roles explain"), "{said}");
+    assert!(printed["error"]["fix"].as_str().unwrap().contains("roles explain"), "{printed}");
     let explain = "roles explain service/nobody read numbers/de/493023125042";
     assert!(meshctl(&cluster, explain)["why"].as_str().unwrap().contains("german"));
     meshctl(&cluster, "roles unbind service/nobody german");
@@ -123,10 +123,10 @@ async fn the_audit_log_tells_who_did_what_and_cannot_be_changed() {
         rows.as_array().unwrap().iter().any(read).then_some(rows)
     })
     .await;
-    let said: Vec<_> =
+    let printed: Vec<_> =
         rows.as_array().unwrap().iter().map(|r| (&r["action"], &r["outcome"])).collect();
     let refused = (&Value::from("delete_trunk"), &Value::from("IN_USE"));
-    assert!(said.contains(&refused), "{said:?}");
+    assert!(printed.contains(&refused), "{printed:?}");
 
     let file = cluster.path().join("audit.ndjson");
     let name = file.to_str().unwrap();
@@ -141,8 +141,8 @@ async fn the_audit_log_tells_who_did_what_and_cannot_be_changed() {
     let kept = cluster.audit_dir();
     eventually("node 3 has written every row", async || {
         let (code, text) = meshctl_as(&cluster, "anna", &verify_line(&kept));
-        let said: Value = serde_json::from_str(&text).ok().filter(|_| code == Some(0))?;
-        (said["last"] == exported["last"]).then_some(())
+        let printed: Value = serde_json::from_str(&text).ok().filter(|_| code == Some(0))?;
+        (printed["last"] == exported["last"]).then_some(())
     })
     .await;
     assert!(fs::read_dir(&kept).unwrap().count() > 1, "in more than one file");
@@ -177,17 +177,17 @@ async fn a_join_token_lets_one_machine_in_once() {
     let endpoints = token.endpoints().to_vec();
     let secret: [u8; 32] = token.secret().try_into().unwrap();
     let foreign = Token::new("demo", &[7; 32], endpoints.clone(), secret).unwrap();
-    let (code, said) = join(&foreign.to_text(), &cluster.path().join("foreign-ca"));
-    assert!(code == Some(1) && said.contains("UnknownIssuer"), "{said}");
+    let (code, printed) = join(&foreign.to_text(), &cluster.path().join("foreign-ca"));
+    assert!(code == Some(1) && printed.contains("UnknownIssuer"), "{printed}");
     // Another secret.
     let unknown = Token::new("demo", token.ca_sha256(), endpoints, [9; 32]).unwrap();
-    let (code, said) = join(&unknown.to_text(), &cluster.path().join("unknown"));
-    assert!(code == Some(1) && said.contains("unknown here"), "{said}");
+    let (code, printed) = join(&unknown.to_text(), &cluster.path().join("unknown"));
+    assert!(code == Some(1) && printed.contains("unknown here"), "{printed}");
 
     let dir = cluster.path().join("machine");
-    let (code, said) = join(text, &dir);
-    assert!(code == Some(0) && said.contains("spiffe://demo/ap/control/3"), "{said}");
-    assert!(said.contains("next: control-plane check --config"), "{said}");
+    let (code, printed) = join(text, &dir);
+    assert!(code == Some(0) && printed.contains("spiffe://demo/ap/control/3"), "{printed}");
+    assert!(printed.contains("next: control-plane check --config"), "{printed}");
     let config = control_plane::config::Config::load(&dir.join("control-plane.toml"));
     let config = config.unwrap_or_else(|problems| panic!("{problems}"));
     let credentials = control_plane::check::credentials(&config, std::time::SystemTime::now());
@@ -195,12 +195,12 @@ async fn a_join_token_lets_one_machine_in_once() {
     assert!(!dir.join("join.key").exists());
 
     // Used; and the machine's own directory is not overwritten.
-    let (code, said) = join(text, &cluster.path().join("another"));
-    assert!(code == Some(1) && said.contains("used already"), "{said}");
-    let (code, said) = join(text, &dir);
-    assert!(code == Some(1) && said.contains("ca.pem exists"), "{said}");
-    let (code, said) = join("vxj1-nonsense!", &dir);
-    assert!(code == Some(1) && said.contains("no join token"), "{said}");
+    let (code, printed) = join(text, &cluster.path().join("another"));
+    assert!(code == Some(1) && printed.contains("used already"), "{printed}");
+    let (code, printed) = join(text, &dir);
+    assert!(code == Some(1) && printed.contains("ca.pem exists"), "{printed}");
+    let (code, printed) = join("vxj1-nonsense!", &dir);
+    assert!(code == Some(1) && printed.contains("no join token"), "{printed}");
     let rows = meshctl(&cluster, "audit list").to_string();
     assert!(rows.contains("create_token") && rows.contains("redeem_token"), "{rows}");
     assert!(rows.contains("tokens/control/3"), "{rows}");

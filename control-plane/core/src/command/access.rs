@@ -1,4 +1,4 @@
-//! Form of roles and bindings.
+//! Validation of roles and bindings.
 
 use proto::control::{Binding, Revocation, Role};
 use proto::id::PopId;

@@ -1,4 +1,4 @@
-//! Form of apps, their tokens, domains, and what tenants are given.
+//! Validation of apps, their tokens, domains, and tenant grants.
 
 use proto::control::{App, AppToken, Domain, TenantGrants};
 

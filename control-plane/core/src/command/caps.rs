@@ -1,4 +1,4 @@
-//! The form of caps, of reports about them, and of edits to destinations.
+//! Validation of caps, of usage reports, and of edits to destinations.
 
 use proto::caps::CAPS_MAX;
 use proto::control::{Cap, CapReport, DestinationEdit, OnChange};
@@ -50,7 +50,7 @@ pub(super) fn check_edit(edit: &DestinationEdit) -> Check {
 pub(super) fn check_report(report: &CapReport) -> Check {
     check_pop_id(&report.pop_id)?;
     let longest = report.uses.len().max(report.talked.len()).max(report.changes.len());
-    if longest > CAPS_MAX || report.uses.iter().any(|said| said.meters.len() != 3) {
+    if longest > CAPS_MAX || report.uses.iter().any(|usage| usage.meters.len() != 3) {
         return Err(format!(
             "a report has lists of {CAPS_MAX} at most, and three meters for a cap"
         ));

@@ -1,4 +1,4 @@
-//! Changes of the control nodes.
+//! Validation of membership changes.
 
 use proto::control::{ClusterMember, member_change};
 use proto::raft::ChangeMembers;

@@ -1,4 +1,4 @@
-//! Form of a menu: no caller may reach a dead end, a missing prompt or an endless round.
+//! Validation of a menu: no caller may reach a dead end, a missing prompt or an endless loop.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,8 @@
-//! What may be asked for: checks of form, at the edge, before a command is proposed.
+//! Validation of commands, at the edge, before they are proposed.
 //!
 //! The checks never run inside `apply`: these rules (numbering plans above all) change with versions, and
-//! replicas of two versions must still agree. This module deliberately leaves out who may ask (the API knows
-//! certificates), and whether it can be done (the state knows).
+//! replicas of two versions must still agree. Deliberately left out: authorization (the API knows the
+//! certificates), and whether the current state allows the command.
 
 mod access;
 mod apps;
@@ -17,6 +17,8 @@ mod rules;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+pub use menu::check_menu;
+pub use numbers::{check_block, check_blocks};
 use prost::Message as _;
 use proto::control::Pop;
 use proto::e164::{E164, redact};
@@ -24,15 +26,12 @@ use proto::id::PopId;
 use proto::raft::command::Kind;
 use proto::raft::{Command, Reason, Rejected};
 
-pub use menu::check_menu;
-pub use numbers::{check_block, check_blocks};
-
 /// The limit applies to the encoded command.
 pub const COMMAND_BYTES_MAX: usize = 1024 * 1024;
 
 pub const IMPORT_MAX: usize = 10_000;
 
-/// This limits the candidates of a route or number, and the POPs, sources and codecs of a trunk.
+/// Limit on the candidates of a route or number, and on the POPs, sources and codecs of a trunk.
 pub const LIST_MAX: usize = 64;
 
 type Check = Result<(), String>;

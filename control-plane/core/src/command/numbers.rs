@@ -1,4 +1,4 @@
-//! Form of number commands.
+//! Validation of number commands.
 
 use proto::control::{
     Block, NumberCompliance, NumberPick, NumberType, PortDirection, PortEvent, Shelf, Tag,

@@ -1,4 +1,4 @@
-//! Form of what orders a route's candidates beside priority and weight.
+//! Validation of route policies, which order candidates beyond priority and weight.
 
 use proto::control::{CandidateTerms, ExchangeRate, RouteCandidate, RoutePolicy};
 use proto::hours::{Hours, time_zone};
@@ -64,8 +64,9 @@ mod tests {
                 ..RoutePolicy::default()
             };
             change(&mut policy);
-            let said = check(&policy, &[RouteCandidate { trunk_id: "a".into(), ..<_>::default() }]);
-            said.err().unwrap_or_default().split(' ').next().unwrap().to_owned()
+            let error =
+                check(&policy, &[RouteCandidate { trunk_id: "a".into(), ..<_>::default() }]);
+            error.err().unwrap_or_default().split(' ').next().unwrap().to_owned()
         };
         assert_eq!(field(|_| {}), "");
         assert_eq!(field(|p| p.least_cost = false), "least_cost");

@@ -1,4 +1,4 @@
-//! Form of trunks and routes.
+//! Validation of trunks and routes.
 
 use std::net::IpAddr;
 

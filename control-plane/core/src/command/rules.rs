@@ -1,4 +1,4 @@
-//! Form of tenants, and of what countries ask for.
+//! Validation of tenants, and of the regulatory requirements of countries.
 
 use proto::control::{
     AddressRule, ComplianceKind, ComplianceRecord, ComplianceStatus, EndUserType, NumberPolicy,

@@ -1,4 +1,4 @@
-//! What a leader finds, from its own ears and the others' answers.
+//! The leader's verdict on POPs, from the heartbeats it receives and the other nodes' answers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use proto::raft::record_pops::Found;
 use proto::raft::{PopEpoch, PopHearing, RecordPops};
 use proto::time::Instant;
 
-use super::{FRESH, Known, Liveness, Peer};
+use super::{FRESH, Liveness, Peer, TrackedPop};
 
 /// One command records at most this many POPs.
 const FOUND_MAX: usize = 1_000;
@@ -25,8 +25,8 @@ pub struct Judgment {
     pub held: usize,
 }
 
-/// No node of a majority hears this POP.
-struct Going {
+/// A POP that is silent for a majority of the nodes.
+struct SilentPop {
     /// Some node hears the POP.
     heard: bool,
     /// Other POPs do not see it either: this epoch is over.
@@ -35,11 +35,11 @@ struct Going {
 
 struct Verdict {
     own: PopHearing,
-    /// This many voters have evidence.
+    /// Voters that have evidence.
     witnesses: usize,
     silent: usize,
     steady: usize,
-    /// This many voters could have been asked, this one included.
+    /// Voters that could have been asked, this one included.
     reached: usize,
     /// Some node hears the POP.
     heard: bool,
@@ -70,42 +70,42 @@ impl Liveness {
             return Judgment::default();
         }
         self.recent.retain(|_, at| now - *at < STORM);
-        let mut going = BTreeMap::new();
+        let mut silent_pops = BTreeMap::new();
         let mut back = Vec::new();
         let witnesses = self.witnesses(now);
         for (id, known) in self.pops.iter().filter(|(_, known)| !known.fenced) {
             let Some(expired) = known.expired else { continue };
             let pending = known.found.is_some_and(|(found, until)| found != expired && until > now);
-            let is_doomed = known.doomed.is_some_and(|until| until > now);
+            let is_fence_pending = known.fence_pending_until.is_some_and(|until| until > now);
             let verdict = self.verdict(id, known, voters, now);
-            if expired && !pending && !is_doomed && verdict.is_back() {
+            if expired && !pending && !is_fence_pending && verdict.is_back() {
                 back.push(id.clone());
             } else if verdict.is_silent() {
                 let is_blamed = witnesses.miss(id) || self.fails_to_answer(id, now);
-                let over = !known.runs_apps && !is_doomed && is_blamed;
+                let over = !known.runs_apps && !is_fence_pending && is_blamed;
                 if over || (!expired && !pending) {
-                    going.insert(id.clone(), Going { heard: verdict.heard, over });
+                    silent_pops.insert(id.clone(), SilentPop { heard: verdict.heard, over });
                 }
             }
         }
-        let held = self.brake(&mut going);
-        Judgment { record: self.find(going, back, now), held }
+        let held = self.hold_mass_expiry(&mut silent_pops);
+        Judgment { record: self.find(silent_pops, back, now), held }
     }
 
     /// Records a finding for the log, unless it is on its way already.
     fn find(
         &mut self,
-        going: BTreeMap<String, Going>,
+        silent_pops: BTreeMap<String, SilentPop>,
         back: Vec<String>,
         now: Instant,
     ) -> RecordPops {
         let mut record = RecordPops::default();
-        for (pop_id, Going { over, .. }) in going.into_iter().take(FOUND_MAX) {
+        for (pop_id, SilentPop { over, .. }) in silent_pops.into_iter().take(FOUND_MAX) {
             let Some(known) = self.pops.get_mut(&pop_id) else { continue };
             let epoch = known.epoch;
             self.recent.insert(pop_id.clone(), now);
             if over {
-                known.doomed = Some(now + AGAIN);
+                known.fence_pending_until = Some(now + AGAIN);
                 record.fenced.push(PopEpoch { pop_id: pop_id.clone(), epoch });
             }
             if known.expired == Some(false) {
@@ -123,29 +123,30 @@ impl Liveness {
 
     /// Holds POPs when many go at once and somebody hears them: the way to them is gone, not the POPs.
     /// Returns how many are held.
-    fn brake(&self, going: &mut BTreeMap<String, Going>) -> usize {
+    fn hold_mass_expiry(&self, silent_pops: &mut BTreeMap<String, SilentPop>) -> usize {
         let is_pop = |id: &&String| self.pops.get(*id).is_none_or(|known| !known.runs_apps);
         let gone: BTreeSet<&String> =
-            self.recent.keys().chain(going.keys()).filter(is_pop).collect();
-        let lives =
-            |(id, known): &(&String, &Known)| known.expired == Some(false) || gone.contains(id);
+            self.recent.keys().chain(silent_pops.keys()).filter(is_pop).collect();
+        let lives = |(id, known): &(&String, &TrackedPop)| {
+            known.expired == Some(false) || gone.contains(id)
+        };
         let all = self.pops.iter().filter(lives).filter(|(_, known)| !known.runs_apps).count();
         if gone.len() <= 1 || gone.len() * 100 <= all * STORM_PERCENT {
             return 0;
         }
-        let before = going.len();
-        going.retain(|_, going| !going.heard);
-        before - going.len()
+        let before = silent_pops.len();
+        silent_pops.retain(|_, pop| !pop.heard);
+        before - silent_pops.len()
     }
 
-    fn verdict(&self, pop_id: &str, known: &Known, voters: &[u64], now: Instant) -> Verdict {
+    fn verdict(&self, pop_id: &str, known: &TrackedPop, voters: &[u64], now: Instant) -> Verdict {
         let own = self.hearing(known, now);
         let mut verdict =
             Verdict { own, witnesses: 0, silent: 0, steady: 0, reached: 0, heard: false };
         for id in voters {
             let hearing = match *id == self.own {
                 true => own,
-                false if self.is_fresh(*id, now) => self.said(*id, pop_id, known.epoch, now),
+                false if self.is_fresh(*id, now) => self.peer_report(*id, pop_id, known.epoch, now),
                 false => continue,
             };
             verdict.reached += 1;
@@ -162,11 +163,11 @@ impl Liveness {
     }
 
     /// Returns what another node says of it; unclear until it was asked.
-    fn said(&self, node: u64, pop_id: &str, epoch: u64, now: Instant) -> PopHearing {
-        let said = |peer: &Peer| {
+    fn peer_report(&self, node: u64, pop_id: &str, epoch: u64, now: Instant) -> PopHearing {
+        let peer_report = |peer: &Peer| {
             let (about, hearing, at) = peer.sightings.get(pop_id)?;
             (*about == epoch && now - *at <= FRESH).then_some(*hearing)
         };
-        self.peers.get(&node).and_then(said).unwrap_or(PopHearing::Unspecified)
+        self.peers.get(&node).and_then(peer_report).unwrap_or(PopHearing::Unspecified)
     }
 }

@@ -1,21 +1,20 @@
-//! Which POPs this control node hears, what the other nodes say, and which POPs have expired.
+//! Failure detection for POPs.
 //!
-//! Every POP beats to every control node, so a new leader already knows who is silent. The leader
-//! finds that a POP expired when it has not heard it for [`Liveness::set_ttl`], a majority of those
-//! nodes it reaches says the same, and they are a quorum. A node that began to listen, or went on
-//! after a pause, says nothing until it has listened for as long: time that it did not live through
-//! is not silence. Many POPs at once that some node still hears are held (see `judge`).
+//! Every POP sends heartbeats to every control node, so a new leader already knows which are silent. The
+//! leader declares a POP expired when it has had no heartbeat for [`Liveness::set_ttl`], a majority of the
+//! nodes it reaches agrees, and those nodes are a quorum. A node that has just started, or resumed after a
+//! pause, gives no opinion until it has listened for as long: time in which it did not run is not silence. If
+//! many POPs go silent at once while some node still receives their heartbeats, their expiry is held back
+//! (see `judge`).
 //!
-//! A heartbeat stream that breaks is evidence, too: the kernel of a host closes the connections of a
-//! process that died. When no beat comes back for [`Liveness::set_reconnect_timeout`], the POP is silent.
+//! A broken heartbeat stream is evidence too, because the kernel closes the connections of a process that
+//! died. The POP is silent if no heartbeat follows within [`Liveness::set_reconnect_timeout`].
 //!
-//! Expired is what may return. When the other POPs do not see it either (`witness`), it is fenced:
-//! that epoch is over, and others take its calls.
+//! An expired POP may return. If the other POPs cannot reach it either (`witness`), it is fenced: its epoch
+//! is over, and others take its calls. A POP that is alive but serves badly is sick (`triage`).
 //!
-//! A POP that lives but serves badly is sick (`triage`).
-//!
-//! What is found becomes a command (`RecordPops`); the state says who is expired or fenced, this
-//! machine only who should be.
+//! Findings become a `RecordPops` command. The replicated state says which POPs are expired or fenced; this
+//! state machine only says which should be.
 
 mod judge;
 #[cfg(test)]
@@ -55,18 +54,19 @@ pub const TICK_MAX: Duration = Duration::from_secs(1);
 pub const QUESTION_MAX: usize = 1_000;
 /// A POP can miss this many others; one that misses more is cut off itself.
 const UNSEEN_MAX: usize = 256;
-/// This is more POPs than any mesh has; certificates bound them before this does.
+/// More POPs than any mesh has; certificates limit their number first.
 const POPS_MAX: usize = 10_000;
 
 #[derive(Debug, Clone)]
-struct Known {
+struct TrackedPop {
     epoch: u64,
-    /// This node could have heard this epoch since then.
+    /// Since when this node could have received heartbeats of this epoch.
     noticed: Instant,
     beat: Option<Instant>,
-    /// The first beat after the last silence came then.
+    /// Time of the first beat after the last silence.
     steady: Instant,
-    /// This is what the state says. `None` means that it does not name the POP, as far as is known here.
+    /// Whether the state has the POP as expired. `None` if the state does not name it, as far as is known
+    /// here.
     expired: Option<bool>,
     /// The state says that this epoch is over.
     fenced: bool,
@@ -74,19 +74,19 @@ struct Known {
     runs_apps: bool,
     /// The POP was found to be expired or not, and the finding is on its way into the log until then.
     found: Option<(bool, Instant)>,
-    /// The POP was found to be over then.
-    doomed: Option<Instant>,
-    /// Its heartbeat stream broke then, and no beat came since.
+    /// Until when a decision to fence the POP counts as on its way into the log.
+    fence_pending_until: Option<Instant>,
+    /// When its heartbeat stream broke, if no beat came since.
     broken: Option<Instant>,
     /// The POP says that it does not see these POPs.
     unseen: BTreeSet<String>,
-    chart: triage::Chart,
+    health: triage::PopHealth,
     /// A newer epoch beats that the state does not name. Either the process has just registered and this node
     /// lags, or nobody registered it.
-    ahead: Option<Box<Known>>,
+    ahead: Option<Box<TrackedPop>>,
 }
 
-impl Known {
+impl TrackedPop {
     fn new(epoch: u64, now: Instant) -> Self {
         Self {
             epoch,
@@ -97,15 +97,15 @@ impl Known {
             fenced: false,
             runs_apps: false,
             found: None,
-            doomed: None,
+            fence_pending_until: None,
             broken: None,
             unseen: BTreeSet::new(),
-            chart: triage::Chart::default(),
+            health: triage::PopHealth::default(),
             ahead: None,
         }
     }
 
-    fn hear(&mut self, now: Instant, ttl: Duration) {
+    fn record_beat(&mut self, now: Instant, ttl: Duration) {
         if self.beat.is_none_or(|beat| now - beat >= ttl) {
             self.steady = now;
         }
@@ -114,14 +114,14 @@ impl Known {
     }
 
     /// One newer epoch is kept: the highest that still beats.
-    fn hear_ahead(&mut self, epoch: u64, now: Instant, ttl: Duration) {
+    fn record_newer_beat(&mut self, epoch: u64, now: Instant, ttl: Duration) {
         let beats = |other: &Self| other.beat.is_some_and(|beat| now - beat < ttl);
         if self.ahead.as_ref().is_some_and(|other| other.epoch > epoch && beats(other)) {
             return;
         }
         let known = self.ahead.take().filter(|other| other.epoch == epoch);
         let mut ahead = known.unwrap_or_else(|| Box::new(Self::new(epoch, now)));
-        ahead.hear(now, ttl);
+        ahead.record_beat(now, ttl);
         self.ahead = Some(ahead);
     }
 
@@ -130,7 +130,7 @@ impl Known {
         self.expired = Some(pop.expired);
         self.fenced = pop.fenced;
         self.runs_apps = pop.runs_apps;
-        self.chart.name(pop, now);
+        self.health.name(pop, now);
     }
 
     /// The state names this epoch: whatever beats with another one, it is this that is judged.
@@ -151,7 +151,7 @@ impl Known {
 
 #[derive(Debug, Default)]
 struct Peer {
-    /// The node last answered then.
+    /// When the node last answered.
     heard: Instant,
     sightings: BTreeMap<String, (u64, PopHearing, Instant)>,
 }
@@ -162,16 +162,16 @@ pub struct Liveness {
     own: u64,
     ttl: Duration,
     reconnect_timeout: Duration,
-    pops: BTreeMap<String, Known>,
+    pops: BTreeMap<String, TrackedPop>,
     peers: BTreeMap<u64, Peer>,
-    /// This node has run without a pause since then.
+    /// Since when this node has run without a pause.
     awake: Instant,
     ticked: Instant,
-    /// The last question ended here.
-    asked: String,
-    /// These POPs were lately found expired or over.
+    /// The POP id at which the last question ended.
+    question_cursor: String,
+    /// POPs that were recently found expired or fenced.
     recent: BTreeMap<String, Instant>,
-    /// This node last looked for sick POPs then, as the leader.
+    /// When this node last looked for sick POPs as the leader.
     triaged: Option<Instant>,
 }
 
@@ -186,7 +186,7 @@ impl Liveness {
             peers: BTreeMap::new(),
             awake: now,
             ticked: now,
-            asked: String::new(),
+            question_cursor: String::new(),
             recent: BTreeMap::new(),
             triaged: None,
         }
@@ -218,14 +218,14 @@ impl Liveness {
         let Some(known) = self.entry(pop_id, epoch, now) else { return false };
         match epoch.cmp(&known.epoch) {
             Ordering::Less => {}
-            Ordering::Equal => known.hear(now, ttl),
-            Ordering::Greater => known.hear_ahead(epoch, now, ttl),
+            Ordering::Equal => known.record_beat(now, ttl),
+            Ordering::Greater => known.record_newer_beat(epoch, now, ttl),
         }
         epoch == known.epoch
     }
 
     /// Takes what the state says of a POP that beats, which is newer than the last roster.
-    pub fn handle_named(&mut self, pop: &Pop, now: Instant) {
+    pub fn handle_registered(&mut self, pop: &Pop, now: Instant) {
         if let Some(known) = self.entry(&pop.pop_id, pop.epoch, now) {
             known.name(pop, now);
         }
@@ -246,7 +246,7 @@ impl Liveness {
             known.expired = None;
         }
         for pop in roster {
-            self.handle_named(&pop, now);
+            self.handle_registered(&pop, now);
         }
         self.pops.retain(|_, known| {
             known.expired.is_some() || known.beat.is_some_and(|beat| now - beat < GRACE)
@@ -259,8 +259,8 @@ impl Liveness {
         peer.heard = now;
         peer.sightings.retain(|_, (_, _, at)| now - *at <= FRESH);
         for sighting in sightings.iter().take(QUESTION_MAX) {
-            let said = (sighting.epoch, sighting.hearing(), now);
-            peer.sightings.insert(sighting.pop_id.clone(), said);
+            let peer_report = (sighting.epoch, sighting.hearing(), now);
+            peer.sightings.insert(sighting.pop_id.clone(), peer_report);
         }
     }
 
@@ -272,21 +272,26 @@ impl Liveness {
     /// Returns what a leader has to ask the others: about POPs it does not hear, and expired ones it does not
     /// hear come back. Also tells whether it is urgent: one may expire.
     pub fn question(&mut self, now: Instant) -> (Vec<PopEpoch>, bool) {
-        let open = |known: &Known| match known.expired {
+        let open = |known: &TrackedPop| match known.expired {
             _ if known.fenced => false,
             Some(false) => !self.is_heard(known, now),
             Some(true) => self.hearing(known, now) != PopHearing::Steady,
             None => false,
         };
-        let ask =
-            |(id, known): (&String, &Known)| PopEpoch { pop_id: id.clone(), epoch: known.epoch };
-        let after = (std::ops::Bound::Excluded(&self.asked), std::ops::Bound::Unbounded);
+        let ask = |(id, known): (&String, &TrackedPop)| PopEpoch {
+            pop_id: id.clone(),
+            epoch: known.epoch,
+        };
+        let after = (std::ops::Bound::Excluded(&self.question_cursor), std::ops::Bound::Unbounded);
         let later = self.pops.range::<String, _>(after).filter(|(_, known)| open(known));
-        let earlier = self.pops.range::<String, _>(..=&self.asked).filter(|(_, known)| open(known));
+        let earlier =
+            self.pops.range::<String, _>(..=&self.question_cursor).filter(|(_, known)| open(known));
         let asked: Vec<PopEpoch> = later.chain(earlier).map(ask).take(QUESTION_MAX).collect();
         let full = asked.len() == QUESTION_MAX;
-        self.asked = asked.last().filter(|_| full).map_or_else(String::new, |p| p.pop_id.clone());
-        let urgent = |known: &Known| known.expired == Some(false) && !self.is_heard(known, now);
+        self.question_cursor =
+            asked.last().filter(|_| full).map_or_else(String::new, |p| p.pop_id.clone());
+        let urgent =
+            |known: &TrackedPop| known.expired == Some(false) && !self.is_heard(known, now);
         let urgent = self.pops.values().any(urgent);
         (asked, urgent)
     }
@@ -300,7 +305,7 @@ impl Liveness {
                     PopHearing::Heard
                 }
                 Some(known) if known.epoch == asked.epoch => self.hearing(known, now),
-                Some(Known { ahead: Some(ahead), .. }) if ahead.epoch == asked.epoch => {
+                Some(TrackedPop { ahead: Some(ahead), .. }) if ahead.epoch == asked.epoch => {
                     self.hearing(ahead, now)
                 }
                 _ => PopHearing::Unspecified,
@@ -316,11 +321,11 @@ impl Liveness {
         self.pops.values().filter(|known| !known.runs_apps && self.is_heard(known, now)).count()
     }
 
-    fn is_heard(&self, known: &Known, now: Instant) -> bool {
+    fn is_heard(&self, known: &TrackedPop, now: Instant) -> bool {
         known.broken.is_none() && known.beat.is_some_and(|beat| now - beat < self.ttl / 2)
     }
 
-    fn hearing(&self, known: &Known, now: Instant) -> PopHearing {
+    fn hearing(&self, known: &TrackedPop, now: Instant) -> PopHearing {
         let Some(beat) = known.beat else {
             let listened = now - known.noticed.max(self.awake);
             return if listened >= GRACE { PopHearing::Never } else { PopHearing::Unspecified };
@@ -343,10 +348,10 @@ impl Liveness {
     }
 
     /// Returns what is known of it; `None` when there are too many.
-    fn entry(&mut self, pop_id: &str, epoch: u64, now: Instant) -> Option<&mut Known> {
+    fn entry(&mut self, pop_id: &str, epoch: u64, now: Instant) -> Option<&mut TrackedPop> {
         if !self.pops.contains_key(pop_id) && self.pops.len() >= POPS_MAX {
             return None;
         }
-        Some(self.pops.entry(pop_id.to_owned()).or_insert_with(|| Known::new(epoch, now)))
+        Some(self.pops.entry(pop_id.to_owned()).or_insert_with(|| TrackedPop::new(epoch, now)))
     }
 }

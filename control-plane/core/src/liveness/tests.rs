@@ -10,7 +10,7 @@ fn named(pop: &str, epoch: u64, expired: bool) -> Pop {
 struct Nodes {
     now: Instant,
     nodes: Vec<Liveness>,
-    /// These nodes can be reached.
+    /// Which nodes are reachable.
     up: [bool; 3],
     hears: [Vec<&'static str>; 3],
     expired: BTreeMap<&'static str, bool>,
@@ -61,8 +61,8 @@ impl Nodes {
         }
         let (asked, _) = self.nodes[leader].question(now);
         for other in (0..3).filter(|at| *at != leader && self.up[*at]) {
-            let said = self.nodes[other].answer(&asked, now);
-            self.nodes[leader].handle_answer(VOTERS[other], &said, now);
+            let peer_report = self.nodes[other].answer(&asked, now);
+            self.nodes[leader].handle_answer(VOTERS[other], &peer_report, now);
         }
         let Judgment { record, held } = self.nodes[leader].judge(&VOTERS, now);
         self.held = held;
@@ -90,7 +90,7 @@ impl Nodes {
         })
     }
 
-    /// These say that they do not see it.
+    /// Makes the witnesses report that they cannot reach the POP.
     fn blame(&mut self, witnesses: &[&'static str], pop: &str) {
         for witness in witnesses {
             self.unseen.entry(witness).or_default().push(pop.to_owned());
@@ -243,19 +243,20 @@ fn a_node_that_began_with_a_false_epoch_learns_the_true_one() {
     liveness.handle_roster([named("fra1", 7, false)], at(100));
     assert!(liveness.handle_beat("fra1", 7, at(200)));
     let asked = |epoch| [PopEpoch { pop_id: "fra1".into(), epoch }];
-    let said = |liveness: &Liveness, epoch| liveness.answer(&asked(epoch), at(300))[0].hearing();
-    assert_eq!(said(&liveness, 7), PopHearing::Heard);
+    let peer_report =
+        |liveness: &Liveness, epoch| liveness.answer(&asked(epoch), at(300))[0].hearing();
+    assert_eq!(peer_report(&liveness, 7), PopHearing::Heard);
     // A leader whose state names the next epoch already is told of its beats too.
     liveness.handle_beat("fra1", 8, at(250));
     assert_eq!(
-        said(&liveness, 8),
+        peer_report(&liveness, 8),
         PopHearing::Unspecified,
         "hidden, until this node's state says so"
     );
     liveness.handle_roster([named("fra1", 8, false)], at(260));
     assert!(liveness.handle_beat("fra1", 8, at(270)));
-    assert_eq!(said(&liveness, 8), PopHearing::Heard);
-    assert_eq!(said(&liveness, 7), PopHearing::Heard, "the asker lags");
+    assert_eq!(peer_report(&liveness, 8), PopHearing::Heard);
+    assert_eq!(peer_report(&liveness, 7), PopHearing::Heard, "the asker lags");
 }
 
 #[test]
@@ -337,7 +338,7 @@ fn no_pop_is_silent_before_its_lease_is_over() {
         };
         (0..=GRACE.as_secs())
             .for_each(|s| node.handle_tick(Instant::ZERO + Duration::from_secs(s)));
-        node.handle_named(&named("fra1", 1, false), beat);
+        node.handle_registered(&named("fra1", 1, false), beat);
         node.handle_beat("fra1", 1, beat);
         node.handle_broken("fra1", 1, beat + late);
         assert!(!silent(&node, beat + HEARTBEAT_LEASE), "{late:?}");

@@ -1,4 +1,4 @@
-//! What a leader makes of POPs that complain, or that others hear stutter.
+//! The leader's handling of sick POPs: those that report trouble, or whose packets other POPs miss.
 //!
 //! ```text
 //!   well ─▶ Leaving ─ the sign is gone ─▶ Resting ─ a minute ─▶ Returning: 25, 50, 75 % ─▶ well
@@ -16,7 +16,7 @@ use proto::control::{Checkup, Sickness, Sign};
 use proto::raft::record_pops::Diagnosis;
 use proto::time::Instant;
 
-use super::{Known, Liveness, TICK_MAX, UNSEEN_MAX};
+use super::{Liveness, TICK_MAX, TrackedPop, UNSEEN_MAX};
 
 /// POPs that fall sick together have all said so within this.
 const GATHER: Duration = Duration::from_secs(1);
@@ -33,9 +33,9 @@ const ANSWER: Duration = Duration::from_secs(10);
 /// A diagnosis that did not come into the state meanwhile is made again.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// This is what a node knows of one POP's sickness.
+/// What a node knows of one POP's sickness.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Chart {
+pub(super) struct PopHealth {
     checkup: Checkup,
     /// The state says these two.
     sickness: Option<Sickness>,
@@ -43,12 +43,12 @@ pub(super) struct Chart {
     /// The state has asked it to hand over since then.
     asked: Option<Instant>,
     /// Only a leader keeps these two.
-    case: Option<Case>,
+    case: Option<SickPeriod>,
     proposed: Option<Instant>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Case {
+struct SickPeriod {
     sign: Sign,
     began: Instant,
     /// The sign was last there then.
@@ -57,7 +57,7 @@ struct Case {
     rest: Option<Duration>,
 }
 
-impl Chart {
+impl PopHealth {
     pub(super) fn name(&mut self, pop: &proto::control::Pop, now: Instant) {
         self.sickness = pop.sickness;
         self.is_in_service = pop.is_in_service();
@@ -69,7 +69,7 @@ impl Chart {
             self.case = self.case.filter(|case| !case.is_over(now));
             return;
         };
-        let new = Case { sign, began: now, shown: now, rest: None };
+        let new = SickPeriod { sign, began: now, shown: now, rest: None };
         let case = self.case.get_or_insert(new);
         if let Some(rest) = case.rest.filter(|rest| now - case.shown >= *rest) {
             case.rest = Some((rest * 2).min(REST_MAX));
@@ -101,7 +101,7 @@ impl Chart {
     }
 }
 
-impl Case {
+impl SickPeriod {
     /// A new leader does not know how long a POP has rested, and begins its stage anew.
     fn inherit(sickness: Sickness, now: Instant) -> Self {
         let rest = (sickness.stage() != Stage::Held).then_some(REST);
@@ -144,18 +144,18 @@ impl Liveness {
         let Some(known) = self.pops.get_mut(pop_id).filter(|known| known.epoch == epoch) else {
             return true;
         };
-        known.chart.checkup = checkup;
+        known.health.checkup = checkup;
         !self.fails_to_answer(pop_id, now)
     }
 
     /// It was asked long ago to hand over, does not know of it, and is still heard with pauses.
     pub(super) fn fails_to_answer(&self, pop_id: &str, now: Instant) -> bool {
-        let Some(Known { chart, .. }) = self.pops.get(pop_id) else { return false };
-        let Checkup { may_be_asked, may_be_fenced, knows, .. } = chart.checkup;
+        let Some(TrackedPop { health, .. }) = self.pops.get(pop_id) else { return false };
+        let Checkup { may_be_asked, may_be_fenced, knows, .. } = health.checkup;
         may_be_asked
             && may_be_fenced
             && !knows
-            && chart.asked.is_some_and(|asked| now - asked.max(self.awake) >= ANSWER)
+            && health.asked.is_some_and(|asked| now - asked.max(self.awake) >= ANSWER)
             && self.blamed(|checkup| &checkup.pausing, now).contains(&pop_id)
     }
 
@@ -166,13 +166,13 @@ impl Liveness {
         let (mut well, mut audible, mut quiet) = (0, 0, 0);
         for (known, sign) in self.pops.values_mut().zip(signs).filter(|(known, _)| known.is_pop()) {
             let beats = known.beats(self.ttl, now);
-            let chart = &mut known.chart;
+            let health = &mut known.health;
             if is_new_leader {
-                chart.case = chart.sickness.map(|sickness| Case::inherit(sickness, now));
+                health.case = health.sickness.map(|sickness| SickPeriod::inherit(sickness, now));
             }
-            chart.note(sign, now);
-            match chart.case {
-                _ if !chart.is_in_service => {}
+            health.note(sign, now);
+            match health.case {
+                _ if !health.is_in_service => {}
                 Some(case) if case.sign.is_audible() => audible += 1,
                 Some(_) => quiet += 1,
                 None => well += usize::from(beats),
@@ -180,16 +180,16 @@ impl Liveness {
         }
         let mut diagnosed = Vec::new();
         for (id, known) in self.pops.iter_mut().filter(|(_, known)| known.is_pop()) {
-            let chart = &mut known.chart;
+            let health = &mut known.health;
             // A POP with a slow disk stays open if one that callers hear needs its place.
-            let is_audible = chart.case.is_some_and(|case| case.sign.is_audible());
+            let is_audible = health.case.is_some_and(|case| case.sign.is_audible());
             let (closed, open) =
                 if is_audible { (audible, well + quiet) } else { (audible + quiet, well) };
-            let sickness = chart.decide(open > 0 && closed <= open, now);
-            if sickness == chart.sickness {
-                chart.proposed = None;
-            } else if chart.proposed.is_none_or(|at| now - at >= AGAIN) {
-                chart.proposed = Some(now);
+            let sickness = health.decide(open > 0 && closed <= open, now);
+            if sickness == health.sickness {
+                health.proposed = None;
+            } else if health.proposed.is_none_or(|at| now - at >= AGAIN) {
+                health.proposed = Some(now);
                 diagnosed.push(Diagnosis { pop_id: id.clone(), epoch: known.epoch, sickness });
             }
         }
@@ -200,9 +200,9 @@ impl Liveness {
     fn signs(&self, now: Instant) -> Vec<Option<Sign>> {
         let mut blamed = self.blamed(|checkup| &checkup.pausing, now);
         blamed.extend(self.blamed(|checkup| &checkup.lossy, now));
-        let sign = |(id, known): (&String, &Known)| {
+        let sign = |(id, known): (&String, &TrackedPop)| {
             let own = known.complaint().filter(|_| known.beats(self.ttl, now));
-            let stutters = known.chart.checkup.may_be_asked && blamed.contains(&id.as_str());
+            let stutters = known.health.checkup.may_be_asked && blamed.contains(&id.as_str());
             own.filter(|sign| sign.is_audible()).or(stutters.then_some(Sign::Stutter)).or(own)
         };
         self.pops.iter().map(sign).collect()
@@ -210,7 +210,7 @@ impl Liveness {
 
     /// Returns the POPs that most of the others name, and two at least. Who hears badly itself has no say.
     fn blamed(&self, named: fn(&Checkup) -> &Vec<String>, now: Instant) -> Vec<&str> {
-        let is_witness = |known: &Known| {
+        let is_witness = |known: &TrackedPop| {
             known.is_pop()
                 && known.beats(self.ttl, now)
                 && !known.complaint().is_some_and(Sign::is_audible)
@@ -219,7 +219,7 @@ impl Liveness {
         let mut votes = BTreeMap::<&str, usize>::new();
         for known in self.pops.values().filter(|known| is_witness(known)) {
             witnesses += 1;
-            for id in named(&known.chart.checkup) {
+            for id in named(&known.health.checkup) {
                 *votes.entry(id).or_default() += 1;
             }
         }
@@ -231,7 +231,7 @@ impl Liveness {
     }
 }
 
-impl Known {
+impl TrackedPop {
     fn is_pop(&self) -> bool {
         self.expired.is_some() && !self.fenced && !self.runs_apps
     }
@@ -241,6 +241,6 @@ impl Known {
     }
 
     fn complaint(&self) -> Option<Sign> {
-        Some(self.chart.checkup.complaint()).filter(|sign| *sign != Sign::Unspecified)
+        Some(self.health.checkup.complaint()).filter(|sign| *sign != Sign::Unspecified)
     }
 }

@@ -1,17 +1,17 @@
-//! What POPs say of each other: whom no path of theirs reaches any more.
+//! Reports of POPs about which other POPs they can no longer reach on any path.
 //!
-//! Their reports come with their heartbeats to every control node, so a leader has them first-hand
-//! and a new leader has them already; what control nodes tell each other stays what they hear. A
-//! leader that hears no witness fences nobody.
+//! The reports come with the heartbeats to every control node, so a leader has them first-hand and a new
+//! leader has them already. Control nodes exchange only what they observe themselves. A leader without
+//! witnesses fences nobody.
 
 use std::collections::BTreeSet;
 
 use proto::time::Instant;
 
 use super::judge::STORM_PERCENT;
-use super::{Known, Liveness, UNSEEN_MAX};
+use super::{Liveness, TrackedPop, UNSEEN_MAX};
 
-/// This holds the reports of those other POPs that can be believed.
+/// The reports of those other POPs that can be trusted.
 pub(super) struct Witnesses<'a>(Vec<(&'a str, &'a BTreeSet<String>)>);
 
 impl Witnesses<'_> {
@@ -39,16 +39,17 @@ impl Liveness {
 
     /// Returns the POPs that live as far as is known here, and were heard a moment ago.
     pub(super) fn witnesses(&self, now: Instant) -> Witnesses<'_> {
-        let lives = |known: &Known| {
+        let lives = |known: &TrackedPop| {
             !known.runs_apps
                 && known.expired == Some(false)
                 && !known.fenced
                 && self.is_heard(known, now)
         };
         let living = self.pops.iter().filter(|(_, known)| lives(known));
-        let living: Vec<(&str, &Known)> = living.map(|(id, known)| (id.as_str(), known)).collect();
+        let living: Vec<(&str, &TrackedPop)> =
+            living.map(|(id, known)| (id.as_str(), known)).collect();
         // Who misses many that are heard here is out of sight itself.
-        let sees = |known: &Known| {
+        let sees = |known: &TrackedPop| {
             let heard = |id: &&String| self.pops.get(*id).is_some_and(lives);
             let missed = known.unseen.iter().filter(heard).count();
             missed <= 1 || missed * 100 <= living.len() * STORM_PERCENT

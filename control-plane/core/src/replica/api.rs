@@ -1,4 +1,4 @@
-//! What a replica is given, asks for and answers.
+//! The inputs, outputs and errors of a replica.
 
 use bytes::Bytes;
 use proto::control::{ClusterMember, Event};
@@ -17,12 +17,12 @@ pub struct ReplicaConfig {
     pub id: NodeId,
     /// Always [`GroupId::ROOT`]. Stored data and snapshots of another group are refused.
     pub group: GroupId,
-    /// These are the first voters of a new cluster, this node among them, the same on every node. The list is
-    /// empty for a node that joins, and has no meaning once there is data.
+    /// The first voters of a new cluster, this node among them, the same on every node. The list is empty for
+    /// a node that joins, and has no meaning once there is data.
     pub voters: Vec<NodeId>,
     /// The first leader announces where the voters are from this list, which may be empty.
     pub members: Vec<ClusterMember>,
-    /// This node may know these feature levels: [`crate::level::LEVELS`], or less to hold an upgrade back.
+    /// The feature levels that this node may use: [`crate::level::LEVELS`], or fewer to hold an upgrade back.
     pub levels: (u32, u32),
     pub heartbeat_ticks: u32,
     /// The number of ticks without a leader before an election is drawn from `[min, max)`. `max == min + 1`
@@ -30,11 +30,11 @@ pub struct ReplicaConfig {
     pub election_ticks: (u32, u32),
     /// Voters refuse a candidate of lower priority, its log being equal. 0 for all is usual.
     pub priority: i64,
-    /// This identifies the data directory, and helps to make a read context unique.
+    /// The id of the data directory. It also helps to make a read context unique.
     pub incarnation: String,
 }
 
-/// These bound the log and say how often replicas compare their states. `hash_every` is the same on all.
+/// Bounds of the log, and how often replicas compare their states. `hash_every` is the same on all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// A log with more entries than this is compacted.
@@ -45,7 +45,7 @@ pub struct Limits {
     pub log_bytes_max: usize,
     /// Hashes are compared after this many log entries, which is never 0.
     pub hash_every: u64,
-    /// This plants a bug to test the tests.
+    /// A planted bug, to test the tests.
     pub reads_ask_nobody: bool,
 }
 
@@ -92,10 +92,10 @@ pub struct InstallSnapshot {
     pub position: Position,
 }
 
-/// This is one durable transaction. Storage writes all of it or nothing, in this order: `snapshot`,
-/// `entries`, `changes`, then the rest. Answer with [`super::Replica::handle_persisted`] when it is on disk;
-/// any storage error must end the process (counted as persisted, it would lose acknowledged writes). At most
-/// one is outstanding.
+/// One durable transaction. Storage writes all of it or nothing, in this order: `snapshot`, `entries`,
+/// `changes`, then the rest. Answer with [`super::Replica::handle_persisted`] when it is on disk; any storage
+/// error must end the process (counted as persisted, it would lose acknowledged writes). At most one is
+/// outstanding.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Persist {
     /// The number counts up and names the write in `handle_persisted`.
@@ -106,11 +106,11 @@ pub struct Persist {
     pub entries: Vec<LogEntry>,
     /// Storage puts each value, or deletes the key when the value is `None`.
     pub changes: Vec<TableChange>,
-    /// This replaces the stored one.
+    /// Replaces the stored hard state.
     pub hard_state: HardState,
-    /// This replaces the stored index. The tables contain the effects of the log up to here.
+    /// Replaces the stored index. The tables contain the effects of the log up to here.
     pub applied: u64,
-    /// This is the new base: delete entries with `index <= compact_to.index`. Never beyond `applied`.
+    /// The new base: delete entries with `index <= compact_to.index`. Never beyond `applied`.
     pub compact_to: Option<Position>,
 }
 
@@ -118,7 +118,7 @@ pub struct Persist {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Restored {
     pub hard_state: HardState,
-    /// This is the last `compact_to`, or the position of the last snapshot.
+    /// The last `compact_to`, or the position of the last snapshot.
     pub base: Position,
     /// The entries follow `base` in order.
     pub entries: Vec<LogEntry>,
@@ -127,7 +127,7 @@ pub struct Restored {
     pub applied: u64,
 }
 
-/// This says what a node lost of what it promised; see [`super::Replica::begin_repair`].
+/// The acknowledged entries that a node lost; see [`super::Replica::begin_repair`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Repair {
     /// It may have acknowledged the log up to here.
@@ -197,7 +197,7 @@ pub enum ReplicaCommand {
     SendSnapshot {
         to: NodeId,
         at: Position,
-        /// This message of raft goes with the tables.
+        /// The raft message that goes with the tables.
         message: Bytes,
     },
     /// A member is behind the log: make tables of this index or a later one ready to be sent, and
@@ -292,7 +292,7 @@ pub enum MembersError {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// This node may not go on.
+    /// The node has halted and may not continue.
     #[error("this node stopped itself")]
     Halted,
     /// Too many reads wait. Retry later.
@@ -325,7 +325,7 @@ pub enum RestoreError {
         "this data is of group {stored}, this node is of group {own}: give it its own data_dir"
     )]
     Group { stored: GroupId, own: GroupId },
-    /// This node is no member any more.
+    /// The node is no longer a member.
     #[error(
         "node {0} was removed from this cluster: join with a new node.id and an empty data_dir"
     )]
@@ -346,9 +346,9 @@ pub struct Status {
     pub last_index: u64,
     /// Only a leader has this: the last index that each member is known to hold.
     pub match_index: Vec<(NodeId, u64)>,
-    /// This many proposals wait for a quorum.
+    /// Proposals that wait for a quorum.
     pub proposals: usize,
-    /// This many commands have not been polled yet.
+    /// Commands that have not been polled yet.
     pub commands: usize,
 }
 
@@ -356,13 +356,13 @@ pub struct Status {
 pub struct Counters {
     pub peer_messages: u64,
     pub peer_refused: u64,
-    /// This many peer messages were dropped because a snapshot was being written.
+    /// Peer messages dropped because a snapshot was being written.
     pub peer_dropped: u64,
     pub applied: u64,
-    /// This many commands were answered from the request table.
+    /// Commands answered from the request table.
     pub repeated: u64,
     pub elected: u64,
-    /// This leader handed over this many times, unasked, to a voter of higher priority.
+    /// Times that this leader handed over, unasked, to a voter of higher priority.
     pub preferred: u64,
     pub snapshots_sent: u64,
     pub snapshots_installed: u64,

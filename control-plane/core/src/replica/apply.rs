@@ -7,7 +7,7 @@ use raft::prelude::{ConfChangeV2, Entry};
 
 use super::Replica;
 use super::api::{HaltReason, Position, ReplicaCommand};
-use super::proposals::Fate;
+use super::proposals::Resolution;
 use super::validate::{self, Content};
 
 /// Several hashes are remembered, because a check arrives a round after the index it is about.
@@ -34,7 +34,7 @@ impl Replica {
                 if let Content::LeaveJoint = other {
                     self.change_conf(&ConfChangeV2::default());
                 }
-                if let Some(Fate::Applied(lost) | Fate::Lost(lost)) = fate {
+                if let Some(Resolution::Applied(lost) | Resolution::Lost(lost)) = fate {
                     self.proposal_lost(lost);
                 }
             }
@@ -42,7 +42,7 @@ impl Replica {
         self.note_hash(at.index);
     }
 
-    fn apply_record(&mut self, at: Position, record: LogRecord, fate: Option<Fate>) {
+    fn apply_record(&mut self, at: Position, record: LogRecord, fate: Option<Resolution>) {
         let command = record.command.unwrap_or_default();
         let applied = self.state.apply(record.log_time_ms, &command);
         self.applied = at;
@@ -57,12 +57,12 @@ impl Replica {
             self.follow_command(at.index, &command);
         }
         match fate {
-            Some(Fate::Applied(proposal)) => {
+            Some(Resolution::Applied(proposal)) => {
                 let revision = self.revision();
                 let outcome = applied.outcome;
                 self.commands.push_back(ReplicaCommand::Outcome { proposal, outcome, revision });
             }
-            Some(Fate::Lost(proposal)) => self.proposal_lost(proposal),
+            Some(Resolution::Lost(proposal)) => self.proposal_lost(proposal),
             None => {}
         }
         if let Some(Kind::HashCheck(check)) = &command.kind {

@@ -1,4 +1,4 @@
-//! Between raft and the shell: what is ready becomes commands, what is durable is told to raft.
+//! Turns raft's ready state into commands for the shell, and reports completed writes back to raft.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +32,7 @@ pub(super) struct Outstanding {
     pub(super) number: u64,
     /// Raft knows the write by this number.
     ready: Option<u64>,
-    /// These wait, because they promise what the write makes durable.
+    /// Messages held back because they promise what the write makes durable.
     messages: Vec<Message>,
     snapshot: Option<Position>,
     applied: u64,
@@ -235,11 +235,11 @@ impl Replica {
     pub(super) fn note_role(&mut self) {
         let raft = &self.raw.raft;
         let now = (self.leader(), raft.term, role(raft.state));
-        if now == self.said {
+        if now == self.announced_role {
             return;
         }
-        let (_, term, before) = self.said;
-        self.said = now;
+        let (_, term, before) = self.announced_role;
+        self.announced_role = now;
         let (leader, now_term, now_role) = now;
         if before == Role::Leader && (now_role != Role::Leader || now_term != term) {
             let give_up = self.tick + u64::from(self.config.election_ticks.1);

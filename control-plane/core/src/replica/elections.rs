@@ -1,5 +1,4 @@
-//! Who leads next, faster than by waiting: evidence that the leader is gone, elections that hang,
-//! leadership that is handed over.
+//! Faster changes of leader: evidence that the leader is gone, stuck elections, and leadership transfer.
 //!
 //! Timers suffice for safety and progress; everything here only shortens the wait. A wrong belief
 //! costs a pre-vote (Raft thesis §9.6) that those who hear the leader do not grant.
@@ -20,8 +19,8 @@ const TRIES_MAX: u8 = 5;
 /// A voter that lags by more entries would take too long to lead.
 const BEHIND_MAX: u64 = 1_000;
 
-/// This election does not wait for the timer.
-pub(super) struct Hurry {
+/// An election that does not wait for the timer.
+pub(super) struct EarlyElection {
     at: u64,
     left: u8,
 }
@@ -40,8 +39,9 @@ impl Replica {
         let term = raft.term;
         raft.become_follower(term, raft::INVALID_ID);
         let turn = self.turn(node.0);
-        self.hurry = Some(Hurry { at: self.tick + turn * AGAIN_TICKS, left: TRIES_MAX });
-        self.hurry();
+        self.early_election =
+            Some(EarlyElection { at: self.tick + turn * AGAIN_TICKS, left: TRIES_MAX });
+        self.campaign_if_due();
     }
 
     /// Returns this node's place among the voters without `gone`: who comes first campaigns first, so that
@@ -54,26 +54,30 @@ impl Replica {
     }
 
     /// Campaigns when it is time to, until there is a leader.
-    pub(super) fn hurry(&mut self) {
+    pub(super) fn campaign_if_due(&mut self) {
         let raft = &self.raw.raft;
         let waits = matches!(raft.state, StateRole::Follower | StateRole::PreCandidate);
         if !waits || raft.leader_id != raft::INVALID_ID || !raft.promotable() || self.is_repairing()
         {
-            self.hurry = None;
+            self.early_election = None;
             return;
         }
-        if raft.state == StateRole::PreCandidate && self.hurry.is_none() {
+        if raft.state == StateRole::PreCandidate && self.early_election.is_none() {
             // Some may have been asked before their lease ended, some did not hear it.
-            self.hurry = Some(Hurry { at: self.tick + AGAIN_TICKS, left: TRIES_MAX });
+            self.early_election =
+                Some(EarlyElection { at: self.tick + AGAIN_TICKS, left: TRIES_MAX });
         }
         // While a snapshot is being written the log is not there for raft to look at.
         if self.outstanding.as_ref().is_some_and(Outstanding::is_snapshot) {
             return;
         }
-        let Some(hurry) = self.hurry.as_mut().filter(|h| h.at <= self.tick && h.left > 0) else {
+        let Some(early_election) =
+            self.early_election.as_mut().filter(|h| h.at <= self.tick && h.left > 0)
+        else {
             return;
         };
-        *hurry = Hurry { at: self.tick + AGAIN_TICKS, left: hurry.left - 1 };
+        *early_election =
+            EarlyElection { at: self.tick + AGAIN_TICKS, left: early_election.left - 1 };
         // Raft only refuses a message type that it does not have.
         let _ = self.raw.campaign();
     }
@@ -97,7 +101,7 @@ impl Replica {
 
     /// A node elected while its own removal was half done leads on when it is done; raft then drops
     /// whatever it proposes. One of those who vote takes over.
-    pub(super) fn leave_office(&mut self) {
+    pub(super) fn hand_over_if_removed(&mut self) {
         let raft = &self.raw.raft;
         let conf = self.raw.store().conf_state();
         let own = self.config.id.0;
@@ -114,7 +118,7 @@ impl Replica {
         let last = raft.raft_log.last_index();
         let voters = self.raw.store().conf_state().voters.iter().copied();
         let mut able: Vec<(u64, u64)> = voters
-            .filter(|id| *id != self.config.id.0 && self.heard_lately(*id))
+            .filter(|id| *id != self.config.id.0 && self.is_recently_active(*id))
             .filter_map(|id| Some((raft.prs().get(id)?.matched, id)))
             .filter(|(matched, _)| matched.saturating_add(BEHIND_MAX) >= last)
             .collect();
@@ -128,7 +132,7 @@ impl Replica {
     }
 
     /// Tells whether a message of it came within an election timeout.
-    pub(super) fn heard_lately(&self, id: u64) -> bool {
+    pub(super) fn is_recently_active(&self, id: u64) -> bool {
         let window = u64::from(self.config.election_ticks.0);
         self.heard.get(&id).is_some_and(|at| at + window >= self.tick)
     }

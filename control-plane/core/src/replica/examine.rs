@@ -1,5 +1,4 @@
-//! What stored data says, judged as a start judges it, without starting: for verification,
-//! backups and recovery.
+//! Checks stored data as a start would, without starting: for verification, backups and recovery.
 
 use prost011::Message as _;
 use proto::id::NodeId;
@@ -13,16 +12,16 @@ use super::{members, validate};
 use crate::state::{Headline, State};
 
 #[derive(Debug)]
-pub struct Examined {
+pub struct CheckedData {
     /// The state stands at `Restored::applied`.
     pub state: State,
     pub last: Position,
-    /// These entries are not known to be committed; a leader's first entry has no record.
+    /// Entries not known to be committed. A leader's first entry has no record.
     pub uncertain: Vec<(Position, Option<LogRecord>)>,
 }
 
 /// Decodes everything and checks that it fits together.
-pub fn examine(restored: &Restored) -> Result<Examined, RestoreError> {
+pub fn examine(restored: &Restored) -> Result<CheckedData, RestoreError> {
     let state = State::from_tables(restored.tables.iter().cloned())?;
     check_sound(restored)?;
     let conf = members::to_raft(&state.conf());
@@ -41,7 +40,7 @@ pub fn examine(restored: &Restored) -> Result<Examined, RestoreError> {
             uncertain.push((Position { index: stored.index, term: stored.term }, record));
         }
     }
-    Ok(Examined { state, last: log.last(), uncertain })
+    Ok(CheckedData { state, last: log.last(), uncertain })
 }
 
 /// Checks for what a start refuses, before anything is changed: data of a newer version than one that knows
@@ -89,7 +88,7 @@ mod tests {
     #[test]
     fn what_is_not_known_to_be_committed_is_told() {
         let mut state = State::bootstrap(&[1, 2, 3]);
-        state.found_anew(&[1, 2, 3], "c", 0);
+        state.restore_as_new_cluster(&[1, 2, 3], "c", 0);
         let tables: Vec<_> =
             state.entries().map(|(k, v)| (k.to_vec(), bytes::Bytes::copy_from_slice(v))).collect();
         let entry = |index: u64, data: Vec<u8>| {

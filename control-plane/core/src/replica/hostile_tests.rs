@@ -15,15 +15,15 @@ fn hostile_peers_cannot_panic_a_node() {
         let mut sim = Sim::new(seed, STORM);
         load(&mut sim, 500);
         sim.heal();
-        let said = std::mem::take(&mut sim.said);
+        let sent = std::mem::take(&mut sim.sent);
         let (mut refused, mut taken) = (0u64, 0u64);
         let mut honest: VecDeque<(u64, u64, Bytes)> = VecDeque::new();
         for _ in 0..6_000 {
             let (from, to, message) = match honest.pop_front() {
                 Some(next) if sim.rng.percent(70) => next,
                 _ => {
-                    let at = sim.rng.below(said.len() as u64) as usize;
-                    let (from, to, message) = &said[at];
+                    let at = sim.rng.below(sent.len() as u64) as usize;
+                    let (from, to, message) = &sent[at];
                     (*from, *to, mutate(&mut sim.rng, message).into())
                 }
             };

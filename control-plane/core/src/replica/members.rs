@@ -188,17 +188,17 @@ impl Replica {
             }
         }
         let own = self.config.id.0;
-        let alive = voters.iter().filter(|id| **id == own || self.heard_lately(**id)).count();
+        let alive = voters.iter().filter(|id| **id == own || self.is_recently_active(**id)).count();
         let needed = voters.len() / 2 + 1;
         if alive < needed {
             return Err(MembersError::NoQuorum { alive, needed }.into());
         }
-        if voters.contains(&own) { Ok(()) } else { self.step_aside(&voters) }
+        if voters.contains(&own) { Ok(()) } else { self.hand_over_before_removal(&voters) }
     }
 
     fn check_caught_up(&self, id: u64) -> Result<(), ProposeError> {
         let node = NodeId(id);
-        if !self.heard_lately(id) {
+        if !self.is_recently_active(id) {
             return Err(MembersError::NotHeard { node }.into());
         }
         let last = self.raw.raft.raft_log.last_index();
@@ -211,7 +211,7 @@ impl Replica {
     }
 
     /// A leader does not lead its own removal: one of those who stay does.
-    fn step_aside(&mut self, voters: &[u64]) -> Result<(), ProposeError> {
+    fn hand_over_before_removal(&mut self, voters: &[u64]) -> Result<(), ProposeError> {
         let able = self.successors();
         let Some(to) = able.into_iter().find(|id| voters.contains(id)) else {
             return Err(MembersError::NoSuccessor.into());

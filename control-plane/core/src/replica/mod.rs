@@ -9,20 +9,20 @@
 //! - No bytes of a peer can panic raft-rs: see `validate`.
 //! - A snapshot being written stops everything else.
 //!
-//! This module deliberately leaves out leases (raft-rs has no clock) and forwarding of proposals (the shells
-//! do, with deadlines).
+//! Deliberately left out: leases (raft-rs has no clock) and forwarding of proposals (the shells do that, with
+//! deadlines).
 
 mod api;
 mod apply;
 mod drive;
 mod elections;
 mod examine;
-mod hear;
 mod log;
 mod members;
 mod prefer;
 mod proposals;
 mod reads;
+mod receive;
 mod repair;
 mod repeats;
 mod ship;
@@ -45,8 +45,8 @@ use std::collections::{BTreeMap, VecDeque};
 pub use api::*;
 use bytes::Bytes;
 use drive::Outstanding;
-use elections::Hurry;
-pub use examine::{Examined, check_start, examine};
+use elections::EarlyElection;
+pub use examine::{CheckedData, check_start, examine};
 use log::Log;
 use prefer::Preference;
 use proposals::{Proposals, Queue};
@@ -73,7 +73,7 @@ pub struct Replica {
     state: State,
     applied: Position,
     applied_durable: u64,
-    /// This is the index of the last applied entry that changed a table.
+    /// The index of the last applied entry that changed a table.
     changed: u64,
     /// No [`Persist`] has carried these table changes yet; `dirty_since` says since which tick.
     dirty: BTreeMap<Vec<u8>, Option<Bytes>>,
@@ -83,36 +83,36 @@ pub struct Replica {
     commands: VecDeque<ReplicaCommand>,
     proposals: Proposals,
     reads: Reads,
-    /// These commands will be proposed together.
+    /// Commands that will be proposed together.
     queue: Queue,
     clock_due: u64,
-    /// These are the states of snapshots that were checked and handed to raft, which keeps one.
+    /// The states of snapshots that were checked and handed to raft, which keeps one.
     incoming: Vec<(Position, State)>,
     /// A snapshot is on its way to these followers, or they go on from one.
     snapshots: BTreeMap<u64, Transfer>,
     /// The offered snapshot is taken back at this tick unless it is under way.
     snapshot_until: u64,
-    /// This is the log index since which the members are who they are, or an earlier start.
+    /// The log index of the last change of members, or an earlier start.
     members_since: u64,
     /// The shell was asked for a snapshot, and is asked again after this tick.
     snapshot_asked_until: u64,
-    /// These are the state hashes at the last multiples of [`Limits::hash_every`].
+    /// The state hashes at the last multiples of [`Limits::hash_every`].
     hashes: VecDeque<(u64, [u8; 32])>,
     /// The leader is gone for certain, or an election hangs.
-    hurry: Option<Hurry>,
+    early_election: Option<EarlyElection>,
     preference: Preference,
     /// Each member was last heard at this tick.
     heard: BTreeMap<u64, u64>,
     levels: BTreeMap<u64, (u32, u32)>,
     level_due: u64,
     /// [`ReplicaCommand::Role`] last said this.
-    said: (Option<NodeId>, u64, Role),
-    /// This is the last log time stamped by this leader.
+    announced_role: (Option<NodeId>, u64, Role),
+    /// The last log time stamped by this leader.
     stamped_ms: u64,
     wall_ms: u64,
     tick: u64,
     halted: bool,
-    /// This node acknowledged entries and then lost them.
+    /// Set if this node acknowledged entries and then lost them.
     repair: Option<Repair>,
     counters: Counters,
 }
@@ -135,7 +135,7 @@ impl Replica {
         if !self.outstanding.as_ref().is_some_and(Outstanding::is_snapshot) && !self.is_repairing()
         {
             self.raw.tick();
-            self.hurry();
+            self.campaign_if_due();
         }
         let term = self.raw.raft.term;
         for proposal in self.proposals.take_expired(self.tick, term) {
@@ -149,7 +149,7 @@ impl Replica {
         }
         self.advance_clock();
         self.raise_level();
-        self.leave_office();
+        self.hand_over_if_removed();
         self.prefer();
         self.watch_snapshots();
     }
@@ -208,11 +208,11 @@ impl Replica {
 
     /// Returns what a command would come to, as far as this node can tell: only a leader knows whether other
     /// members are well enough for a change of members.
-    pub fn rehearse(&self, wall_ms: u64, command: &Command) -> Result<Outcome, MembersError> {
+    pub fn dry_run(&self, wall_ms: u64, command: &Command) -> Result<Outcome, MembersError> {
         if let Some(kind) = &command.kind {
             self.check_feature_level(kind)?;
         }
-        Ok(self.state.rehearse(wall_ms, command))
+        Ok(self.state.dry_run(wall_ms, command))
     }
 
     fn answer_empty(&mut self, proposal: u64) {

@@ -1,5 +1,5 @@
-//! Leadership goes home: to the voter of the highest priority (the preferred region), once that is
-//! well and all is calm.
+//! Moves leadership to the voter of the highest priority (the preferred region), once that voter is healthy
+//! and the cluster is calm.
 //!
 //! Calm means that for a while every voter was heard, the preferred one had caught up, nothing about the
 //! members was under way, and the same node led. Leadership never moves during an outage: a transfer that
@@ -66,7 +66,7 @@ impl Replica {
         }
         let conf = self.raw.store().conf_state();
         let own = self.config.id.0;
-        let all_heard = conf.voters.iter().all(|id| *id == own || self.heard_lately(*id));
+        let all_heard = conf.voters.iter().all(|id| *id == own || self.is_recently_active(*id));
         if raft.has_pending_conf() || !conf.voters_outgoing.is_empty() || !all_heard {
             return None;
         }

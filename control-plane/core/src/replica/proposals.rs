@@ -57,7 +57,7 @@ struct Waiting {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum Resolution {
     Applied(u64),
     /// Another entry took its place.
     Lost(u64),
@@ -85,12 +85,12 @@ impl Proposals {
         self.by_index.insert(at.index, waiting).map(|old| old.proposal)
     }
 
-    pub(super) fn settle(&mut self, at: Position) -> Option<Fate> {
+    pub(super) fn settle(&mut self, at: Position) -> Option<Resolution> {
         let waiting = self.by_index.remove(&at.index)?;
         Some(if waiting.term == at.term {
-            Fate::Applied(waiting.proposal)
+            Resolution::Applied(waiting.proposal)
         } else {
-            Fate::Lost(waiting.proposal)
+            Resolution::Lost(waiting.proposal)
         })
     }
 
@@ -143,8 +143,8 @@ mod tests {
         assert_eq!(p.insert(at(5, 2), 50, 10), None);
         assert_eq!(p.insert(at(6, 2), 60, 10), None);
         assert_eq!(p.insert(at(7, 2), 70, 11), None);
-        assert_eq!(p.settle(at(5, 2)), Some(Fate::Applied(50)));
-        assert_eq!(p.settle(at(6, 3)), Some(Fate::Lost(60)));
+        assert_eq!(p.settle(at(5, 2)), Some(Resolution::Applied(50)));
+        assert_eq!(p.settle(at(6, 3)), Some(Resolution::Lost(60)));
         assert_eq!(p.settle(at(6, 3)), None);
         assert_eq!(p.insert(at(7, 4), 71, 20), Some(70));
         assert_eq!(p.take_expired(19, 4), Vec::<u64>::new(), "70's deadline does not reach 71");

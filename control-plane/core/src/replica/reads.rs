@@ -35,17 +35,17 @@ struct Round {
     /// The voters were last asked at this tick.
     asked: u64,
     answered: BTreeSet<u64>,
-    /// This is the most up-to-date log among the answers.
+    /// The most up-to-date log among the answers.
     newest: Position,
     reads: Vec<Read>,
 }
 
 #[derive(Default)]
 pub(super) struct Reads {
-    /// These wait for the next round.
+    /// Reads that wait for the next round.
     waiting: VecDeque<Read>,
     rounds: VecDeque<Round>,
-    /// These rounds have ended and wait until their position is applied.
+    /// Rounds that have ended and wait until their position is applied.
     applying: VecDeque<(Position, Vec<Read>)>,
     begun: u64,
 }

@@ -60,8 +60,8 @@ impl Scene {
         let before = (self.status(to), self.sim.replica(to).counters().peer_refused);
         let replica = self.sim.nodes.get_mut(&to).unwrap().replica.as_mut().unwrap();
         let is_snapshot = |m: &Message| m.msg_type == MessageType::MsgSnapshot as i32;
-        let said = Message::decode(bytes).ok().filter(is_snapshot);
-        let answer = match said {
+        let sent = Message::decode(bytes).ok().filter(is_snapshot);
+        let answer = match sent {
             Some(m) => {
                 let state = State::bootstrap(&NODES);
                 replica.handle_snapshot(NodeId(as_node), bytes, announced(&m), state).map(drop)
@@ -309,8 +309,8 @@ fn tables_of_another_place_than_announced() {
         Position { term: at.term - 1, ..at },
     ];
     for came in elsewhere {
-        let told = tell(came, State::bootstrap(&NODES));
-        assert_eq!(told, Err(PeerMisbehaved::OtherTables { announced: at, came }));
+        let refusal = tell(came, State::bootstrap(&NODES));
+        assert_eq!(refusal, Err(PeerMisbehaved::OtherTables { announced: at, came }));
     }
     let mut newer = State::bootstrap(&NODES);
     let kind = Some(proto::raft::command::Kind::SetFeatureLevel(LEVELS.1 + 1));
@@ -326,11 +326,11 @@ fn tables_of_another_place_than_announced() {
 #[test]
 fn a_hundred_thousand_lies() {
     let mut scene = Scene::new(7);
-    let said = std::mem::take(&mut scene.sim.said);
+    let sent = std::mem::take(&mut scene.sim.sent);
     let mut rng = Rng::new(7);
     for _ in 0..100_000 {
-        let at = rng.below(said.len() as u64) as usize;
-        let (from, to, message) = &said[at];
+        let at = rng.below(sent.len() as u64) as usize;
+        let (from, to, message) = &sent[at];
         let bytes = spoil(&mut rng, message);
         scene.tell(*from, *to, &bytes);
     }

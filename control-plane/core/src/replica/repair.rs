@@ -64,14 +64,14 @@ impl Replica {
             && message.commit > last_index
             && message.term >= self.raw.raft.term
         {
-            self.say_lost(&message, last_index);
+            self.report_lost_entries(&message, last_index);
             message.commit = last_index;
         }
         Some(message)
     }
 
     /// Answers a heartbeat that commits what is not here any more.
-    fn say_lost(&mut self, heartbeat: &Message, last_index: u64) {
+    fn report_lost_entries(&mut self, heartbeat: &Message, last_index: u64) {
         let mut answer = Message::default();
         answer.set_msg_type(MessageType::MsgAppendResponse);
         answer.from = self.config.id.0;
@@ -84,7 +84,7 @@ impl Replica {
     }
 
     /// A voter rejects below what it acknowledged: it lost entries.
-    pub(super) fn believe_loss(&mut self, from: NodeId, message: &Message) {
+    pub(super) fn handle_lost_entries(&mut self, from: NodeId, message: &Message) {
         let raft = &mut self.raw.raft;
         let rejects = message.msg_type == MessageType::MsgAppendResponse as i32
             && message.reject

@@ -1,4 +1,4 @@
-//! What need not be said, because a later message of the same turn says it too.
+//! Drops outgoing messages that a later message of the same turn makes redundant.
 
 use raft::prelude::{Message, MessageType};
 
@@ -26,8 +26,9 @@ fn repeats(later: &Message, m: &Message) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use raft::prelude::Entry;
+
+    use super::*;
 
     fn message(to: u64, kind: MessageType, index: u64) -> Message {
         let mut message = Message { to, term: 3, index, commit: index, ..Message::default() };

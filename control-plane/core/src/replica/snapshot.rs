@@ -1,5 +1,5 @@
-//! Members that are behind the log get all tables. Those travel on a way of the shell's own, in
-//! pieces and resumable; raft only hears where they stand and who took part there.
+//! Snapshots for members that are behind the log. The shell transfers the tables, in pieces and resumably;
+//! raft only learns their position and configuration.
 //!
 //! While tables are on their way, and until the member has caught up from there, the log that
 //! follows them stays, up to [`LOG_TIMES`] its usual length and [`BYTES_TIMES`] its bytes: else a

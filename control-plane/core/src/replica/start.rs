@@ -1,4 +1,4 @@
-//! How a replica begins: from what storage holds, or as one of a new cluster.
+//! Starts a replica from stored data, or as a member of a new cluster.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -48,7 +48,7 @@ impl Replica {
             .map_err(|_| RestoreError::Corrupt("what was applied is not in the log"))?;
         let raw = RawNode::new(&raft_config(&config, restored.applied), log, logger)
             .map_err(|_| RestoreError::Config("raft refuses it"))?;
-        let said = (None, raw.raft.term, Role::Follower);
+        let announced_role = (None, raw.raft.term, Role::Follower);
         let mut replica = Self {
             limits: Limits::default(),
             raw,
@@ -71,12 +71,12 @@ impl Replica {
             members_since: restored.applied,
             snapshot_asked_until: 0,
             hashes: VecDeque::new(),
-            hurry: None,
+            early_election: None,
             preference: Preference::default(),
             heard: BTreeMap::new(),
             levels: BTreeMap::new(),
             level_due: 0,
-            said,
+            announced_role,
             stamped_ms: 0,
             wall_ms: 0,
             tick: 0,
@@ -155,7 +155,7 @@ fn check_restored(
     Ok(())
 }
 
-/// This many ticks lie between the end of a leader's lease and the first election.
+/// Ticks between the end of a leader's lease and the first election.
 const LEASE_MARGIN_TICKS: u32 = 2;
 
 fn raft_config(config: &ReplicaConfig, applied: u64) -> Config {

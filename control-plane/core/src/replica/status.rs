@@ -1,4 +1,4 @@
-//! How a replica stands.
+//! The status of a replica.
 
 use std::collections::BTreeSet;
 

@@ -82,7 +82,7 @@ pub enum PeerMisbehaved {
     UnsolicitedVote,
 }
 
-pub(super) struct Judge<'a> {
+pub(super) struct Validator<'a> {
     pub(super) id: NodeId,
     pub(super) state: &'a State,
     pub(super) term: u64,
@@ -93,7 +93,7 @@ pub(super) struct Judge<'a> {
     pub(super) log_durable: bool,
 }
 
-impl Judge<'_> {
+impl Validator<'_> {
     /// Checks whether `step` may see this message of `from`.
     pub(super) fn check(&self, from: NodeId, m: &Message) -> Result<(), PeerMisbehaved> {
         if m.from != from.0 {
@@ -272,7 +272,7 @@ impl Judge<'_> {
 pub(super) enum Content {
     /// A leader's first entry only says that it leads.
     Empty,
-    /// This is the second half of a change of voters.
+    /// The second half of a change of voters.
     LeaveJoint,
     Record(Box<LogRecord>),
 }

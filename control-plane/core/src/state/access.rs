@@ -74,7 +74,7 @@ impl<S: Store> State<S> {
         let role = Role { built_in: false, ..role.clone() };
         self.tables.put(&role);
         Arc::make_mut(&mut self.index.policy).put_role(&role);
-        step.unseen();
+        step.mark_unwatched();
         Ok(outcome::Kind::Done(Done {}))
     }
 
@@ -92,7 +92,7 @@ impl<S: Store> State<S> {
         }
         self.tables.delete::<Role>(role_id);
         Arc::make_mut(&mut self.index.policy).delete_role(role_id);
-        step.unseen();
+        step.mark_unwatched();
         Ok(outcome::Kind::Done(Done {}))
     }
 
@@ -110,7 +110,7 @@ impl<S: Store> State<S> {
         Arc::make_mut(&mut self.index.policy).bind(&binding);
         let record = BindingRecord { binding: Some(binding), removed: false };
         self.tables.put(&record);
-        step.unseen();
+        step.mark_unwatched();
         Ok(outcome::Kind::Done(Done {}))
     }
 
@@ -134,7 +134,7 @@ impl<S: Store> State<S> {
         } else {
             self.tables.delete::<BindingRecord>(&record.name());
         }
-        step.unseen();
+        step.mark_unwatched();
         Ok(outcome::Kind::Done(Done {}))
     }
 }

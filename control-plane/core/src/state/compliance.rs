@@ -1,4 +1,4 @@
-//! What a country asks for, what tenants have shown, and whether that is enough.
+//! The regulatory requirements of countries, the records that tenants supplied, and whether those suffice.
 
 use std::ops::Bound;
 
@@ -12,7 +12,7 @@ use proto::raft::{
 
 use super::numbers::index::OwnerKey;
 use super::numbers::record::{NumberRecord, ShelfKey};
-use super::numbers::store::Found;
+use super::numbers::store::NumberEntry;
 use super::quarantine::RULES_MAX;
 use super::tables::Record;
 use super::{Answer, Index, State, Step, Store, refuse, rejected};
@@ -56,8 +56,8 @@ pub(super) struct Unmet {
 }
 
 impl Unmet {
-    pub(super) fn refusal(&self, found: &Found) -> Rejected {
-        let message = format!("{} and needs {}", found.says(), self.missing);
+    pub(super) fn refusal(&self, found: &NumberEntry) -> Rejected {
+        let message = format!("{} and needs {}", found.describe(), self.missing);
         rejected(Reason::RequirementsUnmet, message)
     }
 }
@@ -89,7 +89,7 @@ impl<S: Store> State<S> {
             return refuse(Reason::Limit, format!("there are {RULES_MAX} requirements already"));
         }
         self.tables.put(&Requirement { etag: self.next_etag(), ..requirement.clone() });
-        step.unseen();
+        step.mark_unwatched();
         Ok(outcome::Kind::Done(Done {}))
     }
 
@@ -100,7 +100,7 @@ impl<S: Store> State<S> {
             return refuse(Reason::NotFound, message);
         }
         self.tables.delete::<Requirement>(&name);
-        step.unseen();
+        step.mark_unwatched();
         Ok(outcome::Kind::Done(Done {}))
     }
 
@@ -135,7 +135,7 @@ impl<S: Store> State<S> {
             self.index.add_compliance_record(record);
         }
         self.tables.put(&ComplianceRecord { etag: self.next_etag(), ..record.clone() });
-        step.unseen();
+        step.mark_unwatched();
         if record.status() == ComplianceStatus::Approved {
             self.approve(id, now_ms, step);
         }
@@ -152,7 +152,7 @@ impl<S: Store> State<S> {
         }
         self.index.remove_compliance_record(&record);
         self.tables.delete::<ComplianceRecord>(record_id);
-        step.unseen();
+        step.mark_unwatched();
         Ok(outcome::Kind::Done(Done {}))
     }
 

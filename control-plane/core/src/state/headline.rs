@@ -1,5 +1,4 @@
-//! What tables say about themselves, read from their rows without loading them: for snapshots and
-//! backups, which pass them on.
+//! A summary of the tables, read from their rows without loading them, for snapshots and backups.
 
 use std::collections::BTreeSet;
 
@@ -55,7 +54,7 @@ mod tests {
     #[test]
     fn rows_say_what_the_state_says() {
         let mut state = State::bootstrap(&[1, 2, 3]);
-        state.found_anew(&[4, 5, 6], "a-cluster", 77);
+        state.restore_as_new_cluster(&[4, 5, 6], "a-cluster", 77);
         let mut headline = Headline::default();
         state.entries().for_each(|(key, value)| headline.note(key, value));
         assert_eq!(headline.cluster_id, state.cluster_id());

@@ -26,7 +26,7 @@ pub struct Conf {
     /// While a change is half done, these are the voters of the old set.
     #[prost(uint64, repeated, tag = "3")]
     pub voters_outgoing: Vec<u64>,
-    /// These become learners as soon as the change is done.
+    /// Nodes that become learners as soon as the change is done.
     #[prost(uint64, repeated, tag = "4")]
     pub learners_next: Vec<u64>,
     /// The second half follows by itself.

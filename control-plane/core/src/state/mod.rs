@@ -5,18 +5,19 @@
 //! What an outcome says in words is not stored, or a better wording in the next version would make replicas
 //! differ; limits and rules here change only behind a feature level.
 //!
-//! These invariants hold: each number has one record; `generation` never falls; each (principal, request id)
-//! has one outcome for seven days; nothing leaves quarantine before its time, except to its last owner.
+//! Invariants: each number has one record; `generation` never falls; each (principal, request id) has one
+//! outcome for seven days; nothing leaves quarantine before its time, except to its last owner.
 //!
-//! This module deliberately leaves out checks of form (`crate::command`: they may change with a version) and
-//! permissions (the API's, by certificate).
+//! Deliberately left out: validation (`crate::command`: it may change with a version) and permissions (the
+//! API checks them by certificate).
 
 mod access;
-mod anew;
 mod apps;
 pub mod audit;
 mod caps;
 mod compliance;
+mod conflicts;
+mod dry_run;
 mod grants;
 mod hash;
 mod headline;
@@ -28,11 +29,10 @@ mod porting;
 mod prices;
 mod quarantine;
 mod read;
-mod rehearse;
 mod requests;
 mod reservations;
+mod restore;
 mod revocations;
-mod rivals;
 mod routes;
 pub mod store;
 mod tables;
@@ -45,6 +45,7 @@ use std::sync::Arc;
 
 use access::BindingRecord;
 use bytes::Bytes;
+pub use conflicts::source_block;
 pub use headline::Headline;
 pub(crate) use members::changes_conf;
 pub use members::{Conf, MEMBERS_MAX, VOTERS_MAX};
@@ -64,9 +65,8 @@ use proto::control::{
 use proto::control::{CallingHabit, Cap, CapLedger, CapReport, DestinationRules};
 use proto::raft::command::Kind;
 use proto::raft::{Command, Done, Outcome, Reason, Rejected, outcome};
-use requests::{RequestName, RequestRecord, Seen};
+use requests::{RequestMatch, RequestName, RequestRecord};
 use reservations::ReservationRecord;
-pub use rivals::source_block;
 use store::{Memory, Store};
 use tables::{AUDIT_TABLE, Digests, META_TABLE, Meta, Record, Row, Tables};
 pub use tables::{TableChange, TableError};
@@ -112,7 +112,7 @@ pub(crate) struct Index {
     pops: usize,
     trunks: usize,
     routes: usize,
-    rivals: rivals::Rivals,
+    conflicts: conflicts::Conflicts,
     prices: BTreeMap<String, PriceListSummary>,
     /// The policy is shared with the API, which asks it for each request.
     policy: Arc<Policy>,
@@ -134,7 +134,7 @@ pub(crate) enum Expiry {
 pub(crate) type Answer = Result<outcome::Kind, Rejected>;
 
 /// A command is carried out at most once.
-enum Once {
+enum Deduplication {
     First,
     Refused(Rejected),
     /// The command was carried out before, with this outcome.
@@ -158,7 +158,7 @@ impl Step {
     }
 
     /// Notes a change that watchers are not shown.
-    fn unseen(&mut self) {
+    fn mark_unwatched(&mut self) {
         self.changed = true;
     }
 
@@ -195,13 +195,13 @@ impl<S: Store> State<S> {
         let expired = Some(self.tables.take_digests()).filter(|_| step.changed);
         let policy = Arc::clone(&self.index.policy);
         let answer = match self.once(command, now_ms) {
-            Once::First => self.execute(command, now_ms, &mut step),
-            Once::Refused(rejected) => Err(rejected),
-            Once::Repeated(outcome) => {
+            Deduplication::First => self.execute(command, now_ms, &mut step),
+            Deduplication::Refused(rejected) => Err(rejected),
+            Deduplication::Repeated(outcome) => {
                 let event = self.commit(step);
                 expired.iter().for_each(|digests| self.audit_expiry(digests));
                 let changes = self.tables.take_changes();
-                return Applied { outcome: worded(*outcome), changes, event, repeated: true };
+                return Applied { outcome: with_message(*outcome), changes, event, repeated: true };
             }
         };
         if step.changed && !Arc::ptr_eq(&policy, &self.index.policy) {
@@ -225,9 +225,9 @@ impl<S: Store> State<S> {
         self.tables.take_changes()
     }
 
-    fn once(&self, command: &Command, now_ms: u64) -> Once {
+    fn once(&self, command: &Command, now_ms: u64) -> Deduplication {
         if is_lease(command) {
-            return Once::First;
+            return Deduplication::First;
         }
         if command.request_id.is_empty() {
             return match &command.kind {
@@ -238,17 +238,17 @@ impl<S: Store> State<S> {
                     | Kind::InitCluster(_)
                     | Kind::RecordPops(_)
                     | Kind::SetFeatureLevel(_),
-                ) => Once::First,
-                _ => Once::Refused(rejected(Reason::Invalid, "request_id is missing")),
+                ) => Deduplication::First,
+                _ => Deduplication::Refused(rejected(Reason::Invalid, "request_id is missing")),
             };
         }
-        match self.seen(command, now_ms) {
-            Seen::New => match self.check_requests_limit(&command.principal) {
-                Ok(()) => Once::First,
-                Err(rejected) => Once::Refused(rejected),
+        match self.match_request(command, now_ms) {
+            RequestMatch::New => match self.check_requests_limit(&command.principal) {
+                Ok(()) => Deduplication::First,
+                Err(rejected) => Deduplication::Refused(rejected),
             },
-            Seen::Same(outcome) => Once::Repeated(outcome),
-            Seen::Other => Once::Refused(rejected(
+            RequestMatch::Same(outcome) => Deduplication::Repeated(outcome),
+            RequestMatch::Other => Deduplication::Refused(rejected(
                 Reason::IdempotencyKeyReused,
                 "this request_id was used for a different request: choose a new one",
             )),
@@ -271,7 +271,7 @@ impl<S: Store> State<S> {
             || (reason == Reason::Limit && self.check_requests_limit(&command.principal).is_err());
         if !refused {
             self.audit(command, outcome, digests);
-            self.remember(command, &wordless(outcome), now_ms);
+            self.remember(command, &without_message(outcome), now_ms);
         }
     }
 
@@ -308,7 +308,7 @@ impl<S: Store> State<S> {
                 self.create_token(create, &command.principal, now_ms, step)
             }
             Some(Kind::RedeemToken(redeem)) => self.redeem_token(redeem, now_ms, step),
-            Some(Kind::Revoke(asked)) => self.revoke(asked, &command.principal, step),
+            Some(Kind::Revoke(requested)) => self.revoke(requested, &command.principal, step),
             Some(Kind::RemovePop(pop_id)) => self.remove_pop(pop_id, &command.principal, step),
             Some(Kind::NameFirstAdmin(name)) => self.name_first_admin(name, step),
             Some(Kind::RevokeToken(token_id)) => self.revoke_token(token_id, step),
@@ -389,7 +389,7 @@ impl<S: Store> State<S> {
             Expiry::Request(name) => self.forget(name),
             Expiry::Token(id) => {
                 self.forget_token(&tokens::name(*id));
-                step.unseen();
+                step.mark_unwatched();
             }
         }
         1
@@ -472,11 +472,11 @@ impl Index {
             Route::TABLE => {
                 let route = record::<Route>(name, value)?;
                 self.use_trunks(&route.candidates);
-                self.rivals.add_route(&route);
+                self.conflicts.add_route(&route);
                 self.routes += 1;
             }
             Trunk::TABLE => {
-                self.rivals.add_trunk(&record::<Trunk>(name, value)?);
+                self.conflicts.add_trunk(&record::<Trunk>(name, value)?);
                 self.trunks += 1;
             }
             _ => return None,
@@ -503,7 +503,7 @@ fn refuse(reason: Reason, message: impl Into<String>) -> Answer {
 }
 
 /// Outcomes are stored without their words.
-fn wordless(outcome: &Outcome) -> Outcome {
+fn without_message(outcome: &Outcome) -> Outcome {
     let mut outcome = outcome.clone();
     if let Some(outcome::Kind::Rejected(rejected)) = &mut outcome.kind {
         rejected.message.clear();
@@ -512,7 +512,7 @@ fn wordless(outcome: &Outcome) -> Outcome {
 }
 
 /// Gives a stored outcome words for people.
-fn worded(mut outcome: Outcome) -> Outcome {
+fn with_message(mut outcome: Outcome) -> Outcome {
     if let Some(outcome::Kind::Rejected(rejected)) = &mut outcome.kind {
         let reason = rejected.reason().as_str_name();
         let reason = reason.strip_prefix("REASON_").unwrap_or(reason);

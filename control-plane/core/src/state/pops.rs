@@ -34,7 +34,8 @@ impl<S: Store> State<S> {
         };
         // What operators said of it stays; a new epoch is a new life.
         let (cordoned, draining) = known.map_or((false, false), |pop| (pop.cordoned, pop.draining));
-        let (expired, fenced) = (false, false);
+        let expired = false;
+        let fenced = false;
         let pop = Pop { epoch, expired, fenced, cordoned, draining, sickness: None, ..pop.clone() };
         self.tables.put(&pop);
         step.put(Resource { kind: Some(shown(pop.clone())) });
@@ -100,7 +101,7 @@ mod tests {
 
     fn register(state: &mut State, request: &str) -> u64 {
         // What a client says of it counts for nothing.
-        let said = Pop {
+        let registered = Pop {
             expired: true,
             fenced: true,
             cordoned: true,
@@ -108,7 +109,7 @@ mod tests {
             epoch: 77,
             ..Pop::default()
         };
-        let pop = Pop { pop_id: "fra1".into(), ..said };
+        let pop = Pop { pop_id: "fra1".into(), ..registered };
         let command = Command {
             request_id: request.into(),
             principal: "pop/fra1".into(),

@@ -11,7 +11,7 @@ use proto::raft::{CreatePortOrder, Reason, RecordPortEvent, Rejected, outcome};
 use super::numbers::PICK_MAX;
 use super::numbers::key;
 use super::numbers::record::{NumberRecord, ShelfKey};
-use super::numbers::store::{Found, parse_all};
+use super::numbers::store::{NumberEntry, parse_all};
 use super::reservations::sequence;
 use super::tables::Row;
 use super::{Answer, Expiry, State, Step, Store, refuse, rejected};
@@ -227,7 +227,7 @@ impl<S: Store> State<S> {
             let found = self.current(*number, now_ms, step)?;
             found.must_be(&[NumberState::Active, NumberState::Suspended], "ported out")?;
             if found.record.tenant != record.tenant {
-                let message = format!("{} and belongs to another tenant", found.says());
+                let message = format!("{} and belongs to another tenant", found.describe());
                 return Err(rejected(Reason::NotOwner, message));
             }
             all.push(found);
@@ -281,7 +281,7 @@ impl<S: Store> State<S> {
         let new =
             self.write_port(seq, &old, new, history_entry(event.event(), &event.reason, now_ms));
         self.move_numbers(&new, &numbers, now_ms, step);
-        step.unseen();
+        step.mark_unwatched();
         Ok(outcome::Kind::PortOrder(self.port_view(seq, new)))
     }
 
@@ -292,12 +292,12 @@ impl<S: Store> State<S> {
         let new = PortRecord { state: PortState::Completed.into(), ..old.clone() };
         let new = self.write_port(seq, &old, new, history_entry(PortEvent::Completed, "", now_ms));
         self.move_numbers(&new, &numbers, now_ms, step);
-        step.unseen();
+        step.mark_unwatched();
         numbers.len()
     }
 
     /// Returns all numbers of an order, which still are in its hands.
-    fn numbers_of_order(&self, seq: u64, order: &PortRecord) -> Result<Vec<Found>, Rejected> {
+    fn numbers_of_order(&self, seq: u64, order: &PortRecord) -> Result<Vec<NumberEntry>, Rejected> {
         let mut all = Vec::with_capacity(order.numbers.len());
         for number in &order.numbers {
             let found = self.look_up(*number).filter(|found| found.record.order == seq);
@@ -336,7 +336,13 @@ impl<S: Store> State<S> {
     }
 
     /// Applies what the new state of an order means for its numbers.
-    fn move_numbers(&mut self, order: &PortRecord, all: &[Found], now_ms: u64, step: &mut Step) {
+    fn move_numbers(
+        &mut self,
+        order: &PortRecord,
+        all: &[NumberEntry],
+        now_ms: u64,
+        step: &mut Step,
+    ) {
         let comes_in = order.direction() == PortDirection::In;
         for found in all {
             match (order.state(), found.state()) {
@@ -359,7 +365,7 @@ impl<S: Store> State<S> {
                     NumberState::PortingOut,
                 ) => self.back_in_use(found, step),
                 (PortState::Snapback, NumberState::PortedOut) => {
-                    let record = self.rested(found, now_ms);
+                    let record = self.quarantined(found, now_ms);
                     self.write_number(found, record, step);
                 }
                 _ => {}
@@ -372,7 +378,7 @@ impl<S: Store> State<S> {
         }
     }
 
-    fn back_in_use(&mut self, found: &Found, step: &mut Step) {
+    fn back_in_use(&mut self, found: &NumberEntry, step: &mut Step) {
         let record =
             NumberRecord { state: NumberState::Active.into(), order: 0, ..found.record.clone() };
         self.write_number(found, record, step);

@@ -117,7 +117,7 @@ mod tests {
         let request_id = now_ms.to_string();
         let principal = "operator/anna".into();
         let command = Command { request_id, principal, kind: Some(kind) };
-        assert_eq!(state.rehearse(now_ms, &command), state.apply(now_ms, &command).outcome);
+        assert_eq!(state.dry_run(now_ms, &command), state.apply(now_ms, &command).outcome);
         let tables = state.entries().map(|(key, value)| (key.to_vec(), value.to_vec().into()));
         let lists = State::from_tables(tables).unwrap().price_lists();
         assert_eq!(lists, state.price_lists());

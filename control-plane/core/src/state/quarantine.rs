@@ -1,10 +1,10 @@
-//! How long numbers rest and are held, by country and type; and the end of a rest.
+//! Quarantine and reservation periods by country and type, and the end of a quarantine.
 
 use proto::control::{NumberPolicy, NumberState};
 use proto::raft::{Done, NumberPolicyKey, PutNumberPolicy, Reason, outcome};
 
 use super::numbers::record::{NumberRecord, ShelfKey};
-use super::numbers::store::Found;
+use super::numbers::store::NumberEntry;
 use super::tables::Record;
 use super::{Answer, State, Step, Store, refuse};
 
@@ -43,7 +43,7 @@ impl<S: Store> State<S> {
         }
         let policy = NumberPolicy { etag: self.next_etag(), ..policy.clone() };
         self.tables.put(&policy);
-        step.unseen();
+        step.mark_unwatched();
         Ok(outcome::Kind::Done(Done {}))
     }
 
@@ -57,19 +57,19 @@ impl<S: Store> State<S> {
             return refuse(Reason::NotFound, "there is no policy for this country and type");
         }
         self.tables.delete::<NumberPolicy>(&name);
-        step.unseen();
+        step.mark_unwatched();
         Ok(outcome::Kind::Done(Done {}))
     }
 
     /// Returns the most exact policy of a shelf that says something about this.
-    fn rule<T>(&self, shelf: u32, says: impl Fn(&NumberPolicy) -> Option<T>) -> Option<T> {
+    fn rule<T>(&self, shelf: u32, field: impl Fn(&NumberPolicy) -> Option<T>) -> Option<T> {
         let (country, kind) = match self.index.numbers.shelf(shelf) {
             Some(ShelfKey { country, kind, .. }) => (country.as_str(), *kind),
             None => ("", 0),
         };
         let places = [(country, kind), (country, 0), ("", kind), ("", 0)];
         let mut policies = places.into_iter().filter_map(|(country, kind)| {
-            self.tables.get::<NumberPolicy>(name(country, kind)).and_then(|p| says(&p))
+            self.tables.get::<NumberPolicy>(name(country, kind)).and_then(|p| field(&p))
         });
         policies.next()
     }
@@ -79,12 +79,12 @@ impl<S: Store> State<S> {
     }
 
     pub(super) fn reservation_ms(&self, shelf: u32) -> u64 {
-        let says = |policy: &NumberPolicy| Some(policy.reservation_ms).filter(|ms| *ms > 0);
-        self.rule(shelf, says).unwrap_or(RESERVATION_MS)
+        let field = |policy: &NumberPolicy| Some(policy.reservation_ms).filter(|ms| *ms > 0);
+        self.rule(shelf, field).unwrap_or(RESERVATION_MS)
     }
 
     /// Returns the record of a number that begins to rest; its last owner is remembered.
-    pub(super) fn rested(&self, found: &Found, now_ms: u64) -> NumberRecord {
+    pub(super) fn quarantined(&self, found: &NumberEntry, now_ms: u64) -> NumberRecord {
         NumberRecord {
             tenant: found.record.tenant,
             until_ms: now_ms.saturating_add(self.quarantine_ms(found.shelf)),

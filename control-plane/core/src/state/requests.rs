@@ -1,4 +1,4 @@
-//! Exactly once: what each request came to, kept for seven days of log time.
+//! Exactly-once execution: the outcome of each request, kept for seven days of log time.
 
 use prost::Message;
 use proto::control::Number;
@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 
 use super::numbers::key::parse;
 use super::numbers::record::NumberRecord;
-use super::numbers::store::Found;
+use super::numbers::store::NumberEntry;
 use super::tables::Row;
 use super::{Expiry, State, Store, rejected};
 
@@ -18,7 +18,7 @@ pub(crate) const REQUEST_KEPT_MS: u64 = 7 * 24 * 3_600_000;
 /// principal: forgetting early would break the promise, and other principals are not touched.
 pub(crate) const REQUESTS_MAX: u64 = 2_000_000;
 
-/// This limit applies to a POP, which only registers: one certificate must not fill every voter's memory.
+/// The limit for a POP, which only registers: one certificate must not fill every voter's memory.
 pub(crate) const POP_REQUESTS_MAX: u64 = 10_000;
 
 fn requests_max(principal: &str) -> u64 {
@@ -43,7 +43,7 @@ pub(crate) struct RequestRecord {
     #[prost(uint64, tag = "6")]
     pub revision: u64,
     #[prost(message, repeated, tag = "7")]
-    pub numbers: Vec<NumberThen>,
+    pub numbers: Vec<NumberVersion>,
     /// It is one number, not a list.
     #[prost(bool, tag = "8")]
     pub single: bool,
@@ -53,16 +53,16 @@ impl Row for RequestRecord {
     const BYTE: u8 = b'q';
 }
 
-/// This keeps a number as it was when a request changed it, and is as small as its record.
+/// A number as it was when a request changed it. It is as small as its record.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct NumberThen {
+pub(crate) struct NumberVersion {
     #[prost(uint64, tag = "1")]
     pub number: u64,
     #[prost(uint32, tag = "2")]
     pub shelf: u32,
     #[prost(message, optional, tag = "3")]
     pub record: Option<NumberRecord>,
-    /// This is when its state was to end by itself, if that time was kept outside its record.
+    /// When its state was to end by itself, if that time was kept outside its record.
     #[prost(uint64, tag = "4")]
     pub until_ms: u64,
 }
@@ -79,7 +79,7 @@ pub(crate) fn name(principal: &str, request_id: &str) -> RequestName {
     digest.first_chunk().copied().unwrap_or_default()
 }
 
-pub(crate) enum Seen {
+pub(crate) enum RequestMatch {
     New,
     /// The request was answered before, with this outcome.
     Same(Box<Outcome>),
@@ -93,17 +93,17 @@ pub(crate) fn fingerprint(command: &Command) -> Vec<u8> {
 }
 
 impl<S: Store> State<S> {
-    pub(super) fn seen(&self, command: &Command, now_ms: u64) -> Seen {
+    pub(super) fn match_request(&self, command: &Command, now_ms: u64) -> RequestMatch {
         let name = name(&command.principal, &command.request_id);
         match self.tables.get::<RequestRecord>(&name) {
             Some(record) if record.kept_until_ms > now_ms => {
                 if record.fingerprint == fingerprint(command) {
-                    Seen::Same(Box::new(self.outcome_of(record)))
+                    RequestMatch::Same(Box::new(self.outcome_of(record)))
                 } else {
-                    Seen::Other
+                    RequestMatch::Other
                 }
             }
-            Some(_) | None => Seen::New,
+            Some(_) | None => RequestMatch::New,
         }
     }
 
@@ -146,18 +146,18 @@ impl<S: Store> State<S> {
     }
 
     /// Captures a number that this command has just changed.
-    fn then(&self, number: &Number) -> Option<NumberThen> {
+    fn then(&self, number: &Number) -> Option<NumberVersion> {
         let found = self.look_up(parse(&number.e164)?)?;
         let until_ms = if number.until_ms == found.record.until_ms { 0 } else { number.until_ms };
-        let Found { number, shelf, record, .. } = found;
-        Some(NumberThen { number, shelf, record: Some(record), until_ms })
+        let NumberEntry { number, shelf, record, .. } = found;
+        Some(NumberVersion { number, shelf, record: Some(record), until_ms })
     }
 
     fn outcome_of(&self, record: RequestRecord) -> Outcome {
         if let Some(outcome) = record.outcome {
             return outcome;
         }
-        let view = |then: NumberThen| {
+        let view = |then: NumberVersion| {
             let mut number = self.view(then.number, then.shelf, &then.record.unwrap_or_default());
             if then.until_ms != 0 {
                 number.until_ms = then.until_ms;

@@ -8,7 +8,7 @@ use proto::raft::{
 
 use super::numbers::key;
 use super::numbers::record::NumberRecord;
-use super::numbers::store::{Found, parse_all};
+use super::numbers::store::{NumberEntry, parse_all};
 use super::tables::{Meta, Row};
 use super::{Answer, Expiry, State, Step, Store, refuse, rejected};
 
@@ -129,7 +129,7 @@ impl<S: Store> State<S> {
         let extensions = old.extensions + 1;
         let new = ReservationRecord { until_ms, extensions, ..old.clone() };
         self.write_reservation(seq, Some(&old), Some(&new));
-        step.unseen();
+        step.mark_unwatched();
         Ok(outcome::Kind::Reservation(self.reservation_view(seq, &new)))
     }
 
@@ -152,7 +152,7 @@ impl<S: Store> State<S> {
         tenant: &str,
         named: &[String],
         now_ms: u64,
-    ) -> Result<Vec<Found>, Rejected> {
+    ) -> Result<Vec<NumberEntry>, Rejected> {
         let (_, record) = self.live_reservation(id, tenant, now_ms)?;
         let numbers = if named.is_empty() { record.numbers.clone() } else { parse_all(named)? };
         if let Some(other) = numbers.iter().find(|n| record.numbers.binary_search(n).is_err()) {
@@ -163,7 +163,7 @@ impl<S: Store> State<S> {
     }
 
     /// Allocated numbers are held no more.
-    pub(super) fn take_from_reservations(&mut self, taken: &[Found]) {
+    pub(super) fn take_from_reservations(&mut self, taken: &[NumberEntry]) {
         let Some(seq) = taken.first().map(|found| found.record.reservation) else { return };
         let Some(old) = self.tables.get::<ReservationRecord>(key::bytes(seq)) else { return };
         let gone: std::collections::BTreeSet<u64> = taken.iter().map(|f| f.number).collect();
@@ -228,7 +228,7 @@ impl<S: Store> State<S> {
 fn end(asked_ms: u64, usual_ms: Option<u64>, now_ms: u64) -> Result<u64, Rejected> {
     let duration = match asked_ms {
         0 => usual_ms.unwrap_or(super::quarantine::RESERVATION_MS),
-        asked => asked,
+        requested => requested,
     };
     if duration > RESERVATION_MAX_MS {
         let message = format!("a reservation lasts at most {RESERVATION_MAX_MS} ms");

@@ -33,8 +33,8 @@ impl<S: Store> State<S> {
         self.tables.get::<Revocation>(&format!("pop/{pop_id}")).map_or(0, |found| found.last_epoch)
     }
 
-    pub(super) fn revoke(&mut self, asked: &Revocation, by: &str, step: &mut Step) -> Answer {
-        let principal = &asked.principal;
+    pub(super) fn revoke(&mut self, requested: &Revocation, by: &str, step: &mut Step) -> Answer {
+        let principal = &requested.principal;
         let known = self.tables.get::<Revocation>(principal);
         if known.is_none() && self.index.policy.revoked.iter().len() >= REVOCATIONS_MAX {
             let message = format!("{REVOCATIONS_MAX} names are revoked: replace the authority");
@@ -43,8 +43,8 @@ impl<S: Store> State<S> {
         let revocation = Revocation {
             revoked_ms: self.log_time_ms(),
             revoked_by: by.into(),
-            last_epoch: asked.last_epoch.max(known.map_or(0, |known| known.last_epoch)),
-            ..asked.clone()
+            last_epoch: requested.last_epoch.max(known.map_or(0, |known| known.last_epoch)),
+            ..requested.clone()
         };
         // Either would let a thief back in. A used token stays, to show whom its maker let in.
         let is_way_back = |token: &Token| {

@@ -13,7 +13,7 @@ impl<S: Store> State<S> {
         match self.tables.get::<Route>(&route.route_id) {
             Some(old) => {
                 self.index.unuse_trunks(&old.candidates);
-                self.index.rivals.remove_route(&old);
+                self.index.conflicts.remove_route(&old);
             }
             None if self.index.routes >= ROUTES_MAX => {
                 return refuse(Reason::Limit, format!("there are {ROUTES_MAX} routes already"));
@@ -21,7 +21,7 @@ impl<S: Store> State<S> {
             None => self.index.routes += 1,
         }
         self.index.use_trunks(&route.candidates);
-        self.index.rivals.add_route(route);
+        self.index.conflicts.add_route(route);
         self.tables.put(route);
         step.put(Resource { kind: Some(resource::Kind::Route(route.clone())) });
         Ok(outcome::Kind::Done(Done {}))
@@ -33,7 +33,7 @@ impl<S: Store> State<S> {
         };
         self.index.routes = self.index.routes.saturating_sub(1);
         self.index.unuse_trunks(&old.candidates);
-        self.index.rivals.remove_route(&old);
+        self.index.conflicts.remove_route(&old);
         self.tables.delete::<Route>(route_id);
         step.delete(resource_key::Kind::RouteId(route_id.into()));
         Ok(outcome::Kind::Done(Done {}))

@@ -79,7 +79,7 @@ pub(crate) enum Meta {
     Cluster,
     Conf,
     FeatureLevel,
-    /// This is the highest generation of a number that left the inventory.
+    /// The highest generation of a number that left the inventory.
     Generation,
     LogTime,
     Revision,
@@ -111,7 +111,7 @@ impl<B: AsRef<[u8]>> Deref for Name<B> {
     }
 }
 
-/// This holds the store, its hash, and what changed since [`Tables::take_changes`].
+/// The store, its hash, and what changed since [`Tables::take_changes`].
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Tables<S = Memory> {
     store: S,

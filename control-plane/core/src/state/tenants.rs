@@ -144,7 +144,7 @@ impl<S: Store> State<S> {
             etag: self.next_etag(),
         };
         self.tables.put_at(&tenant.tenant, &record);
-        step.unseen();
+        step.mark_unwatched();
         Ok(outcome::Kind::Tenant(self.tenant_view(&tenant.tenant, record)))
     }
 
@@ -174,7 +174,7 @@ impl<S: Store> State<S> {
         self.put_grants(name, &<_>::default(), step)?;
         self.delete_destinations(&format!("tenant/{name}"), step);
         self.tables.put_at(name, &TenantRecord { id: record.id, ..TenantRecord::default() });
-        step.unseen();
+        step.mark_unwatched();
         Ok(outcome::Kind::Done(Done {}))
     }
 

@@ -47,14 +47,14 @@ impl<S: Store> State<S> {
         now_ms: u64,
         step: &mut Step,
     ) -> Answer {
-        let asked = create.token.clone().unwrap_or_default();
+        let requested = create.token.clone().unwrap_or_default();
         let token = Token {
-            token_id: token_id(&asked.secret_sha256),
+            token_id: token_id(&requested.secret_sha256),
             expires_ms: now_ms.saturating_add(create.ttl_ms),
             used_ms: 0,
             created_by: principal.into(),
             key_sha256: Vec::new(),
-            ..asked
+            ..requested
         };
         if self.tables.contains::<Token>(&token.token_id) {
             return refuse(Reason::AlreadyExists, "this secret is in use: make a new one");
@@ -65,7 +65,7 @@ impl<S: Store> State<S> {
         }
         self.tables.put(&token);
         self.index.add_token(&token);
-        step.unseen();
+        step.mark_unwatched();
         Ok(outcome::Kind::Token(Token { secret_sha256: Vec::new(), ..token }))
     }
 
@@ -99,7 +99,7 @@ impl<S: Store> State<S> {
         }
         let used = Token { used_ms: now_ms, key_sha256: redeem.key_sha256.clone(), ..token };
         self.tables.put(&used);
-        step.unseen();
+        step.mark_unwatched();
         Ok(outcome::Kind::Token(Token { secret_sha256: Vec::new(), ..used }))
     }
 
@@ -108,7 +108,7 @@ impl<S: Store> State<S> {
             return refuse(Reason::NotFound, format!("there is no token {token_id}"));
         }
         self.forget_token(token_id);
-        step.unseen();
+        step.mark_unwatched();
         Ok(outcome::Kind::Done(Done {}))
     }
 

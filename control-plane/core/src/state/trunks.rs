@@ -62,7 +62,7 @@ impl<S: Store> State<S> {
                                or send a profile if that is meant";
                 return refuse(Reason::Invalid, message);
             }
-            self.index.rivals.remove_trunk(&old);
+            self.index.conflicts.remove_trunk(&old);
             trunk.profile = trunk.profile.or(old.profile);
         } else {
             if self.index.trunks >= TRUNKS_MAX {
@@ -71,7 +71,7 @@ impl<S: Store> State<S> {
             self.index.trunks += 1;
         }
         trunk.profile.take_if(|profile| *profile == TrunkProfile::default());
-        self.index.rivals.add_trunk(&trunk);
+        self.index.conflicts.add_trunk(&trunk);
         self.tables.put(&trunk);
         step.put(Resource { kind: Some(resource::Kind::Trunk(trunk)) });
         Ok(outcome::Kind::Done(Done {}))
@@ -88,7 +88,7 @@ impl<S: Store> State<S> {
             return refuse(Reason::InUse, message);
         }
         self.index.trunks = self.index.trunks.saturating_sub(1);
-        self.index.rivals.remove_trunk(&old);
+        self.index.conflicts.remove_trunk(&old);
         self.price_lists_of(trunk_id).iter().for_each(|list| self.remove_prices(list, step));
         self.withdraw_trunk(trunk_id, step);
         // The next account of this name must not find destinations open that were opened for this one.

@@ -14,7 +14,7 @@ use self::resources::{
 use super::Needs::{self, ControlNode, Fixed, Named, Nothing, Own};
 
 pub struct Row {
-    /// This is gRPC's `:path` without the leading "/voxmesh.".
+    /// gRPC's `:path` without the leading "/voxmesh.".
     pub rpc: &'static str,
     pub needs: Needs,
 }

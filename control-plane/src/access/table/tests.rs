@@ -39,8 +39,8 @@ fn messages_name_their_resources() {
         which: Some(Which::E164("+4930901820".into())),
         ..<_>::default()
     };
-    let said = gate.admit_message(&portal, &message).unwrap_err().to_string();
-    assert_eq!(said, "service/portal may not allocate tenants/acme");
+    let error = gate.admit_message(&portal, &message).unwrap_err().to_string();
+    assert_eq!(error, "service/portal may not allocate tenants/acme");
     let anna = Identity::new("demo", "eu", Kind::Operator, "anna").unwrap();
     assert_eq!(gate.admit_message(&anna, &message), Ok(()));
     assert!(gate.admit_message(&portal, &c::ListRequest::default()).is_err(), "another type");

@@ -30,8 +30,8 @@ impl Api {
     ) -> Result<GetNumberResponse, Failure> {
         let freshness = r.freshness()?;
         let e164 = shelves::parse("e164", &r.e164)?;
-        let look = move |replica: &Replica| replica.state().number(e164.as_str());
-        let (number, header) = self.0.cluster.read(freshness, look).await?;
+        let inspect = move |replica: &Replica| replica.state().number(e164.as_str());
+        let (number, header) = self.0.cluster.read(freshness, inspect).await?;
         let number = number.ok_or_else(|| {
             Failure::not_found("this number is not in the inventory: import it first")
         })?;
@@ -47,7 +47,7 @@ impl Api {
         let state = state(r.state)?;
         let kind = kind("type", r.r#type)?;
         check_prefix("prefix", &r.prefix)?;
-        let look = move |replica: &Replica| {
+        let inspect = move |replica: &Replica| {
             let query = NumberQuery {
                 pool: given(&r.pool),
                 country: given(&r.country),
@@ -63,7 +63,7 @@ impl Api {
             };
             replica.state().numbers(query)
         };
-        let (found, header) = self.0.cluster.read(freshness, look).await?;
+        let (found, header) = self.0.cluster.read(freshness, inspect).await?;
         let numbers = found.numbers;
         let next_page_token = found.next.unwrap_or_default();
         Ok(ListNumbersResponse { header: Some(header), numbers, next_page_token })
@@ -75,12 +75,12 @@ impl Api {
     ) -> Result<ListBlocksResponse, Failure> {
         let freshness = r.freshness()?;
         let limit = page(r.page_size, PAGE, PAGE_MAX)?;
-        let look = move |replica: &Replica| {
+        let inspect = move |replica: &Replica| {
             let filter = r.filter.unwrap_or_default();
             let blocks = replica.state().blocks(&filter, given(&r.page_token));
             paged(blocks, |_| true, limit, |block| block.first.clone())
         };
-        let ((blocks, next_page_token), header) = self.0.cluster.read(freshness, look).await?;
+        let ((blocks, next_page_token), header) = self.0.cluster.read(freshness, inspect).await?;
         Ok(ListBlocksResponse { header: Some(header), blocks, next_page_token })
     }
 
@@ -92,11 +92,11 @@ impl Api {
         let from = given(page_token).map_or(Ok(0), str::parse::<u64>);
         let from = from.map_err(|_| Failure::invalid("page_token is not that of a page before"))?;
         let now_ms = wall_ms();
-        let look = move |replica: &Replica| {
+        let inspect = move |replica: &Replica| {
             let state = replica.state();
             state.known_numbers(&blocks, from, now_ms.max(state.log_time_ms()))
         };
-        let (found, header) = self.0.cluster.read(Freshness::Linearizable, look).await?;
+        let (found, header) = self.0.cluster.read(Freshness::Linearizable, inspect).await?;
         let (known, next) = found?;
         let next_page_token = next.map(|next| next.to_string()).unwrap_or_default();
         Ok(CheckImportResponse { header: Some(header), known, next_page_token })
@@ -106,8 +106,8 @@ impl Api {
         &self,
         r: ListPoolsRequest,
     ) -> Result<ListPoolsResponse, Failure> {
-        let look = |replica: &Replica| replica.state().pool_counts();
-        let (counts, header) = self.0.cluster.read(r.freshness()?, look).await?;
+        let inspect = |replica: &Replica| replica.state().pool_counts();
+        let (counts, header) = self.0.cluster.read(r.freshness()?, inspect).await?;
         let pools = counts.into_iter().map(|(pool, counts)| pool_of(pool, &counts)).collect();
         Ok(ListPoolsResponse { header: Some(header), pools })
     }
@@ -126,11 +126,11 @@ impl Api {
             return Err(Failure::invalid(message));
         }
         check_prefix("pick.prefix", &pick.prefix)?;
-        let look = move |replica: &Replica| {
+        let inspect = move |replica: &Replica| {
             let shelf = pick.shelf.unwrap_or_default();
             replica.state().available(&shelf, &pick.prefix, pick.count.max(1) as usize)
         };
-        let (numbers, header) = self.0.cluster.read(freshness, look).await?;
+        let (numbers, header) = self.0.cluster.read(freshness, inspect).await?;
         Ok(ListAvailableResponse { header: Some(header), numbers })
     }
 
@@ -139,8 +139,8 @@ impl Api {
         r: GetReservationRequest,
     ) -> Result<ReservationResponse, Failure> {
         let id = r.reservation_id.clone();
-        let look = move |replica: &Replica| replica.state().reservation(&id);
-        let (reservation, header) = self.0.cluster.read(r.freshness()?, look).await?;
+        let inspect = move |replica: &Replica| replica.state().reservation(&id);
+        let (reservation, header) = self.0.cluster.read(r.freshness()?, inspect).await?;
         let missing = || {
             let id = &r.reservation_id;
             Failure::not_found(format!("reservation {id:?} is not known, or holds nothing more"))
@@ -155,13 +155,13 @@ impl Api {
     ) -> Result<ListReservationsResponse, Failure> {
         let freshness = r.freshness()?;
         let limit = page(r.page_size, 100, 1_000)?;
-        let look = move |replica: &Replica| {
+        let inspect = move |replica: &Replica| {
             let all = replica.state().reservations(given(&r.page_token));
             let wanted = |one: &Reservation| r.tenant.is_empty() || one.tenant == r.tenant;
             paged(all, wanted, limit, |one| one.reservation_id.clone())
         };
         let ((reservations, next_page_token), header) =
-            self.0.cluster.read(freshness, look).await?;
+            self.0.cluster.read(freshness, inspect).await?;
         Ok(ListReservationsResponse { header: Some(header), reservations, next_page_token })
     }
 
@@ -177,7 +177,7 @@ impl Api {
             return Err(Failure::invalid(message));
         }
         let home = numbering::classify(&destination).country;
-        let look = move |replica: &Replica| {
+        let inspect = move |replica: &Replica| {
             let fallbacks = r.fallback_countries.iter().map(String::as_str);
             let query = CallerIdQuery {
                 tenant: &r.tenant,
@@ -187,7 +187,7 @@ impl Api {
             };
             replica.state().caller_id(&query)
         };
-        let (number, header) = self.0.cluster.read(freshness, look).await?;
+        let (number, header) = self.0.cluster.read(freshness, inspect).await?;
         let missing = "this tenant has no active number of these countries and types: allocate \
                        one, or name fallback_countries";
         let number = Some(number.ok_or_else(|| Failure::not_found(missing))?);
@@ -195,15 +195,15 @@ impl Api {
     }
 }
 
-fn state(asked: i32) -> Result<Option<NumberState>, Failure> {
-    let state = NumberState::try_from(asked)
-        .map_err(|_| Failure::invalid(format!("state {asked} is unknown")))?;
+fn state(requested: i32) -> Result<Option<NumberState>, Failure> {
+    let state = NumberState::try_from(requested)
+        .map_err(|_| Failure::invalid(format!("state {requested} is unknown")))?;
     Ok((state != NumberState::Unspecified).then_some(state))
 }
 
-fn kind(name: &str, asked: i32) -> Result<Option<NumberType>, Failure> {
-    let kind = NumberType::try_from(asked)
-        .map_err(|_| Failure::invalid(format!("{name} {asked} is unknown")))?;
+fn kind(name: &str, requested: i32) -> Result<Option<NumberType>, Failure> {
+    let kind = NumberType::try_from(requested)
+        .map_err(|_| Failure::invalid(format!("{name} {requested} is unknown")))?;
     Ok((kind != NumberType::Unspecified).then_some(kind))
 }
 

@@ -1,4 +1,4 @@
-//! Asks the POP where a call would come in which way it would go.
+//! Asks the ingress POP how it would route a call.
 
 use control_core::replica::Replica;
 use control_core::state::State;
@@ -21,9 +21,9 @@ impl Api {
             return Err(Failure::invalid("caller has more than 64 characters: send the number"));
         }
         let asked = request.clone();
-        let look = move |replica: &Replica| choose(replica.state(), &asked);
-        let (pop_id, header) = self.0.cluster.read(Freshness::Linearizable, look).await?;
-        let answer = self.asked(pop_id?, About::Route(request)).await?;
+        let inspect = move |replica: &Replica| choose(replica.state(), &asked);
+        let (pop_id, header) = self.0.cluster.read(Freshness::Linearizable, inspect).await?;
+        let answer = self.ask_pop(pop_id?, About::Route(request)).await?;
         Ok(ExplainRouteResponse { header: Some(header), answer: Some(answer) })
     }
 }

@@ -66,12 +66,12 @@ impl Routing for Api {
             let revealed = may_reveal(request.extensions());
             let (caller, request) = authorise(request)?;
             let freshness = request.freshness()?;
-            let asked = Page::of(request)?;
-            let look = move |replica: &Replica| {
-                asked.cut(replica.state().trunks(), |trunk: &Trunk| &trunk.trunk_id)
+            let requested = Page::of(request)?;
+            let inspect = move |replica: &Replica| {
+                requested.cut(replica.state().trunks(), |trunk: &Trunk| &trunk.trunk_id)
             };
             let ((mut trunks, next_page_token), header) =
-                self.0.cluster.read(freshness, look).await?;
+                self.0.cluster.read(freshness, inspect).await?;
             if !revealed {
                 trunks.iter_mut().for_each(hide_passwords);
                 trunks.iter_mut().for_each(secrets::hide_values);
@@ -106,11 +106,12 @@ impl Routing for Api {
         answer("Routing.ListRoutes", async {
             let (_, request) = authorise(request)?;
             let freshness = request.freshness()?;
-            let asked = Page::of(request)?;
-            let look = move |replica: &Replica| {
-                asked.cut(replica.state().routes(), |route: &Route| &route.route_id)
+            let requested = Page::of(request)?;
+            let inspect = move |replica: &Replica| {
+                requested.cut(replica.state().routes(), |route: &Route| &route.route_id)
             };
-            let ((routes, next_page_token), header) = self.0.cluster.read(freshness, look).await?;
+            let ((routes, next_page_token), header) =
+                self.0.cluster.read(freshness, inspect).await?;
             Ok(ListRoutesResponse { header: Some(header), routes, next_page_token })
         })
         .await
@@ -138,11 +139,11 @@ impl Routing for Api {
         answer("Routing.ListPrices", async {
             let (_, ListPricesRequest { trunk_id, read }) = authorise(request)?;
             let freshness = Freshness::of(0, read.as_ref())?;
-            let look = move |replica: &Replica| match trunk_id.as_str() {
+            let inspect = move |replica: &Replica| match trunk_id.as_str() {
                 "" => replica.state().price_lists(),
                 id => replica.state().price_lists_of(id),
             };
-            let (lists, header) = self.0.cluster.read(freshness, look).await?;
+            let (lists, header) = self.0.cluster.read(freshness, inspect).await?;
             Ok(ListPricesResponse { header: Some(header), lists })
         })
         .await
@@ -164,11 +165,11 @@ impl Routing for Api {
             let (_, request) = authorise(request)?;
             let subject =
                 request.subject.ok_or_else(|| Failure::invalid("trunk or route is missing"))?;
-            let look = move |replica: &Replica| match &subject {
+            let inspect = move |replica: &Replica| match &subject {
                 Subject::Trunk(trunk) => review::of_trunk(trunk, replica.state()),
                 Subject::Route(route) => review::of_route(route, replica.state()),
             };
-            let (warnings, _) = self.0.cluster.read(Freshness::Linearizable, look).await?;
+            let (warnings, _) = self.0.cluster.read(Freshness::Linearizable, inspect).await?;
             Ok(ReviewResponse { warnings })
         })
         .await
@@ -198,8 +199,8 @@ impl Api {
         }
         if !may_reveal || secrets::has_hidden_values(&trunk) {
             let id = trunk.trunk_id.clone();
-            let look = move |replica: &Replica| replica.state().trunk(&id).unwrap_or_default();
-            let (stored, _) = self.0.cluster.read(Freshness::Linearizable, look).await?;
+            let inspect = move |replica: &Replica| replica.state().trunk(&id).unwrap_or_default();
+            let (stored, _) = self.0.cluster.read(Freshness::Linearizable, inspect).await?;
             previous.iter_mut().for_each(|previous| secrets::keep_values(previous, &stored));
             // An update takes effect only if `previous` is what is stored then. Values come from it
             // too, or a write in between could make true a `previous` that leaves them out.
@@ -217,8 +218,8 @@ impl Api {
         review::check_trunk(&trunk)?;
         if trunk.transport() == proto::control::Transport::Tls {
             let pops = trunk.pop_ids.clone();
-            let look = move |replica: &Replica| tls::check_pops(&pops, replica.state());
-            self.0.cluster.read(Freshness::Linearizable, look).await?.0?;
+            let inspect = move |replica: &Replica| tls::check_pops(&pops, replica.state());
+            self.0.cluster.read(Freshness::Linearizable, inspect).await?.0?;
         }
         if let Some(mut previous) = previous {
             hide_passwords(&mut previous);
@@ -244,8 +245,8 @@ impl Api {
             return Ok(());
         }
         let id = trunk.trunk_id.clone();
-        let look = move |replica: &Replica| replica.state().trunk(&id).unwrap_or_default();
-        let (stored, _) = self.0.cluster.read(Freshness::Linearizable, look).await?;
+        let inspect = move |replica: &Replica| replica.state().trunk(&id).unwrap_or_default();
+        let (stored, _) = self.0.cluster.read(Freshness::Linearizable, inspect).await?;
         Ok(keep_passwords(trunk, stored)?)
     }
 }
@@ -278,7 +279,7 @@ impl Page {
     fn of(request: ListRequest) -> Result<Self, Failure> {
         let limit = match request.page_size {
             0 => usize::MAX,
-            asked => page(asked, asked, PAGE_MAX)?,
+            requested => page(requested, requested, PAGE_MAX)?,
         };
         Ok(Self { after: request.page_token, limit })
     }

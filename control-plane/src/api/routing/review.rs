@@ -86,7 +86,7 @@ pub(super) fn warning(field: &str, message: impl Into<String>, fix: impl Into<St
 /// Returns what is doubtful about writing this route.
 pub(super) fn of_route<S: Store>(route: &Route, state: &State<S>) -> Vec<Warning> {
     let mut found = Vec::from_iter(of_prefix(&route.prefix));
-    if let Some(other) = state.rival_route(route) {
+    if let Some(other) = state.conflicting_route(route) {
         let first = other.min(route.route_id.as_str());
         let message = format!("route {other} has the same prefix: only {first} is used");
         let fix = "delete one, and name all trunks in the other: --to FIRST:1,SECOND:2";
@@ -169,13 +169,13 @@ pub(super) fn of_trunk<S: Store>(trunk: &Trunk, state: &State<S>) -> Vec<Warning
     }
     found.extend(super::tls::warnings(trunk, state));
     let mut seen = BTreeSet::from([trunk.trunk_id.as_str()]);
-    let is_rival = |id: &&str| {
+    let is_conflicting = |id: &&str| {
         state.trunk(id).is_some_and(|other| !proto::profile::matching::are_distinct(trunk, &other))
     };
     for source in trunk.sources.iter().take(ENTRIES_MAX) {
         found.extend(of_source(source, trunk));
         let others = state.trunks_with_source(source).take(ENTRIES_MAX);
-        if let Some(other) = others.filter(|id| seen.insert(*id)).find(is_rival) {
+        if let Some(other) = others.filter(|id| seen.insert(*id)).find(is_conflicting) {
             let first = other.min(trunk.trunk_id.as_str());
             let message =
                 format!("trunk {other} has the source {source}, too: its calls count as {first}'s");

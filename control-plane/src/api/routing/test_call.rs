@@ -23,19 +23,19 @@ impl Api {
             (None, pop_id)
         } else {
             let id = trunk_id.clone();
-            let look = move |replica: &Replica| {
+            let inspect = move |replica: &Replica| {
                 let trunk = replica.state().trunk(&id)?;
                 let pops = trunk.pop_ids.iter().filter_map(|pop| replica.state().pop(pop));
                 Some((pops.collect::<Vec<Pop>>(), trunk))
             };
-            let (found, _) = self.0.cluster.read(Freshness::Linearizable, look).await?;
+            let (found, _) = self.0.cluster.read(Freshness::Linearizable, inspect).await?;
             let (pops, trunk) =
                 found.ok_or_else(|| Failure::not_found(format!("there is no trunk {trunk_id}")))?;
             let pop_id = choose(&trunk, &pops, &pop_id)?;
             (Some(trunk), pop_id)
         };
         let call = TestCall { test_id, trunk_id, trunk, to, from, principal };
-        match self.asked(pop_id.clone(), About::TestCall(call)).await {
+        match self.ask_pop(pop_id.clone(), About::TestCall(call)).await {
             Ok(answer) => Ok(TestTrunkResponse { pop_id, answer: Some(answer) }),
             Err(failure) if failure.reason == "POP_REFUSED" => {
                 Err(not_tested(format!("{pop_id}: {}", failure.message)))

@@ -9,15 +9,19 @@ use control_core::state::State;
 use super::{Contents, Entries, Segment};
 use crate::rescue::{self, Manifest, Opening};
 
-pub struct Found {
+pub struct RestoredTables {
     pub state: State,
     pub at: Position,
-    /// This describes the backup that the tables begin with.
+    /// The manifest of the backup that the tables start from.
     pub manifest: Manifest,
 }
 
 /// Returns the tables at `revision`, or the newest there are.
-pub fn find(archive: &Path, revision: Option<u64>, opening: Option<&Opening>) -> Result<Found> {
+pub fn find(
+    archive: &Path,
+    revision: Option<u64>,
+    opening: Option<&Opening>,
+) -> Result<RestoredTables> {
     let dir = the_archive(archive)?;
     let contents = Contents::of(&dir)?;
     // The newest is tried first; one that was damaged or half removed spoils none of the others.
@@ -39,10 +43,12 @@ pub fn find(archive: &Path, revision: Option<u64>, opening: Option<&Opening>) ->
     // The log is walked twice, for there is no way back from the first entry beyond the revision. One part of
     // the log is in memory at a time, and nothing behind the revision is looked at.
     let end = match revision {
-        Some(wanted) => end_of(Walk::begin(path, manifest.clone(), &contents, opening)?, wanted)?,
+        Some(wanted) => {
+            end_of(LogReplay::begin(path, manifest.clone(), &contents, opening)?, wanted)?
+        }
         None => u64::MAX,
     };
-    let mut walk = Walk::begin(path, manifest, &contents, opening)?;
+    let mut walk = LogReplay::begin(path, manifest, &contents, opening)?;
     while walk.found.at.index < end && walk.step()? {}
     let reached = walk.found.state.revision().0;
     if let Some(wanted) = revision {
@@ -56,7 +62,7 @@ pub fn find(archive: &Path, revision: Option<u64>, opening: Option<&Opening>) ->
 }
 
 /// Returns the index of the last entry of this revision, or where the log ends.
-fn end_of(mut walk: Walk<'_>, revision: u64) -> Result<u64> {
+fn end_of(mut walk: LogReplay<'_>, revision: u64) -> Result<u64> {
     loop {
         let end = walk.found.at.index;
         let reached = walk.found.state.revision().0;
@@ -70,15 +76,15 @@ fn end_of(mut walk: Walk<'_>, revision: u64) -> Result<u64> {
     }
 }
 
-/// These tables follow the log of an archive, entry by entry.
-struct Walk<'a> {
-    found: Found,
+/// Tables to which the log of an archive is applied, entry by entry.
+struct LogReplay<'a> {
+    found: RestoredTables,
     segments: std::slice::Iter<'a, Segment>,
     entries: Option<Entries<'a>>,
     opening: Option<&'a Opening>,
 }
 
-impl<'a> Walk<'a> {
+impl<'a> LogReplay<'a> {
     /// Begins from the backup at `path`.
     fn begin(
         path: &Path,
@@ -87,7 +93,7 @@ impl<'a> Walk<'a> {
         opening: Option<&'a Opening>,
     ) -> Result<Self> {
         let (state, at) = rescue::load(path, &manifest, opening)?;
-        let found = Found { state, at, manifest };
+        let found = RestoredTables { state, at, manifest };
         Ok(Self { found, segments: contents.segments.iter(), entries: None, opening })
     }
 

@@ -17,7 +17,7 @@ use crate::rescue::Sealing;
 use crate::signature::{Trust, member};
 use crate::wal::Tables;
 
-/// These count the trunks of the archive, and entries of a part of its log.
+/// The number of trunks in the archive, and of entries in one part of its log.
 const TRUNKS: u64 = 12;
 const PART: usize = 4;
 
@@ -120,9 +120,9 @@ fn damage_behind_a_revision_is_not_in_its_way() {
     fs::write(&contents.segments[2].path, "nothing").unwrap();
     assert_eq!(trunks(dir, Some(first + 7)), 7);
     for wanted in [Some(first + 8), None] {
-        let said = format!("{:#}", find(dir, wanted, None).err().unwrap());
+        let error = format!("{:#}", find(dir, wanted, None).err().unwrap());
         let way_out = format!("`--to-revision {}` restores what comes before", first + 7);
-        assert!(said.contains("is damaged") && said.contains(&way_out), "{said}");
+        assert!(error.contains("is damaged") && error.contains(&way_out), "{error}");
     }
 }
 
@@ -150,8 +150,8 @@ fn a_sealed_archive_refuses_what_was_changed_forged_or_removed() {
     let opening = Opening { key: key.clone(), trust, signed_by: None, scratch: path("scratch") };
     let trunks = |revision| find(&dir, revision, Some(&opening)).unwrap().state.trunks().count();
     let refused = |why: &str| {
-        let said = format!("{:#}", find(&dir, None, Some(&opening)).err().unwrap());
-        assert!(said.contains(why) && !path("scratch").exists(), "{why}: {said}");
+        let error = format!("{:#}", find(&dir, None, Some(&opening)).err().unwrap());
+        assert!(error.contains(why) && !path("scratch").exists(), "{why}: {error}");
     };
     assert_eq!(trunks(None), 12);
     let mut flipped = fs::read(file(1)).unwrap();

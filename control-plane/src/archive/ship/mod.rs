@@ -1,6 +1,6 @@
 //! Writes an archive beside a running node: all tables from time to time, the log in between.
 //!
-//! It is said to be up to date only when it holds all that is applied here. Where it ends is
+//! It counts as up to date only when it holds all that is applied here. Where it ends is
 //! remembered: all of it is listed only at the start, to remove what is old, and when its newest
 //! tables have vanished. The log goes first, and goes on while tables are uploaded.
 
@@ -53,13 +53,13 @@ pub fn start(
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (whole, seen) = watch::channel(Instant::now());
-    tokio::spawn(tell_lag(seen, config.every.saturating_add(LATE)));
+    tokio::spawn(report_lag(seen, config.every.saturating_add(LATE)));
     let ship = move || runtime.block_on(Shipper::new(config, driver, whole).run(sealing));
     std::thread::Builder::new().name("archive".into()).spawn(ship).map(|_| ())
 }
 
 /// Runs beside the archive's thread, so that the lag grows while that hangs.
-async fn tell_lag(whole: watch::Receiver<Instant>, late: Duration) {
+async fn report_lag(whole: watch::Receiver<Instant>, late: Duration) {
     let mut was_late = false;
     loop {
         let lag = whole.borrow().elapsed();
@@ -78,7 +78,7 @@ struct Shipper {
     driver: Driver,
     /// The archive last held everything at this time.
     whole: watch::Sender<Instant>,
-    /// This holds the index of its newest tables, and when they were made.
+    /// The index of its newest tables, and when they were made.
     tables: Cell<Option<(u64, SystemTime)>>,
     /// The archive's log ends here.
     end: Cell<u64>,
@@ -92,7 +92,8 @@ impl Shipper {
     /// What fails is tried again at the next turn.
     async fn run(self, sealing: Option<Sealing>) {
         let place = self.open(sealing).await;
-        let (mut failing, mut more) = (false, false);
+        let mut failing = false;
+        let mut more = false;
         loop {
             if !more {
                 tokio::time::sleep(self.config.every).await;
@@ -168,10 +169,10 @@ impl Shipper {
         for _ in 0..limits.parts {
             let end = self.end.get();
             let asked = Instant::now();
-            let look = move |replica: &Replica| {
+            let inspect = move |replica: &Replica| {
                 (replica.applied_after(end, limits.part_bytes), replica.applied())
             };
-            let (entries, applied) = self.driver.query(look).await?;
+            let (entries, applied) = self.driver.query(inspect).await?;
             let end = match entries {
                 Some(entries) => place.put_log(&entries).await?.map_or(end, |part| part.last),
                 None if end < tables => tables,

@@ -136,7 +136,7 @@ async fn an_archive_that_somebody_removed_begins_anew() {
     node.alone.stop().await;
 }
 
-/// This runtime has one thread: were it the one that waits for the archive, nothing else would go on.
+/// The runtime has one thread: if that thread waited for the archive, nothing else would run.
 #[tokio::test]
 async fn an_archive_that_hangs_holds_nobody_up() {
     let node = Node::start(10_000, DAY).await;

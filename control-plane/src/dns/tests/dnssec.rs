@@ -33,7 +33,7 @@ fn secure(at: &str, kind: RecordType) -> Message {
 }
 
 fn ask_at(zone: &Zone, message: &Message, now: u64) -> Message {
-    let arrival = Arrival { now, ..by(Way::Udp) };
+    let arrival = Arrival { now, ..by(Transport::Udp) };
     let (_, reply) = answer(zone, &message.to_vec().unwrap(), arrival);
     Message::from_vec(&reply.unwrap()).unwrap()
 }
@@ -179,13 +179,13 @@ fn signed_answers_fit_by_leaving_out_what_was_not_asked_for() {
 fn a_file_without_such_a_key_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("dns.key");
-    let said = || Signer::load("dns.dnssec_key", &path, &name(ZONE)).unwrap_err().to_string();
-    assert!(said().starts_with("dns.dnssec_key ") && said().contains("cannot be read"));
+    let error = || Signer::load("dns.dnssec_key", &path, &name(ZONE)).unwrap_err().to_string();
+    assert!(error().starts_with("dns.dnssec_key ") && error().contains("cannot be read"));
     std::fs::write(&path, "x").unwrap();
-    assert!(said().contains("holds no private key"), "{}", said());
+    assert!(error().contains("holds no private key"), "{}", error());
     let other = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     std::fs::write(&path, other.serialize_pem()).unwrap();
-    assert!(said().contains("holds no key of this kind"), "{}", said());
+    assert!(error().contains("holds no key of this kind"), "{}", error());
     assert!(signer::create("--out", &path).unwrap_err().to_string().contains("exists"));
 }
 

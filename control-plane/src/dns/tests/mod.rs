@@ -8,16 +8,16 @@ use hickory_proto::rr::{DNSClass, Name, RData, RecordType};
 use proptest::prelude::*;
 use proto::control::Pop;
 
-use super::answer::{Arrival, Outcome, REGION, Way, answer};
+use super::answer::{Arrival, Outcome, REGION, Transport, answer};
 use super::regions::Regions;
 use super::zone::{Settings, Zone};
 
 const CLIENT: &str = "192.0.2.77";
-/// This is 2026-12-18T22:33:20Z.
+/// 2026-12-18T22:33:20Z.
 const NOW: u64 = 1_797_633_200;
 
-fn by(way: Way) -> Arrival {
-    Arrival { source: CLIENT.parse().unwrap(), way, now: NOW }
+fn by(transport: Transport) -> Arrival {
+    Arrival { source: CLIENT.parse().unwrap(), transport, now: NOW }
 }
 
 fn name(text: &str) -> Name {
@@ -85,7 +85,7 @@ fn located(mut message: Message, subnet: &str) -> Message {
 
 fn ask(zone: &Zone, message: &Message) -> (Outcome, Message) {
     let bytes = message.to_vec().unwrap();
-    let (outcome, reply) = answer(zone, &bytes, by(Way::Udp));
+    let (outcome, reply) = answer(zone, &bytes, by(Transport::Udp));
     (outcome, Message::from_vec(&reply.unwrap()).unwrap())
 }
 
@@ -259,9 +259,9 @@ fn what_is_not_ours_is_refused() {
     let mut reply = query("sip.acme.example.", RecordType::A);
     reply.metadata.message_type = MessageType::Response;
     let bytes = reply.to_vec().unwrap();
-    assert_eq!(answer(&zone, &bytes, by(Way::Udp)), (Outcome::Dropped, None));
-    assert_eq!(answer(&zone, &bytes[..5], by(Way::Udp)), (Outcome::Dropped, None));
-    let (outcome, reply) = answer(&zone, &[0, 9, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0], by(Way::Udp));
+    assert_eq!(answer(&zone, &bytes, by(Transport::Udp)), (Outcome::Dropped, None));
+    assert_eq!(answer(&zone, &bytes[..5], by(Transport::Udp)), (Outcome::Dropped, None));
+    let (outcome, reply) = answer(&zone, &[0, 9, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0], by(Transport::Udp));
     let reply = Message::from_vec(&reply.unwrap()).unwrap();
     assert_eq!((outcome, reply.metadata.id), (Outcome::Malformed, 9));
     assert_eq!(reply.metadata.response_code, ResponseCode::FormErr);
@@ -294,12 +294,12 @@ fn what_does_not_fit_is_asked_for_by_tcp() {
     let zone = zone(&many);
     let small = query(UDP, RecordType::SRV);
     let bytes = small.to_vec().unwrap();
-    let (outcome, reply) = answer(&zone, &bytes, by(Way::Udp));
+    let (outcome, reply) = answer(&zone, &bytes, by(Transport::Udp));
     let reply = reply.unwrap();
     assert!(reply.len() <= 512, "{}", reply.len());
     let reply = Message::from_vec(&reply).unwrap();
     assert_eq!((outcome, reply.metadata.truncation), (Outcome::Truncated, true));
-    let (outcome, reply) = answer(&zone, &bytes, by(Way::Tcp));
+    let (outcome, reply) = answer(&zone, &bytes, by(Transport::Tcp));
     let reply = Message::from_vec(&reply.unwrap()).unwrap();
     assert_eq!((outcome, reply.answers.len()), (Outcome::Answered, 12));
     // With EDNS, the answer leaves out what was not asked for.
@@ -310,7 +310,7 @@ fn what_does_not_fit_is_asked_for_by_tcp() {
         let mut message = query(UDP, RecordType::SRV);
         message.metadata.id = id;
         let bytes = message.to_vec().unwrap();
-        let (_, reply) = answer(&zone, &bytes, by(Way::Tcp));
+        let (_, reply) = answer(&zone, &bytes, by(Transport::Tcp));
         answers(&Message::from_vec(&reply.unwrap()).unwrap())
     };
     let named: std::collections::BTreeSet<String> = (0..200).flat_map(turn).collect();
@@ -350,8 +350,8 @@ proptest! {
         bytes in prop_oneof![bent(), proptest::collection::vec(any::<u8>(), 0..200)],
         tcp: bool,
     ) {
-        let way = if tcp { Way::Tcp } else { Way::Udp };
-        let (outcome, reply) = answer(&zone(&pops()), &bytes, by(way));
+        let transport = if tcp { Transport::Tcp } else { Transport::Udp };
+        let (outcome, reply) = answer(&zone(&pops()), &bytes, by(transport));
         prop_assert_eq!(reply.is_none(), outcome == Outcome::Dropped);
         if let Some(reply) = reply {
             let most = if tcp { 65_535 } else { 1_232 };

@@ -19,9 +19,9 @@ use proto::control::Pop;
 use super::regions::Regions;
 use super::signer::Signer;
 
-/// This many targets fit into a datagram, and no client tries as many.
+/// Targets that fit into a datagram. No client tries as many.
 const TARGETS_MAX: usize = 12;
-/// These are the priorities of POPs in the client's region, and elsewhere.
+/// The priorities of POPs in the client's region, and elsewhere.
 const NEAR: u16 = 10;
 const FAR: u16 = 20;
 /// A POP has this weight if none is configured.
@@ -75,14 +75,14 @@ pub struct Zone {
     tls: Name,
     /// Only POPs that take calls have targets.
     targets: Vec<Target>,
-    /// This holds all names that exist, in the order of RFC 4034 §6.1, and the addresses of those of a host.
+    /// All names that exist, in the order of RFC 4034 §6.1, and the addresses of those of a host.
     names: BTreeMap<Name, Vec<IpAddr>>,
     phones: Option<Box<Zone>>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Found {
-    /// These records are of the type that was asked for.
+pub struct Lookup {
+    /// Records of the requested type.
     pub answers: Vec<Record>,
     /// The client will ask for these next.
     pub additionals: Vec<Record>,
@@ -181,9 +181,9 @@ impl Zone {
 
     /// Returns what there is, for a client in this region. `turn` decides who is left out, and who comes
     /// first, of many.
-    pub fn find(&self, name: &Name, kind: RecordType, region: Option<&str>, turn: u16) -> Found {
+    pub fn find(&self, name: &Name, kind: RecordType, region: Option<&str>, turn: u16) -> Lookup {
         let name = &name.to_lowercase();
-        let mut found = Found { exists: self.names.contains_key(name), ..Found::default() };
+        let mut found = Lookup { exists: self.names.contains_key(name), ..Lookup::default() };
         let is_signed = self.signer.is_some();
         let kind = match kind {
             // The answer is one of the types that exist (RFC 8482 §4.1).
@@ -221,7 +221,7 @@ impl Zone {
         self.record(zone, RData::SOA(soa))
     }
 
-    fn apex(&self, kind: RecordType, region: Option<&str>, turn: u16, found: &mut Found) {
+    fn apex(&self, kind: RecordType, region: Option<&str>, turn: u16, found: &mut Lookup) {
         let zone = &self.settings.zone;
         match kind {
             RecordType::SOA => found.answers.push(self.soa()),
@@ -244,7 +244,8 @@ impl Zone {
                 ];
                 for (transport, order, service, name) in services {
                     if self.targets.iter().any(|target| target.transport == transport) {
-                        let (flags, none) = (Box::from(&b"s"[..]), Box::from(&b""[..]));
+                        let flags = Box::from(&b"s"[..]);
+                        let none = Box::from(&b""[..]);
                         let naptr =
                             NAPTR::new(order, 50, flags, Box::from(service), none, name.clone());
                         found.answers.push(self.record(zone, RData::NAPTR(naptr)));
@@ -274,7 +275,7 @@ impl Zone {
         transport: Transport,
         kind: RecordType,
         client: Client<'_>,
-        found: &mut Found,
+        found: &mut Lookup,
     ) {
         if kind != RecordType::SRV {
             return;

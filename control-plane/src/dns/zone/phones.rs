@@ -7,7 +7,7 @@ use super::{Settings, Zone};
 
 const LABEL: &str = "phones";
 
-/// These types steer clients. All others belong to the zone itself, since `phones.` is not delegated.
+/// The types that steer clients. All others belong to the zone itself, since `phones.` is not delegated.
 pub(super) const STEERING: [RecordType; 4] =
     [RecordType::NAPTR, RecordType::SRV, RecordType::A, RecordType::AAAA];
 

@@ -47,7 +47,7 @@ const STREAMS: [&str; 2] = ["Pops/Heartbeat", "Watch/Watch"];
 const ELSEWHERE: [&str; 8] =
     ["Access/", "Admin/", "Apps/", "Audit/", "Cluster/", "Enrol", "Storage/", "Tokens/"];
 
-/// Of an id that begins so, a rehearsal.
+/// The prefix of the ids that stand for a dry run.
 const DRY: &str = "dry-";
 
 fn options(id: &str) -> Option<c::WriteOptions> {
@@ -661,13 +661,13 @@ async fn refusals(anna: &Channel, row: &Row) -> Vec<String> {
         expect("rehearsed with an id", ask(anna, &path, both).await, invalid);
         expect("rehearsed", ask(anna, &path, (row.good)(&format!("{DRY}{id}"))).await, row.state);
     }
-    let rehearsed = revision(anna).await;
+    let after_dry_run = revision(anna).await;
     expect("state", ask(anna, &path, (row.good)(&id)).await, row.state);
     let done = revision(anna).await;
     expect("state, again", ask(anna, &path, (row.good)(&id)).await, row.state);
     let again = revision(anna).await;
     let expected = (true, row.writes && row.state.is_ok(), false);
-    let changed = (begin == rehearsed, rehearsed != done, done != again);
+    let changed = (begin == after_dry_run, after_dry_run != done, done != again);
     wrong.extend((changed != expected).then(|| format!("{rpc}: what changed was {changed:?}")));
     wrong.extend(field);
     wrong.extend(oversized);

@@ -9,7 +9,7 @@ use super::load::{check, load, number};
 use super::sim::{CALM, NODES, Sim};
 use crate::replica::{ProposeError, Role, TransferError};
 
-/// This is before any election timer of these nodes ends.
+/// Fewer ticks than any election timer of these nodes takes.
 const SOON: u64 = 15;
 
 fn settled() -> (Sim, u64) {
@@ -91,7 +91,7 @@ fn leadership_moves_only_to_a_voter_that_can_take_it() {
     assert_eq!(refused, Err(TransferError::NoCandidate));
 }
 
-/// This is more ticks than calm and pause take together.
+/// More ticks than calm and pause take together.
 const LONG: u64 = 2_500;
 
 #[test]

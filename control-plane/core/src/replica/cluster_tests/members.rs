@@ -45,7 +45,7 @@ fn done(sim: &mut Sim, kind: Kind) {
     assert!(matches!(answer.kind, Some(outcome::Kind::Done(_))), "{answer:?}");
 }
 
-/// These vote, as all of them know, and the change is over.
+/// Checks that all of `voters` know themselves as the voters, and that the change is over.
 fn voters(sim: &mut Sim, voters: &[u64]) {
     sim.until(LONG, |sim| {
         voters.iter().filter(|id| sim.nodes[id].replica.is_some()).all(|id| {

@@ -47,7 +47,7 @@ pub(in super::super) struct Node {
     pub(in super::super) replica: Option<Replica>,
     pub(in super::super) disk: Restored,
     pub(in super::super) writing: Option<(u64, Persist)>,
-    /// These tables are ready to be sent.
+    /// Tables that are ready to be sent.
     taken: Option<(Position, Rows)>,
     /// Tables that came wait here until a write asks for them.
     staged: BTreeMap<Position, Rows>,
@@ -75,7 +75,7 @@ impl Node {
 pub(in super::super) struct Request {
     pub(in super::super) command: Command,
     pub(in super::super) answer: Option<Outcome>,
-    /// This holds the node and proposal under way, and until when the client waits.
+    /// The node and proposal under way, and until when the client waits.
     waiting: Option<(u64, u64, u64)>,
 }
 
@@ -97,7 +97,7 @@ pub(in super::super) struct Faults {
     pub(in super::super) disk: u64,
     pub(in super::super) crash: u64,
     pub(in super::super) partition: u64,
-    /// This many crashes per hundred damage the disk.
+    /// Percentage of crashes that damage the disk.
     pub(in super::super) rot: u64,
 }
 
@@ -114,24 +114,24 @@ pub(in super::super) struct Sim {
     pub(in super::super) nodes: BTreeMap<u64, Node>,
     /// Maps (due, sequence) to (from, to, packet).
     network: BTreeMap<(u64, u64), (u64, u64, Packet)>,
-    /// This node is cut off until this time.
+    /// The node that is cut off, and until when.
     pub(in super::super) cut: Option<(u64, u64)>,
     pub(in super::super) requests: Vec<Request>,
     proposals: BTreeMap<(u64, u64), usize>,
     /// Maps each read to the highest index acknowledged when it began, and to its node.
     reads: BTreeMap<u64, (u64, u64)>,
     pub(in super::super) acknowledged: u64,
-    /// This many disks lost something.
+    /// Disks that lost something.
     pub(in super::super) rotten: u64,
     pub(in super::super) reads_done: u64,
-    /// This many reads missed what was acknowledged before them.
+    /// Reads that missed what was acknowledged before them.
     pub(in super::super) stale_reads: u64,
     pub(in super::super) trace: Sha256,
     /// Nodes come and go.
     pub(in super::super) members_change: bool,
     /// The nodes know feature levels up to this one.
     pub(in super::super) level: u32,
-    /// This is the planted bug.
+    /// The planted bug.
     pub(in super::super) reads_ask_nobody: bool,
     /// The limit applies from the next start of a node on.
     pub(in super::super) log_bytes_max: usize,
@@ -139,8 +139,8 @@ pub(in super::super) struct Sim {
     pub(in super::super) slow_tables: u64,
     /// Maps each term to its leader.
     leaders: BTreeMap<u64, u64>,
-    /// This keeps some of what was sent.
-    pub(in super::super) said: Vec<(u64, u64, Bytes)>,
+    /// A sample of the messages that were sent.
+    pub(in super::super) sent: Vec<(u64, u64, Bytes)>,
 }
 
 impl Sim {
@@ -167,7 +167,7 @@ impl Sim {
             log_bytes_max: Limits::default().log_bytes_max,
             slow_tables: 0,
             leaders: BTreeMap::new(),
-            said: Vec::new(),
+            sent: Vec::new(),
         };
         for id in NODES {
             sim.nodes.insert(id, Node::default());
@@ -431,8 +431,8 @@ impl Sim {
     }
 
     fn send(&mut self, from: u64, to: u64, message: Bytes) {
-        if self.said.len() < 5_000 {
-            self.said.push((from, to, message.clone()));
+        if self.sent.len() < 5_000 {
+            self.sent.push((from, to, message.clone()));
         }
         self.transmit(from, to, Packet::Raft(message));
     }

@@ -1,4 +1,4 @@
-//! What a command is called in the audit log, and what it is about.
+//! The action and resource names of each command in the audit log.
 //!
 //! Both are in the chain: for a command that is in a log they never change. Each command has one line, and a
 //! new command does not compile without it.
@@ -162,12 +162,12 @@ fn numbers(kind: &Kind, outcome: &Outcome) -> (&'static str, String) {
             ("move_blocks", format!("pools/{} {numbers}", c.pool))
         }
         Kind::AllocateNumber(allocate) => {
-            let asked = match &allocate.which {
+            let requested = match &allocate.which {
                 Some(allocate_number::Which::E164(e164)) => number(e164),
                 Some(allocate_number::Which::AnyOfPool(pool)) => format!("pools/{pool}"),
                 None => String::new(),
             };
-            let got = given(outcome).unwrap_or(asked);
+            let got = given(outcome).unwrap_or(requested);
             ("allocate_number", format!("{} {got}", tenant(&allocate.tenant)))
         }
         Kind::AllocateNumbers(allocate) => {

@@ -27,9 +27,9 @@ const CLOCK: &str = "system/clock";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Chain {
-    /// This is the sequence of the last row, or 0 before the first.
+    /// The sequence of the last row, or 0 before the first.
     sequence: u64,
-    /// This is the hash of the last row.
+    /// The hash of the last row.
     hash: Vec<u8>,
 }
 
@@ -220,11 +220,11 @@ mod tests {
     fn each_command_makes_one_row_that_follows() {
         let s = written();
         let rows: Vec<AuditRow> = s.audit_rows(0).collect();
-        let said: Vec<_> =
+        let logged: Vec<_> =
             rows.iter().map(|r| (r.action.as_str(), r.resource.as_str(), reason(r))).collect();
         let refused = Reason::NotFound;
         assert_eq!(
-            said,
+            logged,
             [
                 ("put_trunk", "trunks/a", Reason::Unspecified),
                 ("delete_trunk", "trunks/b", refused),
@@ -271,9 +271,9 @@ mod tests {
         let kind = Some(Kind::RecordReads(reads));
         s.apply(1, &Command { request_id: "r".into(), principal: "control/1".into(), kind });
         let rows: Vec<AuditRow> = s.audit_rows(0).collect();
-        let said: Vec<_> =
+        let logged: Vec<_> =
             rows.iter().map(|r| (r.principal.as_str(), r.resource.as_str())).collect();
-        assert_eq!(said, [("operator/anna", "trunks x3"), ("service/portal", "trunks x3")]);
+        assert_eq!(logged, [("operator/anna", "trunks x3"), ("service/portal", "trunks x3")]);
         assert_eq!(verify(&rows), Ok(()));
     }
 

@@ -1,4 +1,5 @@
-//! The destination rules of tenants and trunks, and their habits. POPs judge; the state only remembers.
+//! The destination rules of tenants and trunks, and their usual traffic. POPs enforce the rules; the state
+//! only stores them.
 
 use proto::caps::DAY_MS;
 use proto::control::resource::Kind;

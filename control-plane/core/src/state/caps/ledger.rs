@@ -23,10 +23,10 @@ const DRAINED_SECONDS: u32 = 60;
 
 pub(super) struct Lease<'a> {
     pub(super) cap: &'a Cap,
-    /// These are the POPs that are not fenced.
+    /// The POPs that are not fenced.
     pub(super) pops: &'a [Pop],
     pub(super) report: &'a CapReport,
-    pub(super) said: &'a CapUse,
+    pub(super) usage: &'a CapUse,
     pub(super) now_ms: u64,
 }
 
@@ -60,8 +60,8 @@ impl Lease<'_> {
         let mut limits = Vec::new();
         for (meter, most) in self.cap.limits().into_iter().enumerate() {
             let limit = most.map_or(0, |most| self.grant(ledger, &own, meter, most));
-            let said = reading(&own, meter);
-            own.held.push(limit.max(said.limit).max(said.used));
+            let reported = reading(&own, meter);
+            own.held.push(limit.max(reported.limit).max(reported.used));
             limits.push(limit);
         }
         ledger.shares.push(own);
@@ -86,17 +86,17 @@ impl Lease<'_> {
 
     /// Takes the POP's share out of the ledger, books what has happened since, and returns it as reported.
     fn take_own_share(&self, ledger: &mut CapLedger) -> CapShare {
-        let Self { report, said, now_ms, .. } = *self;
+        let Self { report, usage, now_ms, .. } = *self;
         let at = ledger.shares.iter().position(|share| share.pop_id == report.pop_id);
         let old = at.map(|at| ledger.shares.remove(at)).unwrap_or_default();
-        let spent = said.spent_seconds.saturating_sub(old.spent_seconds);
+        let spent = usage.spent_seconds.saturating_sub(old.spent_seconds);
         ledger.spent_seconds = ledger.spent_seconds.saturating_add(spent);
-        if said.moved_calls > old.moved_calls {
-            let moved = narrow(said.moved_calls - old.moved_calls);
+        if usage.moved_calls > old.moved_calls {
+            let moved = narrow(usage.moved_calls - old.moved_calls);
             ledger.parked_calls = ledger.parked_calls.saturating_add(moved);
             ledger.parked_ms = now_ms;
         }
-        let wants_more = said
+        let wants_more = usage
             .meters
             .iter()
             .enumerate()
@@ -104,9 +104,9 @@ impl Lease<'_> {
         CapShare {
             pop_id: report.pop_id.clone(),
             epoch: report.epoch,
-            meters: said.meters.clone(),
-            spent_seconds: said.spent_seconds,
-            moved_calls: said.moved_calls,
+            meters: usage.meters.clone(),
+            spent_seconds: usage.spent_seconds,
+            moved_calls: usage.moved_calls,
             heard_ms: if ledger.parked_ms == 0 { 0 } else { report.heard_ms },
             held: Vec::new(),
             wanted_ms: if wants_more { now_ms } else { old.wanted_ms },
@@ -123,10 +123,10 @@ impl Lease<'_> {
         let taken =
             others.shares.iter().map(|share| held(share, meter)).fold(parked, u32::saturating_add);
         let available = total.saturating_sub(taken).max(reading(own, meter).limit);
-        self.fair_part(others, own, meter, total).min(available)
+        self.fair_share(others, own, meter, total).min(available)
     }
 
-    fn fair_part(&self, others: &CapLedger, own: &CapShare, meter: usize, mut total: u32) -> u32 {
+    fn fair_share(&self, others: &CapLedger, own: &CapShare, meter: usize, mut total: u32) -> u32 {
         let none = CapShare::default();
         let mut sharers = Vec::new();
         for pop in self.pops {

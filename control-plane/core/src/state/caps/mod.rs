@@ -154,16 +154,19 @@ impl<S: Store> State<S> {
         now_ms: u64,
     ) -> impl Iterator<Item = (CapLedger, CapGrant)> + 'a {
         let pops: Vec<Pop> = self.pops().filter(|pop| !pop.fenced).collect();
-        report.uses.iter().filter_map(move |said| {
-            let cap =
-                self.tables.get::<Cap>(&said.cap_id).filter(|cap| cap.revision == said.revision)?;
+        report.uses.iter().filter_map(move |usage| {
+            let cap = self
+                .tables
+                .get::<Cap>(&usage.cap_id)
+                .filter(|cap| cap.revision == usage.revision)?;
             let before = self.cap_ledger(&cap.cap_id);
             let mut ledger = before.clone();
-            let limits = Lease { cap: &cap, pops: &pops, report, said, now_ms }.settle(&mut ledger);
+            let limits =
+                Lease { cap: &cap, pops: &pops, report, usage, now_ms }.settle(&mut ledger);
             // What is parked waits for log time, which only writes move on.
             let is_news = ledger != before
                 || ledger.parked_ms != 0
-                || !said.meters.iter().map(|meter| &meter.limit).eq(&limits);
+                || !usage.meters.iter().map(|meter| &meter.limit).eq(&limits);
             is_news.then_some((
                 ledger,
                 CapGrant { cap_id: cap.cap_id, revision: cap.revision, limits },

@@ -38,7 +38,8 @@ impl Run {
     }
 
     fn put_cap(&mut self, minutes: u32) {
-        let (calls, minutes_per_day) = (Some(10), Some(minutes));
+        let calls = Some(10);
+        let minutes_per_day = Some(minutes);
         self.apply(Kind::PutCap(Cap {
             cap_id: "all".into(),
             calls,

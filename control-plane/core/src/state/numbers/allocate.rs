@@ -6,7 +6,7 @@ use proto::raft::{
 };
 
 use super::record::{NumberRecord, in_use};
-use super::store::Found;
+use super::store::NumberEntry;
 use crate::state::compliance::Check;
 use crate::state::{Answer, State, Step, Store, refuse, rejected};
 
@@ -83,7 +83,7 @@ impl<S: Store> State<S> {
     }
 
     /// Checks whether a number with no reservation named may become this tenant's.
-    fn may_have(&self, found: &Found, tenant: &str) -> Result<(), Rejected> {
+    fn may_have(&self, found: &NumberEntry, tenant: &str) -> Result<(), Rejected> {
         let last_owner = found.record.tenant != 0 && self.tenant_id(tenant) == found.record.tenant;
         match found.state() {
             NumberState::Available => Ok(()),
@@ -91,7 +91,7 @@ impl<S: Store> State<S> {
             NumberState::Quarantine if last_owner => Ok(()),
             state if in_use(state) => {
                 let whose = if last_owner { "of this tenant already" } else { "of another tenant" };
-                let message = format!("{}, {whose}: choose another", found.says());
+                let message = format!("{}, {whose}: choose another", found.describe());
                 Err(rejected(Reason::NumberAllocated, message))
             }
             _ => found.must_be(&[NumberState::Available], "allocated"),
@@ -101,7 +101,7 @@ impl<S: Store> State<S> {
     fn grant(
         &mut self,
         grant: &Grant<'_>,
-        picked: &[Found],
+        picked: &[NumberEntry],
         now_ms: u64,
         step: &mut Step,
     ) -> Answer {
@@ -131,7 +131,7 @@ impl<S: Store> State<S> {
         &self,
         grant: &Grant<'_>,
         tenant: u32,
-        found: &Found,
+        found: &NumberEntry,
         now_ms: u64,
     ) -> Result<NumberRecord, Rejected> {
         let record = NumberRecord {

@@ -36,13 +36,14 @@ impl<S: Store> State<S> {
                 }
                 work += 1;
                 let of_block = self.standing(run, &part.record);
-                let told = |first: u64, count: u64, standing: Standing, touched| KnownNumbers {
-                    first: key::text(first),
-                    count,
-                    standing: standing.into(),
-                    touched,
-                    imported_ms: part.record.imported_ms,
-                };
+                let known_run =
+                    |first: u64, count: u64, standing: Standing, touched| KnownNumbers {
+                        first: key::text(first),
+                        count,
+                        standing: standing.into(),
+                        touched,
+                        imported_ms: part.record.imported_ms,
+                    };
                 let mut next = part.first;
                 for (number, record) in self.touched_in(part.first, part.last) {
                     if work >= WORK_MAX {
@@ -50,7 +51,7 @@ impl<S: Store> State<S> {
                     }
                     work += 1;
                     known.extend(
-                        (next < number).then(|| told(next, number - next, of_block, false)),
+                        (next < number).then(|| known_run(next, number - next, of_block, false)),
                     );
                     next = number + 1;
                     let standing = match record.state() {
@@ -59,10 +60,10 @@ impl<S: Store> State<S> {
                         NumberState::PortedOut => Standing::PortedOut,
                         _ => of_block,
                     };
-                    known.push(told(number, 1, standing, true));
+                    known.push(known_run(number, 1, standing, true));
                 }
                 if next <= part.last {
-                    known.push(told(next, part.last - next + 1, of_block, false));
+                    known.push(known_run(next, part.last - next + 1, of_block, false));
                 }
             }
         }
@@ -74,8 +75,9 @@ impl<S: Store> State<S> {
         let parts = self.named_parts(&unimport.blocks)?;
         for part in &parts {
             if let Some((number, record)) = self.touched_in(part.first, part.last).next() {
-                let says = found(number, &part.record, Some(record)).says();
-                let message = format!("{says} and was changed since its import: decommission it");
+                let description = found(number, &part.record, Some(record)).describe();
+                let message =
+                    format!("{description} and was changed since its import: decommission it");
                 return refuse(Reason::IllegalTransition, message);
             }
         }
@@ -85,7 +87,7 @@ impl<S: Store> State<S> {
         });
         self.check_room(0, splits.count() as u64, 0)?;
         parts.iter().for_each(|part| self.take_out(part));
-        step.unseen();
+        step.mark_unwatched();
         Ok(changed(&parts))
     }
 
@@ -107,7 +109,7 @@ impl<S: Store> State<S> {
         for (part, shelf) in parts.iter().zip(shelves) {
             self.reshelve(part, shelf, step);
         }
-        step.unseen();
+        step.mark_unwatched();
         Ok(changed(&parts))
     }
 

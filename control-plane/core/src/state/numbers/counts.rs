@@ -77,7 +77,7 @@ impl<S: Store> State<S> {
                 return Err(format!("{shown} is in no state"));
             }
             if super::record::owned(record.state()) != (record.owner() != 0) {
-                return Err(format!("{} without an owner", found.says()));
+                return Err(format!("{} without an owner", found.describe()));
             }
             *sums.entry((found.shelf, state_place(record.state()))).or_default() += 1;
         }

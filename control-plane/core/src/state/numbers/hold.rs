@@ -1,4 +1,4 @@
-//! Operators keep numbers from use, and give them back to the carrier.
+//! Blocking and decommissioning of numbers.
 
 use proto::control::{Expect, NumberState, Shelf};
 use proto::raft::{BlockNumbers, DecommissionNumbers, Reason, Rejected, UnblockNumbers, outcome};
@@ -6,7 +6,7 @@ use proto::raft::{BlockNumbers, DecommissionNumbers, Reason, Rejected, UnblockNu
 use super::RUN_MAX;
 use super::key;
 use super::record::NumberRecord;
-use super::store::{Found, Transition, parse};
+use super::store::{NumberEntry, Transition, parse};
 use crate::state::{Answer, State, Step, Store, rejected};
 
 impl<S: Store> State<S> {
@@ -98,7 +98,7 @@ impl<S: Store> State<S> {
         transition: Transition<'_>,
         now_ms: u64,
         step: &mut Step,
-    ) -> Result<Vec<Found>, Rejected> {
+    ) -> Result<Vec<NumberEntry>, Rejected> {
         let mut all = Vec::new();
         for number in numbers {
             let found = self.current(number, now_ms, step)?;

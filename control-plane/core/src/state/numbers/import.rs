@@ -6,7 +6,7 @@ use proto::raft::{ImportBlocks, ImportNumbers, Reason, Rejected, outcome};
 use super::RUN_MAX;
 use super::key::{self, shown};
 use super::record::{Block, BlockRecord, NumberRecord};
-use super::store::{Found, parse, parse_all};
+use super::store::{NumberEntry, parse, parse_all};
 use crate::state::tables::Meta;
 use crate::state::{Answer, State, Step, Store, rejected};
 
@@ -82,10 +82,13 @@ impl<S: Store> State<S> {
     }
 
     /// Returns the numbers of a run that were here before and may come again.
-    fn returning(&self, run: &Run<'_>, now_ms: u64) -> Result<Vec<Found>, Rejected> {
-        let here = |found: &Found| {
-            let says = found.says();
-            Err(rejected(Reason::AlreadyExists, format!("{says}: it is in the inventory already")))
+    fn returning(&self, run: &Run<'_>, now_ms: u64) -> Result<Vec<NumberEntry>, Rejected> {
+        let here = |found: &NumberEntry| {
+            let description = found.describe();
+            Err(rejected(
+                Reason::AlreadyExists,
+                format!("{description}: it is in the inventory already"),
+            ))
         };
         let mut again = Vec::new();
         for block in self.blocks_in(run.first, run.last) {
@@ -114,11 +117,11 @@ impl<S: Store> State<S> {
         &mut self,
         runs: &[Run<'_>],
         shelves: Vec<u32>,
-        again: &[Found],
+        again: &[NumberEntry],
         now_ms: u64,
         step: &mut Step,
     ) {
-        step.unseen();
+        step.mark_unwatched();
         for found in again {
             self.index.remove_number(found.number, found.shelf, &found.record);
         }

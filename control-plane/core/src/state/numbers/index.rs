@@ -25,16 +25,16 @@ pub(crate) struct NumberIndex {
     pub free: BTreeMap<u32, Ranges>,
     /// Counts the numbers of each shelf by state.
     pub counts: BTreeMap<u32, Counts>,
-    /// These numbers have an owner or a last owner.
+    /// Numbers that have an owner or a last owner.
     pub owners: Owners,
     /// Counts the numbers that each tenant uses and has reserved.
     pub usage: BTreeMap<u32, Usage>,
     /// Counts the numbers that refer to each compliance record.
     pub compliance_uses: BTreeMap<String, u64>,
     pub blocks: u64,
-    /// This many numbers are in blocks.
+    /// Count of the numbers in blocks.
     pub inventory: u64,
-    /// This many numbers have a record.
+    /// Count of the numbers that have a record.
     pub touched: u64,
 }
 

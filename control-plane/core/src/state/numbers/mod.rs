@@ -5,7 +5,7 @@
 //! users of before. Watchers see numbers that take calls only: an inventory may hold millions.
 //!
 //! Numbers are keyed by their digits as an integer: no E.164 number begins with 0, so none has two names.
-//! This module deliberately leaves out numbering plans (`crate::command`: they change with versions).
+//! Deliberately left out: numbering plans (`crate::command`: they change with versions).
 
 pub(super) mod allocate;
 pub(super) mod amend;

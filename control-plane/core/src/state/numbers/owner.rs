@@ -1,4 +1,4 @@
-//! What happens to a number of a tenant.
+//! Changes to a number that a tenant owns.
 
 use proto::control::{Expect, NumberCompliance, NumberState};
 use proto::raft::{
@@ -8,7 +8,7 @@ use proto::raft::{
 
 use super::allocate::sorted;
 use super::record::{NumberRecord, in_use};
-use super::store::{Found, Transition, parse};
+use super::store::{NumberEntry, Transition, parse};
 use crate::state::compliance::Check;
 use crate::state::{Answer, State, Step, Store, rejected};
 
@@ -21,22 +21,22 @@ impl<S: Store> State<S> {
         transition: Transition<'_>,
         now_ms: u64,
         step: &mut Step,
-    ) -> Result<Found, Rejected> {
+    ) -> Result<NumberEntry, Rejected> {
         let found = self.current(parse(e164)?, now_ms, step)?;
         found.must_match(expect)?;
         found.must_be(transition.from, transition.name)?;
         Ok(found)
     }
 
-    fn must_own(&self, found: &Found, tenant: &str) -> Result<(), Rejected> {
+    fn must_own(&self, found: &NumberEntry, tenant: &str) -> Result<(), Rejected> {
         if found.record.tenant == self.tenant_id(tenant) {
             return Ok(());
         }
-        let message = format!("{} and belongs to another tenant", found.says());
+        let message = format!("{} and belongs to another tenant", found.describe());
         Err(rejected(Reason::NotOwner, message))
     }
 
-    fn change(&mut self, found: &Found, record: NumberRecord, step: &mut Step) -> Answer {
+    fn change(&mut self, found: &NumberEntry, record: NumberRecord, step: &mut Step) -> Answer {
         Ok(outcome::Kind::Number(self.write_and_view(found, record, step)))
     }
 
@@ -97,7 +97,7 @@ impl<S: Store> State<S> {
         let record = if found.state() == NumberState::Pending {
             found.record.moved(NumberState::Available)
         } else {
-            self.rested(&found, now_ms)
+            self.quarantined(&found, now_ms)
         };
         self.change(&found, record, step)
     }
@@ -150,7 +150,7 @@ impl<S: Store> State<S> {
             self.find_expected(&transfer.e164, transfer.expect.as_ref(), transition, now_ms, step)?;
         self.must_own(&found, &transfer.from_tenant)?;
         if transfer.from_tenant == transfer.to_tenant {
-            let message = format!("{} and belongs to this tenant already", found.says());
+            let message = format!("{} and belongs to this tenant already", found.describe());
             return Err(rejected(Reason::Invalid, message));
         }
         let tenant = self.tenant_slot(&transfer.to_tenant)?;
@@ -178,7 +178,7 @@ impl<S: Store> State<S> {
         let found = self.current(parse(&update.e164)?, now_ms, step)?;
         found.must_match(update.expect.as_ref())?;
         if !in_use(found.state()) {
-            let message = format!("{}: only a number in use can be changed", found.says());
+            let message = format!("{}: only a number in use can be changed", found.describe());
             return Err(rejected(Reason::IllegalTransition, message));
         }
         self.must_own(&found, &update.tenant)?;

@@ -73,7 +73,8 @@ mod tests {
             (from, to) in ((0u64..5, 0u64..22), (0u64..5, 0u64..22)),
             excluded: bool,
         ) {
-            let (mut owners, mut set) = (Owners::default(), BTreeSet::new());
+            let mut owners = Owners::default();
+            let mut set = BTreeSet::new();
             for (put, head, number) in steps {
                 let key = OwnerKey(head, number);
                 if put {

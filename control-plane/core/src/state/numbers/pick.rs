@@ -8,7 +8,7 @@ use proto::raft::{Reason, Rejected};
 use super::PICK_MAX;
 use super::key;
 use super::record::ShelfKey;
-use super::store::{Found, parse_all};
+use super::store::{NumberEntry, parse_all};
 use crate::state::{State, Step, Store, rejected};
 
 impl<S: Store> State<S> {
@@ -47,7 +47,7 @@ impl<S: Store> State<S> {
         pick: Option<&NumberPick>,
         now_ms: u64,
         step: &mut Step,
-    ) -> Result<Vec<Found>, Rejected> {
+    ) -> Result<Vec<NumberEntry>, Rejected> {
         let none = NumberPick::default();
         let pick = pick.unwrap_or(&none);
         let count = usize::try_from(pick.count.max(1)).unwrap_or(usize::MAX);

@@ -77,7 +77,8 @@ mod tests {
         /// The ranges behave as a plain set and never touch.
         #[test]
         fn behaves_as_a_set(steps in proptest::collection::vec((any::<bool>(), 1u64..60, 0u64..9), 1..80)) {
-            let (mut ranges, mut set) = (Ranges::default(), BTreeSet::new());
+            let mut ranges = Ranges::default();
+            let mut set = BTreeSet::new();
             for (put, first, more) in steps {
                 if put {
                     ranges.insert(first, first + more);

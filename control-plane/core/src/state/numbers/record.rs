@@ -13,7 +13,7 @@ pub(crate) struct NumberRecord {
     pub state: i32,
     #[prost(uint64, tag = "2")]
     pub generation: u64,
-    /// This is the owner or last owner; 0 means none.
+    /// The owner or last owner; 0 means none.
     #[prost(uint32, tag = "3")]
     pub tenant: u32,
     /// The version grows with each change.

@@ -35,7 +35,7 @@ pub struct NumberQuery<'a> {
 pub struct NumberPage {
     /// They are sorted by number; those of one tenant are sorted by state, type, country and number.
     pub numbers: Vec<Number>,
-    /// This is the `after` of the next page, if there may be one.
+    /// The `after` of the next page, if there may be one.
     pub next: Option<String>,
 }
 

@@ -22,7 +22,7 @@ pub(crate) struct Transition<'a> {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Found {
+pub(crate) struct NumberEntry {
     pub number: u64,
     pub shelf: u32,
     /// An untouched number gets a record here as if one had been written.
@@ -30,13 +30,13 @@ pub(crate) struct Found {
     pub touched: bool,
 }
 
-impl Found {
+impl NumberEntry {
     pub(crate) fn state(&self) -> NumberState {
         self.record.state()
     }
 
     /// Gives a text such as "+49•••56 is ACTIVE (generation 3)".
-    pub(crate) fn says(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let name = self.state().as_str_name();
         let name = name.strip_prefix("NUMBER_STATE_").unwrap_or(name);
         format!("{} is {name} (generation {})", shown(self.number), self.record.generation)
@@ -48,7 +48,7 @@ impl Found {
         }
         let names = states.iter().map(|s| s.as_str_name().replace("NUMBER_STATE_", ""));
         let names = names.collect::<Vec<_>>().join(" or ");
-        let message = format!("{}: only {names} can be {so}", self.says());
+        let message = format!("{}: only {names} can be {so}", self.describe());
         Err(rejected(Reason::IllegalTransition, message))
     }
 
@@ -61,7 +61,7 @@ impl Found {
         if same {
             return Ok(());
         }
-        let message = format!("{}, not as expected: read it again", self.says());
+        let message = format!("{}, not as expected: read it again", self.describe());
         Err(rejected(Reason::Conflict, message))
     }
 }
@@ -115,7 +115,7 @@ impl<S: Store> State<S> {
         within.filter_map(|(name, record)| Some((key::from_bytes(&name)?, record)))
     }
 
-    pub(crate) fn look_up(&self, number: u64) -> Option<Found> {
+    pub(crate) fn look_up(&self, number: u64) -> Option<NumberEntry> {
         let block = self.block_of(number)?;
         let record = self.tables.get::<NumberRecord>(key::bytes(number));
         Some(found(number, &block.record, record))
@@ -127,7 +127,7 @@ impl<S: Store> State<S> {
         number: u64,
         now_ms: u64,
         step: &mut Step,
-    ) -> Result<Found, Rejected> {
+    ) -> Result<NumberEntry, Rejected> {
         if let Some(found) = self.look_up(number)
             && let Some((due_ms, expiry)) = self.due(&found)
             && due_ms <= now_ms
@@ -142,7 +142,7 @@ impl<S: Store> State<S> {
     }
 
     /// Returns when and with what the state of a number ends by itself.
-    fn due(&self, found: &Found) -> Option<(u64, Expiry)> {
+    fn due(&self, found: &NumberEntry) -> Option<(u64, Expiry)> {
         let record = &found.record;
         match found.state() {
             NumberState::Reserved => {
@@ -157,11 +157,11 @@ impl<S: Store> State<S> {
         }
     }
 
-    /// This is the only place that writes a number with a record: table, indices and event together. It grows
-    /// the generation when the owner changes, and the version always.
+    /// Writes a number with a record: table, indices and event together. Nothing else does. Increments the
+    /// generation when the owner changes, and the version always.
     pub(crate) fn write_number(
         &mut self,
-        old: &Found,
+        old: &NumberEntry,
         mut record: NumberRecord,
         step: &mut Step,
     ) -> NumberRecord {
@@ -189,7 +189,7 @@ impl<S: Store> State<S> {
         } else if takes_calls(old.state()) {
             step.delete(resource_key::Kind::E164(key::text(number)));
         } else {
-            step.unseen();
+            step.mark_unwatched();
         }
         record
     }
@@ -197,7 +197,7 @@ impl<S: Store> State<S> {
     /// Works as `write_number` does, and returns how the number looks from outside.
     pub(crate) fn write_and_view(
         &mut self,
-        old: &Found,
+        old: &NumberEntry,
         record: NumberRecord,
         step: &mut Step,
     ) -> Number {
@@ -320,7 +320,7 @@ impl<S: Store> State<S> {
     }
 
     /// Takes the record of a number away, and remembers its generation: the next one's is higher.
-    pub(crate) fn forget_number(&mut self, found: &Found, step: &mut Step) {
+    pub(crate) fn forget_number(&mut self, found: &NumberEntry, step: &mut Step) {
         if found.state() == NumberState::Available {
             self.index.unset_free(found.number, found.shelf);
         }
@@ -335,17 +335,17 @@ impl<S: Store> State<S> {
         if takes_calls(found.state()) {
             step.delete(resource_key::Kind::E164(key::text(found.number)));
         } else {
-            step.unseen();
+            step.mark_unwatched();
         }
     }
 }
 
-pub(crate) fn found(number: u64, block: &BlockRecord, record: Option<NumberRecord>) -> Found {
+pub(crate) fn found(number: u64, block: &BlockRecord, record: Option<NumberRecord>) -> NumberEntry {
     let touched = record.is_some();
     let record = record.unwrap_or_else(|| NumberRecord {
         state: NumberState::Available.into(),
         generation: block.generation,
         ..NumberRecord::default()
     });
-    Found { number, shelf: block.shelf, record, touched }
+    NumberEntry { number, shelf: block.shelf, record, touched }
 }

@@ -1,4 +1,4 @@
-//! What would be written, over a store that stays as it is.
+//! A store that collects writes and leaves the store below it unchanged.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -29,12 +29,12 @@ impl<'s, S: Store> Overlay<'s, S> {
 }
 
 /// A value comes from the store below or was written over it.
-pub(crate) enum Seen<'a, B> {
+pub(crate) enum OverlayBytes<'a, B> {
     Below(B),
     Written(&'a [u8]),
 }
 
-impl<B: AsRef<[u8]>> AsRef<[u8]> for Seen<'_, B> {
+impl<B: AsRef<[u8]>> AsRef<[u8]> for OverlayBytes<'_, B> {
     fn as_ref(&self) -> &[u8] {
         match self {
             Self::Below(bytes) => bytes.as_ref(),
@@ -45,15 +45,15 @@ impl<B: AsRef<[u8]>> AsRef<[u8]> for Seen<'_, B> {
 
 impl<'s, S: Store> Store for Overlay<'s, S> {
     type Bytes<'a>
-        = Seen<'a, S::Bytes<'a>>
+        = OverlayBytes<'a, S::Bytes<'a>>
     where
         Self: 'a;
     type Old = Vec<u8>;
 
     fn get(&self, key: &[u8]) -> Option<Self::Bytes<'_>> {
         match self.written.get(key) {
-            Some(value) => value.as_deref().map(Seen::Written),
-            None => self.below.get(key).map(Seen::Below),
+            Some(value) => value.as_deref().map(OverlayBytes::Written),
+            None => self.below.get(key).map(OverlayBytes::Below),
         }
     }
 
@@ -80,7 +80,7 @@ impl<'s, S: Store> Store for Overlay<'s, S> {
     }
 }
 
-/// This iterator can peek at what comes next on either side.
+/// An iterator that can peek at both ends.
 struct Ends<I: Iterator> {
     between: I,
     first: Option<I::Item>,
@@ -104,7 +104,7 @@ impl<I: DoubleEndedIterator> Ends<I> {
     }
 }
 
-/// This merges both in order; for the same key, what was written wins.
+/// An ordered merge of both; for the same key, the written value wins.
 struct Merged<A: Iterator, W: Iterator> {
     below: Ends<A>,
     written: Ends<W>,
@@ -116,7 +116,7 @@ where
     A: DoubleEndedIterator<Item = (B, B)>,
     W: DoubleEndedIterator<Item = (&'a Vec<u8>, &'a Option<Vec<u8>>)>,
 {
-    fn step(&mut self, back: bool) -> Option<(Seen<'a, B>, Seen<'a, B>)> {
+    fn step(&mut self, back: bool) -> Option<(OverlayBytes<'a, B>, OverlayBytes<'a, B>)> {
         loop {
             let below = self.below.next(back);
             let written = self.written.next(back);
@@ -130,13 +130,15 @@ where
                 }
             };
             if order == Ordering::Less {
-                return below.take().map(|(key, value)| (Seen::Below(key), Seen::Below(value)));
+                return below
+                    .take()
+                    .map(|(key, value)| (OverlayBytes::Below(key), OverlayBytes::Below(value)));
             }
             if order == Ordering::Equal {
                 below.take();
             }
             if let Some((key, Some(value))) = written.take() {
-                return Some((Seen::Written(key), Seen::Written(value)));
+                return Some((OverlayBytes::Written(key), OverlayBytes::Written(value)));
             }
         }
     }
@@ -148,7 +150,7 @@ where
     A: DoubleEndedIterator<Item = (B, B)>,
     W: DoubleEndedIterator<Item = (&'a Vec<u8>, &'a Option<Vec<u8>>)>,
 {
-    type Item = (Seen<'a, B>, Seen<'a, B>);
+    type Item = (OverlayBytes<'a, B>, OverlayBytes<'a, B>);
 
     fn next(&mut self) -> Option<Self::Item> {
         self.step(false)

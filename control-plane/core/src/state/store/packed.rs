@@ -4,7 +4,7 @@ use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::fmt;
 
-/// This many bytes fit without an allocation.
+/// Bytes that fit without an allocation.
 const INLINE: usize = 22;
 
 /// The value is immutable, takes 24 bytes and holds up to 22 inline. It is ordered as slices are.

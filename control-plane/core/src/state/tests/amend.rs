@@ -20,10 +20,12 @@ proptest! {
     fn undoing_and_moving_are_all_or_none_and_keep_the_indices(
         steps in proptest::collection::vec((0..5, 100u64..116, 1u64..6, any::<bool>()), 1..40),
     ) {
-        let (mut run, mut model) = (Run::new(), BTreeMap::<u64, (&str, bool)>::new());
+        let mut run = Run::new();
+let mut model = BTreeMap::<u64, (&str, bool)>::new();
         for (what, at, count, which) in steps {
             let (pool, other) = if which { ("p", "q") } else { ("q", "p") };
-            let (first, range) = (format!("+4930{at}"), at..at + count);
+            let first = format!("+4930{at}");
+            let range = at..at + count;
             let mut after = model.clone();
             let (kind, allowed) = match what {
                 0 | 1 => {

@@ -125,8 +125,27 @@ fn port(t: u8, direction: PortDirection, numbers: &BTreeSet<u64>, p: Option<u8>)
     })
 }
 
+fn block_numbers(n: u64, count: u64, p: u8) -> Kind {
+    let count = u32::try_from(count).unwrap();
+    Kind::BlockNumbers(BlockNumbers {
+        e164: e164(n),
+        count,
+        shelf: shelf(p),
+        ..BlockNumbers::default()
+    })
+}
+
+fn unblock_numbers(n: u64, count: u64) -> Kind {
+    let count = u32::try_from(count).unwrap();
+    Kind::UnblockNumbers(UnblockNumbers { e164: e164(n), count, expect: None })
+}
+
+fn decommission_numbers(n: u64, count: u64) -> Kind {
+    let count = u32::try_from(count).unwrap();
+    Kind::DecommissionNumbers(DecommissionNumbers { e164: e164(n), count, expect: None })
+}
+
 fn command(op: &Op) -> Option<Kind> {
-    let count = |count: u64| u32::try_from(count).unwrap();
     Some(match op.clone() {
         Op::Import(first, count, p) => {
             let first = e164(first);
@@ -180,22 +199,9 @@ fn command(op: &Op) -> Option<Kind> {
             let status = if yes { ComplianceStatus::Approved } else { ComplianceStatus::Rejected };
             bundle(&format!("b-{t}"), &tenant(t), status)
         }
-        Op::Block(n, c, p) => {
-            let e164 = e164(n);
-            let count = count(c);
-            let shelf = shelf(p);
-            Kind::BlockNumbers(BlockNumbers { e164, count, shelf, ..BlockNumbers::default() })
-        }
-        Op::Unblock(n, c) => {
-            let e164 = e164(n);
-            let count = count(c);
-            Kind::UnblockNumbers(UnblockNumbers { e164, count, expect: None })
-        }
-        Op::Decommission(n, c) => {
-            let e164 = e164(n);
-            let count = count(c);
-            Kind::DecommissionNumbers(DecommissionNumbers { e164, count, expect: None })
-        }
+        Op::Block(n, c, p) => block_numbers(n, c, p),
+        Op::Unblock(n, c) => unblock_numbers(n, c),
+        Op::Decommission(n, c) => decommission_numbers(n, c),
         Op::PortIn(t, numbers, p) => port(t, PortDirection::In, &numbers, Some(p)),
         Op::PortOut(t, numbers) => port(t, PortDirection::Out, &numbers, None),
         Op::Event(id, event, foc_ms) => {

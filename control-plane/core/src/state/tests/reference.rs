@@ -14,18 +14,18 @@ pub(super) type Result<T = ()> = std::result::Result<T, Reason>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Line {
     pub state: NumberState,
-    /// This is the owner, or the last one.
+    /// The owner, or the last one.
     pub tenant: Option<u8>,
     pub generation: u64,
     pub until: u64,
     pub pool: u8,
-    /// This names the reservation or the port order.
+    /// The id of the reservation or port order.
     pub paper: u64,
     /// Shows the tenant's bundle.
     pub shows: bool,
 }
 
-/// This is a reservation.
+/// A reservation.
 #[derive(Debug, Clone)]
 pub(super) struct Held {
     pub tenant: u8,
@@ -49,11 +49,11 @@ pub(super) struct Paper {
     pub lines: BTreeMap<u64, Line>,
     pub held: BTreeMap<u64, Held>,
     pub orders: BTreeMap<u64, Order>,
-    /// This is the last reservation or order.
+    /// The last reservation or order.
     pub papers: u64,
-    /// This is the highest generation of a number that is gone.
+    /// The highest generation of a number that is gone.
     pub gone: u64,
-    /// These tenants have an approved bundle. Pool 1 asks for one.
+    /// Tenants with an approved bundle. Pool 1 requires one.
     pub approved: BTreeSet<u8>,
 }
 

@@ -1,4 +1,4 @@
-//! What peers say: judged before raft hears it.
+//! Receives peer messages, and validates them before raft sees them.
 
 use prost011::Message as _;
 use proto::id::NodeId;
@@ -7,13 +7,13 @@ use raft::prelude::Message;
 use super::Replica;
 use super::api::{PEER_MESSAGE_BYTES_MAX, Position};
 use super::drive::Outstanding;
-use super::validate::{Judge, PeerMisbehaved};
+use super::validate::{PeerMisbehaved, Validator};
 use crate::state::State;
 
 impl Replica {
     /// Takes a message of `from` (as its certificate says).
     pub fn handle_peer(&mut self, from: NodeId, message: &[u8]) -> Result<(), PeerMisbehaved> {
-        self.hear(from, message, None)
+        self.receive(from, message, None)
     }
 
     /// Takes a snapshot of `from`: raft's message, where its tables stand and the state they make. On `true`
@@ -27,11 +27,11 @@ impl Replica {
         state: State,
     ) -> Result<bool, PeerMisbehaved> {
         let had = self.awaits_snapshot(at);
-        self.hear(from, message, Some((at, state)))?;
+        self.receive(from, message, Some((at, state)))?;
         Ok(!had && self.awaits_snapshot(at))
     }
 
-    fn hear(
+    fn receive(
         &mut self,
         from: NodeId,
         message: &[u8],
@@ -64,8 +64,8 @@ impl Replica {
             return Err(PeerMisbehaved::Impersonates { claimed: message.from });
         }
         let Some(message) = self.repairing(message) else { return Ok(()) };
-        self.judge().check(from, &message)?;
-        self.believe_loss(from, &message);
+        self.validator().check(from, &message)?;
+        self.handle_lost_entries(from, &message);
         if self.outstanding.as_ref().is_some_and(Outstanding::is_snapshot) {
             self.counters.peer_dropped += 1;
             return Ok(());
@@ -78,11 +78,11 @@ impl Replica {
         Ok(())
     }
 
-    fn judge(&self) -> Judge<'_> {
+    fn validator(&self) -> Validator<'_> {
         let raft = &self.raw.raft;
         let last_index = raft.raft_log.last_index();
         let writing = self.outstanding.as_ref().is_some_and(|o| o.is_log);
-        Judge {
+        Validator {
             id: self.config.id,
             state: &self.state,
             term: raft.term,

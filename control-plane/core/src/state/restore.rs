@@ -1,4 +1,4 @@
-//! The state of a cluster that begins anew from what another left: restored or recovered.
+//! Resets the state for a new cluster that is restored or recovered from the data of another.
 
 use proto::control::ClusterMember;
 
@@ -10,7 +10,7 @@ impl<S: Store> State<S> {
     /// Who was a member of the old one, where and with which data directory, is forgotten: the first leader
     /// founds the members its configuration names. This is never part of the log: a cluster that runs changes
     /// by commands only.
-    pub fn found_anew(&mut self, voters: &[u64], cluster_id: &str, revisions: u64) {
+    pub fn restore_as_new_cluster(&mut self, voters: &[u64], cluster_id: &str, revisions: u64) {
         self.set_conf(&Conf { voters: voters.to_vec(), ..Conf::default() });
         let members: Vec<_> = self.members().map(|member| member.name()).collect();
         members.iter().for_each(|name| self.tables.delete::<ClusterMember>(name));
@@ -39,7 +39,7 @@ mod tests {
         };
         let mut state = State::bootstrap(&[1, 2, 3]);
         state.apply(1, &found(&[1, 2, 3]));
-        state.found_anew(&[1, 4], "new", 9);
+        state.restore_as_new_cluster(&[1, 4], "new", 9);
         assert_eq!((state.members().count(), state.is_removed(2)), (0, false));
         state.apply(2, &found(&[1, 4]));
         assert_eq!(state.members().map(|m| m.node_id).collect::<Vec<_>>(), [1, 4]);

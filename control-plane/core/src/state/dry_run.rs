@@ -1,7 +1,7 @@
-//! What a command would come to, with nothing changed: `apply` over an [`Overlay`].
+//! Dry runs: the outcome of a command with nothing changed, by `apply` over an [`Overlay`].
 //!
-//! The overlay costs nothing by itself. Of the indices, what `apply` does not read is left out, or
-//! each rehearsal would copy an entry for every number and request.
+//! The overlay costs nothing by itself. Indices that `apply` does not read are left out, or each dry run
+//! would copy an entry for every number and request.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -19,7 +19,7 @@ use crate::state::compliance::APPROVE_MAX;
 impl<S: Store> State<S> {
     /// Returns the outcome [`State::apply`] would have at this log time; a request id that was used answers
     /// what it answered. What ends by itself until then has ended.
-    pub fn rehearse(&self, log_time_ms: u64, command: &Command) -> Outcome {
+    pub fn dry_run(&self, log_time_ms: u64, command: &Command) -> Outcome {
         let tables = self.tables.overlay();
         let index = self.index_for(log_time_ms.max(self.log_time_ms()), command);
         State::<Overlay<'_, S>> { tables, index }.apply(log_time_ms, command).outcome
@@ -39,7 +39,7 @@ impl<S: Store> State<S> {
             pops: all.pops,
             trunks: all.trunks,
             routes: all.routes,
-            rivals: super::rivals::Rivals::default(),
+            conflicts: super::conflicts::Conflicts::default(),
             prices: all.prices.clone(),
             policy: all.policy.clone(),
             tokens: all.tokens,

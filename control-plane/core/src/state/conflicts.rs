@@ -29,12 +29,12 @@ pub fn source_block(source: &str) -> Option<(IpAddr, u32)> {
 
 /// Each prefix and source is kept with the id of its route or trunk.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Rivals {
+pub(super) struct Conflicts {
     prefixes: BTreeSet<(String, String)>,
     sources: BTreeSet<((IpAddr, u32), String)>,
 }
 
-impl Rivals {
+impl Conflicts {
     pub(super) fn add_route(&mut self, route: &Route) {
         self.prefixes.insert((route.prefix.clone(), route.route_id.clone()));
     }
@@ -58,15 +58,16 @@ impl Rivals {
 
 impl<S: Store> State<S> {
     /// Returns the first other route with the prefix of this one.
-    pub fn rival_route(&self, route: &Route) -> Option<&str> {
-        holders(&self.index.rivals.prefixes, route.prefix.clone()).find(|id| *id != route.route_id)
+    pub fn conflicting_route(&self, route: &Route) -> Option<&str> {
+        holders(&self.index.conflicts.prefixes, route.prefix.clone())
+            .find(|id| *id != route.route_id)
     }
 
     /// Returns the trunks that have this source, however it is spelled.
     pub fn trunks_with_source(&self, source: &str) -> impl Iterator<Item = &str> {
         source_block(source)
             .into_iter()
-            .flat_map(|block| holders(&self.index.rivals.sources, block))
+            .flat_map(|block| holders(&self.index.conflicts.sources, block))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The leader's end: one file to one member, until it is there or another one is to go.
+//! The leader's end: sends one file to one member, until it has arrived or another replaces it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,18 +27,18 @@ const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// A receiver that says nothing for so long is given up; the next try goes on where it is.
 const SILENCE: Duration = Duration::from_secs(10);
 
-/// This holds tables and what raft says with them.
+/// A snapshot's tables and the raft message that goes with them.
 #[derive(Debug, Clone)]
-pub struct Shipment {
+pub struct OutgoingSnapshot {
     pub spool: Arc<Spool>,
     pub message: Bytes,
 }
 
-/// A slot holds what is to go to a member now; another value ends what was under way.
-pub type Slot = watch::Sender<Option<Shipment>>;
+/// The snapshot to send to a member now. A new value cancels the transfer in progress.
+pub type Slot = watch::Sender<Option<OutgoingSnapshot>>;
 
-/// A courier carries tables to one member.
-pub struct Courier {
+/// The task that sends snapshots to one member.
+pub struct SnapshotSender {
     pub to: NodeId,
     pub address: String,
     pub tls: Tls,
@@ -46,10 +46,10 @@ pub struct Courier {
     pub driver: Driver,
 }
 
-impl Courier {
-    pub async fn run(self, mut slot: watch::Receiver<Option<Shipment>>) {
+impl SnapshotSender {
+    pub async fn run(self, mut slot: watch::Receiver<Option<OutgoingSnapshot>>) {
         loop {
-            let Some(shipment) = slot.borrow_and_update().clone() else {
+            let Some(snapshot) = slot.borrow_and_update().clone() else {
                 if slot.changed().await.is_err() {
                     return;
                 }
@@ -57,9 +57,9 @@ impl Courier {
             };
             tokio::select! {
                 changed = slot.changed() => if changed.is_err() { return },
-                () = self.deliver(&shipment) => {
-                    // The shipment has arrived, so the courier waits for the next one.
-                    drop(shipment);
+                () = self.deliver(&snapshot) => {
+                    // The snapshot has arrived, so the sender waits for the next one.
+                    drop(snapshot);
                     if slot.changed().await.is_err() {
                         return;
                     }
@@ -69,15 +69,15 @@ impl Courier {
     }
 
     /// Tries until it is there.
-    async fn deliver(&self, shipment: &Shipment) {
-        let at = shipment.spool.at;
-        let bytes = shipment.spool.bytes;
+    async fn deliver(&self, snapshot: &OutgoingSnapshot) {
+        let at = snapshot.spool.at;
+        let bytes = snapshot.spool.bytes;
         tracing::info!(to = %self.to, index = at.index, bytes, "a member is behind the log: tables go to it");
         let mut backoff = BACKOFF_MIN;
         let mut tries = 0u64;
         loop {
             let mut moved = false;
-            match self.once(shipment, &mut moved).await {
+            match self.once(snapshot, &mut moved).await {
                 Ok(()) => {
                     tracing::info!(to = %self.to, index = at.index, tries, "the tables are there");
                     return;
@@ -96,25 +96,25 @@ impl Courier {
     }
 
     /// Tries once, on a connection of its own: what raft says to the member does not wait for it.
-    async fn once(&self, shipment: &Shipment, moved: &mut bool) -> Result<(), Status> {
+    async fn once(&self, snapshot: &OutgoingSnapshot, moved: &mut bool) -> Result<(), Status> {
         let channel = channel(self.to, &self.address, &self.tls)
             .map_err(|problem| Status::invalid_argument(problem.to_string()))?;
         let (parts, outgoing) = mpsc::channel(WINDOW);
-        parts.try_send(self.head(shipment)).map_err(|_| Status::internal("no room for a head"))?;
+        parts.try_send(self.head(snapshot)).map_err(|_| Status::internal("no room for a head"))?;
         let mut client = PeerClient::new(channel);
         let have = client.snapshot(ReceiverStream::new(outgoing)).await?.into_inner();
         let mut beginning = None;
-        transfer(&shipment.spool, &parts, have, |bytes| {
+        transfer(&snapshot.spool, &parts, have, |bytes| {
             let from = *beginning.get_or_insert(bytes);
             *moved = bytes > from;
-            telemetry::snapshot_sent(bytes, shipment.spool.bytes);
+            telemetry::snapshot_sent(bytes, snapshot.spool.bytes);
             self.driver.snapshot_progress(self.to);
         })
         .await
     }
 
-    fn head(&self, shipment: &Shipment) -> SnapshotPart {
-        let Shipment { spool, message } = shipment;
+    fn head(&self, snapshot: &OutgoingSnapshot) -> SnapshotPart {
+        let OutgoingSnapshot { spool, message } = snapshot;
         let head = SnapshotHead {
             from: self.sender.node.0,
             to: self.to.0,
@@ -162,7 +162,7 @@ pub async fn transfer(
 struct Flow {
     /// The pieces under way end at these offsets.
     under_way: VecDeque<u64>,
-    /// This is `None` until the receiver has said where to go on.
+    /// `None` until the receiver has reported where to resume.
     next: Option<u64>,
     /// A piece was refused, those behind it will be: then it goes on from there.
     rewinds: bool,
