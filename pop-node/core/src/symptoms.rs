@@ -70,7 +70,7 @@ impl Case {
 struct Series {
     tally: Tally,
     cases: VecDeque<Case>,
-    /// This is the evidence of the last case.
+    /// The evidence of the last case.
     evidence: Evidence,
     /// The trunk had ended so many calls by then.
     ended_before: u64,
@@ -90,7 +90,7 @@ pub(crate) struct Symptoms {
     full_until: Instant,
 }
 
-/// This says how often a symptom showed on a trunk.
+/// How often a symptom showed on a trunk.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Seen {
     pub count: u64,
@@ -103,7 +103,7 @@ pub struct Seen {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TrunkSymptoms {
-    /// This counts the calls that ended in the time asked about, and those in progress.
+    /// The number of calls that ended in the queried period or are in progress.
     pub calls: u64,
     pub seen: BTreeMap<Symptom, Seen>,
 }

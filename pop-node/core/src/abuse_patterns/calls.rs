@@ -32,7 +32,7 @@ pub(crate) struct Pattern {
     pub(crate) attempts: Vec<Attempt>,
 }
 
-/// This is a run of calls. Pace and lengths vary by half.
+/// A run of calls. Pace and lengths vary by half.
 struct Run {
     hour: u64,
     count: u64,

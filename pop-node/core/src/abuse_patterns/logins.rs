@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::{Dice, HOUR, MINUTE, SECOND};
 
-/// This is how the sender answers the challenge.
+/// How the sender answers the challenge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Answer {
     Never,

@@ -19,7 +19,7 @@ use crate::resources::registrars::{line_mark, mark_of};
 use crate::resources::{Refusal, Resources, TlsPeer};
 use crate::view::View;
 
-/// This is an INVITE and how it came.
+/// An INVITE and the flow it arrived on.
 pub(crate) struct Caller<'a> {
     pub(crate) flow: &'a Flow,
     pub(crate) tls: Option<&'a TlsPeer>,

@@ -57,7 +57,7 @@ struct Arrival {
     to: Called,
 }
 
-/// This is what an INVITE that may become a call has been found to have.
+/// The validated parts of an INVITE that may become a call.
 struct Admitted {
     trunk_id: TrunkId,
     offer: Option<Offer>,

@@ -13,7 +13,7 @@ use crate::random::splitmix;
 use crate::resources::{Called, Demand, Refusal, Resources};
 use crate::route::{Candidate, LeftOut, Plan, Query, Rule};
 
-/// This is a call that is not placed.
+/// A hypothetical call, to be routed but not placed.
 #[derive(Debug, Default)]
 pub struct RouteQuestion {
     /// The call comes from this trunk; `None` stands for one with default settings.
@@ -30,23 +30,23 @@ pub struct RouteAnswer {
     pub pop: PopId,
     pub revision: Revision,
     pub unix_ms: u64,
-    /// This is what the dialled text was read as.
+    /// The dialled text, parsed.
     pub to: Called,
-    /// This says why it would not be admitted.
+    /// Why admission would refuse the call.
     pub refusal: Option<Refusal>,
     /// The call takes this route. It is also `None` for a number of ours with trunks of its own.
     pub route: Option<Route>,
-    /// These are all trunks that were looked at, even if it is refused.
+    /// All trunks that were considered, even if the call is refused.
     pub plan: Plan,
-    /// These are the candidates in the order in which they would be tried.
+    /// The candidates in the order in which they would be tried.
     pub prospects: Vec<Prospect>,
 }
 
-/// This is a candidate, and what this POP knows of it.
+/// A candidate, and what this POP knows of it.
 #[derive(Debug)]
 pub struct Prospect {
     pub candidate: Candidate,
-    /// This is the called number as its trunk gets it.
+    /// The called number as its trunk gets it.
     pub sent: String,
     /// Only a trunk at this POP has one.
     pub health: Option<TrunkHealth>,

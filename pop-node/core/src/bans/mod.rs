@@ -30,12 +30,12 @@ const GUESSERS_MAX: u32 = 10;
 /// A phone may ask under its extension and then log in under another name. It has so long for that.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// This is a request that has to show a password.
+/// A request that must authenticate.
 #[derive(Debug, Clone, Copy)]
 pub struct Login<'a> {
     /// The sender must have proven this address by a connection, or by answering a challenge sent there.
     pub source: SocketAddr,
-    /// This names the account among those of all tenants.
+    /// The account name, unique across tenants.
     pub user: &'a str,
     pub is_emergency: bool,
 }
@@ -67,7 +67,7 @@ impl Offence {
     }
 }
 
-/// This is an IPv4 address, or the /64 within which an IPv6 host picks addresses at will.
+/// An IPv4 address, or the /64 within which an IPv6 host picks addresses at will.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Source(IpAddr);
 
@@ -101,7 +101,7 @@ pub struct Ban {
     pub until: Instant,
 }
 
-/// This user has logged in from this source.
+/// A user who has logged in from a source.
 #[derive(Debug)]
 struct Regular {
     /// The port tells the device with the right password from another one behind the same NAT.
@@ -117,7 +117,7 @@ struct Target {
     seen: Instant,
 }
 
-/// This request asked for an account that does not exist, and had no credentials.
+/// A request without credentials for an account that does not exist.
 #[derive(Debug)]
 struct Probe {
     source: SocketAddr,

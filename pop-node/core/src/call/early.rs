@@ -17,7 +17,7 @@ use crate::resources::Refusal;
 /// An offer that came too soon may be made again after this many seconds (RFC 3311 §5.2).
 const RETRY_AFTER_S: u32 = 2;
 
-/// This is an offer of the peer, and our answer to it.
+/// An offer of the peer, and our answer to it.
 pub(super) struct Exchanged {
     pub(super) offer: Offer,
     pub(super) answer: Bytes,

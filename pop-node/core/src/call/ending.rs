@@ -13,7 +13,7 @@ use crate::resources::Handle;
 #[derive(Debug)]
 pub(crate) struct Ending {
     dialog: Dialog,
-    /// This is the `Reason` of the BYE (RFC 3326).
+    /// The `Reason` of the BYE (RFC 3326).
     reason: Option<String>,
     wait: Wait,
 }
@@ -24,7 +24,7 @@ enum Wait {
     Bye {
         tx: ClientTx,
         request: Box<Request>,
-        /// This counts how often it was sent again with credentials.
+        /// How often it was resent with credentials.
         retries: u8,
         /// It was sent over a new connection already.
         moved: bool,

@@ -15,7 +15,7 @@ use super::cause;
 use crate::resources::EndCause;
 use crate::route::Candidate;
 
-/// This is the reason of a reject by a POP that did not try a trunk, because it is down.
+/// The reason of a reject by a POP that did not try a trunk, because it is down.
 pub(crate) const TRUNK_DOWN: &str = "trunk_down";
 /// Many networks ring with 183 alone, but others say 183 before they look for a line.
 const PROGRESS_IS_RINGING: Duration = Duration::from_secs(5);
@@ -26,7 +26,7 @@ pub(crate) fn options(trunk: Option<&Trunk>) -> &FailoverOptions {
     given.unwrap_or(&defaults::DEFAULT)
 }
 
-/// This is what matters of a call when it is refused.
+/// The facts of a call that decide whether a refusal leads to failover.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Circumstances {
     pub(crate) has_rung: bool,
@@ -80,7 +80,7 @@ pub(crate) fn status_for_caller(cause: EndCause, status: u16, caller: &FailoverO
     }
 }
 
-/// This is the ring time, which each provisional response but 100 begins anew (RFC 3261 §16.7, step 2).
+/// The ring timer, restarted by each provisional response other than 100 (RFC 3261 §16.7, step 2).
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Ringing {
     time: Duration,
@@ -120,7 +120,7 @@ impl Ringing {
     }
 }
 
-/// This is the candidate that an ingress half is trying.
+/// The candidate that an ingress half is trying.
 #[derive(Debug)]
 pub(crate) struct Attempt {
     pub(crate) candidate: Candidate,
@@ -139,11 +139,11 @@ impl Attempt {
     }
 }
 
-/// This is what an ingress half knows of the ways that it has taken up.
+/// An ingress half's progress through its candidates.
 #[derive(Debug, Default)]
 pub(crate) struct Ways {
     pub(crate) attempt: Option<Attempt>,
-    /// These were put off because their trunks are down; they are tried when no other is left.
+    /// Candidates deferred because their trunks are down; tried when no other is left.
     pub(crate) down: VecDeque<Candidate>,
     pub(crate) forwards: super::forward::Forwards,
     /// The way that failed last was refused like this.
@@ -158,7 +158,7 @@ impl Ways {
     }
 }
 
-/// This says how long an egress half waits for one server.
+/// How long an egress half waits for one server.
 #[derive(Debug)]
 pub(crate) struct Wait {
     pub(crate) began: Instant,

@@ -33,21 +33,21 @@ pub(crate) struct Half {
     pub(crate) side: Side,
     pub(crate) leg: Leg,
     pub(crate) link: Option<Link>,
-    /// This is what we call the overlay media the other half sends.
+    /// Our id for the overlay media that the other half sends.
     pub(crate) receive: StreamId,
-    /// This is the other half's leg, if it is at this POP.
+    /// The other half's leg, if it is at this POP.
     pub(crate) peer_leg: Option<LegId>,
     pub(crate) far: Option<FarMedia>,
-    /// This is what the other half said of its leg, and when.
+    /// The other half's last report on its leg, and when it arrived.
     pub(super) far_leg: Option<(Instant, Vec<u8>)>,
-    /// This is what it was told of ours.
+    /// The last report on our leg that was sent to the other half.
     pub(super) told: Option<Told>,
     pub(crate) record: Record,
     /// A half that called its trunk counts against caps by this, except in an emergency.
     pub(super) charge: Option<proto::call::CallCharge>,
     pub(super) program: Option<Box<Program>>,
     pub(super) transfer: Option<Box<super::transfer::Transfer>>,
-    /// This is the POP that last failed to take it in a drain, and the status it reported.
+    /// The POP that last failed to take it in a drain, and the status it reported.
     pub(crate) failed_move: Option<(PopId, u32)>,
     /// It is all there is of a test call (`probe/trunk_test`): nobody guards it.
     pub(crate) is_test: bool,

@@ -26,7 +26,7 @@ const DURATION_MS: u32 = 160;
 const TYPES: [&str; 2] = [DTMF_RELAY, "application/dtmf"];
 /// A key and its duration are 30 bytes.
 const BODY_MAX: usize = 256;
-/// This limits the keys that wait for the one before to be answered.
+/// Maximum number of DTMF keys queued behind an unanswered INFO.
 const WAITING_MAX: usize = 16;
 /// The INFO and the telephone event of one key are no further apart.
 const DOUBLE_WITHIN: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ const DOUBLE_WITHIN: Duration = Duration::from_secs(1);
 pub(crate) struct Infos {
     waiting: VecDeque<CallInfo>,
     sent: Option<Box<Sent>>,
-    /// This holds the last key of each code.
+    /// The last key of each code.
     passed: Vec<Passed>,
 }
 
@@ -56,7 +56,7 @@ struct Passed {
 struct Sent {
     tx: ClientTx,
     request: Request,
-    /// This counts how often it was sent again with credentials.
+    /// How often it was resent with credentials.
     retries: u8,
 }
 

@@ -23,7 +23,7 @@ pub(crate) enum Input {
     Timeout,
 }
 
-/// This says what the SIP peer of the leg did, or failed to do.
+/// What the leg's SIP peer did, or failed to do.
 #[derive(Debug)]
 pub(crate) enum SipInput {
     Request { tx: ServerTx, flow: Flow, request: Request },
@@ -45,7 +45,7 @@ pub(crate) enum LinkInput {
     Aside { link: Link, said: Option<Box<Kind>> },
 }
 
-/// This says what the media plane says of the leg.
+/// What the media plane reports about the leg.
 #[derive(Debug)]
 pub(crate) enum MediaInput {
     /// The media port is ours.
@@ -59,14 +59,14 @@ pub(crate) enum MediaInput {
     Key(Key),
 }
 
-/// This says what was decided about a half that moves between POPs.
+/// A decision about a half that moves between POPs.
 #[derive(Debug)]
 pub(crate) enum TakeoverInput {
     /// The half goes on at another POP.
     Moved,
     /// The half was offered to another POP and stays here, so its peer is re-INVITEd back.
     HandoverFailed,
-    /// This POP was asked to rescue the half and does not keep it, so it hangs up on the peer.
+    /// The rescue of the half was abandoned at this POP, which hangs up on the peer.
     HandoverAbandoned,
     /// The peer answers nothing here, and follows to no other POP.
     PeerUnreachable,

@@ -38,7 +38,7 @@ fn sends_media(half: &Half, now: Instant) -> bool {
 pub(super) struct Question {
     pub(super) tx: ClientTx,
     request: Request,
-    /// This counts how often it was sent again, with credentials or a longer interval.
+    /// How often it was resent, with credentials or a longer interval.
     retries: u8,
     /// It was sent over a new connection already.
     moved: bool,
@@ -70,7 +70,7 @@ pub(crate) struct RestoredTimer {
     pub(crate) passed_on: bool,
 }
 
-/// This says what an answer to a question means for the call.
+/// What the response to a liveness probe means for the call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
     Alive,

@@ -49,8 +49,8 @@ pub(crate) fn security(trunk: &Trunk) -> Policy {
     }
 }
 
-/// This is what we encode for a trunk whose link carries little, and ask it to send: Opus in speech at its
-/// best below 12 kb/s (narrow to medium band), and headers of 40 bytes seldom.
+/// The bitrate that we send to and request from a low-bandwidth trunk: Opus speech is at its best below 12
+/// kb/s (narrow to medium band), and long packets save on the 40-byte headers.
 const LOW_BITRATE: u32 = 10_000;
 const LOW_PTIME_MS: std::ops::RangeInclusive<u32> = 40..=60;
 

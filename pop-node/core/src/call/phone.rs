@@ -22,7 +22,7 @@ pub(crate) struct PhoneLeg {
     device: u64,
     /// The leg uses the flow of this binding.
     token: Option<u64>,
-    /// This is set while no binding keeps the flow open.
+    /// Set while no binding keeps the flow open.
     keep_alive_at: Option<Instant>,
 }
 

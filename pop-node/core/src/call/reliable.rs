@@ -15,7 +15,7 @@ pub(crate) struct Reliable {
     held: Option<Held>,
 }
 
-/// This is what waits for the PRACK.
+/// A response that waits for the PRACK.
 #[derive(Debug)]
 pub(super) enum Held {
     Progress(CallProgress),

@@ -22,8 +22,8 @@ use crate::resources::{EndCause, Refusal};
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(super) dialog: Dialog,
-    /// This is what the far party itself wants, by its latest offer: what we say when we must offer in its
-    /// name. Its answers do not count, they only mirror a hold of this side.
+    /// The direction in the far party's latest offer, used when we must offer on its behalf. Its answers do
+    /// not count, they only mirror a hold of this side.
     pub(super) wish: Direction,
     pub(super) exchange: Exchange,
     pub(super) liveness: Liveness,

@@ -11,7 +11,7 @@ use crate::resources::Timing;
 /// No session interval is shorter (RFC 4028 §5).
 pub(crate) const MIN_SE_S: u32 = 90;
 
-/// This is what an INVITE or UPDATE of ours asks for.
+/// The session timer that an INVITE or UPDATE of ours requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Wish {
     pub(crate) seconds: u32,

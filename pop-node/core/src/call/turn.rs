@@ -8,7 +8,7 @@ use proto::time::{Duration, Instant};
 use super::{Arrival, Half, Name};
 use crate::resources::{CallKey, EndCause, Limits, Resources};
 
-/// This is all that a half asks of, or tells to, whoever lets it outlive its POP.
+/// The interface from a half to the takeover logic that lets it outlive its POP.
 pub(crate) trait Custody {
     /// Returns whether this POP has a capsule of that half.
     fn holds(&self, name: Name) -> bool;

@@ -13,7 +13,7 @@ use crate::view::View;
 
 const GEOLOCATION: &str = "Geolocation";
 const CONTENT_ID: &str = "Content-ID";
-/// These are tried in order for urn:service:sos.
+/// Emergency numbers tried in order for urn:service:sos.
 const GENERAL_CODES: [&str; 4] = ["112", "911", "999", "000"];
 /// The limit is for all location documents of a call. A setup between POPs may have 64 KiB.
 const LOCATION_BYTES_MAX: usize = 24_576;

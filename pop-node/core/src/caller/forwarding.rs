@@ -9,10 +9,10 @@ use crate::dialplan::DialPlan;
 
 const DIVERSION: &str = "Diversion";
 const HISTORY_INFO: &str = "History-Info";
-/// This many entries of a header are read. Telephone networks allow five forwardings.
+/// Maximum number of entries read from a header. Telephone networks allow five forwardings.
 const ENTRIES_MAX: usize = 16;
 const UNKNOWN: (&str, &str) = ("unknown", "404");
-/// This pairs the reasons of Diversion with their causes (RFC 4458). The first match counts, either way.
+/// Diversion reasons and their causes (RFC 4458). The first match counts, either way.
 const REASONS: [(&str, &str); 12] = [
     UNKNOWN,
     ("unconditional", "302"),
@@ -97,7 +97,7 @@ fn read_history(headers: &Headers, plan: DialPlan<'_>) -> Vec<Forwarding> {
     entries.iter().zip(entries.iter().skip(1)).filter_map(step).collect()
 }
 
-/// This is a forwarding as a trunk may see it.
+/// A forwarding as a trunk may see it.
 pub(super) struct Step<'a> {
     pub(super) uri: Uri,
     pub(super) reason: &'a str,

@@ -22,7 +22,7 @@ pub use self::read::{Identified, identify};
 pub use self::write::Introduction;
 
 const REMOTE_PARTY_ID: &str = "Remote-Party-ID";
-/// This many characters of a display name are passed on.
+/// Maximum number of characters of a display name that are passed on.
 const NAME_MAX: usize = 64;
 /// The limit is for the signatures, and for the Geolocation headers. A setup between POPs may have 64 KiB.
 const CARRIED_BYTES_MAX: usize = 8_192;

@@ -13,13 +13,13 @@ use super::{
 };
 use crate::dialplan::DialPlan;
 
-/// This many addresses of one header are tried. RFC 3325 §9.1 allows two.
+/// Maximum number of addresses tried in one header. RFC 3325 §9.1 allows two.
 const ADDRESSES_MAX: usize = 4;
 
 pub struct Identified {
     /// The number is here even if it is withheld.
     pub number: Option<E164>,
-    /// This goes to the half where the call leaves.
+    /// The identity passed to the egress half.
     pub caller: Box<Caller>,
     /// The body has a part that must be understood and is not (RFC 5621 §8).
     pub needs_unknown_part: bool,

@@ -14,7 +14,7 @@ use crate::dialplan::DialPlan;
 
 pub struct Introduction<'a> {
     pub caller: &'a Caller,
-    /// This is the number of `caller`, once checked.
+    /// The number of `caller`, once checked.
     pub number: Option<&'a E164>,
     pub called: &'a E164,
     pub trunk: &'a Trunk,

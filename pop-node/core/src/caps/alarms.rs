@@ -34,9 +34,9 @@ impl AlarmKind {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Alarm {
     pub kind: AlarmKind,
-    /// This is "cap/NAME", "tenant/NAME" or "trunk/NAME".
+    /// "cap/NAME", "tenant/NAME" or "trunk/NAME".
     pub subject: String,
-    /// This is the limit of a cap that was reached, or else the destination.
+    /// The limit of the cap that was reached, or else the destination.
     pub about: String,
     /// Calls are refused or ended for it.
     pub stops_calls: bool,

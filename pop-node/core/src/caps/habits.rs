@@ -41,11 +41,11 @@ struct Tally {
     /// So many seconds of the talk were reported, and so many are in the habit.
     reported: u64,
     counted: u64,
-    /// This is the habit of the whole mesh as last heard, with our talk since.
+    /// The last known mesh-wide habit, plus our talk time since.
     habit: Option<CallingHabit>,
 }
 
-/// This is a change that the view does not show yet.
+/// A change that the view does not show yet.
 #[derive(Debug)]
 struct Noticed {
     change: SuddenChange,

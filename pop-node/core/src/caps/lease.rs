@@ -21,13 +21,13 @@ const LAPSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Lease {
-    /// This is 0 until the process has registered.
+    /// 0 until the process has registered.
     epoch: u64,
     sequence: u64,
     sent: Instant,
     awaited: Option<CapReport>,
     pub(super) is_urgent: bool,
-    /// These are the log time and revision of the last answer.
+    /// The log time and revision of the last answer.
     answered_ms: u64,
     answered_revision: u64,
     heard_ms: u64,

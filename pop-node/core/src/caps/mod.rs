@@ -118,7 +118,7 @@ impl Ticket {
     }
 }
 
-/// This call could not be taken over, so it may go on at its fenced POP, if that is only cut off.
+/// A call that could not be taken over, and may continue at its fenced POP if that is only cut off.
 #[derive(Debug)]
 struct Stranded {
     key: u64,

@@ -1,4 +1,4 @@
-//! This POP's share of one cap: what it may use, what it uses, and what it would like.
+//! One POP's share of a cap: its allowance, usage and demand.
 
 use std::collections::VecDeque;
 
@@ -20,7 +20,7 @@ pub(super) struct Share {
     pub(super) cap: Cap,
     pub(super) calls: u32,
     pub(super) talk: Talk,
-    /// These are the set-ups of the last second, never more than their limit.
+    /// The set-ups of the last second, never more than their limit.
     setups: VecDeque<Instant>,
     calls_limit: u32,
     setups_limit: u32,
@@ -28,8 +28,7 @@ pub(super) struct Share {
     /// ends no call.
     seconds_limit: Option<u64>,
     moved_calls: u64,
-    /// These are the calls that each meter has refused in the second since `refused_since`, and the one
-    /// before it.
+    /// The calls that each meter has refused in the second since `refused_since`, and the one before it.
     refused: [[u32; 3]; 2],
     refused_since: Instant,
 }

@@ -21,9 +21,9 @@ struct Office {
     rules: DestinationRules,
     habits: BTreeMap<String, CallingHabit>,
     now_ms: u64,
-    /// These are the ends and keys of the calls in progress.
+    /// The ends and keys of the calls in progress.
     ends: BTreeSet<(u64, u64)>,
-    /// This says how long each call that was let through has lasted.
+    /// The duration of each admitted call.
     talked_ms: BTreeMap<u64, u64>,
 }
 

@@ -22,7 +22,7 @@ const FOREIGN_DIGITS: usize = 11;
 pub struct Dialled {
     /// The text has no escapes or parameters.
     pub text: String,
-    /// These are the digits of a `phone-context` that is a prefix. A domain says nothing that we could use.
+    /// The digits of a `phone-context` that is a prefix. A domain says nothing that we could use.
     context: Option<String>,
 }
 

@@ -8,7 +8,7 @@ use super::{AddressState, Fault};
 /// Calls on trial become rarer by this factor at most.
 const TRIAL_FACTOR_MAX: u32 = 10;
 
-/// This is something that an address did, or did not do.
+/// An observation about an address.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Sign {
     CallResponse(u16),
@@ -38,7 +38,7 @@ enum Pings {
 pub(super) struct Address {
     pub(super) fault: Option<Fault>,
     pings: Pings,
-    /// This many pings in a row were answered.
+    /// The number of consecutive pings answered.
     answered: u32,
     failed: u32,
     answered_at: Instant,

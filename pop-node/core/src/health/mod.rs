@@ -34,7 +34,7 @@ struct Watched {
     port: u32,
     transport: i32,
     rules: Rules,
-    /// This is `None` until the host is looked up.
+    /// `None` until the host is resolved.
     addresses: Option<BTreeMap<SocketAddr, Address>>,
     round: Option<Instant>,
     called: Instant,
@@ -65,14 +65,14 @@ impl Watched {
     }
 }
 
-/// This holds the health of all trunks that this POP calls.
+/// The health of all trunks that this POP calls.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     trunks: BTreeMap<TrunkId, Watched>,
     rounds: BTreeSet<(Instant, TrunkId)>,
-    /// These are taken out before the POP returns to its shell.
+    /// Drained before the POP returns to its shell.
     changes: VecDeque<Change>,
-    /// This says where in its interval the last new trunk begins, as a fraction of 2^64.
+    /// Where in its interval the last new trunk begins, as a fraction of 2^64.
     phase: u64,
 }
 

@@ -47,7 +47,7 @@ pub enum AddressState {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum TrunkState {
-    /// This POP does not watch it, or has not heard it yet.
+    /// Not watched by this POP, or no result yet.
     #[default]
     Unknown,
     /// No address is down.
@@ -109,6 +109,6 @@ impl fmt::Display for TrunkHealth {
 pub struct Change {
     pub trunk: TrunkId,
     pub address: SocketAddr,
-    /// This says why it is down, and is `None` if it is back.
+    /// Why it is down; `None` if it has recovered.
     pub fault: Option<Fault>,
 }

@@ -16,7 +16,7 @@ const ACCOUNTS_MAX: usize = 50;
 /// Peers choose statuses. Beyond so many kinds, they are counted by their class.
 const STATUSES_MAX: usize = 24;
 
-/// This says what came of an attempt.
+/// The result of an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
     Answered,
@@ -24,7 +24,7 @@ pub enum Outcome {
     Busy,
     /// The caller gave up, or it rang for too long.
     Unanswered,
-    /// This POP did not admit it.
+    /// Not admitted by this POP.
     Refused,
     Failed,
 }
@@ -55,7 +55,7 @@ impl Outcome {
 
 const BOUNDS: [f64; 10] = [0.1, 0.25, 0.5, 1.0, 2.0, 3.0, 5.0, 8.0, 15.0, f64::INFINITY];
 
-/// This counts times that a person on the telephone waits.
+/// A histogram of the delays that a caller experiences.
 #[derive(Debug, Clone, Default)]
 pub struct Histogram {
     counts: [u64; BOUNDS.len()],
@@ -76,13 +76,13 @@ impl Histogram {
     }
 }
 
-/// These are the figures of one direction of a trunk.
+/// The figures of one direction of a trunk.
 #[derive(Debug, Clone, Default)]
 pub struct Tally {
-    /// This counts the calls now.
+    /// Calls in progress.
     pub calls: u64,
     pub outcomes: BTreeMap<Outcome, u64>,
-    /// This counts attempts by their final status.
+    /// Attempts by final status.
     pub statuses: BTreeMap<u16, u64>,
     pub causes: BTreeMap<&'static str, u64>,
     pub post_dial_delay: Histogram,
@@ -114,7 +114,7 @@ impl Tally {
 
 #[derive(Debug, Clone, Default)]
 pub struct TrunkTally {
-    /// This is the trunk's `max_calls`; 0 means no limit.
+    /// The trunk's `max_calls`; 0 means no limit.
     pub limit: u32,
     pub inbound: Tally,
     pub outbound: Tally,

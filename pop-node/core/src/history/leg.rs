@@ -35,7 +35,7 @@ impl Direction {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct End {
     pub at: Instant,
-    /// This is a cause of call records, the reason of a refusal, or `moved`.
+    /// A cause of call records, the reason of a refusal, or `moved`.
     pub cause: &'static str,
     pub status: u16,
 }
@@ -55,7 +55,7 @@ pub struct LegHistory {
     pub to: Box<str>,
     pub moved_from: Option<PopId>,
     pub started: Instant,
-    /// This is the time until the first 18x or 2xx.
+    /// The time until the first 18x or 2xx.
     pub post_dial_delay: Option<Duration>,
     pub answered: Option<Instant>,
     /// There is none during the set-up, or if that was at another POP.
@@ -152,7 +152,7 @@ impl LegHistory {
 pub struct Search {
     text: String,
     call_id: Option<CallId>,
-    /// This is the text as a number, without what people write between digits.
+    /// The text as a number, without what people write between digits.
     number: String,
     pub trunk: Option<TrunkId>,
     /// The call went on at some time between these two.

@@ -9,7 +9,7 @@ use crate::view::View;
 /// A header is taken for a secret if its name has one of these.
 const SECRET_WORDS: [&str; 7] =
     ["auth", "cookie", "key", "passw", "secret", "token", "user-to-user"];
-/// These parts of credentials do not help to guess the password.
+/// Credential parameters that do not help to guess the password.
 const OPEN_PARAMETERS: [&str; 7] = ["algorithm", "nc", "nonce", "qop", "realm", "uri", "username"];
 /// In a session description, the rest of the line is a key.
 const KEY_ATTRIBUTES: [&str; 3] = ["a=ice-pwd:", "a=key-mgmt:", "k="];

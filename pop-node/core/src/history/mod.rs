@@ -29,7 +29,7 @@ use self::sources::Sources;
 use self::trace::{Passing, Traces};
 use crate::view::View;
 
-/// This makes 20,000 calls if both their legs are here.
+/// Enough for 20,000 calls with both legs here.
 const ENDED_MAX: usize = 40_000;
 /// Refused calls are kept apart, so that a flood of them pushes no other call out.
 const REFUSED_MAX: usize = 5_000;
@@ -56,7 +56,7 @@ pub struct History {
     clock: Instant,
     pub(crate) sources: Sources,
     traces: Traces,
-    /// These are the times from taking a half over to its peer's answer.
+    /// The times from taking a half over to its peer's answer.
     pub takeovers: Histogram,
 }
 

@@ -17,19 +17,19 @@ const SOURCES_MAX: usize = 128;
 pub struct UnknownSource {
     pub address: IpAddr,
     pub transport: Transport,
-    /// This counts datagrams and connections.
+    /// The number of datagrams and connections.
     pub count: u64,
-    /// This counts the INVITEs among them, repeated ones too.
+    /// The number of INVITEs among them, including retransmissions.
     pub invites: u64,
     pub last: Instant,
     pub nearest: Option<Nearest>,
 }
 
-/// This trunk has an address in the same /16, or /32 of IPv6, and no other has a closer one.
+/// The trunk with the closest address, within the same /16 (IPv4) or /32 (IPv6).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Nearest {
     pub trunk: TrunkId,
-    /// This is the source or host, as the trunk lists it.
+    /// The source or host, as the trunk lists it.
     pub source: String,
     pub shared_bits: u32,
 }

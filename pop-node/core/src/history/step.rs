@@ -27,12 +27,12 @@ pub struct Step {
     pub at: Instant,
     /// A request has 0.
     pub status: u16,
-    /// These low bits of the CSeq tell a repeated message from a new one.
+    /// The low bits of the CSeq, to tell a retransmission from a new message.
     pub sequence: u16,
     pub is_sent: bool,
     pub has_sdp: bool,
     method: u8,
-    /// This is a place among the peers of its leg.
+    /// An index into the peers of its leg.
     pub(super) peer: u8,
 }
 

@@ -36,7 +36,7 @@ pub struct Traced {
     pub call_id: Option<CallId>,
     pub sip_call_id: String,
     pub bytes: usize,
-    /// This is the message with its secrets masked, if whole ones are wanted.
+    /// The message with its secrets masked, if whole ones are wanted.
     pub text: String,
 }
 
@@ -80,7 +80,7 @@ struct Trace {
     addresses: BTreeSet<IpAddr>,
     until: Instant,
     waiting: VecDeque<Traced>,
-    /// This is the number of the first message that waits.
+    /// The number of the first message that waits.
     first: u64,
     room: usize,
     dropped: u64,
@@ -119,7 +119,7 @@ impl Trace {
 #[derive(Debug, Default)]
 pub(crate) struct Traces {
     traces: Vec<Trace>,
-    /// These are the headers that trunks set, as of this revision.
+    /// The headers that trunks set, as of this revision.
     secrets: BTreeSet<String>,
     revision: Option<Revision>,
 }

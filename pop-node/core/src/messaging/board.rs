@@ -34,16 +34,16 @@ fn is_mailbox_of_account(subject: &str, resources: &Resources) -> bool {
 
 #[derive(Debug, Default)]
 pub(super) struct Board {
-    /// These POPs are told of changes here, each until then.
+    /// The POPs to notify of changes here, each with its expiry.
     watchers: BTreeMap<String, BTreeMap<PopId, Instant>>,
-    /// These watched lines have calls here.
+    /// Watched lines that have calls here.
     lines: BTreeMap<String, u64>,
     /// There is at most one for each account.
     mailboxes: BTreeMap<String, SubjectState>,
-    /// These are the subjects of our own subscriptions, and what each POP has said of them.
+    /// The subjects of our own subscriptions, and the state that each POP has reported.
     heard: BTreeMap<String, BTreeMap<PopId, (SubjectState, Instant)>>,
     unasked: Vec<String>,
-    /// These POPs, with these epochs, were in reach at the last renewal.
+    /// The POPs, with their epochs, that were reachable at the last renewal.
     asked: Vec<(PopId, u64)>,
     next_renewal: Instant,
     pub(super) changed: BTreeSet<String>,

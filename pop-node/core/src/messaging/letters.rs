@@ -53,7 +53,7 @@ struct Sent {
     id: u64,
     trunk: TrunkId,
     flow: Flow,
-    /// This is `None` once a challenge was answered.
+    /// The original request, kept until a challenge is answered.
     request: Option<Request>,
 }
 

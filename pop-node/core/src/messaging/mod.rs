@@ -43,7 +43,6 @@ pub(crate) struct Messaging {
     next_tick: Option<Instant>,
 }
 
-/// This is a request of a trunk that has shown who it is.
 pub(crate) struct Asked {
     pub(crate) tx: ServerTx,
     pub(crate) flow: Flow,
@@ -51,10 +50,10 @@ pub(crate) struct Asked {
     pub(crate) trunk: TrunkId,
 }
 
-/// This is what the parts have at hand for one event.
+/// What the messaging handlers borrow for one event.
 struct Desk<'a> {
     resources: &'a mut Resources,
-    /// These are delivered before the event is over, also those to this POP.
+    /// Updates to deliver before the event ends, including those to this POP.
     bulletins: VecDeque<(PopId, Bulletin)>,
     now: Instant,
 }

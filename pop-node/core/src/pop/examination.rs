@@ -10,7 +10,7 @@ use super::Pop;
 use crate::call::Phase;
 use crate::symptoms::{Case, TrunkSymptoms};
 
-/// This sets what a trunk is told of our addresses beside what its last response shows.
+/// The addresses that we advertise to a trunk, beside those that its last response shows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reflection {
     pub trunk: String,

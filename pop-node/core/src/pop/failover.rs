@@ -38,8 +38,8 @@ impl Pop {
         self.settle(now);
     }
 
-    /// This POP was found lost although it lives: its halves are others' now, and it guards nothing.
-    /// Nobody is told: the peers follow who took them over. What nobody had ends with BYE.
+    /// Gives up all halves and capsules after this POP was declared lost while still running. Peers follow
+    /// the POPs that took over, so they are not notified; unguarded calls end with BYE.
     pub fn retire(&mut self, now: Instant) {
         self.takeover().leave_calls(true, now);
         self.settle(now);

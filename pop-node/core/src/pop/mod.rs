@@ -55,7 +55,7 @@ use crate::takeover::Guard;
 pub use crate::takeover::{Accepted, Backlog, Guardian, Obstacle};
 use crate::view::{Gap, View, ViewUpdate};
 
-/// This is a POP: SIP, routing, calls and their records, without IO.
+/// A POP: SIP, routing, calls and their records, without IO.
 #[derive(Debug)]
 pub struct Pop {
     resources: Resources,

@@ -17,7 +17,7 @@ use crate::admission::is_behind_nat;
 use crate::admission::lobby::Waiting;
 use crate::bans::Ban;
 
-/// This is the length of a packet: callers hear more than that.
+/// The length of one packet: callers notice any longer delay.
 const LATE: Duration = Duration::from_millis(20);
 /// With so many messages behind it, an INVITE lets them go first.
 const BACKLOG: usize = 8;

@@ -31,7 +31,7 @@ pub struct PhonesPage {
     pub has_more: bool,
 }
 
-/// This is a registration that this POP holds.
+/// A registration that this POP holds.
 #[derive(Debug)]
 pub struct RegisteredPhone {
     pub account: TrunkId,

@@ -12,44 +12,44 @@ use crate::takeover::{Guardian, Obstacle};
 #[derive(Debug, Clone, PartialEq)]
 pub struct CallSummary {
     pub call_id: CallId,
-    /// This says which half this POP has.
+    /// Which half this POP has.
     pub role: CdrRole,
     pub phase: Phase,
     pub trunk_in: Option<TrunkId>,
     pub trunk_out: Option<TrunkId>,
-    /// This is the POP with the other half.
+    /// The POP with the other half.
     pub peer: Option<PopId>,
     pub started: Instant,
     pub answered: Option<Instant>,
-    /// This is the MOS of what the half's leg received in its last 5 s.
+    /// The MOS of what the half's leg received in its last 5 s.
     pub mos: Option<f64>,
-    /// This says whether it would outlive this POP.
+    /// Whether it would outlive this POP.
     pub guard: CallGuard,
     pub program: Option<ProgramSummary>,
 }
 
-/// This says what becomes of a call when this POP is lost.
+/// What becomes of a call when this POP is lost.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CallGuard {
     /// The first of these that is not lost itself would take it over.
     pub guardians: Vec<Guardian>,
-    /// This is the POP that had it before.
+    /// The POP that had it before.
     pub moved_from: Option<PopId>,
     /// Its peer is still being re-INVITEd.
     pub arriving: bool,
     /// Its other half is out of reach.
     pub orphan: bool,
-    /// This says why it is still here, if this POP is drained.
+    /// Why it is still here, if this POP is drained.
     pub obstacle: Option<Obstacle>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct GuardFigures {
-    /// This counts the halves of other POPs that this one would take over.
+    /// The number of other POPs' halves that this one would take over.
     pub held: usize,
-    /// This counts the bytes of their capsules.
+    /// The total size of their capsules.
     pub held_bytes: usize,
-    /// This counts the answered halves here that no other POP has as they are.
+    /// The number of answered halves here of which no other POP has a current capsule.
     pub unguarded: usize,
 }
 

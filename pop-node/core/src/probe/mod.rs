@@ -13,7 +13,7 @@ pub use register::{Registration, RegistrationState};
 pub(crate) use trunk_test::Tests;
 pub use trunk_test::{Check, Grade, TestOrder, TestRefusal, TestReport, TestState, TestVerdict};
 
-/// This holds pings and tests with all that they act on, for one event.
+/// Pings and test calls, with the state they borrow for one event.
 pub(crate) struct Prober<'a> {
     pub(crate) pings: &'a mut Pings,
     pub(crate) registrations: &'a mut Registrations,

@@ -18,7 +18,7 @@ use crate::call::{SDP, failover};
 use crate::health::{Fault, Sign};
 use crate::resources::{CallKey, Notice, ResolveError, Resolved, Resources};
 
-/// This limits the pings under way, and names that are looked up for them: calls need transactions, too.
+/// Maximum number of pings in flight, including their DNS lookups: calls need transactions too.
 const PINGS_MAX: usize = 4_096;
 
 #[derive(Debug)]
@@ -27,7 +27,7 @@ struct Ping {
     address: SocketAddr,
     sent: Instant,
     deadline: Instant,
-    /// This is the test call that wants to know.
+    /// The test call that waits for the result.
     test: Option<CallKey>,
 }
 
@@ -35,7 +35,7 @@ struct Ping {
 pub(crate) struct Pings {
     sent: BTreeMap<ClientTx, Ping>,
     deadlines: BTreeSet<(Instant, ClientTx)>,
-    /// This counts how many wait for each address: no trunk may list it.
+    /// The number of pings waiting on each address, which may be listed by no trunk.
     awaited: BTreeMap<IpAddr, u32>,
     queries: BTreeMap<u64, TrunkId>,
 }

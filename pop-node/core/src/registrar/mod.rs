@@ -29,7 +29,7 @@ use crate::resources::phones::Account;
 /// So many accounts are served in one turn, so that keep-alives hold up no call.
 const DUE_MAX: usize = 128;
 
-/// This is the registrar with all that it acts on, for one event.
+/// The registrar, with the state it borrows for one event.
 pub(crate) struct Registrar<'a> {
     pub(crate) resources: &'a mut Resources,
     pub(crate) now: Instant,

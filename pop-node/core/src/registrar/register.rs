@@ -18,7 +18,7 @@ use super::{Registrar, hash};
 use crate::resources::Refusal;
 use crate::resources::phones::{Account, Binding, is_relayed};
 
-/// This limits a Contact with its Path.
+/// Maximum size of a Contact with its Path.
 pub(super) const CONTACT_BYTES_MAX: usize = 1_536;
 const AGENT_CHARS_MAX: usize = 64;
 /// The first keep-alive follows after one to two of these, when the standby has its copy.
@@ -31,7 +31,7 @@ struct Wish {
     seconds: u32,
 }
 
-/// This is a REGISTER whose form is checked.
+/// A validated REGISTER.
 struct Registration {
     flow: Flow,
     series: u64,

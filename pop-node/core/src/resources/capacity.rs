@@ -9,7 +9,7 @@ const TRANSCODED_COST: usize = 10;
 /// Emergency calls may exceed `max_calls` by a tenth, and by so many calls at least.
 const EMERGENCY_CALLS_MIN: usize = 10;
 
-/// This is what a new call asks of the POP.
+/// The capacity that a new call needs.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Demand {
     pub(crate) is_transcoded: bool,

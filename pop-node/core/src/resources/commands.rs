@@ -18,7 +18,7 @@ pub enum Initiator {
     Remote,
 }
 
-/// This is the call signaling stream of one call to another POP.
+/// The call signaling stream of one call to another POP.
 ///
 /// `number` is never used twice for a peer and initiator in the life of a process; the core numbers
 /// the streams it opens, the shell those the peer opens.
@@ -29,7 +29,7 @@ pub struct CallStream {
     pub initiator: Initiator,
 }
 
-/// This says what happened to a call stream. After `Closed` or `Failed` nothing more comes.
+/// What happened to a call stream. After `Closed` or `Failed` nothing more comes.
 #[derive(Clone, PartialEq)]
 pub enum StreamEvent {
     /// It is open. Messages may be sent before; the shell keeps them until then.
@@ -102,7 +102,7 @@ pub enum PopCommand {
     Notice(Notice),
 }
 
-/// This is something that an operator looks for in the log.
+/// An event for the operator's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Notice {
     /// A cap was reached, a closed destination was called, or calling has changed suddenly.
@@ -119,7 +119,7 @@ pub enum Notice {
     BelowFloor(crate::route::Demotion),
     /// A drain begins, because an operator wants it or the process stops.
     Draining {
-        /// This counts the calls at this POP.
+        /// The number of calls at this POP.
         calls: usize,
     },
     /// The last call has moved or ended.
@@ -130,9 +130,9 @@ pub enum Notice {
     GuardedAbroad,
     /// The process stops although calls are still here.
     NotDrained {
-        /// This counts the calls that guardians are to take over.
+        /// The number of calls that guardians are to take over.
         left: usize,
-        /// This counts the calls that were hung up or refused.
+        /// The number of calls that were hung up or refused.
         ended: usize,
         /// A majority of the control nodes answers.
         quorum: bool,
@@ -142,14 +142,14 @@ pub enum Notice {
     /// None of them is under way any more.
     TookOver {
         from: PopId,
-        /// This counts the halves that go on here.
+        /// The number of halves that go on here.
         saved: usize,
-        /// This counts the halves that do not: they could not be taken, or were hung up meanwhile.
+        /// The number of halves that do not: they could not be taken, or were hung up meanwhile.
         gone: usize,
     },
 }
 
-/// This is what a call is told about a name.
+/// The result of a DNS lookup.
 pub(crate) type Resolved = Result<Vec<SocketAddr>, ResolveError>;
 
 /// Names a message for the log, where no telephone number may stand.

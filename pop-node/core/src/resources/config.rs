@@ -14,7 +14,7 @@ pub struct PopConfig {
     pub region: String,
     /// Capsules stay in the region whenever a POP there could save the call.
     pub residency: bool,
-    /// This is also the digest realm of trunks that name none.
+    /// The mesh's name, also the digest realm of trunks that name none.
     pub mesh: String,
     /// Each registration gives a new one; see `Pop::set_epoch`.
     pub epoch: Epoch,
@@ -33,7 +33,7 @@ pub struct PopConfig {
     /// There is at least one media thread, and a call lives on one. With `media_shared` thread n has the n-th
     /// pair of `media_ports`.
     pub media_threads: u8,
-    /// This POP takes our addresses when we are lost, and so all our calls.
+    /// The POP that takes our addresses, and so all our calls, when we are lost.
     pub heir: Option<PopId>,
     /// We take the addresses of these POPs when they are lost.
     pub inherit: Vec<Heritage>,
@@ -41,7 +41,7 @@ pub struct PopConfig {
     pub timing: Timing,
     /// Only tests should change the SIP timers (RFC 3261 §17).
     pub sip_timers: TimerValues,
-    /// This seeds all randomness: tags, nonces, SSRC and route weights. It is secret, and new at each start.
+    /// The seed of all randomness: tags, nonces, SSRC and route weights. It is secret, and new at each start.
     pub seed: u64,
     /// SRTP keys are made from this. It is secret, unpredictable, and new at each start.
     pub secret: Secret,
@@ -51,13 +51,13 @@ pub struct PopConfig {
 /// listen on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Advertise {
-    /// These stand in Via, Contact and From.
+    /// Hosts for Via, Contact and From.
     pub sip: Vec<Host>,
-    /// These stand in session descriptions, and cannot be names.
+    /// Hosts for session descriptions; these cannot be names.
     pub media: Vec<Host>,
 }
 
-/// These are the addresses of another POP that the network brings here when it is lost.
+/// The addresses of another POP that the network brings here when it is lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heritage {
     pub pop: PopId,
@@ -131,8 +131,7 @@ pub struct Limits {
     pub bans: bool,
     /// A SIP transaction costs about 3 KiB.
     pub max_transactions: usize,
-    /// This many peers of a lost POP's calls are re-INVITEd for each trunk and second: carriers take only so
-    /// many re-INVITEs.
+    /// Maximum re-INVITEs per trunk and second for a lost POP's calls: carriers limit their rate.
     pub takeover_rate: u32,
 }
 

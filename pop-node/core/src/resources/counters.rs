@@ -4,15 +4,14 @@ use pop_sip::sdp::offer_answer::NegotiationError;
 
 macro_rules! refusals {
     ($($(#[$doc:meta])* $name:ident = $label:literal),* $(,)?) => {
-        /// This says why a call or message was refused or dropped before it became a call of ours. Each has a
-        /// counter.
+        /// Why a call or message was refused or dropped before it became a call of ours. Each has a counter.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Refusal {
             $($(#[$doc])* $name),*
         }
 
         impl Refusal {
-            /// These are all of them, in the order of their counters.
+            /// All reasons, in the order of their counters.
             pub const ALL: &'static [Self] = &[$(Self::$name),*];
 
             /// Returns the name in metrics.
@@ -100,74 +99,73 @@ refusals! {
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PopCounters {
-    /// This counts the calls that came in at this POP, refused ones not included.
+    /// Calls that came in at this POP, refused ones not included.
     pub calls_in: u64,
-    /// This counts the calls refused with a record.
+    /// Calls refused with a record.
     pub calls_refused: u64,
-    /// This counts the calls refused without one, because there were too many of their kind.
+    /// Calls refused without a record, because there were too many of their kind.
     pub refusals_unrecorded: u64,
-    /// This counts the attempts to leave at this POP.
+    /// Attempts to call out from this POP.
     pub calls_out: u64,
     /// Answered calls are counted where they came in.
     pub calls_answered: u64,
-    /// This counts the candidates given up for the next one.
+    /// Candidates given up for the next one.
     pub candidates_failed: u64,
-    /// This counts the attempts that were put off because their trunk is down.
+    /// Attempts that were put off because their trunk is down.
     pub trunks_passed_over: u64,
-    /// This counts the OPTIONS sent to trunks outside of calls.
+    /// OPTIONS sent to trunks outside of calls.
     pub pings_sent: u64,
-    /// These pings were due and found no room.
+    /// Pings skipped because too many were in flight.
     pub pings_skipped: u64,
-    /// This counts the keys out of band (INFO) that could not be passed on.
+    /// Keys out of band (INFO) that could not be passed on.
     pub infos_dropped: u64,
-    /// This counts the media ports that another program had; others were taken.
+    /// Media ports found in use by another program, and replaced.
     pub ports_taken: u64,
-    /// This counts the refreshes of session timers, and questions whether a peer is still there.
+    /// Session timer refreshes and liveness probes.
     pub probes: u64,
     pub cdrs: u64,
-    /// This counts the REGISTERs of phones that got 200.
+    /// REGISTERs of phones that got 200.
     pub phone_registrations: u64,
-    /// This counts the bindings that this POP took over from another, or took back.
+    /// Bindings that this POP took over from another, or took back.
     pub phones_adopted: u64,
-    /// This counts the SIP messages to or from a phone that found no way between two POPs.
+    /// SIP messages to or from a phone that could not be relayed between two POPs.
     pub phone_messages_lost: u64,
-    /// This counts the bans that began.
+    /// Bans that began.
     pub bans: u64,
-    /// This counts the re-INVITEs refused for glare (491).
+    /// Re-INVITEs refused for glare (491).
     pub glare: u64,
     /// A 2xx to a cancelled or already answered INVITE is acknowledged and ended at once.
     pub stray_answers: u64,
-    /// This counts the capsules sent to guardians.
+    /// Capsules sent to guardians.
     pub capsules_sent: u64,
     /// So many of the refusals for overload were of capsules, and not of calls.
     pub capsules_without_room: u64,
-    /// This counts the halves that had to be guarded outside the region in which their capsules should stay.
+    /// Halves that had to be guarded outside the region in which their capsules should stay.
     pub halves_guarded_abroad: u64,
-    /// This counts the halves of lost or drained POPs taken over.
+    /// Halves of lost or drained POPs taken over.
     pub halves_taken: u64,
-    /// This counts those whose peers followed.
+    /// Halves taken over whose peers followed.
     pub halves_arrived: u64,
-    /// This counts the halves of lost POPs that could not be saved.
+    /// Halves of lost POPs that could not be saved.
     pub halves_lost: u64,
-    /// This is the longest time from taking over to the peer's answer, in ms.
+    /// The longest time from taking over to the peer's answer, in ms.
     pub takeover_ms_max: u64,
-    /// This counts the halves of ours that other POPs took because this one is drained, or did not reach
-    /// their peers.
+    /// Halves of ours that other POPs took because this one is drained, or did not reach their peers.
     pub halves_handed_over: u64,
-    /// This counts the halves that were to be handed over and could not be.
+    /// Halves that were to be handed over and could not be.
     pub halves_kept: u64,
-    /// This counts the calls whose halves lost the stream between them and found another.
+    /// Calls whose halves lost the stream between them and found another.
     pub calls_rejoined: u64,
-    /// These count the transfers that reached their targets, and those that did not.
+    /// Transfers that reached their targets, and those that did not.
     pub transfers_made: u64,
     pub transfers_failed: u64,
-    /// This counts the 3xx responses that were followed or passed on.
+    /// 3xx responses that were followed or passed on.
     pub redirects: u64,
-    /// This counts the MESSAGE and NOTIFY that were passed on.
+    /// MESSAGE and NOTIFY requests that were relayed.
     pub messages_relayed: u64,
-    /// This counts the MESSAGE, SUBSCRIBE and NOTIFY that were refused although their trunks may send such.
+    /// MESSAGE, SUBSCRIBE and NOTIFY requests that were refused although their trunks may send them.
     pub messages_refused: u64,
-    /// This counts the alarms of each kind, in the order of `AlarmKind::ALL`.
+    /// Alarms of each kind, in the order of `AlarmKind::ALL`.
     pub fraud_alarms: [u64; crate::caps::AlarmKind::ALL.len()],
     refused: std::collections::BTreeMap<Refusal, u64>,
     answers_refused: [u64; NegotiationError::ALL.len()],

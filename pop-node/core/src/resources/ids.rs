@@ -8,7 +8,7 @@ use proto::time::{Duration, Instant};
 use super::PopConfig;
 use crate::random::splitmix;
 
-/// This is a half of a call at this POP.
+/// The key of a half at this POP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CallKey(pub(crate) u64);
 
@@ -44,7 +44,7 @@ impl Ids {
         bytes
     }
 
-    /// This serves for weights and delays, and never for a name.
+    /// Returns a random number for weights and delays, never for an identifier.
     pub(crate) fn random(&mut self) -> u64 {
         self.random = splitmix(self.random);
         self.random

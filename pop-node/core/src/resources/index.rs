@@ -7,18 +7,18 @@ use proto::id::{LegId, PopId, TrunkId};
 
 use super::{CallKey, CallStream};
 
-/// This is something of the outside that belongs to one call.
+/// An external identifier that belongs to one call.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Handle {
-    /// This is a call that waits for the link to this POP.
+    /// A call that waits for the link to this POP.
     Awaited(PopId, CallKey),
-    /// This is the address under which a half gets the mail of one of several callees that ring here.
+    /// The key under which a half receives local messages from one of several callees that ring here.
     Branch(CallKey),
     Client(ClientTx),
     /// A dialog is known by its Call-ID and our tag.
     Dialog(Text, Text),
     Leg(LegId),
-    /// This is a half that rings, or talks with, a device of this account.
+    /// A half that rings, or talks with, a device of this account.
     Phone(TrunkId, CallKey),
     Query(u64),
     Server(ServerTx),
@@ -27,7 +27,7 @@ pub(crate) enum Handle {
     Target(proto::id::CallId),
 }
 
-/// This maps handles to calls and back, so that a call that ends leaves nothing.
+/// A two-way map between handles and calls, so that an ended call leaves nothing behind.
 #[derive(Debug, Default)]
 pub(crate) struct Index {
     owners: BTreeMap<Handle, CallKey>,

@@ -29,7 +29,7 @@ impl Link {
 #[derive(Debug)]
 pub(crate) struct Begin {
     pub(crate) key: CallKey,
-    /// This leads to the half that asks.
+    /// The link to the requesting half.
     pub(crate) back: Link,
     pub(crate) leg: LegId,
     /// The half that asks has this leg, if it is at the same POP.
@@ -44,7 +44,7 @@ pub(crate) struct Begin {
 pub(crate) enum Mail {
     Begin(Box<Begin>),
     Message(CallKey, Kind),
-    /// This comes from a half of another call.
+    /// A message from a half of another call.
     Aside {
         to: CallKey,
         from: CallKey,

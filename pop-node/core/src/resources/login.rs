@@ -10,7 +10,7 @@ use proto::time::{Duration, Instant};
 use super::{Notice, Refusal, Resources};
 use crate::bans::{Ban, Login, Outcome};
 
-/// This is a request that has to show a password.
+/// A request that must authenticate.
 pub(crate) struct Applicant<'a> {
     pub(crate) flow: &'a Flow,
     pub(crate) request: &'a Request,

@@ -93,7 +93,7 @@ pub(crate) struct Resources {
     pub(crate) judge: Judge,
     pub(crate) registrars: registrars::Registrars,
     links: BTreeMap<PopId, LinkState>,
-    /// These application nodes answer no probe on any path.
+    /// Application nodes that answer no probe on any path.
     unseen: BTreeSet<PopId>,
     pub(crate) index: Index,
     pub(crate) records: Records,
@@ -106,9 +106,9 @@ pub(crate) struct Resources {
     commands: VecDeque<PopCommand>,
     mail: VecDeque<Mail>,
     trunk_calls: BTreeMap<TrunkId, u32>,
-    /// This counts the calls that are not finished, a local one once.
+    /// The number of unfinished calls; a local call counts once.
     live_calls: usize,
-    /// This counts the halves that transcode, or are expected to.
+    /// The number of halves that transcode, or are expected to.
     transcoding: usize,
     pub(crate) pace: Pace,
     closing: bool,

@@ -21,7 +21,7 @@ const ADVANCE: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
-    /// This lies between two calls; zero means no limit.
+    /// The interval between two calls; zero means no limit.
     gap: Duration,
     next: Instant,
     round_began: Instant,

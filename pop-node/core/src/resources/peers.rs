@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use proto::time::{Duration, Instant};
 
-/// This is longer than any transaction of a call that ended (64·T1, RFC 3261 §17.1.1.2).
+/// Longer than any transaction of an ended call (64·T1, RFC 3261 §17.1.1.2).
 const LINGER: Duration = Duration::from_secs(40);
 
 /// Addresses are counted by calls, and linger after their last one.

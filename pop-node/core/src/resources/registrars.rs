@@ -7,7 +7,7 @@ use pop_sip::sip::Uri;
 use proto::id::TrunkId;
 use sha2::{Digest, Sha256};
 
-/// This parameter of a registered Contact names the trunk and the POP, as `MARK-POP`.
+/// The parameter of a registered Contact that names the trunk and the POP, as `MARK-POP`.
 pub(crate) const LINE: &str = "line";
 
 /// Returns what the Contacts of one trunk have in common at all POPs. It is no secret.

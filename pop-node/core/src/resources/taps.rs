@@ -24,10 +24,10 @@ struct Ordered {
     order: CallTap,
     node: PopId,
     age: Age,
-    /// This says when it began here, or its last pause ended.
+    /// When it began here, or its last pause ended.
     since: Instant,
     stream: Option<CallStream>,
-    /// This is known once the node is ready.
+    /// Known once the node is ready.
     media: Option<StreamId>,
 }
 

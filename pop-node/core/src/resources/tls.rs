@@ -9,11 +9,11 @@ use crate::view::View;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TlsPeer {
-    /// This is the name that it asked for (SNI).
+    /// The name that it asked for (SNI).
     pub server_name: Option<String>,
     /// It speaks TLS 1.3.
     pub is_tls13: bool,
-    /// These are the trunks with `tls.mutual` for which its certificate is good.
+    /// The trunks with `tls.mutual` for which its certificate is good.
     pub certified: Vec<TrunkId>,
 }
 

@@ -33,7 +33,7 @@ impl Target {
         }
     }
 
-    /// This is empty for an app.
+    /// Returns the trunk's name, or an empty string for an app.
     pub fn trunk_name(&self) -> &str {
         self.trunk().map_or("", TrunkId::as_str)
     }

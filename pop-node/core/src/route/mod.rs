@@ -78,7 +78,7 @@ fn longest_prefix<'a>(view: &'a View, to: &E164) -> Option<&'a Route> {
     (least..=digits.len()).rev().find_map(|length| view.route_by_prefix(digits.get(..length)?))
 }
 
-/// This says why a trunk that a rule names is not tried.
+/// Why a trunk that a rule names is not tried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeftOut {
     NoHost,
@@ -90,7 +90,7 @@ pub enum LeftOut {
     Blocked,
 }
 
-/// This is a trunk that a rule names, and what gave it its place.
+/// A trunk that a rule names, and the reasons for its rank.
 #[derive(Debug, Clone)]
 pub struct Way {
     pub target: Target,
@@ -104,9 +104,9 @@ pub struct Way {
 
 #[derive(Debug, Clone, Default)]
 pub struct Plan {
-    /// These are all trunks of the rule, best first.
+    /// All trunks of the rule, best first.
     pub ways: Vec<Way>,
-    /// These are tried, each at its POPs.
+    /// The trunks to try, each at each of its POPs.
     pub candidates: Vec<Candidate>,
     /// Prices were compared, for a call of this length.
     pub compared: Option<Duration>,
@@ -116,14 +116,14 @@ pub struct Plan {
 pub(crate) struct Query<'a> {
     pub(crate) to: &'a E164,
     pub(crate) local: &'a PopId,
-    /// This decides among weights and shares.
+    /// The random value that decides among weights and shares.
     pub(crate) random: u64,
     /// Hours and prices depend on the time.
     pub(crate) unix_ms: u64,
     pub(crate) now: Instant,
 }
 
-/// This is what a call showed of its trunk.
+/// A measurement of a trunk, taken from one call.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Sample {
     Answered,
@@ -131,10 +131,10 @@ pub(crate) enum Sample {
     Mos(f64),
 }
 
-/// This is what routing knows beside the view: the time of day, and how calls went.
+/// Routing state besides the view: the time of day, and measured quality.
 #[derive(Debug, Default)]
 pub(crate) struct Router {
-    /// This is the Unix time at `Instant::ZERO`.
+    /// The Unix time at `Instant::ZERO`.
     origin_ms: u64,
     gauges: Gauges,
 }

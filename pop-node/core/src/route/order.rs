@@ -6,7 +6,7 @@ use proto::time::Duration;
 use super::Way;
 use crate::view::Policy;
 
-/// This is no whole number of minutes, so that coarse increments cost what they do on average.
+/// Not a whole number of minutes, so that coarse increments cost what they do on average.
 const CALL_SECONDS: u32 = 150;
 
 /// Orders by priority, then draws by weight without putting back (RFC 2782, "Weight").

@@ -12,7 +12,7 @@ use proto::time::{Duration, Instant};
 pub(super) const LOSSY: u32 = 4;
 /// Loss is judged on the latest datagrams, on this many if there are as many, and never on less than half.
 const ENOUGH: u64 = 100;
-/// This many looks are remembered, which is half a minute. An idle path needs most of that.
+/// Maximum number of samples kept, which is half a minute. An idle path needs most of that.
 const LOOKS_MAX: usize = 120;
 /// A path that brought enough within so many looks tells of the present.
 const LOOKS_BUSY: usize = 12;
@@ -24,7 +24,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Heard {
-    /// This is the loss that all paths towards this POP share.
+    /// The loss that all paths towards this POP share.
     pub loss_percent: u32,
     pub pausing: Vec<PopId>,
     pub lossy: Vec<PopId>,

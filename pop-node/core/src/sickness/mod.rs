@@ -25,7 +25,7 @@ const SAMPLE_MAX: Duration = Duration::from_millis(500);
 /// Good time makes up for bad time this many times more slowly.
 const FORGIVING: u32 = 3;
 
-/// This says when a sign counts.
+/// The thresholds at which a sign counts.
 #[derive(Debug, Clone, Copy)]
 pub struct Limit {
     pub sign: Sign,
@@ -57,7 +57,7 @@ impl Limit {
     }
 }
 
-/// This is what the operator allows. By default it is nothing.
+/// The defences that the operator allows; none by default.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Defences {
     /// Only these signs make this POP sick.
@@ -74,7 +74,7 @@ struct Score {
     counts: bool,
 }
 
-/// This turns measurements into a complaint that neither comes nor goes with a single one.
+/// Hysteresis over measurements, so that a single one neither raises nor clears a complaint.
 #[derive(Debug, Default)]
 pub struct Judge {
     defences: Defences,

@@ -49,7 +49,7 @@ fn single_pauses_are_no_sickness_however_long() {
     }
 }
 
-/// This is what a peer's path does between two looks.
+/// The behaviour of a peer's path between two samples.
 #[derive(Clone, Copy)]
 struct Way {
     received: u64,

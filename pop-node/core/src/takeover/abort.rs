@@ -11,7 +11,7 @@ use super::adopt::is_urgent;
 use crate::call::{Call, Calls, Input, TakeoverInput};
 use crate::resources::CallKey;
 
-/// These are halves from lost POPs whose peers have yet to follow, of one trunk.
+/// One trunk's halves from lost POPs whose peers have yet to follow.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Backlog {
     pub halves: usize,

@@ -23,7 +23,7 @@ struct Due {
     owner: Owner,
     restored: RestoredHalf,
     over: Option<EndCause>,
-    /// This says when its POP said it.
+    /// When its POP reported this state.
     said: Instant,
 }
 
@@ -32,7 +32,7 @@ pub(super) fn is_urgent(record: &Record) -> bool {
     record.to.short_code().is_some()
 }
 
-/// This is an answered half at this POP.
+/// An answered half at this POP.
 #[derive(Clone, Copy)]
 pub(super) struct LocalHalf {
     pub(super) name: Name,
@@ -48,7 +48,7 @@ pub(super) struct How {
     pub(super) asked: bool,
     /// Its POP does not reach the peer, and ends the call then.
     pub(super) until: Option<Instant>,
-    /// This is the POP where its other half stays.
+    /// The POP where its other half stays.
     pub(super) far: Option<PopId>,
     /// It goes on here without a word to its peer.
     pub(super) place: Option<Place>,

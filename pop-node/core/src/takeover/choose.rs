@@ -14,7 +14,7 @@ use super::outlook::lacks_tls;
 use crate::random::splitmix;
 use crate::view::View;
 
-/// This is a POP that has no half of the call.
+/// A POP that has no half of the call.
 struct Other<'a> {
     id: &'a PopId,
     /// It may be gone soon, but is better than none.
@@ -31,7 +31,7 @@ struct Other<'a> {
     score: Reverse<u64>,
 }
 
-/// This is the POP that has the half.
+/// The POP that has the half.
 #[derive(Clone, Copy)]
 pub(super) struct Chooser<'a> {
     pub(super) id: &'a PopId,

@@ -21,7 +21,7 @@ const REVIEW: Duration = Duration::from_secs(1);
 /// So many messages may wait behind a claim, beside the one that ends the call.
 const MESSAGES_MAX: usize = 16;
 
-/// This says what we know of a POP's word that it has taken a half over.
+/// The evidence for a POP's claim to have taken a half over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Proof {
     Proven,

@@ -24,10 +24,10 @@ const ROUND_SICK: Duration = Duration::from_millis(100);
 const TIMEOUT: Duration = Duration::from_secs(100);
 /// A half that could not be handed over is offered again after this.
 pub(super) const AGAIN: Duration = Duration::from_secs(30);
-/// This replaces [`AGAIN`] for a process that stops, if the peer was not even asked: it has no time to wait.
+/// Replaces [`AGAIN`] in a stopping process, which has no time to wait, if the peer was not even asked.
 const AGAIN_SOON: Duration = Duration::from_millis(500);
 
-/// This says what a POP does about a half that is to leave.
+/// The handover state of a half that is to leave.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Handing {
     /// It was offered then to this POP, which has not answered yet.

@@ -1,7 +1,7 @@
 //! Guardians keep the capsule of a billed call until its record has a second copy. Should this POP be
 //! lost before, one of them writes a record with the same call id.
 //!
-//! This holds only the calls that end within [`TIMEOUT`].
+//! Only calls that ended within the last [`TIMEOUT`] are kept.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -20,7 +20,7 @@ pub(super) struct Ended {
     /// The shell copies records, and says when it has.
     is_on: bool,
     calls: BTreeMap<CallId, CallKey>,
-    /// These guardians have yet to be told that the half is over.
+    /// Guardians yet to be notified that the half has ended.
     untold: BTreeMap<CallKey, Vec<(PopId, Name)>>,
     deadlines: VecDeque<(Instant, CallId)>,
 }

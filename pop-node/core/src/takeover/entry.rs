@@ -9,7 +9,7 @@ use super::drain::Handing;
 use crate::call::{Arrival, Call, Calls, Custody, Input, Name, Phase, TakeoverInput};
 use crate::resources::{CallKey, CallStream, EndCause, Limits, Refusal, Resources, StreamEvent};
 
-/// This is the [`Guard`] with all that it acts on, for one event.
+/// The [`Guard`], with the state it borrows for one event.
 pub(crate) struct Takeover<'a> {
     pub(super) guard: &'a mut Guard,
     pub(super) calls: &'a mut Calls,

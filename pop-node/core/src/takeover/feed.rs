@@ -19,16 +19,16 @@ use crate::resources::{CallKey, CallStream, Link, Refusal, Resources};
 
 /// A stream that broke is opened again after this.
 const REOPEN: Duration = Duration::from_millis(500);
-/// This many halves are looked at in one turn: when POPs come and go all are looked at, and calls wait
+/// Maximum number of halves reviewed in one turn: all are reviewed when POPs come and go, and calls wait
 /// meanwhile.
 const LOOKS: usize = 128;
 
-/// This is what the guardians of a half were chosen by. When it changes, they are chosen anew.
+/// The inputs from which a half's guardians were chosen. When they change, guardians are chosen again.
 #[derive(Debug, Default, PartialEq)]
 struct Basis {
-    /// This is a hash of what the view says of the POPs.
+    /// A hash of what the view says of the POPs.
     pops: u64,
-    /// This is the POP of the other half.
+    /// The POP of the other half.
     peer: Option<PopId>,
     /// That POP knows where this half is.
     joined: bool,
@@ -36,11 +36,11 @@ struct Basis {
     alone: bool,
 }
 
-/// This is a half of ours that is guarded.
+/// A half of ours that is guarded.
 #[derive(Debug)]
 pub(super) struct OwnHalf {
     key: CallKey,
-    /// This shows whether the half has changed since it was last seen.
+    /// A hash that shows whether the half has changed since its last review.
     hash: u64,
     version: u64,
     chosen: Basis,
@@ -53,7 +53,7 @@ pub(super) struct OwnHalf {
 pub(super) struct GuardianState {
     pop: PopId,
     epoch: Epoch,
-    /// This says which version it is known to have, and since when.
+    /// The version it is known to have, and since when.
     has: Option<(u64, Instant)>,
     /// It had one once: it takes the half over, as it was then at least.
     kept: bool,
@@ -64,9 +64,9 @@ pub(super) struct GuardianState {
 #[derive(Debug, Default)]
 pub(super) struct Feed {
     stream: Option<CallStream>,
-    /// These are the halves it lacks, in their latest version.
+    /// The halves it lacks, in their latest version.
     pending: BTreeSet<Name>,
-    /// These are the halves it shall forget: ours, or those of a POP from which we took them.
+    /// The halves it shall forget: ours, or those of a POP from which we took them.
     gone: BTreeSet<(Name, Option<PopId>)>,
     in_flight: u32,
     /// The guardian named this window on this stream.
@@ -381,8 +381,7 @@ fn keep_state(pop: PopId, epoch: Epoch, had: &mut Vec<GuardianState>) -> Guardia
     same.map_or_else(new, |at| had.swap_remove(at))
 }
 
-/// These are the capsules that this turn has made: each guardian gets a copy, which is cheaper than a new
-/// one.
+/// Capsules built in this turn: each guardian gets a copy, which is cheaper than building another.
 type Capsules = BTreeMap<CallKey, Box<Capsule>>;
 
 fn named(call: &Call) -> Option<(Name, Capsule)> {

@@ -18,11 +18,11 @@ use crate::resources::{CallStream, Initiator, Refusal, is_lost};
 /// A POP that gave us a half asks for it within this, if it did not hear that we have it.
 const REMEMBER: Duration = Duration::from_secs(120);
 
-/// This is a stream on which a POP says which halves it has.
+/// A stream on which a POP says which halves it has.
 #[derive(Debug)]
 pub(super) struct Incoming {
     epoch: Epoch,
-    /// These halves were named since the stream began; `None` once all were.
+    /// The halves announced since the stream began; `None` once all have been.
     said: Option<BTreeSet<Name>>,
 }
 
@@ -199,7 +199,7 @@ impl super::Guard {
         }
     }
 
-    /// This POP gave us the half; it may be over by now.
+    /// Returns whether the POP `from` gave us the half, which may have ended since.
     pub(super) fn has_come(&self, name: Name, from: &PopId) -> bool {
         self.came.get(&name).is_some_and(|(pop, _)| pop == from)
     }

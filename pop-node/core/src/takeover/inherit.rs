@@ -16,7 +16,7 @@ use super::Takeover;
 use crate::call::{Call, Custody as _, Input, Place, RestoredHalf, TakeoverInput};
 use crate::resources::{CallKey, PopCommand};
 
-/// This says what there is of the addresses of a POP.
+/// The state of a POP's inherited addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hold {
     Ours,
@@ -26,7 +26,7 @@ pub(crate) enum Hold {
     Returning,
 }
 
-/// This holds at most the POPs that the configuration names.
+/// Bounded by the POPs that the configuration names.
 pub(crate) type InheritedAddresses = BTreeMap<PopId, Hold>;
 
 impl Takeover<'_> {

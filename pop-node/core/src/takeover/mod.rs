@@ -63,16 +63,16 @@ pub use outlook::{Accepted, Guardian, Obstacle};
 pub(crate) const CAPSULE_BYTES_MAX: usize = 4_096;
 /// With a program it must still fit into one message of a stream.
 const PROGRAM_CAPSULE_BYTES_MAX: usize = 56 << 10;
-/// This many halves of other POPs are guarded here, for each call this one may have: two of its own calls,
-/// and as many of those that have another POP.
+/// The number of other POPs' halves guarded here for each call this POP may have: two of its own calls, and
+/// as many of those that have another POP.
 const HELD_PER_CALL: usize = 4;
 /// A guardian may have this many capsules and ends unconfirmed. A call makes four, so this bounds the calls
 /// that are guarded in one round trip.
 const WINDOW: u32 = 256;
-/// This holds until the guardian has named its own: the queue of a 0.1.0 has no room for more answers.
+/// The window until the guardian announces its own: the queue of a 0.1.0 POP has no room for more answers.
 const FIRST_WINDOW: u32 = 32;
 
-/// This says whose half a capsule is.
+/// The owner of the half in a capsule.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Owner {
     pub(crate) name: Name,
@@ -80,10 +80,10 @@ pub(crate) struct Owner {
     pub(crate) epoch: Epoch,
 }
 
-/// This is a half of another POP.
+/// A half of another POP.
 #[derive(Debug)]
 pub(crate) struct HeldCapsule {
-    /// This is the capsule, encoded: it was read once, to see that it can be.
+    /// The encoded capsule, already validated.
     bytes: Bytes,
     version: u64,
     /// It arrived then.
@@ -92,7 +92,7 @@ pub(crate) struct HeldCapsule {
     over: Option<EndCause>,
     /// Its POP is lost: since when, as far as is known here.
     lost: Option<Instant>,
-    /// This guardian should have taken it over, and has no room.
+    /// The guardian that should have taken it over, but has no room.
     declined: Option<PopId>,
     slot: shares::Slot,
 }
@@ -103,7 +103,7 @@ impl HeldCapsule {
     }
 }
 
-/// This holds one half, by who has it, or had it and is lost. A map would keep room for eleven.
+/// The capsules of one half, by current or lost owner. A map would keep room for eleven.
 #[derive(Debug, Default)]
 pub(crate) struct HeldCapsules(Vec<((PopId, Epoch), HeldCapsule)>);
 
@@ -117,55 +117,54 @@ impl HeldCapsules {
     }
 }
 
-/// This holds what is done about halves that outlive their POP.
+/// The state that lets halves outlive their POP.
 #[derive(Debug, Default)]
 pub(crate) struct Guard {
     /// If a half has several owners, all but one are lost, or it is being handed over.
     pub(crate) held: BTreeMap<Name, HeldCapsules>,
     incoming: BTreeMap<CallStream, Incoming>,
     feeds: BTreeMap<PopId, Feed>,
-    /// This has all answered halves here, also those whose peers have yet to follow.
+    /// All answered halves here, including those whose peers have yet to follow.
     halves: BTreeMap<Name, CallKey>,
-    /// These halves are guarded, or should be.
+    /// The halves that are guarded, or should be.
     own: BTreeMap<Name, OwnHalf>,
     /// All halves share one count, so a half that left and came back is newer than it was.
     version: u64,
     names: BTreeMap<CallKey, Name>,
     dirty: BTreeSet<CallKey>,
-    /// These guardians may be told more now.
+    /// Guardians to which more may be sent now.
     pump: BTreeSet<PopId>,
     /// The POPs of the view changed: guardians may be others, owners lost.
     stale: bool,
-    /// This is what the view says of the POPs, as far as it counts here.
+    /// A hash of the relevant parts of the view's POPs.
     pops: u64,
     /// Halves are left to be looked at, in a turn of their own.
     look_at: Option<Instant>,
     /// Nobody can have found us lost before.
     lease: Option<Instant>,
-    /// This is the end of the last lease that was valid when it came.
+    /// The end of the last lease that was valid when it came.
     pub(crate) last_lease: Option<Instant>,
-    /// This says when this process followed an earlier registration of its POP.
+    /// When this process followed an earlier registration of its POP.
     restarted: Option<Instant>,
     /// We are registered: there is an epoch to guard.
     pub(crate) registered: bool,
-    /// This says when the next re-INVITE to the peers of a trunk may leave.
+    /// When the next re-INVITE to the peers of a trunk may leave.
     pace: BTreeMap<TrunkId, Instant>,
-    /// These are the halves that were offered to guardians because this POP is drained, or does not reach
-    /// their peers.
+    /// The halves that were offered to guardians because this POP is drained, or does not reach their peers.
     handing: BTreeMap<Name, Handing>,
     drain_at: Option<Instant>,
-    /// This says how far this process is with stopping, and when it looks again.
+    /// The progress of a graceful stop, and when to check it again.
     stop: Option<stop::Stop>,
     stop_at: Option<Instant>,
-    /// These guardians said that they stop; each has the epoch that ends.
+    /// Guardians that announced that they are stopping, each with the epoch that ends.
     stopping: BTreeMap<PopId, Epoch>,
     noticed: notice::Noticed,
-    /// These are the halves whose peers followed here, while the other half of the same call is still to
-    /// come; their POP waits for both.
+    /// The halves whose peers followed here, while the other half of the same call is still to come; their
+    /// POP waits for both.
     waiting: BTreeMap<Name, PopId>,
     /// POPs gave us these halves at these times, and may not have heard that we have them.
     came: BTreeMap<Name, (PopId, Instant)>,
-    /// These are the halves that were to come with another one that did not: they go back.
+    /// The halves that were to come with another one that did not: they go back.
     doomed: BTreeSet<Name>,
     held_max: usize,
     shares: shares::Shares,

@@ -8,7 +8,7 @@ use super::{Owner, Takeover};
 use crate::call::Name;
 use crate::resources::Notice;
 
-/// This is what was said to begin, and not yet to end.
+/// Drains and takeovers whose start has been logged, but not yet their end.
 #[derive(Debug, Default)]
 pub(super) struct Noticed {
     drain: Option<Drain>,
@@ -43,7 +43,7 @@ impl Takeover<'_> {
         self.resources.notice(notice);
     }
 
-    /// This runs after every event, so it looks no further than the first half that is still under way.
+    /// Runs after every event, so it stops at the first half that is still under way.
     pub(super) fn notice_takeovers_done(&mut self) {
         let mut takeovers = std::mem::take(&mut self.guard.noticed.takeovers);
         takeovers.retain(|from, tally| {
@@ -63,7 +63,7 @@ impl Takeover<'_> {
         self.guard.noticed.takeovers = takeovers;
     }
 
-    /// These halves are about to be taken over.
+    /// Notes that `halves` are about to be taken over.
     pub(super) fn notice_takeover<'a>(&mut self, halves: impl Iterator<Item = &'a Owner>) {
         let mut by_pop: BTreeMap<PopId, Vec<Name>> = BTreeMap::new();
         for owner in halves {

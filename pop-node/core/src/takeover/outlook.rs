@@ -11,8 +11,7 @@ use crate::call::{Call, Calls, Name, Phase};
 use crate::resources::Resources;
 use crate::view::View;
 
-/// This says whether a carrier goes on with a call at a POP's address, as far as its trunk says. The best
-/// comes first.
+/// Whether a carrier would continue a call at a POP's address, according to its trunk. The best comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Accepted {
     /// The trunk names the POP.
@@ -58,13 +57,13 @@ pub struct Guardian {
     pub pop: PopId,
     /// It has the call as it is now.
     pub fresh: bool,
-    /// This says whether the carriers of the call at this POP would go on there.
+    /// Whether the carriers of the call at this POP would go on there.
     pub accepted: Accepted,
-    /// This says when it last said that it has it, as it was then.
+    /// When it last acknowledged the then current capsule.
     pub since: Option<Instant>,
 }
 
-/// This says why a call is still at a POP that is drained.
+/// Why a call is still at a POP that is drained.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Obstacle {
     /// Only answered calls move.
@@ -73,9 +72,9 @@ pub enum Obstacle {
     NoGuardian,
     /// A trunk rules out the POP to which it would move.
     NotAccepted(PopId),
-    /// This POP is re-INVITing its peer.
+    /// The given POP is re-INVITing its peer.
     Pending(PopId),
-    /// This POP was asked to take it, and reported this SIP status.
+    /// The given POP was asked to take it, and reported this SIP status.
     Failed(PopId, u32),
     /// It would be no better off at this POP.
     Spared(PopId),

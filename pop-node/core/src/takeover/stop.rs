@@ -186,7 +186,7 @@ impl Takeover<'_> {
 }
 
 impl super::Guard {
-    /// This guardian said that its process is about to end.
+    /// Returns whether the guardian announced that its process is about to end.
     pub(super) fn is_stopping(&self, pop: &PopId, epoch: Epoch) -> bool {
         self.stopping.get(pop) == Some(&epoch)
     }

@@ -8,15 +8,15 @@ use pop_media::cidr::{Block, Network};
 use proto::control::Trunk;
 use proto::id::TrunkId;
 
-/// This holds the source addresses and CIDR blocks of all trunks. The longest block wins; of equal ones the
-/// first trunk by id. They are kept trunk by trunk: a change costs what that trunk has, a search one step for
-/// each length of block in use.
+/// The source addresses and CIDR blocks of all trunks. The longest block wins; of equal ones the first trunk
+/// by id. They are kept trunk by trunk: a change costs what that trunk has, a search one step for each length
+/// of block in use.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Acl {
     /// Blocks are sorted by length, longest first, then by network.
     blocks: BTreeMap<Reverse<u32>, BTreeMap<Network, BTreeSet<TrunkId>>>,
-    /// These are literal addresses we call out to, and how many trunks have them. They are not callers, but
-    /// no strangers either.
+    /// Literal addresses we call out to, and how many trunks have them. They are not callers, but no
+    /// strangers either.
     hosts: BTreeMap<IpAddr, u32>,
 }
 

@@ -11,7 +11,7 @@ use super::View;
 pub(super) struct Fraud {
     pub(super) caps: BTreeMap<String, Cap>,
     pub(super) rules: BTreeMap<String, DestinationRules>,
-    /// This indexes the tenants by the trunks that they were given.
+    /// The tenants of each granted trunk.
     tenants: BTreeMap<String, BTreeSet<String>>,
 }
 

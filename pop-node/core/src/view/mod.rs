@@ -54,7 +54,7 @@ pub struct View {
     pops: BTreeMap<PopId, Pop>,
     trunks: BTreeMap<TrunkId, Trunk>,
     routes: BTreeMap<RouteId, Route>,
-    /// This indexes the routes by prefix; of several with the same prefix the first by id counts.
+    /// Routes by prefix; of several with the same prefix the first by id counts.
     prefixes: BTreeMap<String, BTreeSet<RouteId>>,
     /// The keys are the routes that have a policy.
     policies: BTreeMap<String, Policy>,

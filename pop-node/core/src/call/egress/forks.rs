@@ -15,7 +15,7 @@ use crate::call::early::{self, Exchanged};
 use crate::call::leg::{Agreed, Negotiation, SDP};
 use crate::call::{Offer, Turn, fork};
 
-/// This limits the forks with media or reliable responses. Further ones may answer, but get no PRACK.
+/// Maximum number of forks with media or reliable responses. Further ones may answer, but get no PRACK.
 const FORKS_MAX: usize = 8;
 
 #[derive(Debug, Default)]
@@ -23,9 +23,9 @@ pub(super) struct Forks {
     /// The key is the To tag. Forks are boxed: nearly always there is one, and a node of the map has room
     /// for eleven.
     forks: BTreeMap<Text, Box<Fork>>,
-    /// This is the session of the INVITE, kept while the leg has that of a fork which went beyond it.
+    /// The INVITE's own negotiation, kept while the leg uses that of a fork which has advanced further.
     offered: Option<Box<Negotiation>>,
-    /// This is the last PRACK that reused the credentials of the INVITE.
+    /// The last PRACK that reused the credentials of the INVITE.
     signed: Option<Request>,
 }
 
@@ -35,19 +35,19 @@ struct Fork {
     /// The last reliable response had this number.
     rseq: Option<u32>,
     prack: Option<Prack>,
-    /// This is its answer in a 18x: a 2xx without one means the same (RFC 3261 §13.2.1).
+    /// Its answer in a 18x: a 2xx without one means the same (RFC 3261 §13.2.1).
     answer: Option<Bytes>,
     update: Option<Box<Update>>,
 }
 
-/// This is the last offer of a fork, and the session after our answer.
+/// The last offer of a fork, and the session after our answer.
 #[derive(Debug)]
 struct Update {
     offer: Offer,
     negotiation: Negotiation,
 }
 
-/// This is a PRACK that may be challenged.
+/// A PRACK that may be challenged.
 #[derive(Debug)]
 struct Prack {
     tx: ClientTx,

@@ -20,7 +20,7 @@ pub(crate) struct Inviting {
     pub(super) tx: ClientTx,
     pub(super) request: Request,
     addresses: VecDeque<SocketAddr>,
-    /// This counts how many challenges of this address were answered.
+    /// The number of challenges from this address that were answered.
     challenges: u8,
     /// We ask for this session timer.
     timer: Wish,

@@ -46,14 +46,14 @@ use crate::resources::{
 };
 use crate::route::may_leave;
 
-/// This limits the INVITEs to one address, not counting those that answer a challenge.
+/// Maximum number of INVITEs to one address, not counting those that answer a challenge.
 const INVITES_MAX: u32 = 4;
 
-/// This is a setup whose fields are checked.
+/// A validated `CallSetup`.
 #[derive(Debug)]
 struct Wanted {
     trunk: TrunkId,
-    /// This is the port that the trunk names, for the Request-URI.
+    /// The port that the trunk names, for the Request-URI.
     port: Option<u16>,
     from: Option<E164>,
     to: E164,
@@ -287,7 +287,7 @@ pub(crate) struct Preparing {
     wanted: Wanted,
     host: String,
     port: u16,
-    /// These are still to be tried. There are none before the host is looked up.
+    /// Addresses still to be tried. There are none before the host is looked up.
     addresses: VecDeque<SocketAddr>,
     deadline: Instant,
 }

@@ -29,7 +29,7 @@ struct Branch {
     request: Request,
     way: Reach,
     is_heard: bool,
-    /// This is the To tag of its early dialog.
+    /// The To tag of its early dialog.
     tag: Option<Text>,
     /// If it is still silent then, another way to its device takes its place.
     replace_at: Option<Instant>,

@@ -10,7 +10,7 @@ use super::Wanted;
 use crate::call::forward::{FORWARDS_MAX, read_number};
 use crate::call::{Turn, failover};
 
-/// These are the servers that a 3xx has named, best first.
+/// The servers that a 3xx has named, best first.
 #[derive(Debug)]
 pub(super) struct Servers {
     contacts: Vec<(SocketAddr, Uri)>,

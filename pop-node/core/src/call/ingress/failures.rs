@@ -11,7 +11,7 @@ use crate::call::{Half, State, Turn, cause, status};
 use crate::resources::{EndCause, Refusal, Resources};
 use crate::route::Candidate;
 
-/// This is the reason of a reject that is the program's own, and not its node's.
+/// The reason of a reject that comes from the program rather than from its node.
 const BY_PROGRAM: &str = "program";
 
 impl Hunt {

@@ -73,7 +73,7 @@ pub(crate) struct Hunt {
     pub(crate) offer: Option<Offer>,
     pub(crate) setup: CallSetup,
     pub(crate) candidates: VecDeque<Candidate>,
-    /// These candidates were passed over because the link to their POP is down.
+    /// Candidates skipped because the link to their POP is down.
     pub(crate) linkless: Vec<Candidate>,
     /// The first of those links must be up until then.
     pub(crate) link_limit: Option<Instant>,
@@ -85,7 +85,7 @@ pub(crate) struct Hunt {
     pub(crate) early: Early,
     /// Only a caller that acknowledges provisional responses has this.
     pub(crate) reliable: Option<Reliable>,
-    /// This is what the record says, and the caller is told, if no candidate is left.
+    /// The cause for the record and the status for the caller, if no candidate is left.
     pub(crate) failure: (EndCause, u16),
 }
 
@@ -372,7 +372,7 @@ impl Hunt {
         State::Talking(Box::new(session))
     }
 
-    /// This candidate is lost; the link is closed already.
+    /// Gives up the current candidate, whose link is already closed.
     fn fail_candidate(
         mut self: Box<Self>,
         cause: EndCause,

@@ -15,12 +15,12 @@ use crate::call::reinvite::{answer_description, full_offer};
 use crate::call::reliable::{Held, Reliable};
 use crate::call::{State, Turn, early, media};
 
-/// This says how far offer and answer with the caller have come.
+/// The progress of offer/answer with the caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Early {
     /// We have described nothing.
     Undescribed,
-    /// This is our answer, which later responses repeat (RFC 3261 §13.2.1).
+    /// Our answer, which later responses repeat (RFC 3261 §13.2.1).
     Answered(Bytes),
     /// Our offer is not answered yet.
     Offered,

@@ -14,7 +14,7 @@ use pop_sip::sip::Transport;
 use super::Leg;
 use crate::resources::{Handle, Resolved, Resources};
 
-/// This limits the addresses of a name that media is taken from.
+/// Maximum number of a host name's addresses from which media is accepted.
 const ADDRESSES_MAX: usize = 8;
 
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub(super) struct Lookup {
     query: u64,
     /// There are none until the query is answered. Media goes to the first.
     addresses: Vec<IpAddr>,
-    /// This holds all that was agreed on but the addresses.
+    /// The negotiated parameters, except for the addresses.
     params: LegParams,
 }
 

@@ -31,18 +31,18 @@ pub(crate) const SDP: &str = "application/sdp";
 pub(crate) struct Agreed {
     pub(crate) codec: Codec,
     pub(crate) telephone_event: bool,
-    /// This is the direction as we see it.
+    /// The direction as we see it.
     pub(crate) direction: Direction,
 }
 
-/// This is the media of the other half, as it told us.
+/// The media that the other half has announced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FarMedia {
-    /// This is what is between the halves.
+    /// The codec between the halves.
     pub(crate) codec: Codec,
     pub(crate) telephone_event: bool,
     pub(crate) send: StreamId,
-    /// These say how many milliseconds per packet it wants, and what it wants of Opus.
+    /// Its preferred packet time and Opus parameters.
     pub(crate) ptime_ms: u32,
     pub(crate) opus: Option<EncoderConfig>,
     /// Its peer takes comfort noise.
@@ -61,9 +61,9 @@ pub(crate) struct Leg {
 
 #[derive(Debug, Default)]
 pub(crate) struct Measurements {
-    /// This is the latest report, until the last one comes.
+    /// The latest report, until the final one arrives.
     pub(crate) quality: Option<Box<QualityReport>>,
-    /// These say what it received over time, and what came for it from another POP.
+    /// Timelines of what the leg received from its peer, and from another POP.
     pub(crate) timeline: Timeline,
     pub(crate) hop: Timeline,
     /// The leg has been on hold since then.
@@ -77,14 +77,14 @@ impl Measurements {
     }
 }
 
-/// This is what we have said of our media so far. Each fork of an INVITE goes on from the same offer.
+/// Our offer/answer state so far. Each fork of an INVITE goes on from the same offer.
 #[derive(Debug, Clone)]
 pub(super) struct Negotiation {
     session: LocalSession,
     pub(super) described: Option<Description>,
 }
 
-/// This limits the ports tried for one leg before its call is refused.
+/// Maximum number of ports tried for one leg before its call is refused.
 const PORT_TRIES: u32 = 8;
 
 #[derive(Debug)]
@@ -93,7 +93,7 @@ pub(crate) struct Opening {
     pub(crate) trunk: TrunkId,
     pub(crate) flow: Flow,
     pub(crate) call_id: Text,
-    /// This is our tag, if the dialog began at another POP.
+    /// Our tag, if the dialog began at another POP.
     pub(crate) tag: Option<Text>,
     /// The peer sends media here already, if that is no address of ours.
     pub(crate) media: Option<SocketAddr>,

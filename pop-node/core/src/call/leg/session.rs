@@ -27,27 +27,26 @@ pub(crate) struct MediaSession {
     pub(crate) treatment: Treatment,
     pub(crate) agreed: Option<Agreed>,
     pub(crate) remote: Option<RemoteMedia>,
-    /// This says why an answer of the peer was of no use.
+    /// Why the peer's answer was unusable.
     pub(crate) bad_answer: Option<NegotiationError>,
     pub(super) session: LocalSession,
-    /// This is one of our own ports; the session has another while the leg is `away`.
+    /// One of our own ports; the session has another while the leg is `away`.
     pub(super) port: u16,
     /// It has the addresses of the lost POP it was at before.
     pub(super) away: bool,
-    /// This is the peer's last description, for our heir. It is empty if there is none, or it could not use
-    /// it.
+    /// The peer's last description, for our heir. Empty if there is none, or the heir could not use it.
     pub(super) theirs: Bytes,
-    /// This is what our last offer or answer said.
+    /// The content of our last offer or answer.
     pub(super) described: Option<Description>,
     /// The last description named another POP or address, and none has named this one yet.
     pub(super) resumed: bool,
-    /// These are the codecs of the other party, by its last offer or answer.
+    /// The codecs of the other party, by its last offer or answer.
     pub(super) far_codecs: Vec<Codec>,
     pub(super) lookup: Option<Box<Lookup>>,
     pub(super) connected: Option<Far>,
-    /// These are the trunk's sources: its media may come from there.
+    /// The trunk's sources: its media may come from there.
     pub(super) sources: Vec<Block>,
-    /// This counts the media ports that another program had.
+    /// The number of media ports found in use by another program.
     pub(super) taken: u32,
 }
 

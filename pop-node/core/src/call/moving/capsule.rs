@@ -68,12 +68,12 @@ impl Name {
     }
 }
 
-/// This is a capsule that was read: all that is in it is valid.
+/// A parsed and validated capsule.
 #[derive(Debug, Clone)]
 pub(crate) struct RestoredHalf {
     pub(crate) name: Name,
     pub(crate) trunk: TrunkId,
-    /// This is the POP of the other half, if another.
+    /// The POP of the other half, if another.
     pub(crate) peer: Option<PopId>,
     pub(crate) guardians: Vec<(PopId, Epoch)>,
     /// It still has the Contact of the POP that it comes from.
@@ -83,12 +83,12 @@ pub(crate) struct RestoredHalf {
     pub(crate) remote: SocketAddr,
     /// The media between the halves uses this lane.
     pub(crate) lane: Lane,
-    /// This is what its POP's heir needs to go on in its place.
+    /// What the heir of its POP needs to resume it in place.
     pub(crate) place: Option<Place>,
     pub(crate) carried: Carried,
     pub(crate) described: Description,
     pub(crate) codec: Codec,
-    /// This is what the peer of the leg said it would do.
+    /// The direction that the leg's peer announced.
     pub(crate) direction: Direction,
     pub(crate) far: FarMedia,
     pub(crate) wish: Direction,
@@ -100,11 +100,11 @@ pub(crate) struct RestoredHalf {
     pub(crate) phone: Option<Box<PhoneLeg>>,
 }
 
-/// This is where a peer finds the half, and what it said of its own media: then it need not be told that the
-/// half has moved.
+/// The half's addresses and media description as its peer knows them, so that it can move without a
+/// re-INVITE.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Place {
-    /// This is our SIP address.
+    /// Our SIP address.
     pub(crate) sip: SocketAddr,
     /// We receive RTP here.
     pub(crate) media: SocketAddr,

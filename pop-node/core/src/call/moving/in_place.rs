@@ -17,10 +17,10 @@ use crate::call::{State, Turn};
 /// routers.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// This is a half that did not tell its peer.
+/// A half that was resumed without a re-INVITE.
 #[derive(Debug, Default)]
 pub(crate) struct InPlace {
-    /// This is what the peer said of its media, and the codec agreed on, until the port is ours.
+    /// The peer's media description and the negotiated codec, kept until the port is open.
     session: Option<(RemoteMedia, Codec)>,
     /// The peer's media comes here.
     heard: bool,

@@ -63,13 +63,13 @@ pub(crate) struct Move {
     aborted: bool,
     /// The offer was refused: the next one has all we could do.
     wide: bool,
-    /// This is what the peer said it would do, at the POP before.
+    /// The direction that the peer announced at the previous POP.
     direction: Direction,
     /// The POP before lives, and waits to hear how it went.
     pub(in crate::call) asked: bool,
     /// That POP waits only until then, because it does not reach the peer.
     pub(in crate::call) until: Option<Instant>,
-    /// These POPs would have taken the half.
+    /// The POPs that would have taken the half.
     guardians: Vec<(PopId, Epoch)>,
     /// The peer was re-INVITEd, and the other half has yet to hear where this one is.
     pub(in crate::call) followed: bool,
@@ -98,9 +98,9 @@ pub(crate) struct Arrival {
     pub(crate) last: bool,
     /// The peer answered with this; 200 means that it has followed.
     pub(crate) status: u16,
-    /// This counts from when the half was taken over.
+    /// Measured from when the half was taken over.
     pub(crate) took: Duration,
-    /// These POPs would have taken it after this one.
+    /// The POPs that would have taken it after this one.
     pub(crate) guardians: Vec<(PopId, Epoch)>,
 }
 
@@ -115,7 +115,7 @@ pub(crate) struct Taking {
     pub(crate) asked: bool,
     /// Its POP does not reach the peer, and ends the call then.
     pub(crate) until: Option<Instant>,
-    /// This is the POP of the other half, if that stays where it is.
+    /// The POP of the other half, if that stays where it is.
     pub(crate) far: Option<PopId>,
     /// It goes on there, without a word to the peer.
     pub(crate) place: Option<Place>,

@@ -1,9 +1,9 @@
 //! A peer that answers nothing here. Perhaps only our way to it is cut: before its call ends, the half is
 //! offered to its guardian (`takeover/rescue.rs`), which re-INVITEs the peer to its own address.
 //!
-//! This happens once for each half, so that no two POPs pass it to and fro. A peer that says that it knows no
-//! such call (481) has answered: that one ends at once. The limit is [`LAST_CHANCE`]; then the call ends as
-//! it would have without.
+//! Each half is rescued at most once, so that two POPs cannot pass it back and forth. A peer that says that
+//! it knows no such call (481) has answered: that one ends at once. The limit is [`LAST_CHANCE`]; then the
+//! call ends as it would have without.
 
 use proto::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ use crate::resources::EndCause;
 /// A guardian gets so long to re-INVITE the peer and to say how it went.
 pub(crate) const LAST_CHANCE: Duration = Duration::from_secs(10);
 
-/// This says whether another POP may try to reach the peer.
+/// Whether another POP may try to reach the peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::call) enum RescueAttempt {
     /// None was asked.

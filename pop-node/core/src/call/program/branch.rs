@@ -18,13 +18,13 @@ use crate::route::Candidate;
 
 #[derive(Debug)]
 pub(in crate::call) struct Branch {
-    /// This says which of the targets it is.
+    /// Its position among the targets.
     pub(in crate::call) index: u32,
     pub(in crate::call) call_id: CallId,
     pub(in crate::call) record: Record,
     pub(in crate::call) setup: CallSetup,
     pub(in crate::call) candidates: VecDeque<Candidate>,
-    /// These are tried last, because their trunks are down.
+    /// Candidates tried last, because their trunks are down.
     pub(in crate::call) down: VecDeque<Candidate>,
     pub(in crate::call) forwards: Forwards,
     /// Without one, the branch has failed.

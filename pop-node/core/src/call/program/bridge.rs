@@ -15,7 +15,7 @@ use crate::call::session::Session;
 use crate::call::{Input, LinkInput, Name, Side, Turn, cause};
 use crate::resources::{EndCause, Link, Record, Which};
 
-/// This is the call that has the program.
+/// The call that owns the program.
 #[derive(Debug, Clone)]
 pub(super) struct Parent {
     pub(super) name: Name,

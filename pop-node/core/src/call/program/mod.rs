@@ -42,17 +42,17 @@ const RETRY: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProgramSummary {
-    /// This is the id that the program knows. A call that it dials has another.
+    /// The id that the program knows. A call that it dials has another.
     pub call_id: CallId,
     pub app: String,
-    /// This is empty before the first verb.
+    /// Empty before the first verb.
     pub verb: String,
     pub since: Instant,
-    /// This is `None` while another node is looked for.
+    /// `None` during the search for another node.
     pub node: Option<PopId>,
 }
 
-/// This is the part of a program that outlives its POP.
+/// The part of a program that outlives its POP.
 #[derive(Debug, Clone)]
 struct Kept {
     app: String,
@@ -63,7 +63,7 @@ struct Kept {
     taps_began: Vec<Instant>,
     caller: Caller,
     max_forwards: u32,
-    /// This is set while the half is bridged.
+    /// Set while the half is bridged.
     parent: Option<Parent>,
 }
 
@@ -72,7 +72,7 @@ pub(crate) struct Program {
     kept: Kept,
     node: Node,
     ringing: Option<Ringing>,
-    /// This says when and why the callee went, if the half is still bridged in name.
+    /// When and why the callee left, if the half is still nominally bridged.
     parted: Option<(Instant, EndCause)>,
     are_taps_due: bool,
     deadline: Option<Instant>,

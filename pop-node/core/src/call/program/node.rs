@@ -20,14 +20,14 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
 pub(super) struct Node {
-    /// This one ran the program last, and may still have a bot's socket.
+    /// The node that last ran the program; it may still have a bot's socket.
     pub(super) id: PopId,
     /// The link and its media wait here while the peer does not hear the node.
     pub(super) aside: Option<Link>,
     pub(super) far: Option<FarMedia>,
     pub(super) receive: StreamId,
     answer_by: Option<Instant>,
-    /// These were asked in this round of the search.
+    /// The nodes tried in this round of the search.
     tried: Vec<PopId>,
     next_round: Instant,
 }

@@ -31,7 +31,7 @@ use crate::resources::{EndCause, Handle, Refusal, Resources};
 /// An UPDATE must be answered before its client gives up (Timer F, RFC 3261 §17.1.2.2).
 const UPDATE_LIMIT: Duration = Duration::from_secs(25);
 
-/// This is the one exchange that may run.
+/// The offer/answer exchange in progress; there is at most one.
 #[derive(Debug)]
 pub(crate) enum Exchange {
     Idle,
@@ -56,7 +56,7 @@ pub(crate) enum Exchange {
     },
 }
 
-/// This says what to do with the other half's answer.
+/// What to do with the other half's answer.
 #[derive(Debug)]
 pub(crate) enum Then {
     /// Answer the near peer's INVITE.
@@ -67,7 +67,7 @@ pub(crate) enum Then {
     Undo,
 }
 
-/// This is an INVITE of the near peer.
+/// An INVITE of the near peer.
 #[derive(Debug, Clone)]
 struct Asked {
     tx: ServerTx,
@@ -81,12 +81,12 @@ pub(crate) struct Pending {
     remote: RemoteMedia,
 }
 
-/// This is an INVITE of ours and the update that it is for. A refresh has no update.
+/// An INVITE of ours and the update that it is for. A refresh has no update.
 #[derive(Debug)]
 pub(crate) struct Draft {
     request: Request,
     media: Option<Media>,
-    /// This counts how often it was sent again, with credentials or a longer interval.
+    /// How often it was resent, with credentials or a longer interval.
     retries: u8,
     /// It was sent over a new connection already.
     moved: bool,

@@ -6,7 +6,7 @@
 use super::*;
 
 const TRIES_MAX: u8 = 3;
-/// This leaves room for a re-INVITE of the peer that crossed ours (RFC 3261 §14.1).
+/// Long enough for a re-INVITE of the peer that crossed ours (RFC 3261 §14.1).
 const RETRY: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Copy)]

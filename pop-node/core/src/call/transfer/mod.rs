@@ -56,7 +56,7 @@ pub(crate) struct Transfer {
     /// The transferor hung up then, without waiting for the outcome.
     deserted: Option<(Instant, CallBye)>,
     resume: Option<Resume>,
-    /// This becomes `kept` when the transferor leaves, and its record with it.
+    /// Becomes `kept` when the transferor leaves and takes its record along.
     planned: Option<Box<KeptLeg>>,
     kept: Option<KeptLeg>,
 }

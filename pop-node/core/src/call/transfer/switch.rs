@@ -12,10 +12,10 @@ use crate::call::{Name, Turn};
 use crate::resources::{EndCause, Link, Record};
 
 const RESUMES_MAX: u8 = 3;
-/// This leaves room for a re-INVITE of the peer that crossed ours (RFC 3261 §14.1).
+/// Long enough for a re-INVITE of the peer that crossed ours (RFC 3261 §14.1).
 const RESUME_AGAIN: Duration = Duration::from_secs(2);
 
-/// This is what the half is in the new call.
+/// The half's identity in the new call.
 pub(super) struct Successor {
     pub(super) name: Name,
     pub(super) record: Record,

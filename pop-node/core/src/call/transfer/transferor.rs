@@ -20,7 +20,7 @@ const REFER_SUB: &str = "Refer-Sub";
 
 #[derive(Debug)]
 pub(super) struct Referral {
-    /// This is `None` once the REFER has its response.
+    /// `None` once the REFER is answered.
     tx: Option<ServerTx>,
     request: Request,
     search: Option<Search>,

@@ -9,9 +9,9 @@ use super::world::World;
 use super::{numbers, script};
 use crate::view::ViewUpdate;
 
-/// This call goes by Bob at the caller's POP, then by Carol at another.
+/// A call routed to Bob at the caller's POP, then to Carol at another.
 pub(super) const NEAR: &str = "alice calls +442079460000 pcmu";
-/// This call goes by Carol, then by Bob.
+/// A call routed to Carol, then to Bob.
 pub(super) const FAR: &str = "alice calls +6561234567 pcmu | wait 50ms";
 
 pub(super) struct Story(pub(super) World);

@@ -59,7 +59,7 @@ fn the_next_server_of_a_trunk_may_be_of_the_other_family() {
     assert!(world.pops.values().all(|pop| pop.is_idle()), "{}", world.trace);
 }
 
-/// This is a call of Ivan to another POP.
+/// A call of Ivan to another POP.
 const ABROAD: &str = "ivan calls +6561234567 pcmu\nwait 50ms\ncarol answers pcmu\nwait 50ms\n\
                       ivan acks\nwait 1s\ndies fra1\nlost fra1\n";
 

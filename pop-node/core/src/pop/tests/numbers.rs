@@ -37,7 +37,7 @@ pub(super) const NAMES: [(&str, &str, &[&str], &str); 14] = [
     ("mallory", "10.0.0.66", &[], ""),
 ];
 
-/// These are the POPs and their regions; the last has no trunk of its own.
+/// The POPs and their regions; the last has no trunk of its own.
 pub(super) const POPS: [(&str, &str); 3] = [("fra1", "eu"), ("sin1", "as"), ("iad1", "us")];
 
 fn credentials(name: &str) -> DigestCredentials {

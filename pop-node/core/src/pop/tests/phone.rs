@@ -23,26 +23,26 @@ pub(super) struct Phone {
     pub(super) media: IpAddr,
     /// It writes this instead of its media address.
     pub(super) media_host: Option<String>,
-    /// This says where the POP wants media, by its last description.
+    /// Where the POP wants media, by its last description.
     pub(super) told: Option<SocketAddr>,
     pub(super) pop: SocketAddr,
-    /// This is set if it speaks TCP.
+    /// Set if it uses TCP.
     pub(super) connection: Option<u64>,
     /// The POP last sent on this flow.
     pub(super) heard_on: Option<Flow>,
     sent: u32,
-    /// This is the version of the last description it sent.
+    /// The version of the last description it sent.
     version: u32,
     dialog: Option<Dialog>,
-    /// These are the last INVITE it sent, and its last response.
+    /// The last INVITE it sent, and its last response.
     invite: Option<Request>,
     pub(super) response: Option<Response>,
-    /// These are the last INVITE and other request it received.
+    /// The last INVITE and other request it received.
     invited: Option<Request>,
     request: Option<Request>,
-    /// This holds all requests it received.
+    /// All requests it received.
     pub(super) requests: Vec<Request>,
-    /// These are the headers it adds to INVITE, UPDATE and what it answers to any request.
+    /// The headers it adds to INVITE, UPDATE and what it answers to any request.
     pub(super) extra: Vec<(HeaderName, String)>,
 }
 

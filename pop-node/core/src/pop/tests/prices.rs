@@ -12,7 +12,7 @@ use crate::resources::{Cdr, CdrRole, Refusal};
 use crate::route::tests::{list, rate};
 use crate::view::ViewUpdate;
 
-/// This is written as Alice dials it in Switzerland.
+/// As Alice dials it in Switzerland.
 const LONDON: &str = "00442079460123";
 
 /// London is reached by Bob at fra1, and for these prices by Carol at sin1.

@@ -9,7 +9,7 @@ use super::world::{World, known};
 use crate::fixtures::point;
 use crate::resources::LinkState;
 
-/// This is longer than any timer of ours but the ring limit.
+/// Longer than any timer of ours except the ring limit.
 const LONG: Duration = Duration::from_secs(60);
 
 /// Plays a script, then waits until all must be over, and checks that nothing is left.

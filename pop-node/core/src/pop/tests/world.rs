@@ -27,7 +27,7 @@ use crate::view::ViewUpdate;
 /// One way between POPs takes this long.
 const LATENCY: Duration = Duration::from_millis(10);
 
-/// These are the addresses of the POPs, with their seeds.
+/// The addresses of the POPs, with their seeds.
 const ADDRESSES: [(&str, u64); 3] = [("127.0.1.1", 1), ("127.0.2.1", 2), ("127.0.3.1", 3)];
 
 pub(super) struct World {
@@ -36,24 +36,24 @@ pub(super) struct World {
     pub(super) phones: BTreeMap<String, Phone>,
     pub(super) cdrs: Vec<Cdr>,
     pub(super) nodes: Nodes,
-    /// These phones register, from behind a router.
+    /// Phones that register from behind a router.
     pub(super) routers: BTreeMap<String, super::registrar::Router>,
-    /// This says whom each open leg hears.
+    /// Whom each open leg hears.
     pub(super) joined: BTreeMap<(PopId, proto::id::LegId), Far>,
-    /// This holds the leg that was set last at each POP.
+    /// The leg that was set last at each POP.
     pub(super) legs: BTreeMap<PopId, (proto::id::LegId, pop_media::media::LegParams)>,
     /// Log lines are in the trace, too.
     pub(super) tells_log: bool,
     pub(super) trace: String,
-    /// These are the media ports that another program has, at all POPs.
+    /// The media ports that another program has, at all POPs.
     pub(super) taken: BTreeSet<u16>,
-    /// These POPs say nothing more over their links.
+    /// POPs that no longer send on their links.
     pub(super) mute: BTreeSet<PopId>,
-    /// These POPs have no route to a phone.
+    /// POPs that have no route to a phone.
     pub(super) cut: BTreeSet<(PopId, String)>,
     /// The processes of these POPs are dead, or stopped.
     pub(super) dead: BTreeSet<PopId>,
-    /// These are the addresses of lost POPs that others have, and that of one more POP.
+    /// The addresses of lost POPs that others have, and that of one more POP.
     inherited: BTreeMap<IpAddr, PopId>,
     /// Capsules are in the trace, too.
     pub(super) tells_guarding: bool,

@@ -45,7 +45,7 @@ pub(super) enum Awaited {
     Response(ClientTx),
 }
 
-/// This is a REGISTER that waits for its response.
+/// A REGISTER that waits for its response.
 #[derive(Debug)]
 struct Exchange {
     ask: Ask,
@@ -60,9 +60,9 @@ struct Round {
     query: Option<u64>,
     sent: Option<(ClientTx, Box<Exchange>)>,
     untried: VecDeque<SocketAddr>,
-    /// These bindings are still to be removed. It is `None` until the registrar has listed any.
+    /// Bindings still to be removed. `None` until the registrar has listed any.
     stale: Option<Vec<Uri>>,
-    /// This stands unless the list of bindings explains it.
+    /// The refusal to report, unless the list of bindings explains it.
     refusal: Option<Response>,
     has_lengthened: bool,
 }
@@ -80,7 +80,7 @@ pub(super) struct Client {
     /// The copy outlives the trunk, for the removal of its binding.
     trunk: Trunk,
     registrant: Option<PopId>,
-    /// These are the epochs of the trunk's living POPs. One that returns may have registered meanwhile.
+    /// The epochs of the trunk's living POPs. One that returns may have registered meanwhile.
     epochs: Vec<u64>,
     call_id: Text,
     cseq: u32,

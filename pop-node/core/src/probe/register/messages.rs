@@ -9,7 +9,7 @@ use proto::profile::register::{Account, EXPIRES_MAX};
 use crate::resources::Resources;
 use crate::resources::registrars::{LINE, line_mark, mark_of};
 
-/// This is what one REGISTER asks for.
+/// The operation that one REGISTER requests.
 #[derive(Debug, Clone)]
 pub(super) enum Ask {
     /// It makes or refreshes our binding for so many seconds.

@@ -47,11 +47,11 @@ impl RegistrationState {
     }
 }
 
-/// This is what one POP knows of the registration of a trunk at its carrier.
+/// What one POP knows of the registration of a trunk at its carrier.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Registration {
     pub state: RegistrationState,
-    /// This tells an operator more: where, how long, or why not.
+    /// Details for an operator: where, how long, or why not.
     pub finding: String,
 }
 

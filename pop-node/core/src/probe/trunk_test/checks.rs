@@ -35,24 +35,24 @@ impl Grade {
 
 #[derive(Debug, Clone)]
 pub struct Check {
-    /// This is `dns`, `tls`, `options`, `codecs`, `nat` or `auth`.
+    /// `dns`, `tls`, `options`, `codecs`, `nat` or `auth`.
     pub topic: &'static str,
     pub grade: Grade,
-    /// This says what was found, and for a warning what to do.
+    /// What was found, and for a warning what to do.
     pub finding: String,
 }
 
-/// This holds the facts that only checks need.
+/// Observations that only the checks need.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Seen {
-    /// This is what the host's name resolved to.
+    /// What the host's name resolved to.
     pub(super) addresses: Vec<SocketAddr>,
     /// An outcome is `None` while its ping is under way.
     pub(super) pings: BTreeMap<SocketAddr, Option<Result<u16, Fault>>>,
-    /// These say where the peer's media came from, and where its description has it.
+    /// Where the peer's media came from, and the address in its description.
     pub(super) media_source: Option<SocketAddr>,
     media_described: Option<SocketAddr>,
-    /// These are our address as our Via has it, and as the peer saw it (RFC 3581).
+    /// Our address as our Via has it, and as the peer saw it (RFC 3581).
     sent_by: Option<IpAddr>,
     received: Option<IpAddr>,
     contact: Option<IpAddr>,

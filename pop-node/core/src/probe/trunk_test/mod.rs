@@ -42,7 +42,7 @@ const KEPT: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Clone)]
 pub struct TestOrder {
-    /// This is the trunk as the control plane has it now.
+    /// The trunk as the control plane has it now.
     pub trunk: Trunk,
     pub to: E164,
     /// The call is anonymous without it.
@@ -58,7 +58,7 @@ pub enum TestState {
     Done(Box<TestReport>),
 }
 
-/// This says why there is no such test.
+/// Why a test cannot be started or found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TestRefusal {
     #[error("that may be an emergency number: a test calls ordinary numbers only")]
@@ -93,7 +93,7 @@ struct Test {
     report: TestReport,
 }
 
-/// This holds the tests of the last minutes.
+/// The tests of the last few minutes.
 #[derive(Debug, Default)]
 pub(crate) struct Tests(Vec<Test>);
 

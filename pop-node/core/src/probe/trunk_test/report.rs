@@ -24,34 +24,34 @@ pub struct TestReport {
     pub pop: PopId,
     /// The record has the same id; `None` if the POP placed no call.
     pub call_id: Option<CallId>,
-    /// This says why the POP itself refused or ended the call, by the name in metrics and records.
+    /// Why the POP itself refused or ended the call, by the name in metrics and records.
     pub hindrance: Option<String>,
-    /// This says why the host has no address.
+    /// Why the host has no address.
     pub unresolved: Option<ResolveError>,
     /// The last INVITE went this way.
     pub flow: Option<Flow>,
     /// An INVITE could not be sent, or its connection failed.
     pub unreachable: bool,
-    /// This is the last response to an INVITE: its status, and the carrier's words for it.
+    /// The last response to an INVITE: its status and reason phrase.
     pub response: Option<(u16, String)>,
     /// The carrier asked for credentials.
     pub challenged: bool,
-    /// This says why its session description was of no use.
+    /// Why its session description was unusable.
     pub bad_answer: Option<NegotiationError>,
-    /// This counts from the beginning of the test.
+    /// Measured from the start of the test.
     pub answered_after: Option<Duration>,
     /// The call ended before the test hung up.
     pub hung_up: bool,
-    /// This says what its audio was.
+    /// The audio that was received.
     pub heard: Option<Heard>,
-    /// This says how its packets came.
+    /// The quality of the received packets.
     pub quality: Option<Box<QualityReport>>,
-    /// This is the TLS handshake in words: what was agreed on, or what is wrong and the fix.
+    /// A description of the TLS handshake: what was negotiated, or the problem and its fix.
     pub handshake: Option<Result<String, String>>,
     pub(super) seen: Seen,
 }
 
-/// This says whether a trunk works, or the first thing that is wrong with it.
+/// Whether a trunk works, or the first thing that is wrong with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TestVerdict {
     /// The call was answered, and sound came.

@@ -46,13 +46,13 @@ impl Phones {
     }
 }
 
-/// This is one way to a device.
+/// One flow to a device.
 #[derive(Debug, Clone)]
 pub(crate) struct Reach {
     pub(crate) account: TrunkId,
     pub(crate) device: u64,
     pub(crate) token: u64,
-    /// This other POP relays what is sent on the flow.
+    /// The other POP that relays what is sent on the flow.
     pub(crate) holder: Option<PopId>,
     pub(crate) flow: Flow,
     pub(crate) target: Uri,

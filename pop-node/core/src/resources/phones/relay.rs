@@ -17,7 +17,7 @@ use proto::time::{Duration, Instant};
 
 use crate::resources::{CallStream, Link, Refusal, Resources};
 
-/// This parameter of our Via and Contact names the POP that has the transaction or the dialog.
+/// The parameter of our Via and Contact that names the POP with the transaction or dialog.
 pub(crate) const POP_PARAM: &str = "pop";
 /// What is sent on this connection is lost. A half has it while no way to its phone is known.
 pub(crate) const NO_WAY: u64 = u64::MAX;
@@ -47,7 +47,7 @@ pub(crate) struct Relay {
     streams: BTreeMap<PopId, CallStream>,
     batches: BTreeMap<PopId, Batch>,
     pub(crate) flush_at: Option<Instant>,
-    /// These POPs may have missed what they were told.
+    /// POPs that may have missed updates.
     pub(crate) interrupted: BTreeSet<PopId>,
 }
 

@@ -10,7 +10,7 @@ use proto::time::{Instant, earlier};
 /// Deadlines are rounded up to this many milliseconds, so that one wake-up serves many phones.
 const GRAIN_MS: u64 = 50;
 
-/// This is one registration of a device (RFC 3261 §10).
+/// One registration of a device (RFC 3261 §10).
 #[derive(Debug, Clone)]
 pub(crate) struct Binding {
     /// `None` means that the flow is ours.
@@ -21,7 +21,7 @@ pub(crate) struct Binding {
     pub(crate) device: u64,
     /// A device has one binding for each of these (RFC 5626 §4.2); 0 means that it names none.
     pub(crate) reg_id: u32,
-    /// This is a hash of the Call-ID of its REGISTER.
+    /// A hash of the Call-ID of its REGISTER.
     pub(crate) series: u64,
     pub(crate) cseq: u32,
     pub(crate) contact: NameAddr,
@@ -35,7 +35,7 @@ pub(crate) struct Binding {
     /// The device of a copy has answered a keep-alive to us on this flow.
     pub(crate) standby: Option<Flow>,
     pub(crate) keep_alive_at: Instant,
-    /// This is a hash of what the account asked of devices when this POP first knew both.
+    /// A hash of the account's requirements for devices when this POP first knew both.
     pub(crate) terms: Option<u64>,
     /// Its connection has ended. It is kept so that the device is recognised when it comes back.
     pub(crate) is_closed: bool,
@@ -47,7 +47,7 @@ pub(crate) struct Holder {
     pub(crate) epoch: Epoch,
 }
 
-/// This is the POP where a binding was made, and the device's address as seen there.
+/// The POP where a binding was made, and the device's address as seen there.
 #[derive(Debug, Clone)]
 pub(crate) struct Origin {
     pub(crate) pop: PopId,
@@ -73,9 +73,9 @@ impl Binding {
 pub(crate) struct Account {
     /// Each holder has at most `DEVICES_MAX`.
     pub(crate) bindings: Vec<Binding>,
-    /// These POPs know our bindings as they are.
+    /// POPs whose copies of our bindings are current.
     pub(crate) told: Vec<PopId>,
-    /// These POPs are told like homes, each until its time.
+    /// POPs that get the same updates as homes, each with its expiry.
     pub(crate) watchers: BTreeMap<PopId, Instant>,
     /// What we hold has changed since others were told.
     pub(crate) has_news: bool,
@@ -118,7 +118,7 @@ impl Account {
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     accounts: BTreeMap<TrunkId, Account>,
-    /// These are the addresses of the bindings that we hold. A PBX may register many accounts from one.
+    /// The addresses of the bindings that we hold. A PBX may register many accounts from one.
     sources: BTreeMap<SocketAddr, BTreeSet<TrunkId>>,
     deadlines: BTreeSet<(Instant, TrunkId)>,
     held: usize,

@@ -13,12 +13,12 @@ use proto::time::Instant;
 
 use crate::resources::{Details, Refusal};
 
-/// This says whom a call was for. Printed, it is redacted.
+/// The called party. Redacted when printed.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Called {
-    /// This is a number, or a short code with its country.
+    /// A number, or a short code with its country.
     Number(E164),
-    /// This is what was dialled and could not be read as either; such a call is refused.
+    /// Dialled text that is neither; such a call is refused.
     Unread(String),
 }
 
@@ -57,7 +57,7 @@ impl fmt::Debug for Called {
     }
 }
 
-/// This says which part of the call this POP had.
+/// Which part of the call this POP had.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CdrRole {
     /// It left here; it came in elsewhere.
@@ -88,13 +88,13 @@ pub enum EndCause {
     NoRoute,
     /// The POP that had the leg was lost, and the peer did not follow to another one.
     NotMoved,
-    /// This POP or the trunk has as many calls as it takes, or no media port is free.
+    /// The POP or the trunk is at its call limit, or no media port is free.
     Overload,
     /// The other POP ended it for a reason of its own; the status says more.
     PeerEnded,
     /// Nobody answered in time.
     RingTimeout,
-    /// This POP did not admit it.
+    /// Not admitted by this POP.
     Refused(Refusal),
     /// It was refused by the callee, or by the carrier of the last candidate.
     Rejected,
@@ -102,7 +102,7 @@ pub enum EndCause {
     PeerVanished,
     /// The peer should have refreshed the session and did not (RFC 4028 §10).
     SessionExpired,
-    /// This POP was shut down.
+    /// The POP was shut down.
     Shutdown,
     /// The POP that had the leg was lost, and an operator ended what waited to be re-INVITEd.
     TakeoverAborted,
@@ -181,21 +181,21 @@ impl EndCause {
     }
 }
 
-/// This is what is known of a call when it is over. Times are on the POP's own clock.
+/// The record of a finished call. Times are on the POP's own clock.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Cdr {
-    /// This is the same at each POP.
+    /// The same at each POP.
     pub call_id: CallId,
     pub pop: PopId,
     pub role: CdrRole,
     /// An anonymous caller has none.
     pub from: Option<E164>,
     pub to: Called,
-    /// This is set if the call came in here.
+    /// Set if the call came in here.
     pub trunk_in: Option<TrunkId>,
     /// The call left by this trunk, or tried it last.
     pub trunk_out: Option<TrunkId>,
-    /// This is the POP with the other half, if another.
+    /// The POP with the other half, if another.
     pub peer: Option<PopId>,
     /// The INVITE or setup came then.
     pub started: Instant,
@@ -209,35 +209,35 @@ pub struct Cdr {
     pub status: u16,
     /// So many candidates were tried.
     pub attempts: u32,
-    /// This is the POP that had a half of the call before this one took it over.
+    /// The POP that had a half of the call before this one took it over.
     pub moved_from: Option<PopId>,
-    /// This is the codec towards the caller (for `Egress`: of the overlay).
+    /// The codec towards the caller (for `Egress`: of the overlay).
     pub codec_in: Option<Codec>,
-    /// This is the codec towards the callee (for `Ingress`: of the overlay).
+    /// The codec towards the callee (for `Ingress`: of the overlay).
     pub codec_out: Option<Codec>,
-    /// This is what the leg to the caller received.
+    /// What the leg to the caller received.
     pub quality_in: Option<QualityReport>,
-    /// This is what the leg to the callee received; of one at another POP, what that said last.
+    /// What the leg to the callee received; for a leg at another POP, its last report.
     pub quality_out: Option<QualityReport>,
     pub details: Details,
 }
 
-/// This is the record while the call lives.
+/// The record of a call in progress.
 #[derive(Debug, Clone)]
 pub(crate) struct Record {
     pub(crate) from: Option<E164>,
     pub(crate) to: E164,
     pub(crate) trunk_in: Option<TrunkId>,
     pub(crate) trunk_out: Option<TrunkId>,
-    /// This is the POP of the other half, if another.
+    /// The POP of the other half, if another.
     pub(crate) peer: Option<PopId>,
     pub(crate) started: Instant,
     pub(crate) ringing: Option<Instant>,
     pub(crate) answered: Option<Instant>,
     pub(crate) attempts: u32,
-    /// This is the POP that had this half before.
+    /// The POP that had this half before.
     pub(crate) moved_from: Option<PopId>,
-    /// This is the POP that had the other half before it came here.
+    /// The POP that had the other half before it came here.
     pub(crate) other_from: Option<PopId>,
     pub(crate) details: Details,
 }

@@ -23,23 +23,23 @@ const RATED_FROM: Duration = Duration::from_secs(5);
 /// For the side where the call left, these are the details of the last attempt.
 #[derive(Clone, Default, PartialEq)]
 pub struct Details {
-    /// This describes the caller's INVITE.
+    /// The caller's INVITE.
     pub side_in: Option<SipSide>,
-    /// This describes our INVITE.
+    /// Our INVITE.
     pub side_out: Option<SipSide>,
-    /// This is what `trunk_out` charged when the call began.
+    /// What `trunk_out` charged when the call began.
     pub rate: Option<CallRate>,
-    /// This is the cause that a peer gave.
+    /// The cause that a peer gave.
     pub q850: Option<u8>,
     /// The caller asked not to be shown.
     pub withheld: bool,
-    /// This is the app that answered or placed the call.
+    /// The app that answered or placed the call.
     pub app: Option<String>,
-    /// This is the call whose program dialled this one.
+    /// The call whose program dialled this one.
     pub parent: Option<CallId>,
-    /// This trunk transferred or forwarded the call to its callee.
+    /// The trunk that transferred or forwarded the call to its callee.
     pub diverted_by: Option<proto::id::TrunkId>,
-    /// This is the call that ended by the transfer which began this one.
+    /// The call that ended by the transfer which began this one.
     pub transferred_from: Option<CallId>,
 }
 

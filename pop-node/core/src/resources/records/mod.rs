@@ -46,7 +46,7 @@ pub(crate) struct Records {
     legs: BTreeMap<LegId, u64>,
     deadlines: BTreeSet<(Instant, u64)>,
     ready: Vec<Cdr>,
-    /// This counts the refusals since `minute` began: by trunk, cause, and whether a short code was called.
+    /// Refusals since `minute` began: by trunk, cause, and whether a short code was called.
     refusals: BTreeMap<(Option<TrunkId>, EndCause, bool), u32>,
     minute: Instant,
     pub(crate) past: Past,

@@ -8,27 +8,27 @@ use proto::time::Instant;
 
 use crate::resources::{EndCause, Which};
 
-/// This many answered calls are kept; the oldest goes first. They take 19 MB at most: two legs a call, each
-/// with a report of 1.3 KB and twice 61 points of 64 bytes. Calls of three minutes take a third of that.
+/// Maximum number of answered calls kept; the oldest goes first. They take 19 MB at most: two legs a call,
+/// each with a report of 1.3 KB and twice 61 points of 64 bytes. Calls of three minutes take a third of that.
 const CALLS_MAX: usize = 1_000;
 
-/// This is what a leg of a call received, from its beginning until now.
+/// What a leg of a call received, from its beginning until now.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LegTimeline {
     pub which: Which,
     /// Its points cover 5 s or more.
     pub timeline: Timeline,
-    /// This is the timeline of what came for it from another POP.
+    /// The timeline of what came for it from another POP.
     pub hop: Timeline,
     pub quality: Option<QualityReport>,
 }
 
-/// This says how a call sounds, or sounded.
+/// The audio quality of a call over time.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct CallTimeline {
-    /// This says when it was over, and why.
+    /// When it was over, and why.
     pub ended: Option<(Instant, EndCause)>,
-    /// These are its legs at this POP, that of the caller first.
+    /// Its legs at this POP, that of the caller first.
     pub legs: Vec<LegTimeline>,
 }
 

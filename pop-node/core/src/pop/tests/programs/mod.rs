@@ -31,7 +31,7 @@ const STREAM: u32 = 7_777;
 
 #[derive(Default)]
 pub(super) struct Nodes {
-    /// This is the node that was set up last, and its stream.
+    /// The node that was set up last, and its stream.
     running: Option<(PopId, CallStream)>,
     setups: Vec<CallSetup>,
     outcome: Option<CallOutcome>,
@@ -122,7 +122,7 @@ impl World {
 
 struct Story {
     world: World,
-    /// This says how many of its requests each phone has looked at.
+    /// How many of its requests each phone has looked at.
     seen: BTreeMap<String, usize>,
     hung_up: BTreeSet<String>,
 }

@@ -116,7 +116,7 @@ struct Noise {
     seed: u64,
     dice: Dice,
     written: u32,
-    /// This tells of each damaged message its kind, and whether it was let in.
+    /// The kind of each damaged message, and whether it was accepted.
     outcomes: Vec<(&'static str, bool)>,
 }
 
