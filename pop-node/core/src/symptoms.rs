@@ -114,7 +114,7 @@ impl TrunkSymptoms {
         let seen = self.seen.entry(symptom).or_default();
         seen.cases.truncate(CASES_MAX - 1);
         seen.cases.push(case);
-        seen.count = seen.count + 1;
+        seen.count += 1;
         seen.calls_since = 0;
         seen.evidence = evidence;
     }

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use pop_core::caller::{Introduction, identify};
+use pop_core::caller::{CallerPresentation, identify};
 use pop_sip::sip::{
     Config, Endpoint, Event, Flow, MAX_MESSAGE_BYTES, Message, Request, Response, Transport, parse,
 };
@@ -55,6 +55,6 @@ fn pass_caller_on(mut request: Request) {
     let found = identify(&mut request, &trunk);
     let called = proto::e164::E164::parse_called("+49112").unwrap();
     let number = found.number.as_ref();
-    Introduction { caller: &found.caller, number, called: &called, trunk: &trunk }
+    CallerPresentation { caller: &found.caller, number, called: &called, trunk: &trunk }
         .write(&mut request);
 }

@@ -1,4 +1,4 @@
-//! What is believed of a source address, which anybody can write into a datagram.
+//! Checks against spoofed source addresses, which anybody can put into a datagram.
 
 use std::net::IpAddr;
 
@@ -18,11 +18,11 @@ fn calls_from(view: &View, trunk: &TrunkId, source: IpAddr) -> bool {
 
 /// A carrier's cluster may respond from any address of the trunk that was asked. Its host counts too,
 /// because a request inside a call goes to the Contact, which may be another address of that machine.
-pub(crate) fn speaks_for(view: &View, source: IpAddr, asked: &Flow) -> bool {
+pub(crate) fn speaks_for(view: &View, source: IpAddr, dialog_flow: &Flow) -> bool {
     let is_asked = |trunk: &TrunkId| {
-        TrunkTag::of(trunk) == asked.trunk || calls_from(view, trunk, asked.remote.ip())
+        TrunkTag::of(trunk) == dialog_flow.trunk || calls_from(view, trunk, dialog_flow.remote.ip())
     };
-    let host = view.tagged(asked.trunk).and_then(|trunk| trunk.host.parse::<IpAddr>().ok());
+    let host = view.tagged(dialog_flow.trunk).and_then(|trunk| trunk.host.parse::<IpAddr>().ok());
     host == Some(source.to_canonical()) || view.acl().trunks(source).flatten().any(is_asked)
 }
 

@@ -1,9 +1,9 @@
-//! Which trunk a call comes from.
+//! Matches an incoming call to its trunk.
 //!
-//! Of the trunks that have its source address and whose conditions it meets, the longest block wins,
-//! then most conditions, the longest prefix of To, the user of its credentials, and the first name.
-//! Trunks that register also have the addresses of their registrars: before all others if the call is for
-//! their Contact, else after them.
+//! Among the trunks that list its source address and whose conditions it meets, the longest block wins, then
+//! the most conditions, the longest prefix of To, the user of its credentials, and the first name. Trunks
+//! that register also match their registrars' addresses: before all others if the call is for their Contact,
+//! otherwise after them.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -91,12 +91,13 @@ impl Caller<'_> {
         let is_port = |wanted: u32, port: u16| wanted == 0 || wanted == u32::from(port);
         let is_at =
             |hosts, address: Option<NameAddr>| address.is_some_and(|a| lists(hosts, &a.uri.host));
-        let asked = self.tls.and_then(|peer| peer.server_name.as_deref()).unwrap_or_default();
+        let requested_name =
+            self.tls.and_then(|peer| peer.server_name.as_deref()).unwrap_or_default();
         is_port(wanted.port, self.flow.local.port())
             && is_port(wanted.source_port, self.flow.remote.port())
             && (wanted.to_domains.is_empty() || is_at(&wanted.to_domains, headers.to()))
             && (wanted.from_domains.is_empty() || is_at(&wanted.from_domains, headers.from()))
-            && (wanted.tls_names.is_empty() || lists(&wanted.tls_names, asked))
+            && (wanted.tls_names.is_empty() || lists(&wanted.tls_names, requested_name))
     }
 
     fn is_secure_enough(&self, id: &TrunkId, trunk: &Trunk) -> bool {

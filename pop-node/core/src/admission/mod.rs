@@ -1,12 +1,11 @@
-//! Whether an INVITE becomes a call, and its typed refusal if not.
+//! Admission of an INVITE as a call, or its refusal with a typed reason.
 //!
-//! The order is: who is it (source, digest), is it a call (body, number), may it be one now (limits), is
-//! there a way (route). Every refusal leaves a record, except 401 and 422: they ask the caller to send the
-//! same call again.
+//! The checks run in this order: sender (source, digest), validity (body, number), limits, route. Every
+//! refusal leaves a record, except 401 and 422, which ask the caller to send the same call again.
 
 pub(crate) mod forgery;
-pub(crate) mod lobby;
 mod matching;
+pub(crate) mod queue;
 mod routing;
 mod sick;
 mod symptoms;
@@ -33,14 +32,15 @@ pub(crate) use sick::turn_ping_away;
 use self::matching::Caller;
 use self::routing::{hindrance, needs_transcoding, why_unread};
 use crate::call::{
-    Begun, Call, Custody, Early, Half, Hunt, Leg, Offer, Opening, Reliable, Side, security, timer,
-    too_short, trunk_codecs,
+    Call, Early, Half, HalfParams, Hunt, Leg, Offer, Opening, Reliable, Side, TakeoverHooks,
+    security, timer, too_short, trunk_codecs,
 };
 use crate::caller::{Identified, emergency, identify};
 use crate::dialplan::DialPlan;
 use crate::history::{Direction, End, LegHistory};
 use crate::resources::{
-    Applicant, Called, Cdr, CdrRole, Demand, Details, EndCause, Handle, Record, Refusal, Resources,
+    AuthRequest, Called, Cdr, CdrRole, Demand, Details, EndCause, Handle, Record, Refusal,
+    Resources,
 };
 use crate::route::{Candidate, Query};
 
@@ -72,7 +72,7 @@ pub(crate) fn admit(
     tx: ServerTx,
     flow: Flow,
     mut request: Request,
-    custody: &mut dyn Custody,
+    hooks: &mut dyn TakeoverHooks,
     now: Instant,
 ) -> Option<Call> {
     let trunk_id = find_trunk(resources, &flow, &request).ok();
@@ -91,7 +91,7 @@ pub(crate) fn admit(
     let arrival =
         Arrival { tx, flow, request, trunk_id, trunk, from, caller, needs_unknown_part, to };
     match check(resources, &arrival, now) {
-        Ok(admitted) => call(resources, arrival, admitted, custody, now),
+        Ok(admitted) => call(resources, arrival, admitted, hooks, now),
         Err((response, refusal)) => refuse(resources, &arrival, response, refusal, now),
     }
 }
@@ -106,7 +106,7 @@ pub(crate) fn answer_outside(resources: &mut Resources, request: &Request) -> Re
     }
     match request.method {
         // A peer that asks before it calls takes its calls elsewhere (RFC 3261 §11.2).
-        Method::Options if resources.unwilling().is_some() => return busy(request),
+        Method::Options if resources.refusal_of_new_calls().is_some() => return busy(request),
         Method::Options => {}
         _ => resources.counters.refuse(Refusal::MethodNotAllowed),
     }
@@ -160,7 +160,9 @@ fn check(
     };
     // A carrier at which we register knows no other POP to turn to, and few phones look for one.
     let has_choice = || proto::profile::register::Account::of(trunk).is_none() && !is_phone(trunk);
-    if let Some(refusal) = resources.closed().or(resources.unwilling().filter(|_| has_choice())) {
+    if let Some(refusal) =
+        resources.closed().or(resources.refusal_of_new_calls().filter(|_| has_choice()))
+    {
         return Err((busy(request), refusal));
     }
     let is_emergency =
@@ -209,7 +211,7 @@ fn call(
     resources: &mut Resources,
     arrival: Arrival,
     Admitted { trunk_id, offer, to, candidates, is_transcoded }: Admitted,
-    custody: &mut dyn Custody,
+    hooks: &mut dyn TakeoverHooks,
     now: Instant,
 ) -> Option<Call> {
     let record = record(&arrival, to, now);
@@ -240,8 +242,8 @@ fn call(
     dialog.contact = resources.contact_in(&dialog, Some(&request.uri), &flow);
     resources.index.add(Handle::Server(tx), key);
     let call_id = resources.ids.new_call_id();
-    let begun = Begun { key, call_id, side: Side::Ingress, link: None, peer_leg: None };
-    let mut half = Half::new(begun, leg, record, resources);
+    let params = HalfParams { key, call_id, side: Side::Ingress, link: None, peer_leg: None };
+    let mut half = Half::new(params, leg, record, resources);
     half.set_transcoding(is_transcoded, resources);
     let hunt = Hunt {
         tx,
@@ -254,12 +256,12 @@ fn call(
         linkless: Vec::new(),
         link_limit: None,
         waiting: false,
-        ways: crate::call::failover::Ways::default(),
+        hunt_progress: crate::call::failover::HuntProgress::default(),
         silence_limit: None,
         early: Early::Undescribed,
         failure: (EndCause::Unreachable, 503),
     };
-    Some(Call::ingress(half, hunt, resources, custody, now))
+    Some(Call::ingress(half, hunt, resources, hooks, now))
 }
 
 fn refuse(
@@ -329,10 +331,10 @@ fn authenticate(
 ) -> Result<(), (Response, Refusal)> {
     let Some(auth) = &trunk.inbound_auth else { return Ok(()) };
     if resources.is_phone_flow(flow) {
-        // The registrar has asked for it at the door.
+        // The registrar has already authenticated it.
         return Ok(());
     }
-    let applicant = Applicant {
+    let auth_request = AuthRequest {
         flow,
         request,
         realm: &auth.realm,
@@ -342,7 +344,7 @@ fn authenticate(
         is_emergency,
     };
     let password = |user: &str| (user == auth.username).then(|| auth.password.clone());
-    resources.log_in(&applicant, &password, now).map(drop)
+    resources.log_in(&auth_request, &password, now).map(drop)
 }
 
 fn details(arrival: &Arrival) -> Details {

@@ -1,4 +1,4 @@
-//! Whether a call has a way out, and which: for admission, and for operators who ask.
+//! Route lookup for admission, and its explanation for operators.
 
 use pop_sip::sip::Uri;
 use proto::control::{Route, Trunk};
@@ -75,7 +75,8 @@ pub(super) fn needs_transcoding(
 ) -> bool {
     let to = plan.candidates.first().and_then(|first| first.target.find_trunk(&resources.view));
     offer.zip(to).is_some_and(|(offer, to)| {
-        let (near, far) = (trunk_codecs(from), trunk_codecs(to));
+        let near = trunk_codecs(from);
+        let far = trunk_codecs(to);
         !offer.remote.codecs.iter().any(|it| near.contains(&it.codec) && far.contains(&it.codec))
     })
 }
@@ -119,7 +120,7 @@ pub(crate) fn explain_route(
         revision: resources.view.revision(),
         unix_ms: question.unix_ms.unwrap_or_else(|| resources.router.unix_ms(now)),
         to: to.clone().map_or_else(|| Called::unread(&question.dialled), Called::Number),
-        refusal: never_calls.then_some(Refusal::NotACaller).or(resources.unwilling()),
+        refusal: never_calls.then_some(Refusal::NotACaller).or(resources.refusal_of_new_calls()),
         route: None,
         plan: Plan::default(),
         prospects: Vec::new(),

@@ -1,5 +1,5 @@
-//! A sick POP sends callers elsewhere, but only those who are known to have somewhere to go: a poor call is
-//! better than none, and the sickness may be a mistake.
+//! Turns calls away from a sick POP, but only if the caller is known to have another POP: a poor call is
+//! better than none, and the POP may have been marked sick by mistake.
 
 use pop_sip::sip::answers::busy;
 use pop_sip::sip::{Flow, Method, Request, Response};

@@ -1,4 +1,4 @@
-//! What a refusal shows to `meshctl doctor`.
+//! Records refusals as symptoms for `meshctl doctor`.
 
 use pop_sip::sdp::offer_answer::Policy;
 use proto::symptom::Symptom;

@@ -1,12 +1,13 @@
-//! Bans of sources that guess passwords or search for accounts.
+//! Bans of sources that guess passwords or scan for accounts.
 //!
-//! Ask [`Bans::bars`] before a password is looked at, and tell [`Bans::note`] what came of it. A ban
-//! stops logins and nothing else, so calls in progress go on.
+//! Call [`Bans::bars`] before checking a password, and [`Bans::note`] with the result. A ban stops only
+//! logins, so calls in progress continue.
 //!
-//! Invariants: only a proven address is blamed; failures under one name ban only that name at that
-//! address; whoever has logged in from an address is not hit by what its neighbours there do.
+//! Invariants: only a verified source address is blamed; failures under one name ban only that name at that
+//! address; a user who has logged in from an address is not affected by other users behind it.
 //!
-//! Deliberately not here: bans shared between POPs or kept on disk. Each POP learns them from a few tries.
+//! Bans are deliberately neither shared between POPs nor stored on disk: each POP learns them from a few
+//! attempts.
 
 mod suspect;
 #[cfg(test)]
@@ -18,10 +19,10 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use proto::time::{Duration, Instant};
 
-use self::suspect::{Circumstances, GUESSES_MAX, NAMES_MAX, QUIET, Suspect};
+use self::suspect::{FAILURE_MEMORY, GUESSES_MAX, LoginContext, NAMES_MAX, Suspect};
 
 const SUSPECTS_MAX: usize = 4_096;
-const REGULARS_MAX: usize = 65_536;
+const KNOWN_LOGINS_MAX: usize = 65_536;
 const TARGETS_MAX: usize = 4_096;
 const PROBES_MAX: usize = 4_096;
 const NAME_CHARS_MAX: usize = 96;
@@ -48,7 +49,7 @@ pub enum Outcome {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Offence {
+pub enum BanReason {
     /// It gave many wrong passwords for one name.
     Guessing,
     /// It failed under many names.
@@ -57,7 +58,7 @@ pub enum Offence {
     Sequence,
 }
 
-impl Offence {
+impl BanReason {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Guessing => "guessing",
@@ -97,13 +98,13 @@ pub struct Ban {
     pub source: Source,
     /// `None` stands for all who have not logged in from there before.
     pub user: Option<String>,
-    pub offence: Offence,
+    pub offence: BanReason,
     pub until: Instant,
 }
 
 /// A user who has logged in from a source.
 #[derive(Debug)]
-struct Regular {
+struct KnownLogin {
     /// The port tells the device with the right password from another one behind the same NAT.
     port: u16,
     failures: u32,
@@ -129,7 +130,7 @@ struct Probe {
 pub struct Bans {
     probes: VecDeque<Probe>,
     suspects: BTreeMap<Source, Suspect>,
-    regulars: BTreeMap<(Source, String), Regular>,
+    known_logins: BTreeMap<(Source, String), KnownLogin>,
     targets: BTreeMap<String, Target>,
 }
 
@@ -139,7 +140,7 @@ impl Bans {
         let source = Source::from(login.source.ip());
         let suspect = self.suspects.get(&source)?;
         let key = (source, printable(login.user));
-        let regular = self.regulars.get(&key);
+        let regular = self.known_logins.get(&key);
         if regular.is_some_and(|it| it.port == login.source.port() && it.failures < GUESSES_MAX) {
             return None;
         }
@@ -159,22 +160,22 @@ impl Bans {
             if let Some(suspect) = self.suspects.get_mut(&source) {
                 suspect.forgive(&key.1, now);
             }
-            make_room(&mut self.regulars, REGULARS_MAX, |regular| regular.seen);
-            self.regulars.insert(key, Regular { port, failures: 0, seen: now });
+            make_room(&mut self.known_logins, KNOWN_LOGINS_MAX, |regular| regular.seen);
+            self.known_logins.insert(key, KnownLogin { port, failures: 0, seen: now });
             return None;
         }
-        if let Some(regular) = self.regulars.get_mut(&key).filter(|it| it.port == port) {
+        if let Some(regular) = self.known_logins.get_mut(&key).filter(|it| it.port == port) {
             regular.failures = regular.failures.saturating_add(1);
         }
-        let is_regular = self.regulars.contains_key(&key);
+        let is_known_login = self.known_logins.contains_key(&key);
         let exists = outcome == Outcome::WrongPassword;
-        let is_besieged = exists && !is_regular && self.note_guesser(source, &key.1, now);
-        let circumstances = Circumstances {
+        let is_under_attack = exists && !is_known_login && self.note_guesser(source, &key.1, now);
+        let circumstances = LoginContext {
             exists,
-            is_regular,
-            is_besieged,
+            is_known_login,
+            is_under_attack,
             is_emergency: login.is_emergency,
-            regulars: self.count_regulars(source),
+            known_logins: self.count_known_logins(source),
         };
         make_room(&mut self.suspects, SUSPECTS_MAX, Suspect::matters_until);
         let suspect = self.suspects.entry(source).or_insert_with(|| Suspect::new(source));
@@ -184,7 +185,7 @@ impl Bans {
     /// Returns for how much longer nobody at all can log in from this address.
     pub fn bars_all(&self, address: IpAddr, now: Instant) -> Option<Duration> {
         let until = self.suspects.get(&address.into())?.wholly_banned_until();
-        (until > now && self.count_regulars(address.into()) == 0).then(|| until - now)
+        (until > now && self.count_known_logins(address.into()) == 0).then(|| until - now)
     }
 
     /// Notes a request without credentials for an account that does not exist. It counts later, and
@@ -193,8 +194,8 @@ impl Bans {
         let mut bans = Vec::new();
         while let Some(probe) = self.probes.pop_front_if(|probe| probe.at + GRACE <= now) {
             let login = Login { source: probe.source, user: &probe.user, is_emergency: false };
-            if now - probe.at < QUIET
-                && self.count_regulars(probe.source.ip().into()) == 0
+            if now - probe.at < FAILURE_MEMORY
+                && self.count_known_logins(probe.source.ip().into()) == 0
                 && self.bars(&login, now).is_none()
             {
                 bans.extend(self.note(&login, Outcome::UnknownUser, now));
@@ -218,16 +219,16 @@ impl Bans {
     }
 
     /// Counts the users who have logged in from a source, as far as their number matters.
-    fn count_regulars(&self, source: Source) -> usize {
-        let regulars = self.regulars.range((source, String::new())..).take(NAMES_MAX);
-        regulars.take_while(|((at, _), _)| *at == source).count()
+    fn count_known_logins(&self, source: Source) -> usize {
+        let known_logins = self.known_logins.range((source, String::new())..).take(NAMES_MAX);
+        known_logins.take_while(|((at, _), _)| *at == source).count()
     }
 
     /// Returns whether many addresses have lately failed at this account.
     fn note_guesser(&mut self, source: Source, user: &str, now: Instant) -> bool {
         make_room(&mut self.targets, TARGETS_MAX, |target| target.seen);
         let target = self.targets.entry(user.to_owned()).or_default();
-        if now - target.seen > QUIET {
+        if now - target.seen > FAILURE_MEMORY {
             target.guessers = 0;
         }
         if !self.suspects.get(&source).is_some_and(|suspect| suspect.has_tried(user)) {

@@ -1,23 +1,23 @@
-//! What is held against one source, and when that is enough for a ban.
+//! The failed logins of one source, and the thresholds at which it is banned.
 
 use std::collections::BTreeMap;
 
 use proto::time::{Duration, Instant};
 
-use super::{Ban, Offence, Source, make_room};
+use super::{Ban, BanReason, Source, make_room};
 
 /// So many failures in a row ban a name at a source. After a ban, fewer do.
 pub(super) const GUESSES_MAX: u32 = 10;
 const GUESSES_AFTER_BAN: u32 = 3;
 /// Failures under so many names ban a source. Each user who has logged in from there allows one more.
-const STRANGE_NAMES_MAX: usize = 10;
+const UNKNOWN_NAMES_MAX: usize = 10;
 /// So many extensions that do not exist, each at most a step from the next, are a search.
 const SEQUENCE: usize = 5;
 const STEP_MAX: u64 = 2;
 /// So many names are remembered of a source.
 pub(super) const NAMES_MAX: usize = 64;
 /// The failures of a name are forgotten after so long without another.
-pub(super) const QUIET: Duration = Duration::from_secs(3_600);
+pub(super) const FAILURE_MEMORY: Duration = Duration::from_secs(3_600);
 
 /// Each ban lasts twice as long as the one before. That of a name stays short, because it is mostly a
 /// phone whose owner is about to correct the password.
@@ -32,25 +32,25 @@ const EMERGENCY_PAUSE: Duration = Duration::from_secs(5);
 const EMERGENCY_GUESSES_MAX: u32 = 10;
 
 #[derive(Clone, Copy)]
-pub(super) struct Circumstances {
+pub(super) struct LoginContext {
     /// There is an account of this name.
     pub(super) exists: bool,
     /// It has logged in from this source before.
-    pub(super) is_regular: bool,
+    pub(super) is_known_login: bool,
     /// Many other sources have failed at it.
-    pub(super) is_besieged: bool,
+    pub(super) is_under_attack: bool,
     pub(super) is_emergency: bool,
     /// So many users have logged in from this source.
-    pub(super) regulars: usize,
+    pub(super) known_logins: usize,
 }
 
 #[derive(Debug, Default)]
-struct Term {
+struct BanPeriod {
     length: Duration,
     until: Instant,
 }
 
-impl Term {
+impl BanPeriod {
     fn renew(&mut self, least: Duration, most: Duration, now: Instant) -> Instant {
         self.length = (self.length * 2).clamp(least, most);
         self.until = now + self.length;
@@ -63,17 +63,17 @@ struct Name {
     failures: u32,
     failed: Instant,
     exists: bool,
-    is_regular: bool,
+    is_known_login: bool,
     next_emergency: Instant,
-    term: Term,
+    term: BanPeriod,
 }
 
 #[derive(Debug)]
 pub(super) struct Suspect {
     source: Source,
     names: BTreeMap<String, Name>,
-    offence: Offence,
-    term: Term,
+    offence: BanReason,
+    term: BanPeriod,
     /// Emergency calls of those who have never logged in from here pass a ban from then on.
     next_strange_emergency: Instant,
 }
@@ -83,24 +83,24 @@ impl Suspect {
         Self {
             source,
             names: BTreeMap::new(),
-            offence: Offence::Scanning,
-            term: Term::default(),
+            offence: BanReason::Scanning,
+            term: BanPeriod::default(),
             next_strange_emergency: Instant::ZERO,
         }
     }
 
-    pub(super) fn banned_until(&self, user: &str, is_regular: bool) -> Instant {
+    pub(super) fn banned_until(&self, user: &str, is_known_login: bool) -> Instant {
         let own = self.names.get(user).map_or(Instant::ZERO, |name| name.term.until);
-        if is_regular { own } else { own.max(self.term.until) }
+        if is_known_login { own } else { own.max(self.term.until) }
     }
 
     pub(super) fn wholly_banned_until(&self) -> Instant {
         self.term.until
     }
 
-    pub(super) fn next_emergency(&self, user: &str, is_regular: bool) -> Instant {
+    pub(super) fn next_emergency(&self, user: &str, is_known_login: bool) -> Instant {
         let own = self.names.get(user).map_or(Instant::ZERO, |name| name.next_emergency);
-        if is_regular { own } else { own.max(self.next_strange_emergency) }
+        if is_known_login { own } else { own.max(self.next_strange_emergency) }
     }
 
     pub(super) fn has_tried(&self, user: &str) -> bool {
@@ -120,47 +120,47 @@ impl Suspect {
         }
     }
 
-    pub(super) fn fail(&mut self, user: String, how: Circumstances, now: Instant) -> Option<Ban> {
-        self.names.retain(|_, name| now - name.failed <= QUIET);
+    pub(super) fn fail(&mut self, user: String, how: LoginContext, now: Instant) -> Option<Ban> {
+        self.names.retain(|_, name| now - name.failed <= FAILURE_MEMORY);
         make_room(&mut self.names, NAMES_MAX, |name| name.failed.max(name.term.until));
         let name = self.names.entry(user.clone()).or_default();
         name.failures = name.failures.saturating_add(1);
         name.failed = now;
         name.exists = how.exists;
-        name.is_regular = how.is_regular;
+        name.is_known_login = how.is_known_login;
         if how.is_emergency {
             name.next_emergency = now + EMERGENCY_PAUSE;
         }
-        if how.is_emergency && how.exists && !how.is_regular {
+        if how.is_emergency && how.exists && !how.is_known_login {
             let from = self.next_strange_emergency.max(now.before(EMERGENCY_PAUSE));
             self.next_strange_emergency = from + EMERGENCY_PAUSE / EMERGENCY_GUESSES_MAX;
         }
         let mut ban = None;
-        if (name.failures >= GUESSES_MAX || how.is_besieged) && name.term.until <= now {
+        if (name.failures >= GUESSES_MAX || how.is_under_attack) && name.term.until <= now {
             name.failures = GUESSES_MAX - GUESSES_AFTER_BAN;
-            let least = if how.is_besieged { NAME_BAN_MAX } else { NAME_BAN };
+            let least = if how.is_under_attack { NAME_BAN_MAX } else { NAME_BAN };
             let until = name.term.renew(least, NAME_BAN_MAX, now);
             let source = self.source;
-            let offence = Offence::Guessing;
+            let offence = BanReason::Guessing;
             ban = Some(Ban { source, user: Some(user), offence, until });
         }
-        self.ban_whole(how.regulars, now).or(ban)
+        self.ban_whole(how.known_logins, now).or(ban)
     }
 
-    fn ban_whole(&mut self, regulars: usize, now: Instant) -> Option<Ban> {
+    fn ban_whole(&mut self, known_logins: usize, now: Instant) -> Option<Ban> {
         if self.term.until > now {
             return None;
         }
-        let strange = self.names.values().filter(|name| !name.is_regular).count();
-        self.offence = if strange >= (STRANGE_NAMES_MAX + regulars).min(NAMES_MAX) {
-            Offence::Scanning
-        } else if regulars == 0 && self.has_sequence() {
-            Offence::Sequence
+        let strange = self.names.values().filter(|name| !name.is_known_login).count();
+        self.offence = if strange >= (UNKNOWN_NAMES_MAX + known_logins).min(NAMES_MAX) {
+            BanReason::Scanning
+        } else if known_logins == 0 && self.has_sequence() {
+            BanReason::Sequence
         } else {
             return None;
         };
         if now - self.term.until > SOURCE_BAN_MAX {
-            self.term = Term::default();
+            self.term = BanPeriod::default();
         }
         self.term.renew(SOURCE_BAN, SOURCE_BAN_MAX, now);
         self.bans(now).next()
@@ -182,7 +182,7 @@ impl Suspect {
         let names = names.map(move |(user, name)| Ban {
             source,
             user: Some(user.clone()),
-            offence: Offence::Guessing,
+            offence: BanReason::Guessing,
             until: name.term.until,
         });
         (whole.until > now).then_some(whole).into_iter().chain(names)

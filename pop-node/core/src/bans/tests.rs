@@ -4,13 +4,13 @@ use super::Outcome::{Accepted, UnknownUser, WrongPassword};
 use super::*;
 
 #[derive(Default)]
-struct Door {
+struct Listener {
     bans: Bans,
     now: Instant,
     is_emergency: bool,
 }
 
-impl Door {
+impl Listener {
     /// Takes a second, and returns whether the password was looked at.
     fn knock(&mut self, source: &str, user: &str, outcome: Outcome) -> bool {
         self.now += Duration::from_secs(1);
@@ -24,52 +24,54 @@ impl Door {
         is_heard
     }
 
-    fn offences(&self) -> Vec<Offence> {
+    fn offences(&self) -> Vec<BanReason> {
         self.bans.list(self.now).map(|ban| ban.offence).collect()
     }
 }
 
 #[test]
 fn a_phone_with_an_old_password_locks_out_nobody_else_behind_its_nat() {
-    let mut door = Door::default();
-    door.knock("192.0.2.1:1", "201", Accepted);
-    let tries = (0..3_600).filter(|_| door.knock("192.0.2.1:2", "201", WrongPassword)).count();
+    let mut listener = Listener::default();
+    listener.knock("192.0.2.1:1", "201", Accepted);
+    let tries = (0..3_600).filter(|_| listener.knock("192.0.2.1:2", "201", WrongPassword)).count();
     assert!(tries < 40, "{tries}");
     assert!(
-        door.knock("192.0.2.1:1", "201", Accepted) && door.knock("192.0.2.1:3", "202", Accepted)
+        listener.knock("192.0.2.1:1", "201", Accepted)
+            && listener.knock("192.0.2.1:3", "202", Accepted)
     );
-    assert_eq!(door.offences(), [Offence::Guessing]);
-    door.now += Duration::from_secs(600);
-    assert!(door.knock("192.0.2.1:2", "201", Accepted));
+    assert_eq!(listener.offences(), [BanReason::Guessing]);
+    listener.now += Duration::from_secs(600);
+    assert!(listener.knock("192.0.2.1:2", "201", Accepted));
 }
 
 #[test]
 fn extensions_in_sequence_ban_a_whole_ipv6_network_until_it_is_lifted() {
-    let mut door = Door::default();
-    let mut knock = |n| door.knock(&format!("[2001:db8::{n}]:1"), &format!("{n}@b2"), UnknownUser);
+    let mut listener = Listener::default();
+    let mut knock =
+        |n| listener.knock(&format!("[2001:db8::{n}]:1"), &format!("{n}@b2"), UnknownUser);
     assert_eq!((100..200).filter(|n| knock(*n)).count(), 5);
-    assert_eq!(door.offences(), [Offence::Sequence]);
-    assert_eq!(door.bans.lift("2001:db8::7".parse().unwrap(), door.now), 1);
-    assert!(door.knock("[2001:db8::1]:1", "300", Accepted));
+    assert_eq!(listener.offences(), [BanReason::Sequence]);
+    assert_eq!(listener.bans.lift("2001:db8::7".parse().unwrap(), listener.now), 1);
+    assert!(listener.knock("[2001:db8::1]:1", "300", Accepted));
 }
 
 #[test]
 fn a_scanner_in_an_office_does_not_lock_out_its_phones() {
-    let mut door = Door::default();
-    door.knock("192.0.2.1:1", "anna", Accepted);
+    let mut listener = Listener::default();
+    listener.knock("192.0.2.1:1", "anna", Accepted);
     let names =
-        ('a'..='z').filter(|name| door.knock("192.0.2.1:2", &name.to_string(), UnknownUser));
+        ('a'..='z').filter(|name| listener.knock("192.0.2.1:2", &name.to_string(), UnknownUser));
     assert_eq!(names.count(), 11);
-    assert_eq!(door.offences(), [Offence::Scanning]);
-    assert!(door.knock("192.0.2.1:9", "anna", Accepted));
+    assert_eq!(listener.offences(), [BanReason::Scanning]);
+    assert!(listener.knock("192.0.2.1:9", "anna", Accepted));
 }
 
 #[test]
 fn emergency_calls_are_no_quick_way_to_guess() {
-    let mut door = Door::default();
-    while door.knock("192.0.2.1:1", "201", WrongPassword) {}
-    door.is_emergency = true;
-    assert_eq!((0..50).filter(|_| door.knock("192.0.2.1:1", "201", WrongPassword)).count(), 10);
+    let mut listener = Listener::default();
+    while listener.knock("192.0.2.1:1", "201", WrongPassword) {}
+    listener.is_emergency = true;
+    assert_eq!((0..50).filter(|_| listener.knock("192.0.2.1:1", "201", WrongPassword)).count(), 10);
 }
 
 #[test]
@@ -96,25 +98,26 @@ fn nor_are_emergency_calls_under_many_names() {
 
 #[test]
 fn a_botnet_gets_one_guess_an_address_and_fills_no_memory() {
-    let mut door = Door::default();
+    let mut listener = Listener::default();
     for n in 0..2 * SUSPECTS_MAX {
         let source = format!("10.0.{}.{}:1", n / 256, n % 256);
-        assert!(door.knock(&source, "201", WrongPassword));
-        assert_eq!(door.knock(&source, "201", WrongPassword), n < 9);
+        assert!(listener.knock(&source, "201", WrongPassword));
+        assert_eq!(listener.knock(&source, "201", WrongPassword), n < 9);
     }
-    assert!(door.bans.suspects.len() <= SUSPECTS_MAX);
-    assert!(door.knock("192.0.2.1:1", "201", Accepted));
+    assert!(listener.bans.suspects.len() <= SUSPECTS_MAX);
+    assert!(listener.knock("192.0.2.1:1", "201", Accepted));
 }
 
 #[test]
 fn phones_that_ask_under_their_extensions_and_then_log_in_are_no_scanner() {
-    let mut door = Door::default();
+    let mut listener = Listener::default();
     for extension in 200..220 {
         for source in ["192.0.2.1:1", "192.0.2.66:1"] {
-            door.bans.note_probe(source.parse().unwrap(), &extension.to_string(), door.now);
+            listener.bans.note_probe(source.parse().unwrap(), &extension.to_string(), listener.now);
         }
     }
-    assert!(door.knock("192.0.2.1:1", "anna", Accepted));
-    let bans = door.bans.note_probe("192.0.2.1:1".parse().unwrap(), "220", door.now + GRACE);
+    assert!(listener.knock("192.0.2.1:1", "anna", Accepted));
+    let bans =
+        listener.bans.note_probe("192.0.2.1:1".parse().unwrap(), "220", listener.now + GRACE);
     assert_eq!(bans.iter().map(|ban| ban.source.to_string()).collect::<Vec<_>>(), ["192.0.2.66"]);
 }

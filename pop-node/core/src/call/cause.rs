@@ -16,7 +16,8 @@ pub(crate) fn read(headers: &Headers) -> Vec<Cause> {
 
 /// Splits at each `separator` that is not in a quoted string.
 fn split(text: &str, separator: char) -> impl Iterator<Item = &str> {
-    let (mut quoted, mut escaped) = (false, false);
+    let mut quoted = false;
+    let mut escaped = false;
     text.split(move |c: char| {
         quoted ^= c == '"' && !escaped;
         escaped = c == '\\' && !escaped;

@@ -1,4 +1,4 @@
-//! Notes each attempt in the record of its call, and tells routing how it went.
+//! Adds each attempt to the call's record, and reports its result to routing.
 
 use pop_sip::sip::Request;
 use proto::call::CallProgress;
@@ -21,7 +21,7 @@ impl Turn<'_> {
         let to = invite.headers.to().and_then(|to| to.uri.user_unescaped());
         let invited = Some(sip_side(invite, &to.unwrap_or_default()));
         self.half.record.details.side_out.clone_from(&invited);
-        self.tell(Kind::Progress(CallProgress { status: 100, invited, ..<_>::default() }));
+        self.send_far(Kind::Progress(CallProgress { status: 100, invited, ..<_>::default() }));
     }
 
     /// A trunk is judged only by INVITEs that were sent to it: a full POP is not its fault.

@@ -15,11 +15,11 @@ pub(crate) struct Ending {
     dialog: Dialog,
     /// The `Reason` of the BYE (RFC 3326).
     reason: Option<String>,
-    wait: Wait,
+    wait: EndingState,
 }
 
 #[derive(Debug)]
-enum Wait {
+enum EndingState {
     Ack(ServerTx),
     Bye {
         tx: ClientTx,
@@ -39,7 +39,7 @@ pub(super) fn end(
     turn: &mut Turn<'_>,
 ) -> State {
     match unacknowledged {
-        Some(tx) => State::Ending(Box::new(Ending { dialog, reason, wait: Wait::Ack(tx) })),
+        Some(tx) => State::Ending(Box::new(Ending { dialog, reason, wait: EndingState::Ack(tx) })),
         None => bye(dialog, reason, turn),
     }
 }
@@ -53,7 +53,7 @@ fn bye(mut dialog: Dialog, reason: Option<String>, turn: &mut Turn<'_>) -> State
     let Some(tx) = turn.request(request.clone(), flow) else {
         return State::Over;
     };
-    let wait = Wait::Bye { tx, request: Box::new(request), retries: 0, moved: false };
+    let wait = EndingState::Bye { tx, request: Box::new(request), retries: 0, moved: false };
     State::Ending(Box::new(Ending { dialog, reason, wait }))
 }
 
@@ -62,28 +62,27 @@ impl Ending {
         match (input, &self.wait) {
             (
                 Input::Sip(SipInput::Ack { tx, .. }) | Input::Sip(SipInput::AckMissing { tx }),
-                Wait::Ack(waited),
+                EndingState::Ack(waited),
             ) if tx == *waited => bye(self.dialog, self.reason, turn),
             (
                 Input::Sip(SipInput::Failed { tx, reason: FailReason::Transport }),
-                Wait::Bye { tx: sent, .. },
+                EndingState::Bye { tx: sent, .. },
             ) if tx == *sent => self.resend_bye(turn),
-            (Input::Sip(SipInput::Failed { tx, .. }), Wait::Bye { tx: sent, .. })
+            (Input::Sip(SipInput::Failed { tx, .. }), EndingState::Bye { tx: sent, .. })
                 if tx == *sent =>
             {
                 State::Over
             }
-            (Input::Sip(SipInput::Response { tx, response }), Wait::Bye { tx: sent, .. })
-                if tx == *sent && response.is_final() =>
-            {
-                self.handle_response(&response, turn)
-            }
+            (
+                Input::Sip(SipInput::Response { tx, response }),
+                EndingState::Bye { tx: sent, .. },
+            ) if tx == *sent && response.is_final() => self.handle_response(&response, turn),
             (Input::Sip(SipInput::Request { tx, request, .. }), _) => {
                 let crossing = request.method == Method::Bye && is_of(&self.dialog, &request);
                 let status = if crossing { 200 } else { 481 };
                 turn.respond(tx, plain(&request, status));
                 // Whoever says BYE will not send the ACK we wait for.
-                let done = crossing && matches!(self.wait, Wait::Ack(_));
+                let done = crossing && matches!(self.wait, EndingState::Ack(_));
                 if done { State::Over } else { State::Ending(self) }
             }
             _ => State::Ending(self),
@@ -92,7 +91,7 @@ impl Ending {
 
     /// Sends the BYE once more over a new connection, because the old one died.
     fn resend_bye(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
-        let Wait::Bye { request, retries, moved: false, .. } = self.wait else {
+        let EndingState::Bye { request, retries, moved: false, .. } = self.wait else {
             return State::Over;
         };
         if !turn.reconnect(&self.dialog) {
@@ -104,12 +103,12 @@ impl Ending {
         let Some(tx) = turn.request((*request).clone(), flow) else {
             return State::Over;
         };
-        self.wait = Wait::Bye { tx, request, retries, moved: true };
+        self.wait = EndingState::Bye { tx, request, retries, moved: true };
         State::Ending(self)
     }
 
     fn handle_response(mut self: Box<Self>, response: &Response, turn: &mut Turn<'_>) -> State {
-        let Wait::Bye { request, retries, tx, moved } = &self.wait else {
+        let EndingState::Bye { request, retries, tx, moved } = &self.wait else {
             return State::Over;
         };
         let retries = *retries;
@@ -126,7 +125,7 @@ impl Ending {
         let Some(tx) = turn.request(again.clone(), flow) else {
             return State::Over;
         };
-        self.wait = Wait::Bye { tx, request: Box::new(again), retries: retries + 1, moved };
+        self.wait = EndingState::Bye { tx, request: Box::new(again), retries: retries + 1, moved };
         State::Ending(self)
     }
 }

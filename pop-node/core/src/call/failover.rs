@@ -1,7 +1,7 @@
-//! When an attempt is given up, and whether the next way is tried.
+//! Decides when an attempt is abandoned, and whether the next candidate is tried.
 //!
-//! A failure of the way leads on; an answer about the callee does not, and neither does anything
-//! after the callee has rung. The trunk's `FailoverOptions` change both.
+//! A failure of the route fails over. A response about the callee does not, and neither does anything after
+//! the callee has rung. The trunk's `FailoverOptions` override both rules.
 
 use std::collections::VecDeque;
 
@@ -28,7 +28,7 @@ pub(crate) fn options(trunk: Option<&Trunk>) -> &FailoverOptions {
 
 /// The facts of a call that decide whether a refusal leads to failover.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Circumstances {
+pub(crate) struct FailoverContext {
     pub(crate) has_rung: bool,
     pub(crate) is_urgent: bool,
 }
@@ -39,9 +39,9 @@ pub(crate) fn is_urgent(caller: &Caller, called: &E164) -> bool {
 }
 
 /// Returns whether another way is tried after this refusal of a trunk.
-pub(crate) fn leads_on(
+pub(crate) fn should_fail_over(
     refusal: &CallReject,
-    call: Circumstances,
+    call: FailoverContext,
     options: &FailoverOptions,
 ) -> bool {
     if call.is_urgent && refusal.status < 600 {
@@ -65,7 +65,7 @@ pub(crate) fn leads_on(
 
 /// Returns whether a call that a program places tries another way after this refusal of `trunk`.
 pub fn is_failure_of_way(refusal: &CallReject, trunk: Option<&Trunk>, has_rung: bool) -> bool {
-    leads_on(refusal, Circumstances { has_rung, is_urgent: false }, options(trunk))
+    should_fail_over(refusal, FailoverContext { has_rung, is_urgent: false }, options(trunk))
 }
 
 /// Returns what the caller is told of a failure: nothing that asks it to act towards a trunk it does not
@@ -141,7 +141,7 @@ impl Attempt {
 
 /// An ingress half's progress through its candidates.
 #[derive(Debug, Default)]
-pub(crate) struct Ways {
+pub(crate) struct HuntProgress {
     pub(crate) attempt: Option<Attempt>,
     /// Candidates deferred because their trunks are down; tried when no other is left.
     pub(crate) down: VecDeque<Candidate>,
@@ -150,7 +150,7 @@ pub(crate) struct Ways {
     pub(crate) refusal: Option<CallReject>,
 }
 
-impl Ways {
+impl HuntProgress {
     pub(crate) fn note_progress(&mut self, status: u32, now: Instant) {
         if let Some(attempt) = &mut self.attempt {
             attempt.ringing.note(status, now);
@@ -164,7 +164,7 @@ pub(crate) struct Wait {
     pub(crate) began: Instant,
     pub(crate) ringing: Ringing,
     first_response: Duration,
-    heard: bool,
+    has_response: bool,
 }
 
 impl Wait {
@@ -172,12 +172,12 @@ impl Wait {
     const GRACE: Duration = Duration::from_secs(3);
 
     pub(crate) fn new(first_response: Duration, ringing: Ringing, now: Instant) -> Self {
-        Self { began: now, ringing, first_response, heard: false }
+        Self { began: now, ringing, first_response, has_response: false }
     }
 
     pub(crate) fn note_response(&mut self, status: u16, now: Instant) {
-        self.heard = status < 200;
-        if self.heard {
+        self.has_response = status < 200;
+        if self.has_response {
             self.ringing.note(status.into(), now);
         } else {
             // If the INVITE is sent again, as after a challenge, it has the whole time again.
@@ -185,12 +185,12 @@ impl Wait {
         }
     }
 
-    pub(crate) fn is_heard(&self) -> bool {
-        self.heard
+    pub(crate) fn has_response(&self) -> bool {
+        self.has_response
     }
 
     pub(crate) fn deadline(&self) -> Instant {
-        if self.heard {
+        if self.has_response {
             self.ringing.deadline() + Self::GRACE
         } else {
             self.began + self.first_response

@@ -1,7 +1,7 @@
-//! The leg where a call leaves, for the record of the POP where it came in.
+//! Quality reports of the egress leg, sent to the ingress POP for its record.
 //!
-//! That record is written as soon as the caller's own leg is closed: a POP that waited for the other one
-//! might die with it. So the leg is told of while the call lives, and with a BYE from there.
+//! That record is written as soon as the caller's leg closes, because a POP that waited for the other one
+//! might fail with it. So the egress reports periodically during the call, and once more with its BYE.
 
 use pop_media::codec::Codec;
 use pop_media::media::{HeardReport, Level, Point, QualityReport, SilenceCause, Summary};
@@ -14,26 +14,26 @@ use proto::time::{Duration, Instant};
 use super::{Half, Side, media};
 use crate::resources::Resources;
 
-/// A leg that did not become worse is told of again after this.
-const AGAIN: Duration = Duration::from_secs(30);
-/// Such a difference in MOS is worth telling.
-const WORSE: f64 = 0.1;
+/// The interval between reports while the leg does not get worse.
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
+/// The smallest drop in MOS that triggers a report.
+const MOS_DROP_MIN: f64 = 0.1;
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Told {
+pub(super) struct SentReport {
     at: Instant,
     worst: f64,
     silence: Option<SilenceCause>,
 }
 
-impl Told {
+impl SentReport {
     /// Returns what is said now, or `None` if there is nothing new since `before`.
     fn next(before: Option<Self>, report: &QualityReport, now: Instant) -> Option<Self> {
         let worst = report.summary.worst().and_then(|worst| worst.mos).unwrap_or(f64::INFINITY);
         let silence = report.point.and_then(|point| point.silence);
         let is_news = |before: Self| {
-            let differs = worst < before.worst - WORSE || silence != before.silence;
-            differs || now.since(before.at) >= AGAIN
+            let differs = worst < before.worst - MOS_DROP_MIN || silence != before.silence;
+            differs || now.since(before.at) >= REPORT_INTERVAL
         };
         before.is_none_or(is_news).then_some(Self { at: now, worst, silence })
     }
@@ -49,10 +49,10 @@ impl Half {
     ) {
         if self.link.is_some()
             && self.is_recorded_elsewhere()
-            && let Some(told) = Told::next(self.told, &report, now)
+            && let Some(sent_report) = SentReport::next(self.sent_report, &report, now)
         {
-            self.told = Some(told);
-            self.tell(Kind::Leg(write(&report, now)), resources);
+            self.sent_report = Some(sent_report);
+            self.send_far(Kind::Leg(write(&report, now)), resources);
         }
         self.leg.measured.note_report(report);
     }
@@ -69,7 +69,7 @@ impl Half {
     }
 
     /// The other half says something of its leg, or nothing.
-    pub(super) fn hear_of_leg(&mut self, report: &[u8], now: Instant) {
+    pub(super) fn handle_far_leg_report(&mut self, report: &[u8], now: Instant) {
         if !report.is_empty() {
             self.far_leg = Some((now, report.to_vec()));
         }
@@ -271,12 +271,12 @@ mod tests {
 
     #[test]
     fn a_leg_is_told_of_when_it_is_worse_and_now_and_then() {
-        let mut told = None;
+        let mut sent_report = None;
         let mut is_told = |second: u64, mos: f64| {
             let summary = Summary::told(Some(point(second, mos)), None);
             let report = QualityReport { summary, ..QualityReport::default() };
-            let next = Told::next(told, &report, Instant::from_millis(second * 1_000));
-            told = next.or(told);
+            let next = SentReport::next(sent_report, &report, Instant::from_millis(second * 1_000));
+            sent_report = next.or(sent_report);
             next.is_some()
         };
         let seconds = [(5, 4.4), (10, 4.35), (15, 4.2), (40, 4.2), (45, 4.2)];

@@ -1,7 +1,7 @@
-//! Calls that a callee forwards to other numbers by a 3xx (RFC 3261 §8.1.3.4).
+//! Calls that a callee forwards to other numbers with a 3xx (RFC 3261 §8.1.3.4).
 //!
-//! Each number gets a set-up of its own in the name of the trunk that forwarded, so its routes, prices and
-//! that trunk's caps hold.
+//! Each number gets its own set-up on behalf of the forwarding trunk, so that trunk's routes, prices and caps
+//! apply.
 
 use std::collections::VecDeque;
 
@@ -84,7 +84,7 @@ impl Forwards {
     }
 }
 
-pub(super) fn find_ways(to: &E164, turn: &mut Turn<'_>) -> VecDeque<Candidate> {
+pub(super) fn find_candidates(to: &E164, turn: &mut Turn<'_>) -> VecDeque<Candidate> {
     let random = turn.resources.ids.random();
     let now = turn.now;
     let router = &turn.resources.router;

@@ -9,8 +9,8 @@ use proto::call::{CallBye, Media};
 use proto::id::{CallId, LegId, PopId, StreamId};
 use proto::time::Instant;
 
-use super::far_leg::Told;
-use super::leg::{Agreed, FarMedia, Leg, Measurements};
+use super::far_leg::SentReport;
+use super::leg::{FarMedia, Leg, Measurements, NegotiatedMedia};
 use super::program::Program;
 use super::{Name, Side, Turn, media};
 use crate::resources::{
@@ -18,7 +18,7 @@ use crate::resources::{
 };
 
 #[derive(Debug)]
-pub(crate) struct Begun {
+pub(crate) struct HalfParams {
     pub(crate) key: CallKey,
     pub(crate) call_id: CallId,
     pub(crate) side: Side,
@@ -41,7 +41,7 @@ pub(crate) struct Half {
     /// The other half's last report on its leg, and when it arrived.
     pub(super) far_leg: Option<(Instant, Vec<u8>)>,
     /// The last report on our leg that was sent to the other half.
-    pub(super) told: Option<Told>,
+    pub(super) sent_report: Option<SentReport>,
     pub(crate) record: Record,
     /// A half that called its trunk counts against caps by this, except in an emergency.
     pub(super) charge: Option<proto::call::CallCharge>,
@@ -58,8 +58,13 @@ pub(crate) struct Half {
 }
 
 impl Half {
-    pub(crate) fn new(begun: Begun, leg: Leg, record: Record, resources: &mut Resources) -> Self {
-        let Begun { key, call_id, side, link, peer_leg } = begun;
+    pub(crate) fn new(
+        params: HalfParams,
+        leg: Leg,
+        record: Record,
+        resources: &mut Resources,
+    ) -> Self {
+        let HalfParams { key, call_id, side, link, peer_leg } = params;
         let receive = resources.ids.new_stream_id();
         let half = Self {
             key,
@@ -71,7 +76,7 @@ impl Half {
             peer_leg,
             far: None,
             far_leg: None,
-            told: None,
+            sent_report: None,
             record,
             program: None,
             transfer: None,
@@ -126,14 +131,14 @@ impl Half {
         self.leg.sip.phone.as_ref().map_or(&self.leg.trunk, |phone| &phone.account)
     }
 
-    /// Tells the other half.
-    pub(crate) fn tell(&self, kind: Kind, resources: &mut Resources) {
+    /// Sends a message to the other half.
+    pub(crate) fn send_far(&self, kind: Kind, resources: &mut Resources) {
         if let Some(link) = &self.link {
             resources.send(link, kind);
         }
     }
 
-    /// The other half is gone, or had the last word.
+    /// The other half is gone, or has sent its final message.
     pub(crate) fn drop_link(&mut self, resources: &mut Resources) {
         if let Some(link) = self.link.take() {
             resources.close_link(link);
@@ -142,7 +147,7 @@ impl Half {
 
     /// Returns our media as the other half shall know it, after an agreement on our leg. `codec` is what will
     /// be between the halves.
-    pub(crate) fn media(&self, agreed: Agreed, codec: Codec) -> Media {
+    pub(crate) fn media(&self, agreed: NegotiatedMedia, codec: Codec) -> Media {
         let remote = self.leg.media.remote.as_ref();
         let format = remote.and_then(|remote| self.leg.media.treatment.format(remote, codec));
         let direction = remote.map_or(Direction::SendRecv, |remote| remote.direction);
@@ -262,7 +267,7 @@ impl Turn<'_> {
     /// The other half calls the media it receives so; 0 keeps the name as it was.
     pub(crate) fn rejoin(&mut self, send: StreamId) {
         // It may be at a POP that was told nothing.
-        self.half.told = None;
+        self.half.sent_report = None;
         if let Some(far) = self.half.far.filter(|far| send != StreamId(0) && far.send != send) {
             self.half.far = Some(FarMedia { send, ..far });
         }
@@ -271,8 +276,8 @@ impl Turn<'_> {
         }
     }
 
-    /// Sends the last word to the other half.
-    pub(crate) fn part(&mut self, kind: Kind) {
+    /// Sends the final message to the other half.
+    pub(crate) fn send_final(&mut self, kind: Kind) {
         if let Some(link) = self.half.link.take() {
             self.resources.send(&link, kind);
             self.resources.close_link(link);
@@ -280,11 +285,11 @@ impl Turn<'_> {
     }
 
     /// Ends the other half. A `status` of 0 means an ordinary end.
-    pub(crate) fn part_with_bye(&mut self, status: u16, reason: &str) {
+    pub(crate) fn send_final_bye(&mut self, status: u16, reason: &str) {
         let reason = reason.to_owned();
         let leg = self.half.latest_report(self.now);
         let bye = CallBye { status: u32::from(status), reason, leg, ..CallBye::default() };
-        self.part(Kind::Bye(bye));
+        self.send_final(Kind::Bye(bye));
     }
 
     /// Ends the other half because our peer hung up, with the causes that it gave.
@@ -292,7 +297,7 @@ impl Turn<'_> {
         let causes = super::cause::read(&bye.headers);
         let leg = self.half.latest_report(self.now);
         self.half.record.details.q850 = super::cause::q850(&causes);
-        self.part(Kind::Bye(CallBye { causes, leg, ..CallBye::default() }));
+        self.send_final(Kind::Bye(CallBye { causes, leg, ..CallBye::default() }));
     }
 
     /// Takes over what the other half said of its media, and joins the leg with it.
@@ -316,15 +321,15 @@ impl Turn<'_> {
         let cause = self.end_program(cause, status);
         let deserted = self.stop_transfer();
         if let Some(kept) = self.half.kept_leg() {
-            kept.clone().hand_in(cause, self.resources, self.now);
+            kept.clone().submit(cause, self.resources, self.now);
         }
         // The leg of a transferor that has hung up is not billed while the target rings.
         let ended = deserted.filter(|_| self.half.side == Side::Ingress).unwrap_or(self.now);
-        self.end_charge(cause);
+        self.release_cap_ticket(cause);
         self.end_history(cause.name(), status);
         self.drop_link();
         // If its POP is lost it may never hear of this.
-        self.custody.note_end(Name::of(self.half).other(), cause);
+        self.hooks.note_end(Name::of(self.half).other(), cause);
         self.half.leg.close(self.resources, self.now);
         if self.half.record.answered.is_some() {
             self.resources.records.past.add(
@@ -345,7 +350,7 @@ impl Turn<'_> {
         }
         let cdr = self.half.closed_record(self.resources.config.id.clone(), cause, status, ended);
         if cdr.answered.is_some() && cdr.role != CdrRole::Egress {
-            self.custody.await_record_copy(self.half.key, cdr.call_id, self.now);
+            self.hooks.await_record_copy(self.half.key, cdr.call_id, self.now);
         }
         self.resources.records.add(cdr, missing, self.now);
     }

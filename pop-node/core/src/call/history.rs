@@ -1,4 +1,4 @@
-//! What a half tells the history of its POP.
+//! Reports the start and end of a half to the POP's history.
 
 use proto::profile::phone::is_phone;
 

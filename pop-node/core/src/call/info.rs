@@ -34,26 +34,26 @@ const DOUBLE_WITHIN: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct Infos {
     waiting: VecDeque<CallInfo>,
-    sent: Option<Box<Sent>>,
+    sent: Option<Box<PendingInfo>>,
     /// The last key of each code.
-    passed: Vec<Passed>,
+    passed: Vec<RelayedKey>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Way {
+enum DtmfTransport {
     Info,
     Event,
 }
 
 #[derive(Debug)]
-struct Passed {
+struct RelayedKey {
     code: u8,
-    way: Way,
+    transport: DtmfTransport,
     at: Instant,
 }
 
 #[derive(Debug)]
-struct Sent {
+struct PendingInfo {
     tx: ClientTx,
     request: Request,
     /// How often it was resent with credentials.
@@ -62,15 +62,26 @@ struct Sent {
 
 impl Infos {
     /// Notes a key; false if it has just come in the other way, as some phones use both.
-    fn admit(&mut self, Key { code, duration_ms }: Key, way: Way, now: Instant) -> bool {
+    fn admit(
+        &mut self,
+        Key { code, duration_ms }: Key,
+        transport: DtmfTransport,
+        now: Instant,
+    ) -> bool {
         // An INFO may be sent when the key goes down, but an event is told when it is over.
-        let held = Duration::from_millis(if way == Way::Event { duration_ms.into() } else { 0 });
+        let held = Duration::from_millis(if transport == DtmfTransport::Event {
+            duration_ms.into()
+        } else {
+            0
+        });
         let last = self.passed.iter().find(|last| last.code == code);
-        if last.is_some_and(|last| last.way != way && now < last.at + held + DOUBLE_WITHIN) {
+        if last
+            .is_some_and(|last| last.transport != transport && now < last.at + held + DOUBLE_WITHIN)
+        {
             return false;
         }
         self.passed.retain(|last| last.code != code);
-        self.passed.push(Passed { code, way, at: now });
+        self.passed.push(RelayedKey { code, transport, at: now });
         true
     }
 
@@ -132,7 +143,7 @@ impl Session {
     pub(super) fn handle_info(&mut self, request: &Request, turn: &mut Turn<'_>) -> Response {
         let (response, info) = take(request);
         if let Some(info) = info {
-            turn.tell(Kind::Info(info));
+            turn.send_far(Kind::Info(info));
         }
         response
     }
@@ -149,7 +160,7 @@ impl Session {
             Some(key) if !leg.media.treatment.sends_info(has_events && key.code != Key::FLASH) => {
                 turn.resources.media(MediaCommand::PlayKey { leg: leg.id, key });
             }
-            Some(key) if !self.infos.admit(key, Way::Info, turn.now) => {
+            Some(key) if !self.infos.admit(key, DtmfTransport::Info, turn.now) => {
                 turn.resources.counters.infos_dropped += 1
             }
             None if leg.media.treatment.dtmf == DtmfMode::Rtp => {
@@ -161,7 +172,7 @@ impl Session {
 
     /// Handles a telephone event of the other party, for a near peer that takes keys by INFO.
     pub(super) fn pass_key(&mut self, key: Key, turn: &mut Turn<'_>) {
-        if self.infos.admit(key, Way::Event, turn.now) {
+        if self.infos.admit(key, DtmfTransport::Event, turn.now) {
             self.queue_info(write(key), turn);
         } else {
             turn.resources.counters.infos_dropped += 1;
@@ -193,7 +204,7 @@ impl Session {
     fn transmit_info(&mut self, request: Request, retries: u8, turn: &mut Turn<'_>) {
         let flow = turn.dialog_flow(&self.dialog);
         let tx = turn.request(request.clone(), flow);
-        self.infos.sent = tx.map(|tx| Box::new(Sent { tx, request, retries }));
+        self.infos.sent = tx.map(|tx| Box::new(PendingInfo { tx, request, retries }));
         turn.resources.counters.infos_dropped += u64::from(self.infos.sent.is_none());
     }
 
@@ -209,7 +220,7 @@ impl Session {
         match response.map(|response| response.status) {
             Some(status) if status < 200 => return,
             Some(200..300) => {}
-            Some(408 | 481) | None => self.liveness.doubt(turn),
+            Some(408 | 481) | None => self.liveness.probe_soon(turn),
             Some(_) => turn.resources.counters.infos_dropped += 1,
         }
         self.send_info(turn);

@@ -1,4 +1,4 @@
-//! All that can happen to a half, grouped by where it comes from.
+//! The inputs of a half, grouped by source.
 
 use pop_media::rtp::telephone_event::Key;
 use pop_sip::sip::{ClientTx, FailReason, Flow, Request, Response, ServerTx};
@@ -42,7 +42,7 @@ pub(crate) enum LinkInput {
     /// A link that the half waited for is up.
     Up,
     /// A message on one of the further links of a program or a transfer. `None` says that the link is lost.
-    Aside { link: Link, said: Option<Box<Kind>> },
+    SecondaryLink { link: Link, message: Option<Box<Kind>> },
 }
 
 /// What the media plane reports about the leg.

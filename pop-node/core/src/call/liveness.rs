@@ -1,11 +1,12 @@
-//! Whether the peer of an answered leg is still there.
+//! Checks that the peer of an answered leg is still there.
 //!
-//! With a peer that knows session timers (RFC 4028), whoever agreed to refreshes, by UPDATE where the peer
-//! takes it, else by re-INVITE; when nobody did in time, the call ends. Any other peer is asked with an
-//! OPTIONS in the dialog every few minutes, and every peer soon after its media fell silent though it may
-//! send. Whatever it answers, it lives, but for 408 and 481; if it answers nothing, another POP may reach it
-//! (`moving/rescue.rs`). While its RTP arrives, it need not answer OPTIONS at all. One question is asked at a
-//! time, with [`PROBE_GAP`] between; moments are spread by the seed.
+//! With session timers (RFC 4028), the agreed refresher sends UPDATE if the peer supports it, otherwise
+//! re-INVITE; the call ends if no refresh comes in time. Other peers are probed with an in-dialog OPTIONS
+//! every few minutes. Any peer is probed soon after its media stops unexpectedly.
+//!
+//! Any response except 408 and 481 shows that the peer is alive, and so does incoming RTP. If it does not
+//! respond, another POP may try to reach it (`moving/rescue.rs`). One probe runs at a time, at least
+//! [`PROBE_GAP`] apart, with seeded jitter.
 
 use pop_sip::sip::digest::RETRIES_MAX;
 use pop_sip::sip::{
@@ -14,7 +15,7 @@ use pop_sip::sip::{
 use proto::time::{Duration, Instant, earlier};
 
 use super::moving::rescue::RescueAttempt;
-use super::timer::{Terms, Wish};
+use super::timer::{Terms, TimerRequest};
 use super::{Half, State, Turn};
 use crate::resources::EndCause;
 
@@ -35,7 +36,7 @@ fn sends_media(half: &Half, now: Instant) -> bool {
 }
 
 #[derive(Debug)]
-pub(super) struct Question {
+pub(super) struct Probe {
     pub(super) tx: ClientTx,
     request: Request,
     /// How often it was resent, with credentials or a longer interval.
@@ -47,7 +48,7 @@ pub(super) struct Question {
 #[derive(Debug)]
 pub(crate) struct Liveness {
     terms: Option<Terms>,
-    wish: Wish,
+    timer_request: TimerRequest,
     /// The peer takes UPDATE (RFC 3311 §4).
     updates: bool,
     refresh_at: Option<Instant>,
@@ -55,7 +56,7 @@ pub(crate) struct Liveness {
     expires_at: Option<Instant>,
     probed: Option<Instant>,
     /// It is boxed because most calls ask nothing, and it holds a whole request.
-    pub(super) question: Option<Box<Question>>,
+    pub(super) probe_in_flight: Option<Box<Probe>>,
     pub(super) rescue: RescueAttempt,
 }
 
@@ -72,13 +73,13 @@ pub(crate) struct RestoredTimer {
 
 /// What the response to a liveness probe means for the call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum ProbeVerdict {
     Alive,
     Gone(EndCause, u16),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Due {
+pub(super) enum LivenessAction {
     Expired,
     PeerUnreachable,
     Refresh,
@@ -87,22 +88,27 @@ pub(super) enum Due {
 
 impl Liveness {
     /// Begins to watch a leg that was just answered; `peer` is its INVITE or 2xx.
-    pub(crate) fn new(terms: Option<Terms>, wish: Wish, peer: &Headers, turn: &Turn<'_>) -> Self {
-        let mut liveness = Self::with(wish, peer.has_token(&HeaderName::Allow, "UPDATE"));
+    pub(crate) fn new(
+        terms: Option<Terms>,
+        timer_request: TimerRequest,
+        peer: &Headers,
+        turn: &Turn<'_>,
+    ) -> Self {
+        let mut liveness = Self::with(timer_request, peer.has_token(&HeaderName::Allow, "UPDATE"));
         liveness.agree(terms, turn);
         liveness
     }
 
-    const fn with(wish: Wish, updates: bool) -> Self {
+    const fn with(timer_request: TimerRequest, updates: bool) -> Self {
         Self {
             terms: None,
-            wish,
+            timer_request,
             updates,
             refresh_at: None,
             probe_at: None,
             expires_at: None,
             probed: None,
-            question: None,
+            probe_in_flight: None,
             rescue: RescueAttempt::NotTried,
         }
     }
@@ -112,10 +118,10 @@ impl Liveness {
         RestoredTimer { terms, min_se_s, updates, passed_on }: RestoredTimer,
         turn: &Turn<'_>,
     ) -> Self {
-        let mut wish = Wish::new(&turn.resources.config.timing);
-        wish.min_se = wish.min_se.max(min_se_s);
-        wish.seconds = wish.seconds.max(min_se_s);
-        let mut liveness = Self::with(wish, updates);
+        let mut timer_request = TimerRequest::new(&turn.resources.config.timing);
+        timer_request.min_se = timer_request.min_se.max(min_se_s);
+        timer_request.seconds = timer_request.seconds.max(min_se_s);
+        let mut liveness = Self::with(timer_request, updates);
         if passed_on {
             liveness.rescue = RescueAttempt::Spent;
         }
@@ -130,7 +136,7 @@ impl Liveness {
 
     /// Returns the terms, the shortest interval in seconds, whether the peer takes UPDATE.
     pub(super) const fn agreed(&self) -> (Option<Terms>, u32, bool) {
-        (self.terms, self.wish.min_se, self.updates)
+        (self.terms, self.timer_request.min_se, self.updates)
     }
 
     /// A refresh came to these terms, or to none.
@@ -150,7 +156,7 @@ impl Liveness {
 
     /// The terms are those of another POP, which may have been about to refresh: the peer waits no
     /// longer than it would have (RFC 4028 §10).
-    pub(super) fn hurry(&mut self, turn: &Turn<'_>) {
+    pub(super) fn refresh_soon(&mut self, turn: &Turn<'_>) {
         if let Some(Terms { interval, ours: true }) = self.terms {
             self.refresh_at = Some(turn.now + turn.spread(interval / 8));
         }
@@ -186,18 +192,18 @@ impl Liveness {
     }
 
     /// The media of the peer fell silent, or it did not answer something else: ask it.
-    pub(super) fn doubt(&mut self, turn: &Turn<'_>) {
+    pub(super) fn probe_soon(&mut self, turn: &Turn<'_>) {
         let soon = turn.now + turn.spread(turn.resources.config.timing.probe_spread);
         let at = self.probed.map_or(soon, |probed| soon.max(probed + PROBE_GAP));
         self.probe_at = Some(self.probe_at.map_or(at, |planned| planned.min(at)));
     }
 
     /// A refresh or question cannot be sent now.
-    pub(super) fn later(&mut self, due: Due, now: Instant) {
+    pub(super) fn later(&mut self, due: LivenessAction, now: Instant) {
         match due {
-            Due::Refresh => self.refresh_at = Some(now + RETRY),
-            Due::Probe => self.probe_at = Some(now + RETRY),
-            Due::Expired | Due::PeerUnreachable => {}
+            LivenessAction::Refresh => self.refresh_at = Some(now + RETRY),
+            LivenessAction::Probe => self.probe_at = Some(now + RETRY),
+            LivenessAction::Expired | LivenessAction::PeerUnreachable => {}
         }
     }
 
@@ -205,7 +211,7 @@ impl Liveness {
         if let RescueAttempt::Asked(at, _) = self.rescue {
             return Some(at);
         }
-        let next = match &self.question {
+        let next = match &self.probe_in_flight {
             // Its transaction ends by itself.
             Some(_) => None,
             None => earlier(self.refresh_at, self.probe_at),
@@ -213,23 +219,23 @@ impl Liveness {
         earlier(self.expires_at, next)
     }
 
-    pub(super) fn due(&self, now: Instant) -> Option<Due> {
+    pub(super) fn due(&self, now: Instant) -> Option<LivenessAction> {
         let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
         if let RescueAttempt::Asked(at, _) = self.rescue {
-            is_due(Some(at)).then_some(Due::PeerUnreachable)
+            is_due(Some(at)).then_some(LivenessAction::PeerUnreachable)
         } else if is_due(self.expires_at) {
-            Some(Due::Expired)
-        } else if self.question.is_some() {
+            Some(LivenessAction::Expired)
+        } else if self.probe_in_flight.is_some() {
             None
         } else if is_due(self.refresh_at) {
-            Some(Due::Refresh)
+            Some(LivenessAction::Refresh)
         } else {
-            is_due(self.probe_at).then_some(Due::Probe)
+            is_due(self.probe_at).then_some(LivenessAction::Probe)
         }
     }
 
-    pub(super) fn is_asking(&self, tx: ClientTx) -> bool {
-        self.question.as_ref().is_some_and(|question| question.tx == tx)
+    pub(super) fn is_probing(&self, tx: ClientTx) -> bool {
+        self.probe_in_flight.as_ref().is_some_and(|probe_in_flight| probe_in_flight.tx == tx)
     }
 
     /// The peer takes no UPDATE: a refresh is an INVITE.
@@ -240,18 +246,23 @@ impl Liveness {
     /// Adds the session timer, as an INVITE or UPDATE of ours must repeat it (RFC 4028 §7.4).
     pub(super) fn put(&self, headers: &mut Headers) {
         let Some(Terms { interval, ours }) = self.terms else { return };
-        let seconds = u32::try_from(interval.as_secs()).unwrap_or(u32::MAX).max(self.wish.min_se);
+        let seconds =
+            u32::try_from(interval.as_secs()).unwrap_or(u32::MAX).max(self.timer_request.min_se);
         let refresher = Some(if ours { Refresher::Uac } else { Refresher::Uas });
-        Wish { seconds, refresher, ..self.wish }.put(headers);
+        TimerRequest { seconds, refresher, ..self.timer_request }.put(headers);
     }
 
     /// Returns the same request for the interval a 422 asks for, or `None` if it asks for nothing longer.
     pub(super) fn raise(&mut self, request: &Request, refusal: &Response) -> Option<Request> {
-        self.wish = self.wish.raised(&refusal.headers)?;
+        self.timer_request = self.timer_request.raised(&refusal.headers)?;
         let mut again = request.clone();
         let SessionExpires { seconds, refresher } = again.headers.session_expires()?;
-        Wish { seconds: seconds.max(self.wish.min_se), refresher, ..self.wish }
-            .put(&mut again.headers);
+        TimerRequest {
+            seconds: seconds.max(self.timer_request.min_se),
+            refresher,
+            ..self.timer_request
+        }
+        .put(&mut again.headers);
         Some(again)
     }
 }
@@ -260,25 +271,25 @@ impl super::session::Session {
     /// The time of the liveness has come.
     pub(super) fn check_liveness(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         let Some(due) = self.liveness.due(turn.now) else { return State::Talking(self) };
-        if due == Due::Expired {
+        if due == LivenessAction::Expired {
             return self.end(EndCause::SessionExpired, 408, turn);
         }
-        if due == Due::PeerUnreachable {
+        if due == LivenessAction::PeerUnreachable {
             return self.end_rescue(turn);
         }
         let waits_for_phone = turn.half.leg.sip.phone.is_some() && self.moves_peer();
         let is_free = self.exchange.first_unacknowledged().is_none() && !waits_for_phone;
         let sent = match due {
-            Due::Refresh if self.liveness.refreshes_by_invite() => {
+            LivenessAction::Refresh if self.liveness.refreshes_by_invite() => {
                 self.liveness.later(due, turn.now);
                 if !self.moves_peer() {
                     self.refresh_by_invite(turn);
                 }
                 return State::Talking(self);
             }
-            Due::Refresh => is_free && self.ask(Method::Update, turn),
-            Due::Probe | Due::Expired | Due::PeerUnreachable => {
-                is_free && self.ask(Method::Options, turn)
+            LivenessAction::Refresh => is_free && self.probe(Method::Update, turn),
+            LivenessAction::Probe | LivenessAction::Expired | LivenessAction::PeerUnreachable => {
+                is_free && self.probe(Method::Options, turn)
             }
         };
         if !sent {
@@ -287,7 +298,7 @@ impl super::session::Session {
         State::Talking(self)
     }
 
-    fn ask(&mut self, method: Method, turn: &mut Turn<'_>) -> bool {
+    fn probe(&mut self, method: Method, turn: &mut Turn<'_>) -> bool {
         let mut request = self.dialog.request(method.clone());
         match method {
             Method::Update => self.liveness.put(&mut request.headers),
@@ -295,10 +306,10 @@ impl super::session::Session {
         }
         turn.resources.counters.probes += 1;
         self.liveness.probed = Some(turn.now);
-        self.send_question(request, 0, false, turn)
+        self.send_probe(request, 0, false, turn)
     }
 
-    fn send_question(
+    fn send_probe(
         &mut self,
         request: Request,
         retries: u8,
@@ -307,8 +318,9 @@ impl super::session::Session {
     ) -> bool {
         let flow = turn.dialog_flow(&self.dialog);
         let tx = turn.request(request.clone(), flow);
-        self.liveness.question = tx.map(|tx| Box::new(Question { tx, request, retries, moved }));
-        self.liveness.question.is_some()
+        self.liveness.probe_in_flight =
+            tx.map(|tx| Box::new(Probe { tx, request, retries, moved }));
+        self.liveness.probe_in_flight.is_some()
     }
 
     /// Handles a response to the question.
@@ -320,25 +332,27 @@ impl super::session::Session {
         if !response.is_final() {
             return State::Talking(self);
         }
-        let Some(question) = self.liveness.question.take() else { return State::Talking(self) };
-        match self.judge(*question, response, turn) {
-            Verdict::Alive => State::Talking(self),
-            Verdict::Gone(cause, status) => self.end(cause, status, turn),
+        let Some(probe_in_flight) = self.liveness.probe_in_flight.take() else {
+            return State::Talking(self);
+        };
+        match self.classify_response(*probe_in_flight, response, turn) {
+            ProbeVerdict::Alive => State::Talking(self),
+            ProbeVerdict::Gone(cause, status) => self.end(cause, status, turn),
         }
     }
 
-    fn judge(
+    fn classify_response(
         &mut self,
-        Question { request, retries, moved, .. }: Question,
+        Probe { request, retries, moved, .. }: Probe,
         response: &Response,
         turn: &mut Turn<'_>,
-    ) -> Verdict {
+    ) -> ProbeVerdict {
         let refresh = request.method == Method::Update;
         self.liveness.note_sign_of_life(turn);
         match response.status {
             408 if !refresh && sends_media(turn.half, turn.now) => {}
-            408 => return Verdict::Gone(EndCause::PeerVanished, 408),
-            481 => return Verdict::Gone(EndCause::DialogLost, 481),
+            408 => return ProbeVerdict::Gone(EndCause::PeerVanished, 408),
+            481 => return ProbeVerdict::Gone(EndCause::DialogLost, 481),
             200..=299 if refresh => {
                 self.dialog.update_from_response(response);
                 let terms = Terms::as_client(&response.headers);
@@ -351,21 +365,21 @@ impl super::session::Session {
                 };
                 if let Some(mut again) = again {
                     self.dialog.renumber(&mut again);
-                    self.send_question(again, retries + 1, moved, turn);
+                    self.send_probe(again, retries + 1, moved, turn);
                 }
                 if refresh {
-                    self.liveness.later(Due::Refresh, turn.now);
+                    self.liveness.later(LivenessAction::Refresh, turn.now);
                 }
             }
             405 | 501 if refresh => {
                 self.liveness.updates = false;
-                self.liveness.later(Due::Refresh, turn.now);
+                self.liveness.later(LivenessAction::Refresh, turn.now);
             }
             // The session lives until it expires.
-            _ if refresh => self.liveness.later(Due::Refresh, turn.now),
+            _ if refresh => self.liveness.later(LivenessAction::Refresh, turn.now),
             _ => {}
         }
-        Verdict::Alive
+        ProbeVerdict::Alive
     }
 
     /// No response to the question will come.
@@ -374,12 +388,14 @@ impl super::session::Session {
         reason: FailReason,
         turn: &mut Turn<'_>,
     ) -> State {
-        let Some(question) = self.liveness.question.take() else { return State::Talking(self) };
-        let Question { mut request, retries, moved, .. } = *question;
+        let Some(probe_in_flight) = self.liveness.probe_in_flight.take() else {
+            return State::Talking(self);
+        };
+        let Probe { mut request, retries, moved, .. } = *probe_in_flight;
         let is_probe = request.method == Method::Options;
         if reason == FailReason::Transport && !moved && turn.reconnect(&self.dialog) {
             self.dialog.renumber(&mut request);
-            if self.send_question(request, retries, true, turn) {
+            if self.send_probe(request, retries, true, turn) {
                 return State::Talking(self);
             }
         }

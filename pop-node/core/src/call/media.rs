@@ -1,7 +1,7 @@
-//! Between session descriptions and what POPs tell each other about media.
+//! Conversion between session descriptions and the media messages that POPs exchange.
 //!
-//! They exchange capabilities, never descriptions: each writes its own, so a leg can be anchored anew by a POP that
-//! does not know what the other side wrote.
+//! POPs exchange capabilities, never descriptions. Each writes its own, so a POP can re-anchor a leg without
+//! knowing what the other side wrote.
 
 use pop_media::codec::{Codec, EncoderConfig, Relayed};
 use pop_media::media::{Direction, Format};
@@ -55,7 +55,7 @@ const LOW_BITRATE: u32 = 10_000;
 const LOW_PTIME_MS: std::ops::RangeInclusive<u32> = 40..=60;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Treatment {
+pub(crate) struct MediaOptions {
     /// Its link carries little: low bit rate, long packets, redundant audio (RFC 2198).
     pub(crate) low_bandwidth: bool,
     /// The noise in what comes from it is suppressed.
@@ -65,7 +65,7 @@ pub(crate) struct Treatment {
     pub(crate) dtmf: DtmfMode,
 }
 
-impl Treatment {
+impl MediaOptions {
     pub(crate) fn of(trunk: &Trunk) -> Self {
         let options = trunk.profile.as_ref().and_then(|profile| profile.media);
         Self {
@@ -183,7 +183,7 @@ pub(crate) fn preferred(first: &[Codec], allowed: &[Codec]) -> Vec<Codec> {
 pub(crate) fn to_far(
     remote: &RemoteMedia,
     allowed: &[Codec],
-    treatment: Treatment,
+    treatment: MediaOptions,
     receive: StreamId,
 ) -> Media {
     let codecs = remote.codecs.iter().map(|n| n.codec).filter(|c| allowed.contains(c));
@@ -323,7 +323,7 @@ mod tests {
         let answer = SessionDescription::parse(answer.as_bytes()).unwrap();
         let remote = RemoteMedia::from_answer(&answer, 0).unwrap();
         let others = |ours: &[Codec]| {
-            let others = Treatment::default().others(&remote, Codec::Pcmu, ours);
+            let others = MediaOptions::default().others(&remote, Codec::Pcmu, ours);
             others.iter().map(|format| (format.codec, format.payload_type)).collect::<Vec<_>>()
         };
         assert_eq!(others(&[Codec::Pcma, Codec::Opus, Codec::Pcmu]), [(Codec::Pcma, 97)]);

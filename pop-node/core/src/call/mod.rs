@@ -1,9 +1,9 @@
 //! Calls: a back-to-back user agent (RFC 7092) in two halves.
 //!
-//! The half where the call came in ([`Side::Ingress`]) hunts through the candidates; the half where
-//! it leaves ([`Side::Egress`]) calls a trunk. They speak `proto::call` messages, over a stream when
-//! they are at two POPs and by internal mail when at one, so that there is one kind of call only.
-//! After the answer both halves are the same machine:
+//! The ingress half ([`Side::Ingress`]) hunts through the candidates; the egress half ([`Side::Egress`])
+//! calls a trunk. They exchange `proto::call` messages, over a stream between two POPs or through a local
+//! queue within one, so there is only one kind of call. After the answer both halves run the same state
+//! machine:
 //!
 //! ```text
 //!   ingress  Hunting ───────────┐
@@ -11,21 +11,20 @@
 //!   egress   Opening ▶ Resolving ▶ Inviting ┘ └──────────▲
 //! ```
 //!
-//! Invariants: a half that ends has told the other half (unless that told it), closed its leg and
-//! handed in its record, in `Turn::finish`, once; only `Ending` lives on, for the last SIP
-//! transaction of the dialog. Transcoding, where needed, is at the ingress.
+//! Invariants: a half that ends notifies the other half (unless that one ended first), closes its leg and
+//! submits its record exactly once, in `Turn::finish`. Only `Ending` lives on, for the dialog's last SIP
+//! transaction. Transcoding, where needed, happens at the ingress.
 //!
-//! Preconditions (RFC 3312) are deliberately absent. The stories are in `pop/tests`.
+//! Preconditions (RFC 3312) are deliberately absent. The scenario tests are in `pop/tests`.
 
+mod cap_check;
 pub(crate) mod cause;
-mod charge;
 mod details;
 mod early;
 mod egress;
 mod ending;
 pub(crate) mod failover;
 mod far_leg;
-mod farewell;
 mod forward;
 mod half;
 mod history;
@@ -36,6 +35,7 @@ mod leg;
 mod liveness;
 mod media;
 mod moving;
+mod pending_bye;
 mod phone;
 mod program;
 mod reinvite;
@@ -47,15 +47,15 @@ pub(crate) mod timer;
 mod transfer;
 mod turn;
 
-pub(crate) use farewell::{farewell, handle_farewell_response, stray_answer};
-pub(crate) use half::{Begun, Half};
+pub(crate) use half::{Half, HalfParams};
 pub(crate) use ingress::{Early, Hunt, Offer};
 pub(crate) use input::{Input, LinkInput, MediaInput, SipInput, TakeoverInput};
 pub(crate) use leg::{Leg, Opening, SDP, authorize, credentials};
 pub(crate) use media::{security, trunk_codecs};
 pub(crate) use moving::capsule::{Name, Place, RestoredHalf};
-pub(crate) use moving::rescue::LAST_CHANCE;
-pub(crate) use moving::{Arrival, Taking};
+pub(crate) use moving::rescue::RESCUE_TIMEOUT;
+pub(crate) use moving::{AdoptParams, Arrival};
+pub(crate) use pending_bye::{end_lost_half, handle_pending_bye_response, stray_answer};
 use pop_media::media::MediaCommand;
 use pop_sip::sip::answers::plain;
 use pop_sip::sip::{HeaderName, Request, Response, Text};
@@ -65,7 +65,7 @@ use proto::time::{Instant, earlier};
 pub(crate) use reliable::Reliable;
 pub(crate) use table::Calls;
 pub(crate) use transfer::{find_addressee, find_replaced};
-pub(crate) use turn::{Custody, Turn};
+pub(crate) use turn::{TakeoverHooks, Turn};
 
 pub use self::failover::is_failure_of_way;
 pub use self::info::read as read_key;
@@ -111,10 +111,10 @@ impl Call {
         mut half: Half,
         hunt: Hunt,
         resources: &mut Resources,
-        custody: &mut dyn Custody,
+        hooks: &mut dyn TakeoverHooks,
         now: Instant,
     ) -> Self {
-        let state = Box::new(hunt).start(&mut Turn { half: &mut half, resources, custody, now });
+        let state = Box::new(hunt).start(&mut Turn { half: &mut half, resources, hooks, now });
         Self { half, state }
     }
 
@@ -125,15 +125,15 @@ impl Call {
     }
 
     /// So much of what the other half sends is lost on its way to our peer's ear.
-    pub(crate) fn tell_loss(&self, percent: u8, resources: &mut Resources) {
-        self.half.tell(Kind::Loss(MediaLoss { percent: percent.into() }), resources);
+    pub(crate) fn report_loss(&self, percent: u8, resources: &mut Resources) {
+        self.half.send_far(Kind::Loss(MediaLoss { percent: percent.into() }), resources);
     }
 
     pub(crate) fn handle(
         &mut self,
         input: Input,
         resources: &mut Resources,
-        custody: &mut dyn Custody,
+        hooks: &mut dyn TakeoverHooks,
         now: Instant,
     ) {
         let half = &mut self.half;
@@ -151,8 +151,8 @@ impl Call {
         }
         // Reports of the far leg go to the record in all states.
         match &input {
-            Input::Far(Kind::Leg(leg)) => return half.hear_of_leg(leg, now),
-            Input::Far(Kind::Bye(bye)) => half.hear_of_leg(&bye.leg, now),
+            Input::Far(Kind::Leg(leg)) => return half.handle_far_leg_report(leg, now),
+            Input::Far(Kind::Bye(bye)) => half.handle_far_leg_report(&bye.leg, now),
             _ => {}
         }
         if let Input::Far(kind) = &input
@@ -160,7 +160,7 @@ impl Call {
         {
             half.leg.media.note_far(far);
         }
-        let turn = &mut Turn { half, resources, custody, now };
+        let turn = &mut Turn { half, resources, hooks, now };
         let input = transfer::intercept(input, &mut self.state, turn);
         let input = program::intercept(input, &mut self.state, turn);
         self.state = match std::mem::replace(&mut self.state, State::Over) {

@@ -12,7 +12,7 @@ use super::reinvite::Exchange;
 use super::session::Session;
 use super::{Half, RestoredHalf, Turn};
 use crate::resources::Resources;
-use crate::resources::phones::{NO_WAY, Reach, is_relayed};
+use crate::resources::phones::{DeviceFlow, NO_FLOW, is_relayed};
 
 #[derive(Debug, Clone)]
 pub(crate) struct PhoneLeg {
@@ -29,10 +29,16 @@ pub(crate) struct PhoneLeg {
 impl PhoneLeg {
     /// Finds the device that speaks on a flow. It may call from another port than it registered from.
     pub(super) fn on(flow: &Flow, account: &TrunkId, resources: &Resources) -> Self {
-        let ways = resources.ways_to(account);
-        let device = ways.iter().find(|way| way.flow.remote == flow.remote).map(|way| way.device);
-        let token = ways.iter().find(|way| way.flow == *flow).map(|way| way.token);
-        let device = device.or_else(|| only_device_at(flow, &ways)).unwrap_or(0);
+        let device_flows = resources.flows_to(account);
+        let device = device_flows
+            .iter()
+            .find(|device_flow| device_flow.flow.remote == flow.remote)
+            .map(|device_flow| device_flow.device);
+        let token = device_flows
+            .iter()
+            .find(|device_flow| device_flow.flow == *flow)
+            .map(|device_flow| device_flow.token);
+        let device = device.or_else(|| only_device_at(flow, &device_flows)).unwrap_or(0);
         Self { account: account.clone(), device, token, keep_alive_at: None }
     }
 
@@ -46,18 +52,22 @@ impl PhoneLeg {
     }
 
     /// Returns the ways to this device that are as safe as the flow so far.
-    fn ways(&self, flow: &Flow, resources: &Resources) -> Vec<Reach> {
-        let mut ways = resources.ways_to(&self.account);
-        let device = if self.device == 0 { only_device_at(flow, &ways) } else { Some(self.device) };
-        ways.retain(|way| Some(way.device) == device && !way.flow.is_weaker_than(flow));
-        ways
+    fn usable_flows(&self, flow: &Flow, resources: &Resources) -> Vec<DeviceFlow> {
+        let mut device_flows = resources.flows_to(&self.account);
+        let device =
+            if self.device == 0 { only_device_at(flow, &device_flows) } else { Some(self.device) };
+        device_flows.retain(|device_flow| {
+            Some(device_flow.device) == device && !device_flow.flow.is_weaker_than(flow)
+        });
+        device_flows
     }
 }
 
-fn only_device_at(flow: &Flow, ways: &[Reach]) -> Option<u64> {
-    let mut there = ways.iter().filter(|way| way.flow.remote.ip() == flow.remote.ip());
+fn only_device_at(flow: &Flow, device_flows: &[DeviceFlow]) -> Option<u64> {
+    let mut there =
+        device_flows.iter().filter(|device_flow| device_flow.flow.remote.ip() == flow.remote.ip());
     let device = there.next()?.device;
-    there.all(|way| way.device == device).then_some(device)
+    there.all(|device_flow| device_flow.device == device).then_some(device)
 }
 
 impl RestoredHalf {
@@ -68,7 +78,7 @@ impl RestoredHalf {
         };
         // A home is about to name a better way, and a phone that got the re-INVITE on both would refuse one.
         let has_home = phone.device != 0 && !resources.homes(&phone.account).is_empty();
-        Some(self.direct_flow(resources).filter(|_| !has_home).unwrap_or(self.no_way()))
+        Some(self.direct_flow(resources).filter(|_| !has_home).unwrap_or(self.no_flow()))
     }
 
     /// Returns the flow for the BYE of a half that does not go on.
@@ -80,8 +90,11 @@ impl RestoredHalf {
                 ..flow
             });
         };
-        let way = phone.ways(&self.no_way(), resources).first().map(|way| way.flow);
-        way.or_else(|| self.direct_flow(resources))
+        let device_flow = phone
+            .usable_flows(&self.no_flow(), resources)
+            .first()
+            .map(|device_flow| device_flow.flow);
+        device_flow.or_else(|| self.direct_flow(resources))
     }
 
     fn direct_flow(&self, resources: &Resources) -> Option<Flow> {
@@ -89,8 +102,8 @@ impl RestoredHalf {
         flow.filter(|_| self.transport == Transport::Udp)
     }
 
-    fn no_way(&self) -> Flow {
-        Flow { connection: NO_WAY, ..Flow::new(self.transport, self.remote, self.remote) }
+    fn no_flow(&self) -> Flow {
+        Flow { connection: NO_FLOW, ..Flow::new(self.transport, self.remote, self.remote) }
     }
 }
 
@@ -117,17 +130,17 @@ impl Turn<'_> {
         phone.keep_alive_at.get_or_insert(now + self.resources.keep_alive_interval(&phone.account));
     }
 
-    pub(super) fn take_way(&mut self, way: &Reach) {
+    pub(super) fn use_flow(&mut self, device_flow: &DeviceFlow) {
         let leg = &mut self.half.leg;
         let phone = PhoneLeg {
-            account: way.account.clone(),
-            device: way.device,
-            token: Some(way.token),
+            account: device_flow.account.clone(),
+            device: device_flow.device,
+            token: Some(device_flow.token),
             keep_alive_at: None,
         };
         leg.sip.phone = Some(Box::new(phone));
-        leg.sip.flow = Flow { trunk: TrunkTag::of(&leg.trunk), ..way.flow };
-        leg.sip.meet(way.flow.remote.ip(), self.resources, self.now);
+        leg.sip.flow = Flow { trunk: TrunkTag::of(&leg.trunk), ..device_flow.flow };
+        leg.sip.allow_source(device_flow.flow.remote.ip(), self.resources, self.now);
     }
 }
 
@@ -136,21 +149,21 @@ impl Session {
     pub(super) fn follow_phone(&mut self, turn: &mut Turn<'_>) {
         let Some(phone) = &turn.half.leg.sip.phone else { return };
         let old = turn.half.leg.sip.flow;
-        let ways = phone.ways(&old, turn.resources);
-        let has_way = match phone.token {
-            Some(token) => ways.iter().any(|way| way.token == token),
+        let device_flows = phone.usable_flows(&old, turn.resources);
+        let has_flow = match phone.token {
+            Some(token) => device_flows.iter().any(|device_flow| device_flow.token == token),
             None => !self.moves_peer(),
         };
-        let Some(way) = ways.first().filter(|_| !has_way) else { return };
-        turn.take_way(way);
+        let Some(device_flow) = device_flows.first().filter(|_| !has_flow) else { return };
+        turn.use_flow(device_flow);
         let new = turn.half.leg.sip.flow;
         let contact = turn.resources.contact_in(&self.dialog, None, &new);
         // Media is taken only from the host that the last offer and answer went to.
         let is_news = contact != self.dialog.contact || new.remote.ip() != old.remote.ip();
         self.dialog.contact = contact;
         self.dialog.mapped = Some(new.remote);
-        if !way.path.is_empty() {
-            self.dialog.route_set.clone_from(&way.path);
+        if !device_flow.path.is_empty() {
+            self.dialog.route_set.clone_from(&device_flow.path);
         }
         let is_under_way = self.moving.as_ref().is_some_and(|moving| moving.at.is_none());
         if self.moving.is_none() && is_news {
@@ -164,7 +177,7 @@ impl Session {
             return;
         }
         let at =
-            turn.custody.pace(turn.half.leg.trunk.clone(), &turn.resources.config.limits, turn.now);
+            turn.hooks.pace(turn.half.leg.trunk.clone(), &turn.resources.config.limits, turn.now);
         self.reinvite_here_later(if turn.half.record.to.short_code().is_some() {
             turn.now
         } else {

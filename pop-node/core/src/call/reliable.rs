@@ -12,12 +12,12 @@ use crate::resources::Resources;
 pub(crate) struct Reliable {
     next: u32,
     waiting: Option<u32>,
-    held: Option<Held>,
+    held: Option<HeldResponse>,
 }
 
 /// A response that waits for the PRACK.
 #[derive(Debug)]
-pub(super) enum Held {
+pub(super) enum HeldResponse {
     Progress(CallProgress),
     Answer(CallAnswer),
 }
@@ -40,12 +40,14 @@ impl Reliable {
     }
 
     pub(super) fn holds_answer(&self) -> bool {
-        matches!(self.held, Some(Held::Answer(_)))
+        matches!(self.held, Some(HeldResponse::Answer(_)))
     }
 
     /// Keeps it until the PRACK comes; an answer is not replaced by ringing, nor is early media.
-    pub(super) fn hold(&mut self, mut held: Held) {
-        if let (Some(Held::Progress(old)), Held::Progress(new)) = (&mut self.held, &mut held) {
+    pub(super) fn hold(&mut self, mut held: HeldResponse) {
+        if let (Some(HeldResponse::Progress(old)), HeldResponse::Progress(new)) =
+            (&mut self.held, &mut held)
+        {
             new.media = new.media.take().or(old.media.take());
         }
         if !self.holds_answer() {
@@ -74,7 +76,7 @@ impl Reliable {
         invite: &Request,
         prack: &Request,
         resources: &mut Resources,
-    ) -> Option<Option<Held>> {
+    ) -> Option<Option<HeldResponse>> {
         let rack = prack.headers.rack()?;
         let is_ours = Some(rack.rseq) == self.waiting && invite.headers.cseq() == Some(rack.cseq);
         if !is_ours || !resources.endpoint.acknowledge(tx, rack.rseq) {

@@ -11,7 +11,7 @@ use proto::time::{Duration, Instant, earlier};
 use super::info::Infos;
 use super::liveness::Liveness;
 use super::moving::capsule::Name;
-use super::moving::{JUMPS_MAX, Move, jump};
+use super::moving::{JUMPS_MAX, Move, raise_cseq};
 use super::reinvite::{Exchange, Mismatch};
 use super::{
     Input, LinkInput, MediaInput, SipInput, State, TakeoverInput, Turn, cause, ending, is_of,
@@ -37,7 +37,7 @@ pub(crate) struct Session {
 }
 
 /// The other half may come back, or be taken over, within this.
-const ORPHAN: Duration = Duration::from_secs(60);
+const ORPHAN_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Session {
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -52,17 +52,17 @@ impl Session {
             Input::Far(kind) => self.handle_far(kind, turn),
             Input::Link(LinkInput::Lost) => {
                 turn.drop_link();
-                if self.moving.is_none() && !turn.custody.holds(Name::of(turn.half).other()) {
+                if self.moving.is_none() && !turn.hooks.holds(Name::of(turn.half).other()) {
                     return self.end(EndCause::LinkLost, 503, turn);
                 }
-                self.orphaned.get_or_insert(turn.now + ORPHAN);
+                self.orphaned.get_or_insert(turn.now + ORPHAN_TIMEOUT);
                 State::Talking(self)
             }
             Input::Media(input) => self.handle_media(input, turn),
             Input::Takeover(input) => self.handle_takeover(input, turn),
             Input::Shutdown => self.end_here(EndCause::Shutdown, 503, turn),
             Input::Timeout => self.handle_timeout(turn),
-            Input::Link(LinkInput::Up | LinkInput::Aside { .. }) | Input::Resolved(_) => {
+            Input::Link(LinkInput::Up | LinkInput::SecondaryLink { .. }) | Input::Resolved(_) => {
                 State::Talking(self)
             }
         }
@@ -74,7 +74,7 @@ impl Session {
                 self.follow_sender(&request, flow, turn);
                 self.request(tx, &request, turn)
             }
-            SipInput::Response { tx, response } if self.liveness.is_asking(tx) => {
+            SipInput::Response { tx, response } if self.liveness.is_probing(tx) => {
                 self.handle_probe_response(&response, turn)
             }
             SipInput::Response { tx, response } if self.infos.is_sent(tx) => {
@@ -84,7 +84,7 @@ impl Session {
             SipInput::Response { tx, response } => {
                 self.handle_reinvite_response(tx, &response, turn)
             }
-            SipInput::Failed { tx, reason } if self.liveness.is_asking(tx) => {
+            SipInput::Failed { tx, reason } if self.liveness.is_probing(tx) => {
                 self.handle_probe_failure(reason, turn)
             }
             SipInput::Failed { tx, .. } if self.infos.is_sent(tx) => {
@@ -110,7 +110,7 @@ impl Session {
             MediaInput::Opened => return self.handle_port(true, turn),
             MediaInput::PortTaken => return self.handle_port(false, turn),
             MediaInput::FirstPacket => self.note_first_packet(turn),
-            MediaInput::Silent => self.liveness.doubt(turn),
+            MediaInput::Silent => self.liveness.probe_soon(turn),
             MediaInput::Key(key) => self.pass_key(key, turn),
         }
         State::Talking(self)
@@ -202,9 +202,10 @@ impl Session {
                 let cause = turn.half.far_ended(&bye);
                 self.report_end_of_move(200, turn);
                 turn.drop_link();
-                let told = (bye.status != 0).then(|| reason(status(bye.status, 500), &bye.reason));
+                let bye_reason =
+                    (bye.status != 0).then(|| reason(status(bye.status, 500), &bye.reason));
                 turn.half.record.details.q850 = cause::q850(&bye.causes);
-                self.close(cause, told.or_else(|| cause::write(&bye.causes)), turn)
+                self.close(cause, bye_reason.or_else(|| cause::write(&bye.causes)), turn)
             }
             // It crossed our answer: a hang-up like any other.
             Kind::Cancel(cancel) => {
@@ -258,28 +259,28 @@ impl Session {
     /// Ends the call on both sides for a reason of ours.
     pub(super) fn end(self: Box<Self>, cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
         turn.note_own_end(cause);
-        turn.part_with_bye(status, cause.name());
-        let told = Some(reason(status, cause.name()));
-        self.close(cause, told, turn)
+        turn.send_final_bye(status, cause.name());
+        let bye_reason = Some(reason(status, cause.name()));
+        self.close(cause, bye_reason, turn)
     }
 
     fn close(
         mut self: Box<Self>,
         cause: EndCause,
-        told: Option<String>,
+        bye_reason: Option<String>,
         turn: &mut Turn<'_>,
     ) -> State {
         self.exchange.refuse_pending(turn.resources, turn.now);
-        if turn.custody.is_offered(Name::of(turn.half)) {
+        if turn.hooks.is_offered(Name::of(turn.half)) {
             // The peer may have heard more from whom it was offered to (RFC 3261 §12.2.2).
-            jump(&mut self.dialog, JUMPS_MAX);
+            raise_cseq(&mut self.dialog, JUMPS_MAX);
         }
-        if self.moving.as_ref().is_some_and(|moving| !moving.asked) {
+        if self.moving.as_ref().is_some_and(|moving| !moving.is_requested) {
             self.report_end_of_move(487, turn);
         }
         turn.finish(cause, 200);
         // Only the first INVITE holds a BYE back: later ones change no dialog (RFC 3261 §15).
         let unacknowledged = self.exchange.first_unacknowledged();
-        ending::end(self.dialog, unacknowledged, told, turn)
+        ending::end(self.dialog, unacknowledged, bye_reason, turn)
     }
 }

@@ -1,4 +1,4 @@
-//! What a half notices for `meshctl doctor`.
+//! Symptoms that a half records for `meshctl doctor`.
 
 use pop_media::codec::Codec;
 use pop_media::media::{Direction, Trouble};
@@ -49,7 +49,11 @@ impl Half {
                 if point.length.min(point.end.since(answered)) < FIRST_PACKET {
                     return None;
                 }
-                (Symptom::NoPackets, "our SDP names", self.leg.media.told().to_string())
+                (
+                    Symptom::NoPackets,
+                    "our SDP names",
+                    self.leg.media.advertised_address().to_string(),
+                )
             }
         };
         let mut evidence = vec![(label, value)];

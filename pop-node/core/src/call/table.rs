@@ -6,7 +6,7 @@ use proto::call::call_message::Kind;
 use proto::id::PopId;
 use proto::time::Instant;
 
-use super::{Call, Custody, Input, LinkInput, Name, Phase};
+use super::{Call, Input, LinkInput, Name, Phase, TakeoverHooks};
 use crate::resources::{CallKey, Link, Resources};
 
 #[derive(Debug, Default)]
@@ -18,15 +18,15 @@ pub(crate) struct Calls {
 
 impl Calls {
     /// Returns what a message on a link, or with `None` its loss, is to the half that has the link.
-    pub(crate) fn to_input(&self, key: CallKey, link: Link, said: Option<Kind>) -> Input {
-        let is_aside = |call: &Call| {
+    pub(crate) fn to_input(&self, key: CallKey, link: Link, message: Option<Kind>) -> Input {
+        let is_secondary = |call: &Call| {
             (call.half.program.is_some() || call.half.transfer.is_some())
                 && call.half.link.as_ref() != Some(&link)
         };
-        if self.get(&key).is_some_and(is_aside) {
-            return Input::Link(LinkInput::Aside { link, said: said.map(Box::new) });
+        if self.get(&key).is_some_and(is_secondary) {
+            return Input::Link(LinkInput::SecondaryLink { link, message: message.map(Box::new) });
         }
-        said.map_or(Input::Link(LinkInput::Lost), Input::Far)
+        message.map_or(Input::Link(LinkInput::Lost), Input::Far)
     }
 
     /// Tells the halves that their streams to this POP or node are lost.
@@ -34,7 +34,7 @@ impl Calls {
         &mut self,
         peer: &PopId,
         resources: &mut Resources,
-        custody: &mut dyn Custody,
+        hooks: &mut dyn TakeoverHooks,
         now: Instant,
     ) {
         for (key, stream) in resources.index.with_peer(peer) {
@@ -42,7 +42,7 @@ impl Calls {
                 key,
                 self.to_input(key, Link::Remote(stream), None),
                 resources,
-                custody,
+                hooks,
                 now,
             );
         }
@@ -54,12 +54,12 @@ impl Calls {
         key: CallKey,
         input: Input,
         resources: &mut Resources,
-        custody: &mut dyn Custody,
+        hooks: &mut dyn TakeoverHooks,
         now: Instant,
     ) {
         let Some(mut call) = self.take(key) else { return };
-        call.handle(input, resources, custody, now);
-        self.keep(call, resources, custody);
+        call.handle(input, resources, hooks, now);
+        self.keep(call, resources, hooks);
     }
 
     /// Takes a half out for a change that may move its deadline; [`keep`](Self::keep) puts it back.
@@ -76,12 +76,12 @@ impl Calls {
         &mut self,
         mut call: Box<Call>,
         resources: &mut Resources,
-        custody: &mut dyn Custody,
+        hooks: &mut dyn TakeoverHooks,
     ) {
         call.half.update_cost(resources);
         let key = call.half.key;
         let answered = call.phase() == Phase::Answered && !call.half.is_test;
-        custody.touch(Name::of(&call.half), key, answered);
+        hooks.touch(Name::of(&call.half), key, answered);
         if call.is_over() {
             return resources.index.forget(key);
         }

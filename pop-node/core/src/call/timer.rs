@@ -1,6 +1,6 @@
-//! What session timers come to (RFC 4028): pure negotiation, no clocks.
+//! Negotiation of session timers (RFC 4028), without clocks.
 //!
-//! A peer that does not know them gets none: `liveness` asks it with OPTIONS instead.
+//! A peer that does not support them gets none: `liveness` probes it with OPTIONS instead.
 
 use pop_sip::sip::answers::SUPPORTED;
 use pop_sip::sip::{HeaderName, Headers, Refresher, SessionExpires};
@@ -13,7 +13,7 @@ pub(crate) const MIN_SE_S: u32 = 90;
 
 /// The session timer that an INVITE or UPDATE of ours requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Wish {
+pub(crate) struct TimerRequest {
     pub(crate) seconds: u32,
     pub(crate) min_se: u32,
     pub(crate) refresher: Option<Refresher>,
@@ -39,7 +39,7 @@ pub(crate) fn min_se(timing: &Timing) -> u32 {
     seconds(timing.min_session_expires)
 }
 
-impl Wish {
+impl TimerRequest {
     /// Makes the wish of a first INVITE.
     pub(crate) fn new(timing: &Timing) -> Self {
         let min_se = min_se(timing);
@@ -156,10 +156,10 @@ mod tests {
 
     #[test]
     fn a_refusal_raises_the_wish_and_only_raises_it() {
-        let wish = Wish::new(&Timing::default());
-        let raised = wish.raised(&headers(&[("Min-SE", "2400")])).unwrap();
+        let timer_request = TimerRequest::new(&Timing::default());
+        let raised = timer_request.raised(&headers(&[("Min-SE", "2400")])).unwrap();
         assert_eq!((raised.seconds, raised.min_se), (2_400, 2_400));
         assert_eq!(raised.raised(&headers(&[("Min-SE", "2400")])), None);
-        assert_eq!(wish.raised(&Headers::new()), None);
+        assert_eq!(timer_request.raised(&Headers::new()), None);
     }
 }

@@ -1,4 +1,4 @@
-//! What a half has at hand while it handles one input.
+//! The state that a half borrows while it handles one input.
 
 use pop_sip::sip::{ClientTx, Dialog, Flow, Request, Response, ServerTx};
 use proto::call::call_message::Kind;
@@ -9,7 +9,7 @@ use super::{Arrival, Half, Name};
 use crate::resources::{CallKey, EndCause, Limits, Resources};
 
 /// The interface from a half to the takeover logic that lets it outlive its POP.
-pub(crate) trait Custody {
+pub(crate) trait TakeoverHooks {
     /// Returns whether this POP has a capsule of that half.
     fn holds(&self, name: Name) -> bool;
     /// Returns whether this POP has or guards a half of that call.
@@ -35,14 +35,14 @@ pub(crate) trait Custody {
 pub(crate) struct Turn<'a> {
     pub(crate) half: &'a mut Half,
     pub(crate) resources: &'a mut Resources,
-    pub(crate) custody: &'a mut dyn Custody,
+    pub(crate) hooks: &'a mut dyn TakeoverHooks,
     pub(crate) now: Instant,
 }
 
 impl Turn<'_> {
     /// Returns the same turn as if it were later, to plan timers from then on.
     pub(super) fn at(&mut self, now: Instant) -> Turn<'_> {
-        Turn { half: self.half, resources: self.resources, custody: self.custody, now }
+        Turn { half: self.half, resources: self.resources, hooks: self.hooks, now }
     }
 
     /// Returns a part of `range` that differs from call to call.
@@ -51,8 +51,8 @@ impl Turn<'_> {
     }
 
     /// Sends a message to the other half.
-    pub(super) fn tell(&mut self, kind: Kind) {
-        self.half.tell(kind, self.resources);
+    pub(super) fn send_far(&mut self, kind: Kind) {
+        self.half.send_far(kind, self.resources);
     }
 
     pub(super) fn drop_link(&mut self) {

@@ -7,7 +7,7 @@ use proto::control::{SendLocation, Trunk};
 use proto::e164::E164;
 use proto::id::TrunkId;
 
-use super::{Introduction, addresses, append, carry, options};
+use super::{CallerPresentation, addresses, append, carry, options};
 use crate::route;
 use crate::view::View;
 
@@ -60,7 +60,7 @@ pub(super) fn read(request: &Request, parts: &[Part], caller: &mut Caller) {
 }
 
 /// A location names its owner, so it goes only to a peer that `may_see_all`.
-pub(super) fn write(request: &mut Request, call: &Introduction<'_>, may_see_all: bool) {
+pub(super) fn write(request: &mut Request, call: &CallerPresentation<'_>, may_see_all: bool) {
     let caller = call.caller;
     let options = options(call.trunk);
     if options.send_sos_urn {

@@ -19,7 +19,7 @@ use proto::call::SipHeader;
 use proto::control::{HeaderOptions, IdentityOptions, Trunk};
 
 pub use self::read::{Identified, identify};
-pub use self::write::Introduction;
+pub use self::write::CallerPresentation;
 
 const REMOTE_PARTY_ID: &str = "Remote-Party-ID";
 /// Maximum number of characters of a display name that are passed on.

@@ -1,4 +1,4 @@
-//! What an INVITE says about its caller, as far as its trunk is believed.
+//! Reads the caller's identity from an INVITE, as far as its trunk is trusted.
 
 use pop_sip::sip::multipart::{self, Part};
 use pop_sip::sip::{Headers, NameAddr, Request};

@@ -1,4 +1,4 @@
-//! What a trunk is told about a caller.
+//! Writes the caller's identity into an INVITE to a trunk.
 
 use bytes::Bytes;
 use pop_sip::sip::{HeaderName, Headers, NameAddr, Request, Text, Uri};
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::dialplan::DialPlan;
 
-pub struct Introduction<'a> {
+pub struct CallerPresentation<'a> {
     pub caller: &'a Caller,
     /// The number of `caller`, once checked.
     pub number: Option<&'a E164>,
@@ -20,7 +20,7 @@ pub struct Introduction<'a> {
     pub trunk: &'a Trunk,
 }
 
-impl Introduction<'_> {
+impl CallerPresentation<'_> {
     /// Writes the caller into an INVITE that is otherwise finished, and applies the trunk's header rules.
     /// From must hold our address and tag.
     pub fn write(&self, request: &mut Request) {
@@ -49,7 +49,7 @@ impl Introduction<'_> {
         self.write_forwardings(request, &uri);
         // Signatures and passed headers may hold any number of the call, in any encoding.
         let has_secret = caller.withheld || caller.forwardings.iter().any(|step| step.withheld);
-        let may_see_all = self.is_confidant() || !has_secret;
+        let may_see_all = self.may_see_withheld() || !has_secret;
         if may_see_all {
             append(&mut request.headers, &caller.signatures);
         }
@@ -69,14 +69,14 @@ impl Introduction<'_> {
     }
 
     /// Returns whether the peer may know what is withheld. An emergency service must be able to call back.
-    fn is_confidant(&self) -> bool {
+    fn may_see_withheld(&self) -> bool {
         self.is_trusted() || emergency::is_emergency(self.caller, self.called)
     }
 
     fn write_identity(&self, headers: &mut Headers, uri: &dyn Fn(&E164) -> Uri) {
         let caller = self.caller;
         let options = options(self.trunk);
-        if caller.withheld && !self.is_confidant() {
+        if caller.withheld && !self.may_see_withheld() {
             return;
         }
         let is_in_from = !caller.withheld && options.from_user.is_empty();
@@ -92,7 +92,7 @@ impl Introduction<'_> {
             CallerHeader::Rpid => HeaderName::new(REMOTE_PARTY_ID),
         };
         // The network's own number for the line is not meant for display.
-        let asserts = name == HeaderName::PAssertedIdentity && self.is_confidant();
+        let asserts = name == HeaderName::PAssertedIdentity && self.may_see_withheld();
         let asserted = E164::parse(&caller.asserted).ok().filter(|_| asserts);
         let Some(number) = asserted.as_ref().or(self.number) else { return };
         let mut address = NameAddr { display: quoted(&caller.name), ..NameAddr::new(uri(number)) };

@@ -1,4 +1,4 @@
-//! Reports to the control plane and their answers, and whether the shares are still ours.
+//! Usage reports to the control plane, the grants in reply, and the lease on this POP's shares.
 //!
 //! A report promises that no limit grows until it is answered, so only the answer to the latest one counts.
 
@@ -17,7 +17,7 @@ const URGENT_INTERVAL: Duration = Duration::from_millis(200);
 /// A report without an answer is followed by another after this.
 pub const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 /// On long ways the lease of the heartbeats lapses for moments, which mean nothing.
-const LAPSE: Duration = Duration::from_secs(1);
+const LEASE_GRACE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Lease {
@@ -42,7 +42,7 @@ impl Lease {
     /// hears it, and a POP could bear witness against it. Only the control plane can end that doubt.
     pub(super) fn find_cut(&mut self, at: Moment<'_>) -> Option<Instant> {
         let is_witness = |id: &PopId| at.view.pop(id).is_some_and(|pop| !pop.fenced);
-        if self.safe_until + LAPSE <= at.now && self.unseen.iter().any(is_witness) {
+        if self.safe_until + LEASE_GRACE <= at.now && self.unseen.iter().any(is_witness) {
             self.cut_off_since.get_or_insert(at.now);
         }
         self.cut_off_since
@@ -96,7 +96,7 @@ impl Caps {
             uses: self.shares.values_mut().map(|share| share.report(at.now)).collect(),
             ..CapReport::default()
         };
-        self.habits.fill(&mut report, at);
+        self.fraud_detector.fill(&mut report, at);
         let is_empty =
             report.uses.is_empty() && report.talked.is_empty() && report.changes.is_empty();
         lease.sent = at.now;
@@ -115,12 +115,12 @@ impl Caps {
         lease.answered_revision = answer.revision;
         // No two caps were written at the same revision.
         for grant in &answer.grants {
-            let said = report.uses.iter().find(|said| said.revision == grant.revision);
+            let usage = report.uses.iter().find(|usage| usage.revision == grant.revision);
             let share = self.shares.values_mut().find(|share| share.cap.revision == grant.revision);
-            if let (Some(said), Some(share)) = (said, share) {
-                lease.is_urgent |= share.accept(said, &grant.limits);
+            if let (Some(usage), Some(share)) = (usage, share) {
+                lease.is_urgent |= share.accept(usage, &grant.limits);
             }
         }
-        self.habits.accept(answer);
+        self.fraud_detector.accept(answer);
     }
 }

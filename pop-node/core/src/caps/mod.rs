@@ -1,16 +1,16 @@
-//! What bounds a bill: this POP's shares of the mesh's caps, closed destinations, and sudden changes.
+//! Limits on spending: this POP's shares of the mesh-wide caps, closed destinations, and fraud detection.
 //!
-//! Each half that calls a trunk has a ticket here, whoever caused the call. Nothing waits for the control
-//! plane: a call that finds no share is refused, and counts as demand in the next report.
+//! Every half that calls a trunk holds a ticket here. Nothing waits for the control plane: a call that finds
+//! no share is refused, and counts as demand in the next report.
 //!
-//! Invariant: the calls of the mesh and the unused shares of all POPs never add up to more than a cap. A call
-//! that arrives from another POP is always taken, because its place in the cap comes with it.
+//! Invariant: the mesh's calls plus the unused shares of all POPs never exceed a cap. A call that moves in
+//! from another POP is always accepted, because its place in the cap moves with it.
 
 mod alarms;
-mod habits;
+mod fraud_detector;
 mod lease;
 mod share;
-mod talk;
+mod talk_time;
 #[cfg(test)]
 mod tests;
 
@@ -29,7 +29,7 @@ use proto::profile::phone::is_phone;
 use proto::time::{Duration, Instant};
 
 use self::alarms::Alarms;
-use self::habits::{Habits, Relation, is_closed};
+use self::fraud_detector::{FraudDetector, HabitKey, is_closed};
 use self::lease::Lease;
 use self::share::Share;
 use crate::view::View;
@@ -62,7 +62,7 @@ pub(crate) struct Ticket {
     /// The numbering plans are asked only if a cap or a rule needs them.
     destination: OnceCell<Destination>,
     shares: Vec<u64>,
-    relations: Vec<Relation>,
+    relations: Vec<HabitKey>,
     answered: Option<Instant>,
 }
 
@@ -133,7 +133,7 @@ pub(crate) struct Caps {
     /// The keys are those of the halves, so newer calls come later.
     tickets: BTreeMap<u64, Ticket>,
     stranded: Vec<Stranded>,
-    habits: Habits,
+    fraud_detector: FraudDetector,
     lease: Lease,
     alarms: Alarms,
     next_review: Option<Instant>,
@@ -149,7 +149,7 @@ impl Caps {
         at: Moment<'_>,
     ) -> Result<(), Denial> {
         for rules in ticket.find_rules(at.view) {
-            self.habits.check(&rules, ticket.destination(), &mut self.alarms, at)?;
+            self.fraud_detector.check(&rules, ticket.destination(), &mut self.alarms, at)?;
         }
         self.classify(&mut ticket, at.view);
         let mut is_short = false;
@@ -183,7 +183,7 @@ impl Caps {
     fn classify(&self, ticket: &mut Ticket, view: &View) {
         let shares = self.shares.iter().filter(|(_, share)| ticket.is_under(&share.cap));
         ticket.shares = shares.map(|(id, _)| *id).collect();
-        let relation = |rules: Cow<'_, DestinationRules>| Relation {
+        let relation = |rules: Cow<'_, DestinationRules>| HabitKey {
             subject: rules.subject.clone(),
             destination: ticket.destination().name().to_owned(),
         };
@@ -199,11 +199,11 @@ impl Caps {
     fn count(&mut self, ticket: &Ticket, calls: i32, now: Instant) {
         self.change_shares(ticket, |share| share.calls = share.calls.saturating_add_signed(calls));
         if ticket.answered.is_some() {
-            self.change_shares(ticket, |share| share.talk.add_calls(calls, now));
+            self.change_shares(ticket, |share| share.talk_time.add_calls(calls, now));
             ticket
                 .relations
                 .iter()
-                .for_each(|relation| self.habits.add_calls(relation, calls, now));
+                .for_each(|relation| self.fraud_detector.add_calls(relation, calls, now));
         }
     }
 
@@ -277,7 +277,7 @@ impl Caps {
         if self.next_review.is_none_or(|due| at.now < due) {
             return Vec::new();
         }
-        self.habits.find_surges(&mut self.alarms, at);
+        self.fraud_detector.find_surges(&mut self.alarms, at);
         for call in std::mem::take(&mut self.stranded) {
             if at.now < call.until && at.view.pop(&call.pop).is_some_and(|pop| pop.fenced) {
                 self.stranded.push(call);

@@ -7,7 +7,7 @@ use proto::control::{Cap, CapMeter, CapUse};
 use proto::time::{Duration, Instant};
 
 use super::alarms::{Alarm, AlarmKind};
-use super::talk::Talk;
+use super::talk_time::TalkTime;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Each call wants so many seconds in advance, which outlasts an election and a takeover.
@@ -19,7 +19,7 @@ const SECONDS_TO_BEGIN: u32 = 3;
 pub(super) struct Share {
     pub(super) cap: Cap,
     pub(super) calls: u32,
-    pub(super) talk: Talk,
+    pub(super) talk_time: TalkTime,
     /// The set-ups of the last second, never more than their limit.
     setups: VecDeque<Instant>,
     calls_limit: u32,
@@ -48,7 +48,7 @@ impl Share {
     }
 
     fn spent_seconds(&self, now: Instant) -> u64 {
-        let total = self.talk.total(now);
+        let total = self.talk_time.total(now);
         total.as_secs() + u64::from(total.subsec_nanos() > 0)
     }
 
@@ -131,16 +131,16 @@ impl Share {
         }
     }
 
-    /// Takes the limits that answer `said`, and returns whether somebody may wait for what it gave back.
-    pub(super) fn accept(&mut self, said: &CapUse, limits: &[u32]) -> bool {
+    /// Takes the limits that answer `usage`, and returns whether somebody may wait for what it gave back.
+    pub(super) fn accept(&mut self, usage: &CapUse, limits: &[u32]) -> bool {
         let &[calls, setups, seconds] = limits else { return false };
         let gives_back = calls < self.calls_limit || setups < self.setups_limit;
         let moved_since =
-            u32::try_from(self.moved_calls.saturating_sub(said.moved_calls)).unwrap_or(u32::MAX);
+            u32::try_from(self.moved_calls.saturating_sub(usage.moved_calls)).unwrap_or(u32::MAX);
         self.calls_limit = calls.saturating_sub(moved_since);
         self.setups_limit = setups;
         self.seconds_limit =
-            self.cap.minutes_per_day.map(|_| said.spent_seconds + u64::from(seconds));
+            self.cap.minutes_per_day.map(|_| usage.spent_seconds + u64::from(seconds));
         gives_back
     }
 

@@ -55,10 +55,10 @@ impl Office {
             return;
         };
         let mut answer = CapGrants { epoch: 1, sequence: report.sequence, ..<_>::default() };
-        for talk in report.talked {
-            let habit = self.habits.entry(talk.destination.clone());
-            let habit = habit.or_insert(CallingHabit { seconds: 0, ..talk });
-            habit.add(talk.seconds, unix_ms);
+        for talk_time in report.talked {
+            let habit = self.habits.entry(talk_time.destination.clone());
+            let habit = habit.or_insert(CallingHabit { seconds: 0, ..talk_time });
+            habit.add(talk_time.seconds, unix_ms);
             answer.habits.push(habit.clone());
         }
         for change in &report.changes {
@@ -107,7 +107,8 @@ fn find_mistakes(seed: u64) -> Vec<&'static str> {
         let mut office = Office::new();
         office.play(&pattern.attempts);
         let is_abuse = pattern.attempts.iter().any(|attempt| attempt.is_abuse);
-        let (mut wanted, mut got) = (0, 0);
+        let mut wanted = 0;
+        let mut got = 0;
         for (key, attempt) in (0..).zip(&pattern.attempts).filter(|(_, a)| a.is_abuse == is_abuse) {
             wanted += attempt.seconds * 1_000;
             got += office.talked_ms.get(&key).unwrap_or(&0);

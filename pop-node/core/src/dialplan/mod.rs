@@ -1,7 +1,7 @@
-//! Numbers as one trunk writes them, and as it wants them written. Inside the mesh all are E.164.
+//! Conversion between a trunk's number format and E.164, which the mesh uses internally.
 //!
-//! What digits without "+" mean is a property of the trunk (RFC 3966 §5.1.4). Where it has not said
-//! so and they can mean two people, they mean nobody.
+//! The meaning of digits without "+" is a property of the trunk (RFC 3966 §5.1.4). If the trunk does not
+//! configure it and the digits are ambiguous, they match no number.
 
 mod read;
 #[cfg(test)]
@@ -11,7 +11,6 @@ mod write;
 use std::sync::LazyLock;
 
 use proto::control::{NumberFormat, NumberOptions, Trunk};
-
 pub use read::Dialled;
 
 #[derive(Clone, Copy, Debug)]

@@ -43,7 +43,7 @@ pub(super) struct Address {
     failed: u32,
     answered_at: Instant,
     /// The address last responded to an INVITE then.
-    heard: Option<Instant>,
+    last_response: Option<Instant>,
     rests_until: Instant,
     trial_at: Instant,
     trial_factor: u32,
@@ -53,7 +53,7 @@ impl Address {
     pub(super) fn note(&mut self, sign: Sign, rules: &Rules, now: Instant) {
         match sign {
             Sign::CallResponse(status) => {
-                self.heard = Some(now);
+                self.last_response = Some(now);
                 // A server that is out of service says these two all the same.
                 let serves = !matches!(status, 100 | 503);
                 if serves && self.failed > 0 {
@@ -64,9 +64,12 @@ impl Address {
                 }
             }
             // Other calls got through meanwhile.
-            Sign::CallFailed { sent, .. } if self.heard.is_some_and(|heard| heard >= sent) => {}
+            Sign::CallFailed { sent, .. } if self.last_response.is_some_and(|at| at >= sent) => {}
             Sign::CallFailed { fault, .. } => self.fall(fault, rules, now),
-            Sign::RetryAfter(time) => (self.heard, self.rests_until) = (Some(now), now + time),
+            Sign::RetryAfter(time) => {
+                self.last_response = Some(now);
+                self.rests_until = now + time;
+            }
             Sign::PingAnswered => {
                 self.pings = Pings::Answered;
                 self.answered_at = now;
@@ -81,7 +84,7 @@ impl Address {
             Sign::PingFailed { fault, .. } => {
                 self.answered = 0;
                 self.failed = self.failed.saturating_add(1);
-                if self.pings == Pings::NeverAnswered && self.heard.is_some() {
+                if self.pings == Pings::NeverAnswered && self.last_response.is_some() {
                     self.pings = Pings::Ignored;
                 }
                 if self.failed >= rules.down_after && self.pings != Pings::Ignored {
@@ -116,7 +119,9 @@ impl Address {
         match self.fault {
             Some(fault) => AddressState::Down(fault),
             None if self.rests_until > now => AddressState::Down(Fault::Resting),
-            None if self.heard.is_some() || self.pings == Pings::Answered => AddressState::Up,
+            None if self.last_response.is_some() || self.pings == Pings::Answered => {
+                AddressState::Up
+            }
             None => AddressState::Unknown,
         }
     }

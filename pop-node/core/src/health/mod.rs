@@ -1,10 +1,10 @@
-//! Which addresses of this POP's trunks are dead, by what calls and OPTIONS ("pings") found.
+//! Tracks which addresses of this POP's trunks are down, from calls and OPTIONS pings.
 //!
-//! Invariant: health changes the order of ways and never forbids one, so a wrong verdict costs no
-//! call. It is kept for the trunks of the view and the last addresses of their hosts, and no more.
+//! Invariant: health reorders candidates but never excludes one, so a wrong verdict costs no call. It is kept
+//! only for the trunks in the view and the latest addresses of their hosts.
 //!
-//! Deliberately absent: sharing between POPs, since each has its own way to a carrier; and sending,
-//! which `pop/pings.rs` does when a round is due.
+//! Health is deliberately not shared between POPs, since each has its own path to a carrier. `probe/pings.rs`
+//! sends the pings when a round is due.
 
 mod address;
 mod report;

@@ -1,4 +1,4 @@
-//! The health of a trunk as an operator is told it.
+//! The health of a trunk, as reported to operators.
 
 use std::fmt;
 use std::net::SocketAddr;

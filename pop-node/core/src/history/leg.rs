@@ -1,4 +1,4 @@
-//! What is remembered of one leg, and how it is looked for.
+//! The history of one leg, and searching for it.
 
 use std::net::SocketAddr;
 

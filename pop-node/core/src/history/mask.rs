@@ -24,7 +24,9 @@ pub(super) fn secret_headers(view: &View) -> BTreeSet<String> {
 
 pub(super) fn mask(message: &str, secrets: &BTreeSet<String>) -> String {
     let mut masked = String::with_capacity(message.len());
-    let (mut is_body, mut is_secret, mut is_sdp) = (false, false, false);
+    let mut is_body = false;
+    let mut is_secret = false;
+    let mut is_sdp = false;
     for whole in message.trim_start_matches(['\r', '\n']).split_inclusive('\n') {
         let (line, ending) = whole.split_at(whole.trim_end_matches(['\r', '\n']).len());
         is_body |= line.is_empty();

@@ -1,8 +1,8 @@
-//! What a POP remembers for operators: its legs with their SIP messages, figures by trunk, and strangers.
+//! A POP's history for operators: legs with their SIP messages, figures by trunk, and unknown sources.
 //!
-//! Nothing in a call depends on it. Halves say when they begin and end; the rest is read from the messages
-//! as they pass, retransmissions included. It is deliberately in memory only, and in no capsule: call records
-//! are what lasts.
+//! No call depends on it. Halves report their start and end; the rest is read from passing messages,
+//! including retransmissions. It is deliberately kept only in memory and left out of capsules: call records
+//! are the durable data.
 
 mod figures;
 mod leg;

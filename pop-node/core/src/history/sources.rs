@@ -1,4 +1,4 @@
-//! The last addresses that got silence because they are of no trunk.
+//! Recent source addresses that were ignored because they belong to no trunk.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

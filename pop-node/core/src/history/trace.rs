@@ -1,4 +1,4 @@
-//! Messages that wait for somebody who follows a trunk. A trace lasts as long as it is read.
+//! Buffers of SIP messages for operators who trace a trunk. A trace lasts as long as it is read.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;

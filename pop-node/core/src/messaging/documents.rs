@@ -15,7 +15,7 @@ pub(super) enum Package {
 
 /// Of several calls, the lamp shows the one with the highest rank.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Line {
+pub(super) enum LineState {
     Calling = 1,
     Talking = 2,
     Ringing = 3,
@@ -41,7 +41,7 @@ impl Package {
 
     pub(super) fn write(self, state: Option<&SubjectState>, entity: &Uri, version: u32) -> Vec<u8> {
         let state = state.filter(|state| state.rank > 0);
-        let mut lines = [Line::Calling, Line::Talking, Line::Ringing].into_iter();
+        let mut lines = [LineState::Calling, LineState::Talking, LineState::Ringing].into_iter();
         let line = state.and_then(|state| lines.find(|line| *line as u64 == state.rank));
         let entity =
             entity.to_string().replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;");
@@ -58,12 +58,12 @@ impl Package {
 }
 
 /// Many phones turn a lamp off only for a dialog that is terminated, and not for a document without any.
-fn write_dialog(line: Option<Line>, entity: &str, version: u32) -> String {
+fn write_dialog(line: Option<LineState>, entity: &str, version: u32) -> String {
     let (direction, state) = match line {
         None => ("", "terminated"),
-        Some(Line::Calling) => (r#" direction="initiator""#, "early"),
-        Some(Line::Ringing) => (r#" direction="recipient""#, "early"),
-        Some(Line::Talking) => ("", "confirmed"),
+        Some(LineState::Calling) => (r#" direction="initiator""#, "early"),
+        Some(LineState::Ringing) => (r#" direction="recipient""#, "early"),
+        Some(LineState::Talking) => ("", "confirmed"),
     };
     format!(
         r#"<dialog-info xmlns="urn:ietf:params:xml:ns:dialog-info" version="{version}" state="full" entity="{entity}">
@@ -72,7 +72,7 @@ fn write_dialog(line: Option<Line>, entity: &str, version: u32) -> String {
     )
 }
 
-fn write_presence(line: Option<Line>, entity: &str) -> String {
+fn write_presence(line: Option<LineState>, entity: &str) -> String {
     let busy = r#"<dm:person id="user"><rpid:activities><rpid:on-the-phone/></rpid:activities></dm:person>"#;
     let person = if line.is_some() { busy } else { "" };
     format!(

@@ -4,9 +4,9 @@
 //! All state is soft. A subscription lives at the POP that got it, which asks all POPs about its subject again
 //! and again, because calls move. Storing messages for later, and PUBLISH, are deliberately absent.
 
-mod board;
 mod documents;
-mod letters;
+mod presence;
+mod relay;
 mod subscriptions;
 
 use std::collections::VecDeque;
@@ -22,8 +22,8 @@ use proto::profile::phone;
 use proto::profile::transfer::takes_messages;
 use proto::time::{Duration, Instant};
 
-use self::board::Board;
-use self::letters::Letters;
+use self::presence::PresenceTable;
+use self::relay::MessageRelay;
 use self::subscriptions::Subscriptions;
 use crate::call::Calls;
 use crate::dialplan::{DialPlan, Dialled};
@@ -37,13 +37,13 @@ const TICK: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Default)]
 pub(crate) struct Messaging {
-    board: Board,
-    letters: Letters,
+    presence: PresenceTable,
+    relay: MessageRelay,
     subscriptions: Subscriptions,
     next_tick: Option<Instant>,
 }
 
-pub(crate) struct Asked {
+pub(crate) struct AuthenticatedRequest {
     pub(crate) tx: ServerTx,
     pub(crate) flow: Flow,
     pub(crate) request: Request,
@@ -51,14 +51,14 @@ pub(crate) struct Asked {
 }
 
 /// What the messaging handlers borrow for one event.
-struct Desk<'a> {
+struct Context<'a> {
     resources: &'a mut Resources,
     /// Updates to deliver before the event ends, including those to this POP.
     bulletins: VecDeque<(PopId, Bulletin)>,
     now: Instant,
 }
 
-impl<'a> Desk<'a> {
+impl<'a> Context<'a> {
     fn new(resources: &'a mut Resources, now: Instant) -> Self {
         Self { resources, bulletins: VecDeque::new(), now }
     }
@@ -68,31 +68,33 @@ struct Addressee {
     /// An account that is asked for by its name may have none.
     number: Option<E164>,
     trunk: TrunkId,
-    is_desk: bool,
+    is_desk_phone: bool,
 }
 
 impl Messaging {
     pub(crate) fn handle_request(
         &mut self,
-        asked: &Asked,
+        incoming: &AuthenticatedRequest,
         resources: &mut Resources,
         now: Instant,
     ) {
-        let mut desk = Desk::new(resources, now);
-        let handled = match asked.request.method {
-            Method::Subscribe => self.subscriptions.subscribe(asked, &mut self.board, &mut desk),
-            _ if asked.request.is_in_dialog() => Err(481),
-            _ => self.letters.accept(asked, &mut desk),
+        let mut context = Context::new(resources, now);
+        let handled = match incoming.request.method {
+            Method::Subscribe => {
+                self.subscriptions.subscribe(incoming, &mut self.presence, &mut context)
+            }
+            _ if incoming.request.is_in_dialog() => Err(481),
+            _ => self.relay.accept(incoming, &mut context),
         };
         if let Err(status) = handled {
-            desk.resources.counters.messages_refused += 1;
-            let mut response = plain(&asked.request, status);
+            context.resources.counters.messages_refused += 1;
+            let mut response = plain(&incoming.request, status);
             if status == 489 {
                 response.headers.push(HeaderName::new("Allow-Events"), documents::PACKAGES);
             }
-            desk.resources.respond(asked.tx, response, now);
+            context.resources.respond(incoming.tx, response, now);
         }
-        self.finish(desk);
+        self.finish(context);
     }
 
     pub(crate) fn handle_bulletin(
@@ -105,9 +107,9 @@ impl Messaging {
         if resources.view.pop(from).is_none_or(|pop| pop.fenced) {
             return resources.counters.refuse(Refusal::BadPeerMessage);
         }
-        let mut desk = Desk::new(resources, now);
-        self.read(from, bulletin, &mut desk);
-        self.finish(desk);
+        let mut context = Context::new(resources, now);
+        self.read(from, bulletin, &mut context);
+        self.finish(context);
     }
 
     /// Handles the event if it ends a request of ours, and says whether it does.
@@ -122,10 +124,10 @@ impl Messaging {
             Event::ClientFailed { tx, .. } => (*tx, None),
             _ => return false,
         };
-        let mut desk = Desk::new(resources, now);
+        let mut context = Context::new(resources, now);
         let is_ours = self.subscriptions.take_response(tx, response)
-            || self.letters.take_response(tx, response, &mut desk);
-        self.finish(desk);
+            || self.relay.take_response(tx, response, &mut context);
+        self.finish(context);
         is_ours
     }
 
@@ -136,9 +138,9 @@ impl Messaging {
         resources: &mut Resources,
         now: Instant,
     ) {
-        let mut desk = Desk::new(resources, now);
-        self.letters.handle_resolved(query, result, &mut desk);
-        self.finish(desk);
+        let mut context = Context::new(resources, now);
+        self.relay.handle_resolved(query, result, &mut context);
+        self.finish(context);
     }
 
     pub(crate) fn handle_timeout(
@@ -150,54 +152,54 @@ impl Messaging {
         if self.next_tick.take_if(|at| *at <= now).is_none() {
             return;
         }
-        let mut desk = Desk::new(resources, now);
-        self.letters.expire(&mut desk);
-        self.board.renew(self.subscriptions.subjects(), &mut desk);
-        self.board.publish(calls, &mut desk);
-        self.deliver(&mut desk);
-        self.subscriptions.notify(&mut self.board, &mut desk);
-        self.finish(desk);
+        let mut context = Context::new(resources, now);
+        self.relay.expire(&mut context);
+        self.presence.renew(self.subscriptions.subjects(), &mut context);
+        self.presence.publish(calls, &mut context);
+        self.deliver(&mut context);
+        self.subscriptions.notify(&mut self.presence, &mut context);
+        self.finish(context);
     }
 
     pub(crate) fn follow_trunks(&mut self, resources: &Resources) {
-        self.board.forget_mailboxes(resources);
+        self.presence.forget_mailboxes(resources);
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.next_tick
     }
 
-    fn read(&mut self, from: &PopId, mut bulletin: Bulletin, desk: &mut Desk<'_>) {
+    fn read(&mut self, from: &PopId, mut bulletin: Bulletin, context: &mut Context<'_>) {
         if let Some(letter) = bulletin.letter.take() {
-            self.letters.deliver(from, letter, desk);
+            self.relay.deliver(from, letter, context);
         }
         if let Some(receipt) = bulletin.receipt {
-            self.letters.confirm(from, receipt, desk);
+            self.relay.confirm(from, receipt, context);
         }
-        self.board.read(from, bulletin, desk);
+        self.presence.read(from, bulletin, context);
     }
 
-    fn deliver(&mut self, desk: &mut Desk<'_>) {
-        while let Some((pop, bulletin)) = desk.bulletins.pop_front() {
-            if pop == desk.resources.config.id {
-                self.read(&pop, bulletin, desk);
-            } else if !desk.resources.is_out_of_reach(&pop) {
-                let link = Link::Remote(desk.resources.open_guard_stream(pop));
-                desk.resources.send(&link, Kind::Bulletin(Box::new(bulletin)));
-                desk.resources.close_link(link);
+    fn deliver(&mut self, context: &mut Context<'_>) {
+        while let Some((pop, bulletin)) = context.bulletins.pop_front() {
+            if pop == context.resources.config.id {
+                self.read(&pop, bulletin, context);
+            } else if !context.resources.is_out_of_reach(&pop) {
+                let link = Link::Remote(context.resources.open_guard_stream(pop));
+                context.resources.send(&link, Kind::Bulletin(Box::new(bulletin)));
+                context.resources.close_link(link);
             }
         }
     }
 
-    fn finish(&mut self, mut desk: Desk<'_>) {
-        self.deliver(&mut desk);
-        if !(self.board.is_idle() && self.letters.is_idle() && self.subscriptions.is_empty()) {
-            self.next_tick.get_or_insert(desk.now + TICK);
+    fn finish(&mut self, mut context: Context<'_>) {
+        self.deliver(&mut context);
+        if !(self.presence.is_idle() && self.relay.is_idle() && self.subscriptions.is_empty()) {
+            self.next_tick.get_or_insert(context.now + TICK);
         }
     }
 }
 
-fn is_desk(trunk: &Trunk) -> bool {
+fn is_desk_phone(trunk: &Trunk) -> bool {
     phone::of(trunk).is_some_and(|options| options.kind() == PhoneKind::Desk)
 }
 
@@ -210,13 +212,15 @@ fn find_addressee(uri: &Uri, asker: &TrunkId, view: &View) -> Option<Addressee> 
         |name: &str| view.trunk(&TrunkId::new(name).ok()?).filter(|trunk| takes_messages(trunk));
     let (number, trunk) = match DialPlan::of(sender).resolve(&dialled, view, Some(asker), None) {
         Some(number) => {
-            let ways = match Rule::find(view, &number) {
-                Rule::Number(ways) => ways,
+            let candidates = match Rule::find(view, &number) {
+                Rule::Number(candidates) => candidates,
                 Rule::Route(route) => route.candidates.as_slice(),
                 Rule::Unallocated | Rule::Missing => return None,
             };
-            let ways = ways.iter().filter_map(|way| Some((way.priority, find(&way.trunk_id)?)));
-            (Some(number), ways.min_by_key(|(priority, _)| *priority)?.1)
+            let candidates = candidates
+                .iter()
+                .filter_map(|candidate| Some((candidate.priority, find(&candidate.trunk_id)?)));
+            (Some(number), candidates.min_by_key(|(priority, _)| *priority)?.1)
         }
         None => {
             let trunk = find(&dialled.text)?;
@@ -233,6 +237,6 @@ fn find_addressee(uri: &Uri, asker: &TrunkId, view: &View) -> Option<Addressee> 
     is_of_tenant.then_some(Addressee {
         number,
         trunk: TrunkId::new(&trunk.trunk_id).ok()?,
-        is_desk: is_desk(trunk),
+        is_desk_phone: is_desk_phone(trunk),
     })
 }

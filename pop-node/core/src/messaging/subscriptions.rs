@@ -7,9 +7,9 @@ use pop_sip::sip::{ClientTx, Dialog, Flow, HeaderName, Method, Response, Text};
 use proto::id::TrunkId;
 use proto::time::{Duration, Instant};
 
-use super::board::{Board, mailbox_of};
 use super::documents::Package;
-use super::{Asked, Desk, TICK, find_addressee};
+use super::presence::{PresenceTable, mailbox_of};
+use super::{AuthenticatedRequest, Context, TICK, find_addressee};
 
 /// A phone whose POP is lost notices that at its next refresh, so this is how long its lamps can be wrong.
 const EXPIRES_MAX_S: u32 = 120;
@@ -38,7 +38,7 @@ struct Subscription {
     /// A NOTIFY is owed from then on.
     due: Option<Instant>,
     is_notifying: bool,
-    told_rank: u64,
+    notified_rank: u64,
     version: u32,
 }
 
@@ -54,12 +54,12 @@ impl Subscriptions {
     /// Begins, refreshes or ends one. The error is the status of the response.
     pub(super) fn subscribe(
         &mut self,
-        asked: &Asked,
-        board: &mut Board,
-        desk: &mut Desk<'_>,
+        incoming: &AuthenticatedRequest,
+        presence: &mut PresenceTable,
+        context: &mut Context<'_>,
     ) -> Result<(), u16> {
-        let request = &asked.request;
-        let own = self.all.entry(asked.trunk.clone()).or_default();
+        let request = &incoming.request;
+        let own = self.all.entry(incoming.trunk.clone()).or_default();
         let one = if let Some(tag) = request.headers.to_tag() {
             let one = own
                 .get_mut(&tag)
@@ -67,32 +67,34 @@ impl Subscriptions {
             let one = one.ok_or(481_u16)?;
             one.dialog.accept_request(request).map_err(|_| 500_u16)?;
             // The number may have gone to another phone or tenant meanwhile.
-            if find_subject(one.package, &one.dialog, &asked.trunk, desk).as_ref()
+            if find_subject(one.package, &one.dialog, &incoming.trunk, context).as_ref()
                 != Some(&one.subject)
             {
-                one.until = desk.now;
+                one.until = context.now;
                 return Err(481);
             }
-            one.due.get_or_insert(desk.now);
+            one.due.get_or_insert(context.now);
             one
         } else {
             if self.count >= SUBSCRIPTIONS_MAX
                 || own.len() >= PER_TRUNK_MAX
-                || board.is_full()
-                || desk.resources.closed().is_some()
+                || presence.is_full()
+                || context.resources.closed().is_some()
             {
                 return Err(503);
             }
-            let tag = desk.resources.endpoint.new_token();
-            let one = Subscription::begin(asked, &tag, desk)?;
-            board.watch(&one.subject);
+            let tag = context.resources.endpoint.new_token();
+            let one = Subscription::begin(incoming, &tag, context)?;
+            presence.watch(&one.subject);
             self.count += 1;
             own.entry(tag).or_insert(Box::new(one))
         };
-        let seconds =
-            request.headers.expires().map_or(EXPIRES_MAX_S, |wish| wish.min(EXPIRES_MAX_S));
-        one.flow = asked.flow;
-        one.until = desk.now + Duration::from_secs(seconds.into());
+        let seconds = request
+            .headers
+            .expires()
+            .map_or(EXPIRES_MAX_S, |requested| requested.min(EXPIRES_MAX_S));
+        one.flow = incoming.flow;
+        one.until = context.now + Duration::from_secs(seconds.into());
         if let Some(contact) = request.headers.contact() {
             one.dialog.remote_target = contact.uri;
         }
@@ -100,27 +102,29 @@ impl Subscriptions {
         response.headers.copy(&HeaderName::RecordRoute, &request.headers);
         response.headers.push(HeaderName::Contact, &one.dialog.contact);
         response.headers.push(HeaderName::Expires, seconds);
-        desk.resources.respond(asked.tx, response, desk.now);
+        context.resources.respond(incoming.tx, response, context.now);
         Ok(())
     }
 
     /// Sends what is owed, and forgets those that are over.
-    pub(super) fn notify(&mut self, board: &mut Board, desk: &mut Desk<'_>) {
-        let changed = std::mem::take(&mut board.changed);
-        let now = desk.now;
+    pub(super) fn notify(&mut self, presence: &mut PresenceTable, context: &mut Context<'_>) {
+        let changed = std::mem::take(&mut presence.changed);
+        let now = context.now;
         let mut room = BURST_MAX;
-        let is_closed = desk.resources.closed().is_some();
+        let is_closed = context.resources.closed().is_some();
         for (trunk, own) in &mut self.all {
             own.retain(|tag, one| {
                 let is_over = is_closed || one.until <= now;
-                if is_over || changed.contains(&one.subject) && one.rank(board) != one.told_rank {
+                if is_over
+                    || changed.contains(&one.subject) && one.rank(presence) != one.notified_rank
+                {
                     one.due.get_or_insert(now);
                 }
                 if one.is_notifying || room == 0 || one.due.is_none_or(|due| due > now) {
                     return true;
                 }
                 room -= 1;
-                if let Some(tx) = one.notify(board, desk) {
+                if let Some(tx) = one.notify(presence, context) {
                     self.sent.insert(tx, (trunk.clone(), tag.clone()));
                 }
                 !is_over
@@ -146,24 +150,28 @@ fn find_subject(
     package: Package,
     dialog: &Dialog,
     trunk: &TrunkId,
-    desk: &Desk<'_>,
+    context: &Context<'_>,
 ) -> Option<String> {
     // Phones name their mailbox in many ways, and may see no other.
     if package == Package::Summary {
         return Some(mailbox_of(trunk));
     }
-    let line = find_addressee(&dialog.local.uri, trunk, &desk.resources.view)?;
+    let line = find_addressee(&dialog.local.uri, trunk, &context.resources.view)?;
     let subject = match &line.number {
-        Some(number) if !line.is_desk => number.as_str(),
+        Some(number) if !line.is_desk_phone => number.as_str(),
         _ => line.trunk.as_str(),
     };
     Some(subject.to_owned())
 }
 
 impl Subscription {
-    fn begin(asked: &Asked, tag: &Text, desk: &Desk<'_>) -> Result<Self, u16> {
-        let request = &asked.request;
-        let package = Package::of(&asked.request).ok_or(489_u16)?;
+    fn begin(
+        incoming: &AuthenticatedRequest,
+        tag: &Text,
+        context: &Context<'_>,
+    ) -> Result<Self, u16> {
+        let request = &incoming.request;
+        let package = Package::of(&incoming.request).ok_or(489_u16)?;
         let types = request.headers.tokens(&HeaderName::Accept);
         let fits = |kind: &Text| {
             kind.contains('*') || kind.to_ascii_lowercase().starts_with(package.content_type())
@@ -171,45 +179,47 @@ impl Subscription {
         if !types.is_empty() && !types.iter().any(fits) {
             return Err(406);
         }
-        let dialog =
-            Dialog::uas(request, tag, desk.resources.contact(&asked.flow)).map_err(|_| 400_u16)?;
+        let dialog = Dialog::uas(request, tag, context.resources.contact(&incoming.flow))
+            .map_err(|_| 400_u16)?;
         Ok(Self {
-            subject: find_subject(package, &dialog, &asked.trunk, desk).ok_or(404_u16)?,
+            subject: find_subject(package, &dialog, &incoming.trunk, context).ok_or(404_u16)?,
             dialog,
-            flow: asked.flow,
+            flow: incoming.flow,
             event: request.headers.get(&HeaderName::Event).cloned().unwrap_or_default(),
             package,
-            until: desk.now,
+            until: context.now,
             // By then the other POPs were asked and have answered.
-            due: Some(desk.now + 3 * TICK),
+            due: Some(context.now + 3 * TICK),
             is_notifying: false,
-            told_rank: 0,
+            notified_rank: 0,
             version: 0,
         })
     }
 
-    fn rank(&self, board: &Board) -> u64 {
-        board.state(&self.subject).map_or(0, |state| state.rank)
+    fn rank(&self, presence: &PresenceTable) -> u64 {
+        presence.state(&self.subject).map_or(0, |state| state.rank)
     }
 
-    fn notify(&mut self, board: &Board, desk: &mut Desk<'_>) -> Option<ClientTx> {
-        let state = if self.until <= desk.now {
+    fn notify(&mut self, presence: &PresenceTable, context: &mut Context<'_>) -> Option<ClientTx> {
+        let state = if self.until <= context.now {
             "terminated;reason=timeout".to_owned()
-        } else if desk.resources.closed().is_some() {
+        } else if context.resources.closed().is_some() {
             // It subscribes again at once, at another POP (RFC 6665 §4.1.3).
             "terminated;reason=deactivated".to_owned()
         } else {
-            format!("active;expires={}", self.until.since(desk.now).as_secs().max(1))
+            format!("active;expires={}", self.until.since(context.now).as_secs().max(1))
         };
         let mut request = self.dialog.request(Method::Notify);
         request.headers.push(HeaderName::Contact, &self.dialog.contact);
         request.headers.push(HeaderName::Event, self.event.clone());
         request.headers.push(HeaderName::new("Subscription-State"), state);
         let body =
-            self.package.write(board.state(&self.subject), &self.dialog.local.uri, self.version);
+            self.package.write(presence.state(&self.subject), &self.dialog.local.uri, self.version);
         request.set_body(self.package.content_type(), body.into());
-        let tx = desk.resources.endpoint.request(request, self.flow, desk.now).ok()?;
-        (self.due, self.is_notifying, self.told_rank) = (None, true, self.rank(board));
+        let tx = context.resources.endpoint.request(request, self.flow, context.now).ok()?;
+        self.due = None;
+        self.is_notifying = true;
+        self.notified_rank = self.rank(presence);
         self.version = self.version.saturating_add(1);
         Some(tx)
     }

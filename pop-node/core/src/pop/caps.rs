@@ -1,4 +1,4 @@
-//! What the shell tells `caps`, and asks of it.
+//! The shell's interface to `caps`.
 
 use proto::control::{CapGrants, CapReport, Change, change, resource, resource_key};
 use proto::time::Instant;

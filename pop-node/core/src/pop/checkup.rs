@@ -1,32 +1,33 @@
-//! What the shell measures of this POP, and what its heartbeats say of that.
+//! The shell's health measurements of this POP, and the `Checkup` that its heartbeats carry.
 
 use proto::control::{Checkup, Sickness, Sign, Signs};
 use proto::id::PopId;
 use proto::time::Instant;
 
 use super::Pop;
-use crate::sickness::{Defences, Heard, Judge};
+use crate::sickness::{Defences, Heard, SicknessDetector};
 
 /// One heartbeat blames at most so many POPs.
 const BLAMED_MAX: usize = 256;
 
 impl Pop {
     pub fn set_defences(&mut self, defences: Defences) {
-        self.resources.judge = Judge::new(defences);
+        self.resources.sickness_detector = SicknessDetector::new(defences);
     }
 
     /// Takes a measurement, and returns what the control nodes are to be told.
     pub fn handle_signs(&mut self, signs: Signs, heard: &Heard, now: Instant) -> Checkup {
-        self.resources.judge.handle_signs(signs, now);
-        let judge = &self.resources.judge;
+        self.resources.sickness_detector.handle_signs(signs, now);
+        let sickness_detector = &self.resources.sickness_detector;
         let names = |pops: &[PopId]| pops.iter().take(BLAMED_MAX).map(PopId::to_string).collect();
         Checkup {
             signs: Some(signs),
-            complaint: judge.complaint().unwrap_or_default().into(),
+            complaint: sickness_detector.complaint().unwrap_or_default().into(),
             pausing: names(&heard.pausing),
             lossy: names(&heard.lossy),
-            may_be_asked: judge.defences().signs.contains(&Sign::Stutter),
-            may_be_fenced: judge.defences().fence && judge.defences().hand_over,
+            may_be_asked: sickness_detector.defences().signs.contains(&Sign::Stutter),
+            may_be_fenced: sickness_detector.defences().fence
+                && sickness_detector.defences().hand_over,
             knows: self.view().pop(self.id()).is_some_and(|own| own.is_leaving()),
         }
     }

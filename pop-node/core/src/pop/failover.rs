@@ -1,4 +1,4 @@
-//! What the shell tells `takeover`, and asks of it.
+//! The shell's interface to `takeover`.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ impl Pop {
         let (caps, at) = self.resources.caps_at(now);
         caps.set_epoch(epoch, at);
         if self.takeover().set_epoch(epoch, now) {
-            self.retell_phones(now);
+            self.resend_bindings(now);
             self.settle(now);
         }
     }

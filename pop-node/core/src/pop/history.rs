@@ -1,4 +1,4 @@
-//! What operators may ask about the past of this POP.
+//! Operators' queries of this POP's history.
 
 use pop_sip::sip::Flow;
 use proto::e164::E164;

@@ -1,17 +1,17 @@
-//! The root machine of a POP: passes events between SIP, calls, view and the other POPs.
+//! The root state machine of a POP: passes events between SIP, calls, the view and other POPs.
 //!
-//! It keeps the contract of every machine (`handle_*`, then `poll_command` to the end, then `poll_timeout`);
-//! all randomness comes from the seed, so equal inputs give equal commands. A call's inputs are handled one
-//! at a time; mail between the halves of a local call is delivered before a `handle_*` returns.
+//! It follows the contract of every core (`handle_*`, then `poll_command` until empty, then `poll_timeout`).
+//! All randomness comes from the seed, so equal inputs give equal commands. A call's inputs are handled one
+//! at a time, and messages between the halves of a local call are delivered before `handle_*` returns.
 //!
-//! Invariants: strangers get silence at the carriers' listeners (`handle_sip`); everything that belongs to a call is in one
-//! index and goes with it; [`Pop::is_idle`] says that nothing is left.
+//! Invariants: unknown sources get no response at the carriers' listeners (`handle_sip`); everything that
+//! belongs to a call is in one index and is removed with it; [`Pop::is_idle`] confirms that nothing is left.
 //!
-//! The stories are in `pop/tests`.
+//! The scenario tests are in `pop/tests`.
 
 mod caps;
 mod checkup;
-mod examination;
+mod diagnosis;
 mod failover;
 mod history;
 mod overload;
@@ -25,7 +25,7 @@ mod tests;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
-pub use examination::Reflection;
+pub use diagnosis::Reflection;
 pub use phones::{PhonesPage, PhonesQuestion, RegisteredPhone};
 use pop_media::media::{MediaEvent, SilenceCause};
 use pop_sip::sip::{self, Event, Flow, Method, Request, ServerTx};
@@ -37,7 +37,7 @@ pub use summary::{CallGuard, CallSummary, GuardFigures};
 use crate::admission;
 pub use crate::admission::{Prospect, RouteAnswer, RouteQuestion};
 use crate::call::{
-    Call, Calls, Input, LinkInput, MediaInput, SipInput, handle_farewell_response, stray_answer,
+    Call, Calls, Input, LinkInput, MediaInput, SipInput, handle_pending_bye_response, stray_answer,
 };
 pub use crate::call::{Phase, ProgramSummary};
 pub use crate::probe::{
@@ -50,8 +50,8 @@ pub use crate::resources::{
     MediaAddresses, Notice, PopCommand, PopConfig, PopCounters, Refusal, ResolveError, Secret,
     StreamEvent, Timing, TlsPeer, Which,
 };
-use crate::resources::{CallKey, Handle, Link, Mail, Resources};
-use crate::takeover::Guard;
+use crate::resources::{CallKey, Handle, Link, LocalMessage, Resources};
+use crate::takeover::TakeoverState;
 pub use crate::takeover::{Accepted, Backlog, Guardian, Obstacle};
 use crate::view::{Gap, View, ViewUpdate};
 
@@ -60,11 +60,11 @@ use crate::view::{Gap, View, ViewUpdate};
 pub struct Pop {
     resources: Resources,
     calls: Calls,
-    guard: Guard,
+    guard: TakeoverState,
     tests: Tests,
     pings: Pings,
     messaging: crate::messaging::Messaging,
-    lobby: admission::lobby::Lobby,
+    admission_queue: admission::queue::AdmissionQueue,
     registrations: Registrations,
 }
 
@@ -72,13 +72,13 @@ impl Pop {
     /// Makes a POP without a view: it knows no trunk and is silent to all until it has one.
     pub fn new(config: PopConfig, now: Instant) -> Self {
         Self {
-            guard: Guard::new(&config.limits),
+            guard: TakeoverState::new(&config.limits),
             resources: Resources::new(config, now),
             calls: Calls::default(),
             tests: Tests::default(),
             pings: Pings::default(),
             messaging: <_>::default(),
-            lobby: <_>::default(),
+            admission_queue: <_>::default(),
             registrations: Registrations::default(),
         }
     }
@@ -96,7 +96,7 @@ impl Pop {
                 flow,
                 bytes,
                 &|| admission::is_behind_nat(view, flow.remote.ip()),
-                &|asked| admission::speaks_for(view, flow.remote.ip(), asked),
+                &|dialog_flow| admission::speaks_for(view, flow.remote.ip(), dialog_flow),
                 now,
             );
             self.settle(now);
@@ -224,7 +224,7 @@ impl Pop {
             MediaEvent::Lossy { leg, percent } => {
                 let key = self.resources.index.find(&Handle::Leg(leg));
                 if let Some(call) = key.and_then(|key| self.calls.get(&key)) {
-                    call.tell_loss(percent, &mut self.resources);
+                    call.report_loss(percent, &mut self.resources);
                 }
             }
             // Whoever is muted is there, and the stream of another POP is not the peer's.
@@ -375,10 +375,10 @@ impl Pop {
         loop {
             if let Some(event) = self.resources.endpoint.poll_event() {
                 self.event(event, now);
-            } else if let Some(mail) = self.resources.poll_mail() {
-                self.mail(mail, now);
+            } else if let Some(local) = self.resources.poll_local_message() {
+                self.handle_local_message(local, now);
             } else if let Some(account) = self.resources.phones.changed.pop_first() {
-                self.tell_halves_of(&account, now);
+                self.notify_halves_of(&account, now);
             } else if !self.takeover().handle_report(now) {
                 break;
             }
@@ -408,7 +408,7 @@ impl Pop {
                 );
             }
             Event::Ack { tx, flow, request } => {
-                self.lobby.note_answer(self.resources.view.acl().trunk(flow.remote.ip()));
+                self.admission_queue.note_answer(self.resources.view.acl().trunk(flow.remote.ip()));
                 self.deliver_to(
                     &Handle::Server(tx),
                     Input::Sip(SipInput::Ack { tx, request }),
@@ -432,7 +432,7 @@ impl Pop {
                     now,
                 );
                 self.resources.index.remove(&Handle::Client(tx));
-                self.resources.farewells.remove(&tx);
+                self.resources.pending_byes.remove(&tx);
             }
             Event::Response { tx, response } => {
                 match self.resources.index.find(&Handle::Client(tx)) {
@@ -447,7 +447,7 @@ impl Pop {
                     None if response.is_success() && response.method() == Some(Method::Invite) => {
                         stray_answer(tx, &response, &mut self.resources, now);
                     }
-                    None => handle_farewell_response(tx, &response, &mut self.resources, now),
+                    None => handle_pending_bye_response(tx, &response, &mut self.resources, now),
                 }
             }
         }
@@ -485,35 +485,36 @@ impl Pop {
         }
     }
 
-    fn mail(&mut self, mail: Mail, now: Instant) {
-        match mail {
-            Mail::Begin(begin) => {
+    fn handle_local_message(&mut self, local: LocalMessage, now: Instant) {
+        match local {
+            LocalMessage::Begin(begin) => {
                 if let Some(call) = Call::egress(*begin, &mut self.resources, now) {
                     self.keep(Box::new(call));
                 }
             }
-            Mail::Message(key, kind) if self.calls.get(&key).is_none() => {
+            LocalMessage::Message(key, kind) if self.calls.get(&key).is_none() => {
                 match self.resources.index.find(&Handle::Branch(key)) {
                     Some(owner) => self.deliver(
                         owner,
                         self.calls.to_input(owner, Link::Local(key), Some(kind)),
                         now,
                     ),
-                    None => self.tests.mail(key, kind, &mut self.resources, now),
+                    None => self.tests.handle_local_message(key, kind, &mut self.resources, now),
                 }
             }
-            Mail::Aside { to, from, said } => {
-                let aside = LinkInput::Aside { link: Link::Local(from), said: Some(said) };
-                self.deliver(to, Input::Link(aside), now);
+            LocalMessage::SecondaryLink { to, from, message } => {
+                let secondary =
+                    LinkInput::SecondaryLink { link: Link::Local(from), message: Some(message) };
+                self.deliver(to, Input::Link(secondary), now);
             }
-            Mail::Pair { callee, owner, leg } => match self.calls.take(callee) {
+            LocalMessage::Pair { callee, owner, leg } => match self.calls.take(callee) {
                 Some(mut call) => {
                     call.pair(owner, leg, &mut self.resources, &mut self.guard, now);
                     self.keep(call);
                 }
                 None => self.deliver(owner, Input::Link(LinkInput::Lost), now),
             },
-            Mail::Message(key, kind) => self.deliver(key, Input::Far(kind), now),
+            LocalMessage::Message(key, kind) => self.deliver(key, Input::Far(kind), now),
         }
     }
 
@@ -539,7 +540,7 @@ impl Pop {
 
     fn prober(&mut self) -> Prober<'_> {
         let Self { pings, registrations, tests, calls, resources, guard, .. } = self;
-        Prober { pings, registrations, tests, calls, resources, custody: guard }
+        Prober { pings, registrations, tests, calls, resources, hooks: guard }
     }
 }
 

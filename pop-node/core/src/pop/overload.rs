@@ -1,8 +1,8 @@
-//! SIP on its way into a POP that may have more of it than it can handle.
+//! Load shedding for incoming SIP.
 //!
-//! Emergency calls and all that belongs to a call are handled as they come. Other INVITEs wait in the
-//! lobby until the shell has nothing else to do and the pace allows them, or get a 503 that costs no
-//! parser, transaction or record. While nothing piles up, nothing waits.
+//! Emergency calls and messages of existing calls are handled immediately. Other INVITEs wait in the
+//! admission queue until the shell is idle and the pace allows them, or get a 503 that needs no parser,
+//! transaction or record. Without a backlog, nothing waits.
 
 use std::net::IpAddr;
 
@@ -14,7 +14,7 @@ use proto::time::{Duration, Instant};
 
 use super::{Pop, PopCommand, Refusal};
 use crate::admission::is_behind_nat;
-use crate::admission::lobby::Waiting;
+use crate::admission::queue::Waiting;
 use crate::bans::Ban;
 
 /// The length of one packet: callers notice any longer delay.
@@ -32,26 +32,28 @@ impl Pop {
         if bytes.starts_with(b"INVITE ")
             && (self.knows(flow.remote.ip(), now) || self.is_phone_flow(&flow))
             && let Some(invite) = glance().filter(|invite| self.can_wait(&flow, invite))
-            && !self.lobby.redeem(invite.ticket())
+            && !self.admission_queue.redeem(invite.ticket())
         {
             let trunk = self.resources.view.acl().trunk(flow.remote.ip());
-            let goes_first = self.lobby.note_offer(trunk, now);
+            let goes_first = self.admission_queue.note_offer(trunk, now);
             let fingerprint = invite.fingerprint();
             let ticket = invite.ticket();
             let call = Waiting { flow, bytes: bytes.clone(), fingerprint, ticket, since: now };
-            let is_free = self.lobby.deadline().is_none() && self.resources.pace.next_turn() <= now;
+            let is_free =
+                self.admission_queue.deadline().is_none() && self.resources.pace.next_turn() <= now;
             match is_free && backlog < BACKLOG {
-                true => self.let_in(&call, now),
-                false => self.lobby.push(call, goes_first),
+                true => self.admit_waiting(&call, now),
+                false => self.admission_queue.push(call, goes_first),
             }
         } else {
             // A CANCEL that overtook its INVITE would leave the callee ringing.
             if bytes.starts_with(b"CANCEL ")
-                && let Some(call) = glance().and_then(|it| self.lobby.take(it.fingerprint()))
+                && let Some(call) =
+                    glance().and_then(|it| self.admission_queue.take(it.fingerprint()))
             {
-                self.let_in(&call, now);
+                self.admit_waiting(&call, now);
             }
-            let ends_refusal = self.lobby.is_shedding(now)
+            let ends_refusal = self.admission_queue.is_shedding(now)
                 && bytes.starts_with(b"ACK ")
                 && glance().is_some_and(|ack| ack.has_tag_of_refusal());
             if !ends_refusal {
@@ -63,29 +65,32 @@ impl Pop {
 
     /// Returns from when on `handle_leisure` has something to do.
     pub fn poll_leisure(&self) -> Option<Instant> {
-        Some((self.lobby.deadline()? + REFUSAL_DELAY).min(self.resources.pace.next_turn()))
+        Some(
+            (self.admission_queue.deadline()? + REFUSAL_DELAY).min(self.resources.pace.next_turn()),
+        )
     }
 
     /// No other input waits, so one new call may have its turn.
     pub fn handle_leisure(&mut self, now: Instant) {
         self.shed_overdue(now);
         if self.resources.pace.next_turn() <= now
-            && let Some(call) = self.lobby.take_next()
+            && let Some(call) = self.admission_queue.take_next()
         {
-            self.let_in(&call, now);
+            self.admit_waiting(&call, now);
         }
     }
 
     /// Says, many times a second, how late calls in progress have been served since the last time.
     pub fn handle_lateness(&mut self, late: Duration, now: Instant) {
-        let is_behind = matches!(self.resources.judge.complaint(), Some(Sign::Queue | Sign::Drops));
+        let is_behind =
+            matches!(self.resources.sickness_detector.complaint(), Some(Sign::Queue | Sign::Drops));
         self.resources.pace.note_lateness(late > LATE || is_behind, now);
         self.shed_overdue(now);
     }
 
     /// Returns whether calls have just been refused for lack of time.
     pub fn is_shedding(&self, now: Instant) -> bool {
-        self.lobby.is_shedding(now)
+        self.admission_queue.is_shedding(now)
     }
 
     /// Returns the share of `max_cost` that the calls here use.
@@ -116,17 +121,17 @@ impl Pop {
             && !self.resources.endpoint.serves_call(invite.call_id)
     }
 
-    fn let_in(&mut self, call: &Waiting, now: Instant) {
-        if self.lobby.has_refused(call.fingerprint) {
+    fn admit_waiting(&mut self, call: &Waiting, now: Instant) {
+        if self.admission_queue.has_refused(call.fingerprint) {
             return self.shed(call, now);
         }
         self.resources.pace.take(now);
-        self.lobby.give_ticket(call.ticket);
+        self.admission_queue.give_ticket(call.ticket);
         self.handle_sip(call.flow, &call.bytes, now);
     }
 
     fn shed_overdue(&mut self, now: Instant) {
-        while let Some(call) = self.lobby.take_overdue(now) {
+        while let Some(call) = self.admission_queue.take_overdue(now) {
             self.shed(&call, now);
         }
     }
@@ -142,12 +147,12 @@ impl Pop {
         let Some((flow, bytes)) = invite.and_then(|it| it.refuse(call.flow, &is_hidden)) else {
             return self.handle_sip(call.flow, &call.bytes, now);
         };
-        self.lobby.note_refusal(call.fingerprint, now);
+        self.admission_queue.note_refusal(call.fingerprint, now);
         self.resources.counters.refuse(Refusal::Shed);
-        // As at the registrar's door, a datagram of a stranger may name a victim as its source.
+        // As at the phone listeners, an unauthenticated datagram may name a victim as its source.
         let phones = &mut self.resources.phones;
         let is_stranger = is_of_phone && !flow.transport.is_reliable() && !phones.table.knows(host);
-        if !is_stranger || phones.strangers.may_answer(host, now) {
+        if !is_stranger || phones.response_limiter.may_answer(host, now) {
             self.resources.command(PopCommand::SendSip { flow, bytes });
         }
     }

@@ -1,4 +1,4 @@
-//! Events on their way to the registrar, and what operators are shown of it.
+//! Dispatches events to the registrar, and lists registrations for operators.
 
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -111,13 +111,13 @@ impl Pop {
     }
 
     /// What others were told under our last epoch counts no more.
-    pub(super) fn retell_phones(&mut self, now: Instant) {
+    pub(super) fn resend_bindings(&mut self, now: Instant) {
         let pops = self.resources.view.pops().map(|(id, _)| id.clone());
         self.resources.phones.relay.interrupted.extend(pops);
         self.review_phones(now);
     }
 
-    pub(super) fn tell_halves_of(&mut self, account: &TrunkId, now: Instant) {
+    pub(super) fn notify_halves_of(&mut self, account: &TrunkId, now: Instant) {
         for key in self.resources.index.with_phone(account).collect::<Vec<_>>() {
             self.deliver(key, Input::Takeover(TakeoverInput::PhoneMoved), now);
         }

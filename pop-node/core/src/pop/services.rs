@@ -10,7 +10,7 @@ use proto::time::Instant;
 use super::Pop;
 use crate::admission;
 use crate::call::{Input, LinkInput, SipInput, find_addressee, find_replaced};
-use crate::messaging::Asked;
+use crate::messaging::AuthenticatedRequest;
 use crate::resources::{CallStream, Handle, Link};
 
 impl Pop {
@@ -35,8 +35,9 @@ impl Pop {
                 None => return false,
                 Some(Err(response)) => response,
                 Some(Ok(trunk)) if request.method != Method::Invite => {
-                    let asked = Asked { tx, flow, request: request.clone(), trunk };
-                    self.messaging.handle_request(&asked, &mut self.resources, now);
+                    let incoming =
+                        AuthenticatedRequest { tx, flow, request: request.clone(), trunk };
+                    self.messaging.handle_request(&incoming, &mut self.resources, now);
                     return true;
                 }
                 Some(Ok(trunk)) => {
@@ -65,16 +66,16 @@ impl Pop {
     pub(super) fn accept_transfer_stream(
         &mut self,
         stream: CallStream,
-        said: Box<TransferMessage>,
+        message: Box<TransferMessage>,
         now: Instant,
     ) {
         let is_pop = self.resources.view.pop(&stream.peer).is_some_and(|pop| !pop.fenced);
-        let Some(key) = find_addressee(&said, &self.resources).filter(|_| is_pop) else {
+        let Some(key) = find_addressee(&message, &self.resources).filter(|_| is_pop) else {
             return self.resources.close_stream(stream);
         };
         self.resources.index.add(Handle::Stream(stream.clone()), key);
         let link = Link::Remote(stream);
-        let said = Some(Box::new(Kind::Transfer(said)));
-        self.deliver(key, Input::Link(LinkInput::Aside { link, said }), now);
+        let message = Some(Box::new(Kind::Transfer(message)));
+        self.deliver(key, Input::Link(LinkInput::SecondaryLink { link, message }), now);
     }
 }

@@ -3,7 +3,7 @@
 use pop_media::media::Lane;
 use proto::call::GuardMessage;
 use proto::call::call_message::Kind;
-use proto::call::guard_message::Kind as Guarding;
+use proto::call::guard_message::Kind as GuardKind;
 use proto::id::CallId;
 use proto::time::Instant;
 
@@ -54,20 +54,22 @@ impl Pop {
         let resources = &mut self.resources;
         let setup = match kind {
             Some(Kind::Setup(setup)) => *setup,
-            Some(Kind::Transfer(said)) => return self.accept_transfer_stream(stream, said, now),
-            Some(Kind::Bulletin(said)) => {
-                self.messaging.handle_bulletin(&stream.peer, *said, resources, now);
+            Some(Kind::Transfer(message)) => {
+                return self.accept_transfer_stream(stream, message, now);
+            }
+            Some(Kind::Bulletin(message)) => {
+                self.messaging.handle_bulletin(&stream.peer, *message, resources, now);
                 return resources.close_stream(stream);
             }
             Some(Kind::Rejoin(rejoin)) => {
                 return self.takeover().handle_rejoin(stream, &rejoin, now);
             }
-            Some(Kind::Guard(GuardMessage { kind: Some(Guarding::Open(open)) })) => {
+            Some(Kind::Guard(GuardMessage { kind: Some(GuardKind::Open(open)) })) => {
                 return self.takeover().accept_feed(stream, open);
             }
             // Each of these stands by itself, so nothing is kept of their stream.
-            Some(Kind::Phone(said)) => {
-                return self.registrar(now).handle_message(&stream.peer, said);
+            Some(Kind::Phone(message)) => {
+                return self.registrar(now).handle_message(&stream.peer, message);
             }
             // This crossed the end of a call that left here.
             Some(

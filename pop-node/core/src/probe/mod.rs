@@ -4,14 +4,14 @@ mod pings;
 mod register;
 mod trunk_test;
 
-use crate::call::{Calls, Custody};
-use crate::resources::Resources;
-
 pub(crate) use pings::Pings;
 pub(crate) use register::Registrations;
 pub use register::{Registration, RegistrationState};
 pub(crate) use trunk_test::Tests;
 pub use trunk_test::{Check, Grade, TestOrder, TestRefusal, TestReport, TestState, TestVerdict};
+
+use crate::call::{Calls, TakeoverHooks};
+use crate::resources::Resources;
 
 /// Pings and test calls, with the state they borrow for one event.
 pub(crate) struct Prober<'a> {
@@ -20,5 +20,5 @@ pub(crate) struct Prober<'a> {
     pub(crate) tests: &'a mut Tests,
     pub(crate) calls: &'a mut Calls,
     pub(crate) resources: &'a mut Resources,
-    pub(crate) custody: &'a mut dyn Custody,
+    pub(crate) hooks: &'a mut dyn TakeoverHooks,
 }

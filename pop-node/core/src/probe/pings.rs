@@ -84,7 +84,7 @@ impl Prober<'_> {
     pub(crate) fn notice_health(&mut self, now: Instant) {
         while let Some(change) = self.resources.health.poll_change() {
             if change.fault.is_some() {
-                self.registrations.doubt(&change.trunk, change.address, now);
+                self.registrations.refresh_early(&change.trunk, change.address, now);
             }
             self.resources.notice(Notice::Health(change));
         }

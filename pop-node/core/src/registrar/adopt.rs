@@ -1,7 +1,8 @@
-//! A binding on UDP outlives its holder: the first other home goes on with it, and asks nothing of the phone.
+//! Adoption of a UDP binding whose holder is lost: the first other home continues it without involving the
+//! phone.
 //!
-//! No verdict is needed, since adopting too early does no harm. A POP that comes back takes its bindings
-//! again, because the phones' routers are still open for its address.
+//! No verdict is needed, since adopting too early does no harm. A POP that returns takes its bindings back,
+//! because the phones' NATs are still open for its address.
 
 use pop_sip::sip::{Flow, Transport, TrunkTag};
 use proto::id::{PopId, TrunkId};

@@ -1,4 +1,4 @@
-//! What holders tell homes and watchers, and what those make of it.
+//! Copies bindings from their holders to homes and watchers.
 
 use bytes::Bytes;
 use pop_sip::sip::{Flow, NameAddr, TrunkTag};
@@ -20,22 +20,27 @@ const WATCH: Duration = Duration::from_secs(60);
 const ACCOUNTS_MAX: usize = 100_000;
 
 impl Registrar<'_> {
-    pub(super) fn tell(&mut self, name: &TrunkId, account: &mut Account, homes: Vec<PopId>) {
+    pub(super) fn send_bindings(
+        &mut self,
+        name: &TrunkId,
+        account: &mut Account,
+        homes: Vec<PopId>,
+    ) {
         let has_news = std::mem::take(&mut account.has_news);
         let concerns_homes = has_news || account.held().next().is_some();
         let mut audience = if concerns_homes { homes } else { Vec::new() };
         audience.extend(account.watchers.keys().cloned());
         audience
             .retain(|pop| *pop != self.resources.config.id && !self.resources.is_out_of_reach(pop));
-        for pop in audience.iter().filter(|pop| has_news || !account.told.contains(pop)) {
+        for pop in audience.iter().filter(|pop| has_news || !account.synced.contains(pop)) {
             let bindings = account.held().map(|binding| self.write(binding)).collect();
-            let said = PhoneAccount { name: name.to_string(), bindings };
+            let reported = PhoneAccount { name: name.to_string(), bindings };
             self.resources
-                .phone_batch(pop, said.encoded_len(), self.now + BATCHING)
+                .phone_batch(pop, reported.encoded_len(), self.now + BATCHING)
                 .accounts
-                .push(said);
+                .push(reported);
         }
-        account.told = audience;
+        account.synced = audience;
     }
 
     fn write(&self, binding: &Binding) -> PhoneBinding {
@@ -63,17 +68,17 @@ impl Registrar<'_> {
             return self.resources.counters.refuse(Refusal::BadPeerMessage);
         }
         let holder = Holder { pop: sender.clone(), epoch: Epoch(message.epoch) };
-        for said in message.accounts {
-            self.hear(&holder, said);
+        for reported in message.accounts {
+            self.handle_account(&holder, reported);
         }
         for name in &message.watched {
-            let Some(name) = self.entrusted(name, sender) else { continue };
+            let Some(name) = self.authorized_account(name, sender) else { continue };
             let mut account = self.take(&name);
             account.watchers.insert(sender.clone(), self.now + WATCH);
             self.keep(&name, account);
         }
         for end in &message.ended {
-            let Some(name) = self.entrusted(&end.account, sender) else { continue };
+            let Some(name) = self.authorized_account(&end.account, sender) else { continue };
             let mut account = self.take(&name);
             account.remove(|binding| binding.token == end.token);
             self.keep(&name, account);
@@ -99,7 +104,7 @@ impl Registrar<'_> {
     }
 
     /// Returns the account of this name if `pop` may speak of it.
-    fn entrusted(&mut self, name: &str, pop: &PopId) -> Option<TrunkId> {
+    fn authorized_account(&mut self, name: &str, pop: &PopId) -> Option<TrunkId> {
         let name = TrunkId::new(name).ok().filter(|name| match self.resources.view.trunk(name) {
             Some(account) => is_served_by(account, pop),
             None => self.resources.phones.table.accounts().len() < ACCOUNTS_MAX,
@@ -110,12 +115,12 @@ impl Registrar<'_> {
         name
     }
 
-    fn hear(&mut self, holder: &Holder, said: PhoneAccount) {
-        let Some(name) = self.entrusted(&said.name, &holder.pop) else { return };
+    fn handle_account(&mut self, holder: &Holder, reported: PhoneAccount) {
+        let Some(name) = self.authorized_account(&reported.name, &holder.pop) else { return };
         let mut account = self.take(&name);
         let before: Vec<Binding> =
             account.bindings.extract_if(.., |copy| copy.is_held_by(&holder.pop)).collect();
-        for binding in said.bindings.into_iter().take(DEVICES_MAX as usize) {
+        for binding in reported.bindings.into_iter().take(DEVICES_MAX as usize) {
             let Some(mut copy) = self.read(&name, holder, binding) else {
                 self.resources.counters.refuse(Refusal::BadPeerMessage);
                 continue;
@@ -130,27 +135,27 @@ impl Registrar<'_> {
         self.keep(&name, account);
     }
 
-    fn read(&mut self, name: &TrunkId, holder: &Holder, said: PhoneBinding) -> Option<Binding> {
-        if said.encoded_len() > 2 * CONTACT_BYTES_MAX {
+    fn read(&mut self, name: &TrunkId, holder: &Holder, reported: PhoneBinding) -> Option<Binding> {
+        if reported.encoded_len() > 2 * CONTACT_BYTES_MAX {
             return None;
         }
         let address = |bytes: Vec<u8>| NameAddr::parse(&Bytes::from(bytes)).ok();
         let span = |ms: u64| Duration::from_millis(ms.min(u64::from(EXPIRES_MAX) * 1_000));
-        let flow = self.resources.phones.relay.read_flow(&holder.pop, said.flow.as_ref()?)?;
-        let origin = PopId::new(&said.origin).ok().zip(said.origin_remote.parse().ok());
+        let flow = self.resources.phones.relay.read_flow(&holder.pop, reported.flow.as_ref()?)?;
+        let origin = PopId::new(&reported.origin).ok().zip(reported.origin_remote.parse().ok());
         Some(Binding {
             holder: Some(holder.clone()),
-            token: said.token,
-            device: said.device,
-            reg_id: said.reg_id,
-            series: said.series,
-            cseq: said.cseq,
-            contact: address(said.contact)?,
-            path: said.path.into_iter().map(address).collect::<Option<_>>()?,
-            agent: said.agent,
+            token: reported.token,
+            device: reported.device,
+            reg_id: reported.reg_id,
+            series: reported.series,
+            cseq: reported.cseq,
+            contact: address(reported.contact)?,
+            path: reported.path.into_iter().map(address).collect::<Option<_>>()?,
+            agent: reported.agent,
             flow: Flow { trunk: TrunkTag::of(name), ..flow },
-            renewed: self.now.before(span(said.age_ms)),
-            expires: self.now + span(said.left_ms),
+            renewed: self.now.before(span(reported.age_ms)),
+            expires: self.now + span(reported.left_ms),
             origin: origin.map(|(pop, remote)| Origin { pop, remote }),
             standby: None,
             keep_alive_at: Instant::ZERO,

@@ -1,8 +1,9 @@
-//! Keeping the routers of phones on UDP open, for this POP and for the one that would adopt them.
+//! Keeps the NAT mappings of UDP phones open, for this POP and for the standby that would adopt them.
 //!
-//! A router lets in only those to whom the phone has sent. So beside the usual OPTIONS goes a second one
-//! whose Via has the standby's address as `maddr`, and the phone answers there (RFC 3261 §18.2.2). That opens
-//! the router for the standby, and shows it the port. Neither has a transaction: the next round repeats them.
+//! A NAT admits only addresses to which the phone has sent. So a second OPTIONS accompanies the usual one,
+//! with the standby's address as `maddr` in its Via, and the phone responds there (RFC 3261 §18.2.2). That
+//! opens the NAT for the standby and shows it the port. Neither has a transaction: the next round repeats
+//! them.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -78,7 +78,7 @@ impl Registrar<'_> {
         let names: Vec<TrunkId> = self.resources.phones.table.accounts().keys().cloned().collect();
         for name in names {
             let mut account = self.take(&name);
-            account.told.retain(|pop| !interrupted.contains(pop));
+            account.synced.retain(|pop| !interrupted.contains(pop));
             self.keep(&name, account);
         }
         let resources = &*self.resources;
@@ -108,7 +108,7 @@ impl Registrar<'_> {
         let terms = self.resources.account(name).map(terms_of);
         self.adopt(name, &mut account, &homes);
         account.bindings.iter_mut().for_each(|binding| binding.terms = terms);
-        self.tell(name, &mut account, homes);
+        self.send_bindings(name, &mut account, homes);
         self.resources.phones.table.keep(name, account);
         if self.resources.index.with_phone(name).next().is_some() {
             self.resources.phones.changed.insert(name.clone());

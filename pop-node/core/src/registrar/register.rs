@@ -1,7 +1,7 @@
-//! A REGISTER that has shown its password (RFC 3261 §10.3, RFC 3327 §5.3, RFC 5626 §6).
+//! Handles an authenticated REGISTER (RFC 3261 §10.3, RFC 3327 §5.3, RFC 5626 §6).
 //!
-//! Requests for a device always go back the way that its REGISTER came. Contact and Path only stand in them,
-//! so an account cannot aim our traffic at anybody else.
+//! Requests to a device always use the flow of its REGISTER. Contact and Path appear in them but never choose
+//! the destination, so an account cannot direct our traffic at a third party.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ const AGENT_CHARS_MAX: usize = 64;
 /// The first keep-alive follows after one to two of these, when the standby has its copy.
 const FIRST_KEEP_ALIVE: Duration = Duration::from_secs(1);
 
-struct Wish {
+struct ContactUpdate {
     contact: NameAddr,
     reg_id: u32,
     /// 0 removes the binding.
@@ -38,7 +38,7 @@ struct Registration {
     cseq: u32,
     path: Vec<NameAddr>,
     agent: String,
-    wishes: Vec<Wish>,
+    updates: Vec<ContactUpdate>,
     removes_all: bool,
 }
 
@@ -49,31 +49,31 @@ impl Registration {
             headers.get_all(&HeaderName::new("Path")).flat_map(NameAddr::parse_list).collect();
         let longest = phone::expires_seconds(options);
         let has_outbound = headers.has_token(&HeaderName::Supported, "outbound");
-        let wish = |mut contact: NameAddr| {
+        let update = |mut contact: NameAddr| {
             let number = |name| contact.params.get(name)?.parse::<u32>().ok();
             let seconds = number("expires").or(headers.expires()).unwrap_or(longest).min(longest);
             let reg_id =
                 number("reg-id").filter(|_| has_outbound && contact.params.has("+sip.instance"));
             contact.params.remove("expires");
-            Wish { contact, reg_id: reg_id.unwrap_or(0), seconds }
+            ContactUpdate { contact, reg_id: reg_id.unwrap_or(0), seconds }
         };
-        let wishes: Vec<Wish> = headers.contacts().into_iter().map(wish).collect();
+        let updates: Vec<ContactUpdate> = headers.contacts().into_iter().map(update).collect();
         let lines = headers.get_all(&HeaderName::Contact).count();
         let removes_all =
             headers.get_str(&HeaderName::Contact) == Some("*") && headers.expires() == Some(0);
         let path_bytes: usize = path.iter().map(|hop| hop.to_bytes().len()).sum();
-        let is_sound = |wish: &Wish| {
-            matches!(wish.contact.uri.scheme, Scheme::Sip | Scheme::Sips)
-                && wish.contact.to_bytes().len() + path_bytes <= CONTACT_BYTES_MAX
+        let is_sound = |update: &ContactUpdate| {
+            matches!(update.contact.uri.scheme, Scheme::Sip | Scheme::Sips)
+                && update.contact.to_bytes().len() + path_bytes <= CONTACT_BYTES_MAX
         };
-        let added = || wishes.iter().filter(|wish| wish.seconds > 0);
-        let is_outbound = added().any(|wish| wish.reg_id != 0);
+        let added = || updates.iter().filter(|update| update.seconds > 0);
+        let is_outbound = added().any(|update| update.reg_id != 0);
         let most = if is_outbound { 1 } else { phone::max_devices(options) as usize };
-        let expected_lines = if removes_all { 1 } else { wishes.len() };
-        if lines != expected_lines || added().count() > most || !wishes.iter().all(is_sound) {
+        let expected_lines = if removes_all { 1 } else { updates.len() };
+        if lines != expected_lines || added().count() > most || !updates.iter().all(is_sound) {
             return Err(plain(request, 400).with_reason("Bad Contact"));
         }
-        if added().any(|wish| wish.seconds < phone::EXPIRES_MIN) {
+        if added().any(|update| update.seconds < phone::EXPIRES_MIN) {
             let least = phone::EXPIRES_MIN.to_string();
             return Err(plain(request, 423).with_header(HeaderName::new("Min-Expires"), &least));
         }
@@ -89,28 +89,28 @@ impl Registration {
             cseq: headers.cseq().map_or(0, |cseq| cseq.number),
             path,
             agent: agent.filter(|c| !c.is_control()).take(AGENT_CHARS_MAX).collect(),
-            wishes,
+            updates,
             removes_all,
         })
     }
 
     /// Phones behind two routers may have the same private address, so the Contact alone does not tell.
-    fn names(&self, wish: &Wish, known: &Binding) -> bool {
-        known.contact.uri == wish.contact.uri
+    fn names(&self, update: &ContactUpdate, known: &Binding) -> bool {
+        known.contact.uri == update.contact.uri
             && (known.series == self.series || known.flow.remote.ip() == self.flow.remote.ip())
     }
 
     /// A device is known by its instance, else by its Contact, else by its Call-ID: the Contact often changes
     /// with each connection.
-    fn device(&self, wish: &Wish, account: &Account) -> u64 {
-        if let Some(instance) = wish.contact.params.get("+sip.instance") {
+    fn device(&self, update: &ContactUpdate, account: &Account) -> u64 {
+        if let Some(instance) = update.contact.params.get("+sip.instance") {
             return hash(0, &instance.to_ascii_lowercase());
         }
-        let uri = &wish.contact.uri;
-        if let Some(known) = account.bindings.iter().find(|known| self.names(wish, known)) {
+        let uri = &update.contact.uri;
+        if let Some(known) = account.bindings.iter().find(|known| self.names(update, known)) {
             return known.device;
         }
-        if self.wishes.iter().filter(|wish| wish.seconds > 0).count() > 1 {
+        if self.updates.iter().filter(|update| update.seconds > 0).count() > 1 {
             return hash(self.series, &uri.to_string());
         }
         let mut known = account.bindings.iter();
@@ -121,11 +121,11 @@ impl Registration {
     }
 
     fn removes(&self, known: &Binding, account: &Account) -> bool {
-        let is_meant = |wish: &Wish| match wish.reg_id {
-            0 => self.names(wish, known),
-            reg_id => known.reg_id == reg_id && known.device == self.device(wish, account),
+        let is_meant = |update: &ContactUpdate| match update.reg_id {
+            0 => self.names(update, known),
+            reg_id => known.reg_id == reg_id && known.device == self.device(update, account),
         };
-        self.removes_all || self.wishes.iter().filter(|wish| wish.seconds == 0).any(is_meant)
+        self.removes_all || self.updates.iter().filter(|update| update.seconds == 0).any(is_meant)
     }
 }
 
@@ -139,11 +139,11 @@ impl Registrar<'_> {
         let Some(options) = options.filter(|_| !is_for_other && !is_relayed(&flow)) else {
             return self.refuse(plain(request, 403));
         };
-        let asked = match Registration::read(request, flow, &options) {
-            Ok(asked) => asked,
+        let registration = match Registration::read(request, flow, &options) {
+            Ok(registration) => registration,
             Err(response) => return self.refuse(response),
         };
-        if asked.wishes.iter().any(|wish| wish.seconds > 0)
+        if registration.updates.iter().any(|update| update.seconds > 0)
             && let Some(refusal) = self.why_elsewhere(name)
         {
             self.resources.counters.refuse(refusal);
@@ -153,21 +153,21 @@ impl Registrar<'_> {
         let is_newer = |known: &Binding| {
             known.is_held_here()
                 && known.origin.is_none()
-                && known.series == asked.series
-                && known.cseq >= asked.cseq
+                && known.series == registration.series
+                && known.cseq >= registration.cseq
         };
         if self.resources.phones.table.bindings(name).iter().any(is_newer) {
             return self.refuse(plain(request, 500).with_reason("CSeq Out Of Order"));
         }
         let mut account = self.take(name);
-        self.unbind(name, &asked, &mut account);
-        for wish in asked.wishes.iter().filter(|wish| wish.seconds > 0) {
-            let binding = self.bind(&asked, wish, &mut account);
+        self.unbind(name, &registration, &mut account);
+        for update in registration.updates.iter().filter(|update| update.seconds > 0) {
+            let binding = self.bind(&registration, update, &mut account);
             account.hold(binding, phone::max_devices(&options));
         }
         self.keep(name, account);
         self.resources.counters.phone_registrations += 1;
-        self.confirm(name, &asked, request)
+        self.confirm(name, &registration, request)
     }
 
     fn refuse(&mut self, response: Response) -> Response {
@@ -185,9 +185,10 @@ impl Registrar<'_> {
         self.standby(&homes, &resources.config.id).map(|_| refusal)
     }
 
-    fn unbind(&mut self, name: &TrunkId, asked: &Registration, account: &mut Account) {
+    fn unbind(&mut self, name: &TrunkId, registration: &Registration, account: &mut Account) {
         let mut ended = Vec::new();
-        for binding in account.bindings.iter().filter(|known| asked.removes(known, account)) {
+        for binding in account.bindings.iter().filter(|known| registration.removes(known, account))
+        {
             ended.push(binding.token);
             if let Some(holder) =
                 binding.holder.as_ref().filter(|_| self.resources.is_usable(binding))
@@ -200,15 +201,20 @@ impl Registrar<'_> {
     }
 
     /// Returns a binding, and takes out the one that it renews or replaces.
-    fn bind(&mut self, asked: &Registration, wish: &Wish, account: &mut Account) -> Binding {
-        let device = asked.device(wish, account);
+    fn bind(
+        &mut self,
+        registration: &Registration,
+        update: &ContactUpdate,
+        account: &mut Account,
+    ) -> Binding {
+        let device = registration.device(update, account);
         let is_same = |known: &Binding| {
-            known.holder.is_none() && known.device == device && known.reg_id == wish.reg_id
+            known.holder.is_none() && known.device == device && known.reg_id == update.reg_id
         };
-        let renewed = account
-            .held()
-            .find(|known| is_same(known) && known.flow == asked.flow && known.origin.is_none());
-        let mut lifetime = Duration::from_secs(wish.seconds.into());
+        let renewed = account.held().find(|known| {
+            is_same(known) && known.flow == registration.flow && known.origin.is_none()
+        });
+        let mut lifetime = Duration::from_secs(update.seconds.into());
         let (token, keep_alive_at) = match renewed {
             Some(known) => (known.token, known.keep_alive_at),
             None => (self.new_token(), self.now + FIRST_KEEP_ALIVE + self.spread(FIRST_KEEP_ALIVE)),
@@ -232,13 +238,13 @@ impl Registrar<'_> {
             holder: None,
             token,
             device,
-            reg_id: wish.reg_id,
-            series: asked.series,
-            cseq: asked.cseq,
-            contact: detach(&wish.contact),
-            path: asked.path.iter().map(detach).collect(),
-            agent: asked.agent.clone(),
-            flow: asked.flow,
+            reg_id: update.reg_id,
+            series: registration.series,
+            cseq: registration.cseq,
+            contact: detach(&update.contact),
+            path: registration.path.iter().map(detach).collect(),
+            agent: registration.agent.clone(),
+            flow: registration.flow,
             renewed: self.now,
             expires: self.now + lifetime,
             origin: None,
@@ -250,11 +256,11 @@ impl Registrar<'_> {
     }
 
     /// Lists all bindings. The sender's come first, because some devices read no further.
-    fn confirm(&self, name: &TrunkId, asked: &Registration, request: &Request) -> Response {
+    fn confirm(&self, name: &TrunkId, registration: &Registration, request: &Request) -> Response {
         let known = self.resources.phones.table.bindings(name).iter();
         let mut bindings: Vec<&Binding> =
             known.filter(|one| self.resources.is_usable(one)).collect();
-        bindings.sort_by_key(|one| (one.flow != asked.flow, Reverse(one.renewed)));
+        bindings.sort_by_key(|one| (one.flow != registration.flow, Reverse(one.renewed)));
         let mut response = plain(request, 200);
         let mut seen = BTreeSet::new();
         let headers = &mut response.headers;
@@ -265,9 +271,9 @@ impl Registrar<'_> {
             headers.push(HeaderName::Contact, &contact);
         }
         if request.headers.has_token(&HeaderName::Supported, "path") {
-            asked.path.iter().for_each(|hop| headers.push(HeaderName::new("Path"), hop));
+            registration.path.iter().for_each(|hop| headers.push(HeaderName::new("Path"), hop));
         }
-        if asked.wishes.iter().any(|wish| wish.reg_id != 0) {
+        if registration.updates.iter().any(|update| update.reg_id != 0) {
             headers.push(HeaderName::Require, "outbound");
             headers.push(
                 HeaderName::new("Flow-Timer"),

@@ -1,7 +1,7 @@
-//! The door of the listeners for phones, which anybody may knock at.
+//! Screens requests at the phone listeners, which are open to any source.
 //!
-//! A request gets a transaction only if it shows a password, or the unguessable tag of one of our calls. Any
-//! other gets one response, which is never repeated and leaves nothing behind.
+//! A request gets a transaction only if it authenticates or carries the unguessable tag of one of our calls.
+//! Any other gets one stateless response, which is never retransmitted.
 
 use bytes::Bytes;
 use pop_sip::sip::answers::{busy, other_request, plain};
@@ -15,7 +15,7 @@ use proto::numbering::EMERGENCY_CODES;
 use super::Registrar;
 use super::keep_alive::answer_stun;
 use crate::resources::phones::{POP_PARAM, is_relayed, is_served_by};
-use crate::resources::{Applicant, Handle, PopCommand, Refusal};
+use crate::resources::{AuthRequest, Handle, PopCommand, Refusal};
 
 impl Registrar<'_> {
     pub(crate) fn handle_sip(&mut self, flow: Flow, bytes: &[u8]) {
@@ -57,7 +57,7 @@ impl Registrar<'_> {
         let host = flow.remote.ip();
         flow.transport.is_reliable()
             || phones.table.knows(host)
-            || phones.strangers.may_answer(host, self.now)
+            || phones.response_limiter.may_answer(host, self.now)
     }
 
     /// Returns the POP that a message is meant for, if another. Nothing is relayed twice.
@@ -94,7 +94,7 @@ impl Registrar<'_> {
                 Err((plain(&request, 481), Refusal::NoDialog))
             }
             Method::Options if self.is_registered(&flow) => {
-                let is_willing = self.resources.unwilling().is_none();
+                let is_willing = self.resources.refusal_of_new_calls().is_none();
                 let response = if is_willing { other_request(&request) } else { busy(&request) };
                 return self.resources.endpoint.respond_once(flow, response, self.now);
             }
@@ -142,7 +142,7 @@ impl Registrar<'_> {
         }
         let dialled = request.uri.user().unwrap_or_default();
         let is_for_help = request.uri.is_sos() || EMERGENCY_CODES.contains(&dialled);
-        let applicant = Applicant {
+        let auth_request = AuthRequest {
             flow,
             request,
             realm: "",
@@ -154,7 +154,7 @@ impl Registrar<'_> {
         let password = |user: &str| {
             (user == auth.username && !auth.password.is_empty()).then(|| auth.password.clone())
         };
-        let user = self.resources.log_in(&applicant, &password, self.now)?;
+        let user = self.resources.log_in(&auth_request, &password, self.now)?;
         if needs_tls && flow.transport != Transport::Tls {
             return Err((plain(request, 403).with_reason("TLS Required"), Refusal::Insecure));
         }

@@ -1,4 +1,4 @@
-//! Our own end of a conversation: which socket it uses, and what the peer is told of it.
+//! Our own addresses: the socket to use for a peer, and the address to advertise to it.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -53,9 +53,10 @@ impl Resources {
     ) -> Option<Flow> {
         let port = self.view.trunk(trunk).map_or(0, |trunk| matching::of(trunk).port);
         let trunk = TrunkTag::of(trunk);
-        let told = self.endpoint.advertised.by_trunk.get(&trunk);
-        let is_told =
-            |at: &SocketAddr| told.is_some_and(|told| told.contains(&Host::Address(at.ip())));
+        let advertised = self.endpoint.advertised.by_trunk.get(&trunk);
+        let is_told = |at: &SocketAddr| {
+            advertised.is_some_and(|advertised| advertised.contains(&Host::Address(at.ip())))
+        };
         let sockets = self.config.sip.iter().filter(|(of, _)| *of == transport).map(|(_, at)| *at);
         let local = sockets
             .filter(|at| at.is_ipv4() == remote.is_ipv4())

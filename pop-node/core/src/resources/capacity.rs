@@ -27,7 +27,7 @@ impl Resources {
 
     /// Returns why no call is taken from a trunk, if so. From other POPs they are when we are cordoned: they
     /// have nobody else.
-    pub(crate) fn unwilling(&self) -> Option<Refusal> {
+    pub(crate) fn refusal_of_new_calls(&self) -> Option<Refusal> {
         let cordoned = self.view.is_cordoned(&self.config.id).then_some(Refusal::Cordoned);
         self.closed().or(cordoned)
     }

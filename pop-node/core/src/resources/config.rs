@@ -1,4 +1,4 @@
-//! What a POP is told once, at its start.
+//! The configuration of a POP, fixed at start.
 
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;

@@ -1,4 +1,4 @@
-//! Which call something belongs to.
+//! Maps external identifiers to calls.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! How halves reach each other: by mail within this POP, and by streams between POPs.
+//! Links between halves: a local queue within this POP, and streams between POPs.
 
 use std::collections::BTreeSet;
 
@@ -38,17 +38,17 @@ pub(crate) struct Begin {
     pub(crate) setup: CallSetup,
 }
 
-/// The two halves of a local call send each other mail, which is delivered before the POP returns to its
+/// The two halves of a local call send each other messages, which are delivered before the POP returns to its
 /// shell.
 #[derive(Debug)]
-pub(crate) enum Mail {
+pub(crate) enum LocalMessage {
     Begin(Box<Begin>),
     Message(CallKey, Kind),
     /// A message from a half of another call.
-    Aside {
+    SecondaryLink {
         to: CallKey,
         from: CallKey,
-        said: Box<Kind>,
+        message: Box<Kind>,
     },
     /// The callee that answered first is joined with the half that rang it, and with that one's leg.
     Pair {
@@ -77,7 +77,7 @@ impl Resources {
 
     pub(crate) fn send(&mut self, link: &Link, kind: Kind) {
         match link {
-            Link::Local(key) => self.mail.push_back(Mail::Message(*key, kind)),
+            Link::Local(key) => self.local_messages.push_back(LocalMessage::Message(*key, kind)),
             Link::Remote(stream) => {
                 let stream = stream.clone();
                 let message = CallMessage { kind: Some(kind) };
@@ -87,16 +87,18 @@ impl Resources {
     }
 
     /// Sends a message to a half for which the sender is not its other half.
-    pub(crate) fn send_aside(&mut self, link: &Link, from: CallKey, kind: Kind) {
+    pub(crate) fn send_secondary(&mut self, link: &Link, from: CallKey, kind: Kind) {
         match link {
-            Link::Local(to) => {
-                self.mail.push_back(Mail::Aside { to: *to, from, said: Box::new(kind) })
-            }
+            Link::Local(to) => self.local_messages.push_back(LocalMessage::SecondaryLink {
+                to: *to,
+                from,
+                message: Box::new(kind),
+            }),
             Link::Remote(_) => self.send(link, kind),
         }
     }
 
-    /// Nothing more is said over this link.
+    /// Closes the link; nothing more is sent on it.
     pub(crate) fn close_link(&mut self, link: Link) {
         if let Link::Remote(stream) = link {
             self.index.remove(&Handle::Stream(stream.clone()));
@@ -138,11 +140,11 @@ impl Resources {
 
     /// Asks for an egress half at this POP.
     pub(crate) fn begin_here(&mut self, begin: Begin) {
-        self.mail.push_back(Mail::Begin(Box::new(begin)));
+        self.local_messages.push_back(LocalMessage::Begin(Box::new(begin)));
     }
 
     pub(crate) fn pair_here(&mut self, callee: CallKey, owner: CallKey, leg: LegId) {
-        self.mail.push_back(Mail::Pair { callee, owner, leg });
+        self.local_messages.push_back(LocalMessage::Pair { callee, owner, leg });
     }
 
     /// Notes who is out of sight, and gives the application nodes that are to be replaced. While no other
@@ -156,8 +158,8 @@ impl Resources {
         self.unseen.clone()
     }
 
-    pub(crate) fn poll_mail(&mut self) -> Option<Mail> {
-        self.mail.pop_front()
+    pub(crate) fn poll_local_message(&mut self) -> Option<LocalMessage> {
+        self.local_messages.pop_front()
     }
 }
 

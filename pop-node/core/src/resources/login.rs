@@ -11,7 +11,7 @@ use super::{Notice, Refusal, Resources};
 use crate::bans::{Ban, Login, Outcome};
 
 /// A request that must authenticate.
-pub(crate) struct Applicant<'a> {
+pub(crate) struct AuthRequest<'a> {
     pub(crate) flow: &'a Flow,
     pub(crate) request: &'a Request,
     /// An empty one stands for the name of the mesh.
@@ -29,14 +29,14 @@ impl Resources {
     /// `password` looks a user up.
     pub(crate) fn log_in(
         &mut self,
-        applicant: &Applicant<'_>,
+        auth_request: &AuthRequest<'_>,
         password: &dyn Fn(&str) -> Option<String>,
         now: Instant,
     ) -> Result<String, (Response, Refusal)> {
-        let Applicant { flow, request, realm, scope, named, is_emergency, .. } = *applicant;
+        let AuthRequest { flow, request, realm, scope, named, is_emergency, .. } = *auth_request;
         let realm = if realm.is_empty() { self.config.mesh.as_str() } else { realm };
         let mut verifier = Verifier::new(realm, &mut self.nonces)
-            .with_algorithms(applicant.algorithms.clone())
+            .with_algorithms(auth_request.algorithms.clone())
             .for_source(flow.remote.ip());
         let claim = verifier.claim(request, now);
         let Some(Claim { username, challenged: Some(address) }) = claim else {

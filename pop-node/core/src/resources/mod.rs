@@ -33,8 +33,8 @@ pub use config::{Advertise, Heritage, Limits, MediaAddresses, PopConfig, Secret,
 pub use counters::{PopCounters, Refusal};
 pub(crate) use ids::CallKey;
 pub(crate) use index::Handle;
-pub(crate) use links::{Begin, Link, Mail, is_lost};
-pub(crate) use login::Applicant;
+pub(crate) use links::{Begin, Link, LocalMessage, is_lost};
+pub(crate) use login::AuthRequest;
 use pop_media::media::MediaCommand;
 use pop_sip::sip::digest::{Credentials, Nonces};
 use pop_sip::sip::{self, ClientTx, Endpoint, Flow, Request, Response, ServerTx, Text, Transport};
@@ -59,15 +59,15 @@ use crate::health::Health;
 use crate::history::History;
 use crate::random::splitmix;
 use crate::route::{Router, Sample};
-use crate::sickness::Judge;
+use crate::sickness::SicknessDetector;
 use crate::symptoms::Symptoms;
 use crate::view::View;
 
 /// Their trunks may challenge these BYEs. There are never more of them than transactions.
-pub(crate) type Farewells = BTreeMap<ClientTx, Farewell>;
+pub(crate) type PendingByes = BTreeMap<ClientTx, PendingBye>;
 
 #[derive(Debug)]
-pub(crate) struct Farewell {
+pub(crate) struct PendingBye {
     pub(crate) bye: Request,
     pub(crate) flow: Flow,
     pub(crate) credentials: Credentials,
@@ -90,7 +90,7 @@ pub(crate) struct Resources {
     pub(crate) phones: phones::Phones,
     pub(crate) health: Health,
     pub(crate) history: History,
-    pub(crate) judge: Judge,
+    pub(crate) sickness_detector: SicknessDetector,
     pub(crate) registrars: registrars::Registrars,
     links: BTreeMap<PopId, LinkState>,
     /// Application nodes that answer no probe on any path.
@@ -101,10 +101,10 @@ pub(crate) struct Resources {
     pub(crate) caps: Caps,
     pub(crate) symptoms: Symptoms,
 
-    pub(crate) farewells: Farewells,
+    pub(crate) pending_byes: PendingByes,
     pub(crate) counters: PopCounters,
     commands: VecDeque<PopCommand>,
-    mail: VecDeque<Mail>,
+    local_messages: VecDeque<LocalMessage>,
     trunk_calls: BTreeMap<TrunkId, u32>,
     /// The number of unfinished calls; a local call counts once.
     live_calls: usize,
@@ -151,7 +151,7 @@ impl Resources {
             registrars: registrars::Registrars::default(),
             bans: Bans::default(),
             health: Health::new(splitmix(config.seed ^ 0x4ea1)),
-            judge: Judge::default(),
+            sickness_detector: SicknessDetector::default(),
             links: BTreeMap::new(),
             unseen: BTreeSet::new(),
             index: Index::default(),
@@ -161,10 +161,10 @@ impl Resources {
             symptoms: Symptoms::default(),
             records: Records::new(config.timing.report_limit),
 
-            farewells: Farewells::new(),
+            pending_byes: PendingByes::new(),
             counters: PopCounters::default(),
             commands: VecDeque::new(),
-            mail: VecDeque::new(),
+            local_messages: VecDeque::new(),
             trunk_calls: BTreeMap::new(),
             live_calls: 0,
             transcoding: 0,
@@ -238,7 +238,8 @@ impl Resources {
     /// Moves what the parts produced to the commands.
     pub(crate) fn collect(&mut self) {
         while let Some(transmit) = self.endpoint.poll_transmit() {
-            let (flow, bytes): (Flow, Bytes) = (transmit.flow, transmit.bytes);
+            let flow: Flow = transmit.flow;
+            let bytes: Bytes = transmit.bytes;
             match phones::is_relayed(&flow) {
                 true => self.relay_to_phone(&flow, bytes),
                 false => self.commands.push_back(PopCommand::SendSip { flow, bytes }),
@@ -297,12 +298,12 @@ impl Resources {
             && self.trunk_calls.is_empty()
             && self.transcoding == 0
             && self.peers.is_idle()
-            && self.farewells.is_empty()
+            && self.pending_byes.is_empty()
             && self.records.is_empty()
             && self.history.live().next().is_none()
             && self.taps.is_empty()
             && self.caps.is_idle()
-            && self.mail.is_empty()
+            && self.local_messages.is_empty()
             && self.commands.is_empty()
     }
 }

@@ -1,13 +1,13 @@
-//! How fast new calls are taken while those in progress are served late.
+//! Limits the rate of new calls while calls in progress are served late.
 //!
-//! There is no limit until that happens. Then the rate falls below what was just taken, and grows ever
-//! faster for as long as nothing is late. So it needs no figure of the machine, and no history.
+//! There is no limit until that happens. The rate then drops below the recent rate, and grows ever faster
+//! while nothing is late, so it needs neither a capacity figure for the machine nor history.
 
 use proto::time::{Duration, Instant};
 
 const ROUND: Duration = Duration::from_millis(500);
 /// Every machine has a hiccup now and then.
-const LATE_LOOKS_MAX: u32 = 1;
+const LATE_SAMPLES_MAX: u32 = 1;
 /// Fewer calls in a round are not why the POP is late.
 const CALLS_MIN: u32 = 8;
 /// Calls are never further apart. A POP that is late even so is sick.
@@ -26,7 +26,7 @@ pub(crate) struct Pace {
     next: Instant,
     round_began: Instant,
     taken: u32,
-    late_looks: u32,
+    late_samples: u32,
     calm_rounds: u32,
 }
 
@@ -52,12 +52,12 @@ impl Pace {
     }
 
     pub(crate) fn note_lateness(&mut self, is_late: bool, now: Instant) {
-        self.late_looks += u32::from(is_late);
+        self.late_samples += u32::from(is_late);
         let length = now - self.round_began;
         if length < ROUND {
             return;
         }
-        if self.late_looks > LATE_LOOKS_MAX {
+        if self.late_samples > LATE_SAMPLES_MAX {
             self.calm_rounds = 0;
             if self.taken >= CALLS_MIN {
                 self.gap = self.gap.max(length / self.taken);
@@ -71,7 +71,7 @@ impl Pace {
         }
         self.round_began = now;
         self.taken = 0;
-        self.late_looks = 0;
+        self.late_samples = 0;
     }
 }
 

@@ -1,4 +1,4 @@
-//! Addresses of live calls: their peers may speak to us although no trunk lists them.
+//! The addresses of live calls' peers, which may send to us although no trunk lists them.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,11 +15,11 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    pub(crate) fn meet(&mut self, address: IpAddr) {
+    pub(crate) fn add(&mut self, address: IpAddr) {
         self.seen.entry(address.to_canonical()).or_default().0 += 1;
     }
 
-    pub(crate) fn part(&mut self, address: IpAddr, now: Instant) {
+    pub(crate) fn release(&mut self, address: IpAddr, now: Instant) {
         self.seen.retain(|_, (calls, until)| *calls > 0 || *until > now);
         if let Some((calls, until)) = self.seen.get_mut(&address.to_canonical()) {
             *calls = calls.saturating_sub(1);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use pop_media::media::{Age, Lane, MediaCommand, Tap};
 use proto::call::call_message::Kind;
-use proto::call::program_message::Kind as Word;
+use proto::call::program_message::Kind as ProgramKind;
 use proto::call::{CallBye, CallTap, ProgramMessage, TapOpen, TapState};
 use proto::id::{CallId, LegId, PopId, StreamId};
 use proto::time::{Duration, Instant};
@@ -19,7 +19,7 @@ const TAPS_MAX: usize = 8;
 const RETRY: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-struct Ordered {
+struct OrderedTap {
     call: CallId,
     order: CallTap,
     node: PopId,
@@ -31,7 +31,7 @@ struct Ordered {
     media: Option<StreamId>,
 }
 
-impl Ordered {
+impl OrderedTap {
     fn age_ms(&self, now: Instant) -> u64 {
         u64::try_from(self.age.at(now).as_millis()).unwrap_or(u64::MAX)
     }
@@ -48,7 +48,7 @@ impl Ordered {
 
 #[derive(Debug, Default)]
 pub(crate) struct Taps {
-    legs: BTreeMap<LegId, Vec<Ordered>>,
+    legs: BTreeMap<LegId, Vec<OrderedTap>>,
     streams: BTreeMap<CallStream, LegId>,
     retry: Option<Instant>,
 }
@@ -73,8 +73,8 @@ impl Taps {
     }
 }
 
-fn flowing(taps: &[Ordered]) -> Vec<Tap> {
-    taps.iter().filter_map(Ordered::flowing).collect()
+fn flowing(taps: &[OrderedTap]) -> Vec<Tap> {
+    taps.iter().filter_map(OrderedTap::flowing).collect()
 }
 
 impl Resources {
@@ -90,7 +90,7 @@ impl Resources {
     ) {
         let mut old = self.taps.legs.remove(&leg).unwrap_or_default();
         let flowed = flowing(&old);
-        let mut taps = Vec::<Ordered>::new();
+        let mut taps = Vec::<OrderedTap>::new();
         for (n, order) in orders.iter().enumerate() {
             if let Some(known) = old.iter().position(|tap| tap.order.tap == order.tap) {
                 let mut tap = old.remove(known);
@@ -107,7 +107,7 @@ impl Resources {
                 let age = twin.map_or(Age { was, then: now }, |tap| tap.age);
                 let order = order.clone();
                 let mut tap =
-                    Ordered { call, order, node, age, since: now, stream: None, media: None };
+                    OrderedTap { call, order, node, age, since: now, stream: None, media: None };
                 self.open_tap(leg, &mut tap, now);
                 taps.push(tap);
             } else {
@@ -142,8 +142,8 @@ impl Resources {
             StreamEvent::Opened => return,
             StreamEvent::Closed | StreamEvent::Failed => None,
             StreamEvent::Message(message) => match message.kind {
-                Some(Kind::Program(said)) => match said.kind {
-                    Some(Word::TapReady(ready)) => Some(StreamId(ready.stream)),
+                Some(Kind::Program(message)) => match message.kind {
+                    Some(ProgramKind::TapReady(ready)) => Some(StreamId(ready.stream)),
                     _ => return self.counters.refuse(Refusal::BadPeerMessage),
                 },
                 _ => return self.counters.refuse(Refusal::BadPeerMessage),
@@ -183,7 +183,7 @@ impl Resources {
         self.taps.legs = legs;
     }
 
-    fn keep_taps(&mut self, leg: LegId, taps: Vec<Ordered>, flowed: &[Tap]) {
+    fn keep_taps(&mut self, leg: LegId, taps: Vec<OrderedTap>, flowed: &[Tap]) {
         let flows = flowing(&taps);
         if flows != flowed {
             self.media(MediaCommand::Tap { leg, taps: flows });
@@ -193,7 +193,7 @@ impl Resources {
         }
     }
 
-    fn open_tap(&mut self, leg: LegId, tap: &mut Ordered, now: Instant) {
+    fn open_tap(&mut self, leg: LegId, tap: &mut OrderedTap, now: Instant) {
         if self.view.app_node(&tap.node).is_none() || !self.reaches(&tap.node) {
             self.taps.retry.get_or_insert(now + RETRY);
             return;
@@ -210,28 +210,28 @@ impl Resources {
             lane: Lane::of(leg).0.into(),
             age_ms: tap.age_ms(now),
         };
-        self.send_to_tap(tap, wrap(Word::TapOpen(open)));
+        self.send_to_tap(tap, wrap(ProgramKind::TapOpen(open)));
     }
 
-    fn close_tap(&mut self, tap: &mut Ordered) {
+    fn close_tap(&mut self, tap: &mut OrderedTap) {
         if let Some(stream) = tap.stream.take() {
             self.taps.streams.remove(&stream);
             self.close_stream(stream);
         }
     }
 
-    fn send_tap_state(&mut self, tap: &Ordered, now: Instant) {
+    fn send_tap_state(&mut self, tap: &OrderedTap, now: Instant) {
         let state = TapState { paused: tap.order.paused, age_ms: tap.age_ms(now) };
-        self.send_to_tap(tap, wrap(Word::TapState(state)));
+        self.send_to_tap(tap, wrap(ProgramKind::TapState(state)));
     }
 
-    fn send_to_tap(&mut self, tap: &Ordered, kind: Kind) {
+    fn send_to_tap(&mut self, tap: &OrderedTap, kind: Kind) {
         if let Some(stream) = &tap.stream {
             self.send(&Link::Remote(stream.clone()), kind);
         }
     }
 }
 
-fn wrap(word: Word) -> Kind {
-    Kind::Program(Box::new(ProgramMessage { kind: Some(word) }))
+fn wrap(kind: ProgramKind) -> Kind {
+    Kind::Program(Box::new(ProgramMessage { kind: Some(kind) }))
 }

@@ -19,10 +19,10 @@ pub enum Target {
 }
 
 impl Target {
-    pub(super) fn of(way: &RouteCandidate) -> Option<Self> {
-        match way.app_id.is_empty() {
-            true => TrunkId::new(&way.trunk_id).ok().map(Self::Trunk),
-            false => Some(Self::App(way.app_id.clone())),
+    pub(super) fn of(candidate: &RouteCandidate) -> Option<Self> {
+        match candidate.app_id.is_empty() {
+            true => TrunkId::new(&candidate.trunk_id).ok().map(Self::Trunk),
+            false => Some(Self::App(candidate.app_id.clone())),
         }
     }
 

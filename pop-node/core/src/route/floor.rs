@@ -1,7 +1,8 @@
-//! What this POP measures of the trunks of routes that have a floor of quality.
+//! Quality measurements of the trunks in routes that have a quality floor.
 //!
-//! Calls are judged in batches. A trunk whose batch is below the floor rests: it is tried last. Then
-//! it gets its place back and a new batch, for without calls it could never show that it is better.
+//! Calls are evaluated in batches. A trunk whose batch is below the floor is demoted: it is tried last for a
+//! while. It then regains its place and starts a new batch, since without calls it could never show that it
+//! has recovered.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +11,7 @@ use proto::control::RoutePolicy;
 use proto::id::TrunkId;
 use proto::time::{Duration, Instant};
 
-const REST: Duration = Duration::from_secs(600);
+const DEMOTION_TIME: Duration = Duration::from_secs(600);
 /// A batch lasts at least so long: refusals come sooner than answers, and would fill a short one.
 const BATCH: Duration = Duration::from_secs(120);
 /// With more batches and rests than this, all measuring begins anew.
@@ -110,13 +111,13 @@ impl Gauges {
         }
         let mean = gauge.sum / gauge.calls;
         let rests = mean < u64::from(floor);
-        let begins = if rests { now + REST } else { now };
+        let begins = if rests { now + DEMOTION_TIME } else { now };
         *gauge = Gauge { begins, calls: 0, sum: 0, last_mean: mean };
-        rests.then_some(Shortfall { figure, mean, left: REST })
+        rests.then_some(Shortfall { figure, mean, left: DEMOTION_TIME })
     }
 
     /// Judges by the floors as they are now: lowering one ends a rest.
-    pub(super) fn judge(
+    pub(super) fn shortfall_of(
         &self,
         route: &str,
         trunk: &TrunkId,

@@ -199,7 +199,8 @@ impl Router {
             let goes_by_price = policy.is_some_and(|policy| policy.given.least_cost);
             (goes_by_price && quote == Quote::Blocked).then_some(LeftOut::Blocked)
         };
-        let shortfall = policy.and_then(|p| self.gauges.judge(route, trunk, &p.given, query.now));
+        let shortfall =
+            policy.and_then(|p| self.gauges.shortfall_of(route, trunk, &p.given, query.now));
         Some(Way { target, priority, weight, rate: quote.into_rate(), left_out, shortfall })
     }
 
@@ -230,7 +231,7 @@ impl Router {
 
 /// Returns the trunks for a call that a program places, each at its POPs, best first. Floors of quality do
 /// not count, because only POPs measure them.
-pub fn ways_to_trunks(
+pub fn trunk_candidates(
     view: &View,
     to: &E164,
     local: &PopId,

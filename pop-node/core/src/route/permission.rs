@@ -11,12 +11,12 @@ use crate::view::View;
 /// granted, and an application node asks for programs only.
 pub(crate) fn may_leave(view: &View, sender: &PopId, setup: &CallSetup) -> bool {
     let Ok(to) = E164::parse_called(&setup.to) else { return false };
-    let ways = match Rule::find(view, &to) {
-        Rule::Number(ways) => ways,
+    let candidates = match Rule::find(view, &to) {
+        Rule::Number(candidates) => candidates,
         Rule::Route(route) => route.candidates.as_slice(),
         Rule::Unallocated | Rule::Missing => &[],
     };
-    let is_routed = ways.iter().any(|way| way.trunk_id == setup.trunk_id);
+    let is_routed = candidates.iter().any(|candidate| candidate.trunk_id == setup.trunk_id);
     if view.pop(sender).is_some() {
         // An emergency call must not fail because two views differ.
         return is_routed
@@ -73,7 +73,9 @@ mod tests {
 
     #[test]
     fn pops_follow_routes_and_programs_follow_grants() {
-        let (berlin, london, own) = ("+4930901820", "+442079460123", "+41441234567");
+        let berlin = "+4930901820";
+        let london = "+442079460123";
+        let own = "+41441234567";
         for row @ (sender, app, from, to, trunk, allowed) in [
             ("fra1", "", "", london, "telco", true),
             ("fra1", "", "", "+6561234567", "telco", false),

@@ -1,8 +1,8 @@
-//! The country of a short code (112) that is dialled at a trunk without a default region.
+//! Finds the country of a short code (112) that is dialled on a trunk without a default region.
 //!
-//! Two things tell of it: the routes for that code which lead to this very trunk, and the caller's
-//! number. One is enough if it is clear, and they must not contradict each other. That the mesh routes
-//! the code for one country only tells nothing: the caller may be in another.
+//! There are two clues: the routes for that code which lead to this trunk, and the caller's number. One
+//! unambiguous clue is enough, and they must not conflict. That the mesh routes the code for only one country
+//! is no clue: the caller may be in another.
 
 use proto::e164::E164;
 use proto::id::TrunkId;
@@ -27,7 +27,7 @@ pub fn short_code(
     for route in routes {
         let code = E164::parse_called(&format!("+{}", route.prefix)).ok();
         let code = code.filter(|code| code.short_code() == Some(dialled));
-        match route.candidates.iter().any(|way| way.trunk_id == trunk.as_str()) {
+        match route.candidates.iter().any(|candidate| candidate.trunk_id == trunk.as_str()) {
             true => own.extend(code),
             false => others.extend(code),
         }

@@ -115,7 +115,9 @@ fn a_short_code_gets_a_country_only_where_that_is_clear() {
         // This is 3112 of Germany, not 112 of a country 493.
         route("493112", vec![way("de", 1, 1)]),
     ]);
-    let (berlin, paris, rome) = ("+4930123456", "+33123456789", "+390612345678");
+    let berlin = "+4930123456";
+    let paris = "+33123456789";
+    let rome = "+390612345678";
     for (dialled, trunk, from, expected) in [
         ("112", "de", "", Some("+49112")),
         ("112", "de", berlin, Some("+49112")),

@@ -1,29 +1,28 @@
-//! Whether this POP serves its callers badly, and whether others do.
+//! Detects whether this POP, or another, serves its callers badly.
 //!
 //! ```text
-//!   signs ─▶ Judge ───┐
-//!                     ├─ heartbeat ─▶ the leading control node ─▶ `Pop.sickness` in every view
-//!   paths ─▶ Hearing ─┘
+//!   signs ─▶ SicknessDetector ─┐
+//!                              ├─ heartbeat ─▶ the leading control node ─▶ `Pop.sickness` in every view
+//!   paths ─▶ PeerLossMonitor ──┘
 //! ```
 //!
-//! A POP only complains. What follows is decided where all complaints meet, so that POPs which fall sick
-//! together do not all close. `admission` and `takeover` act on the view.
+//! A POP only reports complaints. The control plane, which sees them all, decides what follows, so that POPs
+//! which fall sick together do not all close. `admission` and `takeover` act on the view.
 
-mod hearing;
+mod peer_loss;
 #[cfg(test)]
 mod tests;
 
+pub use peer_loss::{Heard, Hearing};
 use proto::control::{Sign, Signs};
 use proto::time::{Duration, Instant};
-
-pub use hearing::{Heard, Hearing};
 
 /// The shell measures at this interval.
 pub const INTERVAL: Duration = Duration::from_millis(250);
 /// One measurement counts for so long at most, so a single pause of any length is no sickness.
 const SAMPLE_MAX: Duration = Duration::from_millis(500);
 /// Good time makes up for bad time this many times more slowly.
-const FORGIVING: u32 = 3;
+const RECOVERY_FACTOR: u32 = 3;
 
 /// The thresholds at which a sign counts.
 #[derive(Debug, Clone, Copy)]
@@ -43,7 +42,7 @@ pub const LIMITS: [Limit; 6] = [
     Limit {
         sign: Sign::Loss,
         read: |signs| signs.loss_percent,
-        value: hearing::LOSSY,
+        value: peer_loss::LOSSY,
         lasting_ms: 1_250,
     },
     Limit { sign: Sign::Disk, read: |signs| signs.disk_ms, value: 1_000, lasting_ms: 3_000 },
@@ -76,14 +75,14 @@ struct Score {
 
 /// Hysteresis over measurements, so that a single one neither raises nor clears a complaint.
 #[derive(Debug, Default)]
-pub struct Judge {
+pub struct SicknessDetector {
     defences: Defences,
     signs: Signs,
     measured: Option<Instant>,
     scores: [Score; LIMITS.len()],
 }
 
-impl Judge {
+impl SicknessDetector {
     pub fn new(defences: Defences) -> Self {
         Self { defences, ..Self::default() }
     }
@@ -97,7 +96,7 @@ impl Judge {
                 score.bad = (score.bad + passed).min(lasting);
                 score.counts |= score.bad == lasting;
             } else {
-                score.bad = score.bad.saturating_sub(passed / FORGIVING);
+                score.bad = score.bad.saturating_sub(passed / RECOVERY_FACTOR);
                 score.counts &= !score.bad.is_zero();
             }
         }

@@ -4,17 +4,18 @@ use proto::overlay::PathId;
 
 use super::*;
 
-fn judge_of(signs: &[Sign]) -> Judge {
-    let mut judge = Judge::new(Defences { signs: signs.to_vec(), ..Defences::default() });
-    judge.handle_signs(Signs::default(), Instant::ZERO);
-    judge
+fn detector_of(signs: &[Sign]) -> SicknessDetector {
+    let mut detector =
+        SicknessDetector::new(Defences { signs: signs.to_vec(), ..Defences::default() });
+    detector.handle_signs(Signs::default(), Instant::ZERO);
+    detector
 }
 
-fn measure(judge: &mut Judge, signs: Signs, times: u32) -> Option<Sign> {
+fn measure(detector: &mut SicknessDetector, signs: Signs, times: u32) -> Option<Sign> {
     for _ in 0..times {
-        judge.handle_signs(signs, judge.measured.unwrap_or_default() + INTERVAL);
+        detector.handle_signs(signs, detector.measured.unwrap_or_default() + INTERVAL);
     }
-    judge.complaint()
+    detector.complaint()
 }
 
 #[test]
@@ -28,80 +29,80 @@ fn each_sign_counts_when_it_lasts_unless_it_is_switched_off() {
         (Sign::Disk, Signs { disk_ms: 2_000, ..well }),
         (Sign::Clock, Signs { clock_ms: 60_000, ..well }),
     ] {
-        let mut judge = judge_of(&Sign::ALL);
-        assert_eq!(measure(&mut judge, signs, 4), None);
-        assert_eq!(measure(&mut judge, signs, 8), Some(sign));
-        assert_eq!(measure(&mut judge, well, 12), Some(sign));
-        assert_eq!(measure(&mut judge, well, 28), None);
+        let mut detector = detector_of(&Sign::ALL);
+        assert_eq!(measure(&mut detector, signs, 4), None);
+        assert_eq!(measure(&mut detector, signs, 8), Some(sign));
+        assert_eq!(measure(&mut detector, well, 12), Some(sign));
+        assert_eq!(measure(&mut detector, well, 28), None);
         let others: Vec<Sign> = Sign::ALL.into_iter().filter(|other| *other != sign).collect();
-        assert_eq!(measure(&mut judge_of(&others), signs, 100), None);
+        assert_eq!(measure(&mut detector_of(&others), signs, 100), None);
     }
 }
 
 #[test]
 fn single_pauses_are_no_sickness_however_long() {
-    let mut judge = judge_of(&Sign::ALL);
+    let mut detector = detector_of(&Sign::ALL);
     for _ in 0..10 {
-        let woke = judge.measured.unwrap() + Duration::from_secs(30);
-        judge.handle_signs(Signs { late_percent: 100, ..Signs::default() }, woke);
-        assert_eq!(judge.complaint(), None);
-        measure(&mut judge, Signs::default(), 8);
+        let woke = detector.measured.unwrap() + Duration::from_secs(30);
+        detector.handle_signs(Signs { late_percent: 100, ..Signs::default() }, woke);
+        assert_eq!(detector.complaint(), None);
+        measure(&mut detector, Signs::default(), 8);
     }
 }
 
 /// The behaviour of a peer's path between two samples.
 #[derive(Clone, Copy)]
-struct Way {
+struct PathBehaviour {
     received: u64,
     lost: u64,
     paused_ms: u64,
 }
 
-const WELL: Way = Way { received: 100, lost: 0, paused_ms: 0 };
-const IDLE: Way = Way { received: 1, ..WELL };
-const LOSING: Way = Way { received: 90, lost: 10, ..WELL };
-const PAUSING: Way = Way { paused_ms: 220, ..WELL };
+const WELL: PathBehaviour = PathBehaviour { received: 100, lost: 0, paused_ms: 0 };
+const IDLE: PathBehaviour = PathBehaviour { received: 1, ..WELL };
+const LOSING: PathBehaviour = PathBehaviour { received: 90, lost: 10, ..WELL };
+const PAUSING: PathBehaviour = PathBehaviour { paused_ms: 220, ..WELL };
 
 fn first() -> Vec<PopId> {
     vec![PopId::new("p0").unwrap()]
 }
 
-fn hear(ways: &[Way], looks: u64) -> Heard {
-    let mut hearing = Hearing::default();
+fn observe(paths: &[PathBehaviour], samples: u64) -> Heard {
+    let mut monitor = Hearing::default();
     let mut heard = Heard::default();
-    for look in 1..=looks {
-        let reception = |(number, way): (usize, &Way)| {
-            let received = way.received * look;
-            let lost = way.lost * look;
+    for look in 1..=samples {
+        let reception = |(number, path): (usize, &PathBehaviour)| {
+            let received = path.received * look;
+            let lost = path.lost * look;
             let totals = LinkStats { received, lost, bursts: lost / 100, ..LinkStats::default() };
             Reception {
                 peer: PopId::new(&format!("p{number}")).unwrap(),
                 is_seen: true,
-                paused: Duration::from_millis(way.paused_ms * look),
+                paused: Duration::from_millis(path.paused_ms * look),
                 paths: [(PathId(0), totals)].into(),
             }
         };
-        let receptions = ways.iter().enumerate().map(reception).collect();
-        heard = hearing.look(receptions, Instant::from_millis(250 * look));
+        let receptions = paths.iter().enumerate().map(reception).collect();
+        heard = monitor.look(receptions, Instant::from_millis(250 * look));
     }
     heard
 }
 
 #[test]
 fn loss_from_all_is_ours_and_loss_from_one_is_its_own() {
-    assert_eq!(hear(&[LOSING, LOSING], 8), Heard { loss_percent: 10, ..Heard::default() });
-    assert_eq!(hear(&[LOSING, LOSING, IDLE], 100).loss_percent, 10);
+    assert_eq!(observe(&[LOSING, LOSING], 8), Heard { loss_percent: 10, ..Heard::default() });
+    assert_eq!(observe(&[LOSING, LOSING, IDLE], 100).loss_percent, 10);
     for other in [WELL, IDLE] {
-        assert_eq!(hear(&[LOSING, other], 100), Heard { lossy: first(), ..Heard::default() });
+        assert_eq!(observe(&[LOSING, other], 100), Heard { lossy: first(), ..Heard::default() });
     }
-    assert_eq!(hear(&[LOSING], 8), Heard::default());
+    assert_eq!(observe(&[LOSING], 8), Heard::default());
 }
 
 #[test]
 fn a_pop_is_blamed_for_pauses_that_recur_while_another_is_heard_well() {
-    assert_eq!(hear(&[PAUSING, WELL], 8), Heard { pausing: first(), ..Heard::default() });
-    assert_eq!(hear(&[PAUSING, PAUSING], 8), Heard::default());
-    let outage = Way { received: 50, lost: 4_000, paused_ms: 10_000 };
-    assert_eq!(hear(&[outage, WELL], 1), Heard::default());
-    assert_eq!(hear(&[outage, WELL], 2).pausing, first());
+    assert_eq!(observe(&[PAUSING, WELL], 8), Heard { pausing: first(), ..Heard::default() });
+    assert_eq!(observe(&[PAUSING, PAUSING], 8), Heard::default());
+    let outage = PathBehaviour { received: 50, lost: 4_000, paused_ms: 10_000 };
+    assert_eq!(observe(&[outage, WELL], 1), Heard::default());
+    assert_eq!(observe(&[outage, WELL], 2).pausing, first());
 }

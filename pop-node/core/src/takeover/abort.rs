@@ -1,5 +1,7 @@
-//! Carriers take only so many re-INVITEs a second, so halves of a lost POP wait for their turn. An operator
-//! sees how many do, and can give them up: the carrier may be in trouble because of them.
+//! Lists and aborts the halves of a lost POP that wait for their re-INVITE.
+//!
+//! They wait because carriers limit the rate of re-INVITEs. An operator can abort them if that load harms the
+//! carrier.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Halves of a lost POP go on here.
+//! Takes over the halves of a lost POP.
 
 use std::collections::BTreeMap;
 
@@ -10,21 +10,21 @@ use proto::time::{Duration, Instant};
 
 use super::{Owner, Takeover, successor};
 use crate::call::{
-    Arrival, Call, Custody as _, Input, LinkInput, Name, Place, RestoredHalf, TakeoverInput,
-    Taking, farewell,
+    AdoptParams, Arrival, Call, Input, LinkInput, Name, Place, RestoredHalf, TakeoverHooks as _,
+    TakeoverInput, end_lost_half,
 };
 use crate::resources::{CallKey, EndCause, Record, Refusal, is_lost};
 
 /// A lost POP's half that another guardian should have taken is forgotten after this, and after what it
 /// may wait there for its turn.
-const FORGET: Duration = Duration::from_secs(300);
+const LOST_CAPSULE_TIMEOUT: Duration = Duration::from_secs(300);
 
-struct Due {
+struct DueHalf {
     owner: Owner,
     restored: RestoredHalf,
     over: Option<EndCause>,
     /// When its POP reported this state.
-    said: Instant,
+    reported_at: Instant,
 }
 
 /// Somebody called an emergency number, or another short code: those are few.
@@ -40,12 +40,12 @@ pub(super) struct LocalHalf {
     pub(super) leg: LegId,
 }
 
-pub(super) struct How {
+pub(super) struct AdoptOptions {
     pub(super) lane: Lane,
     /// The peer is re-INVITEd at this time.
     pub(super) at: Instant,
     /// Its POP asked for it.
-    pub(super) asked: bool,
+    pub(super) is_requested: bool,
     /// Its POP does not reach the peer, and ends the call then.
     pub(super) until: Option<Instant>,
     /// The POP where its other half stays.
@@ -55,9 +55,9 @@ pub(super) struct How {
 }
 
 /// Of two POPs that had a half one after the other, the later one counts.
-fn add(halves: &mut Vec<Due>, due: Due) {
+fn add(halves: &mut Vec<DueHalf>, due: DueHalf) {
     match halves.iter_mut().find(|other| other.owner.name == due.owner.name) {
-        Some(other) if other.said < due.said => *other = due,
+        Some(other) if other.reported_at < due.reported_at => *other = due,
         Some(_) => {}
         None => halves.push(due),
     }
@@ -77,16 +77,16 @@ impl Takeover<'_> {
         }
         self.inherit(now);
         self.take_back(now);
-        let mut calls: BTreeMap<CallId, Vec<Due>> = BTreeMap::new();
+        let mut calls: BTreeMap<CallId, Vec<DueHalf>> = BTreeMap::new();
         for owner in self.find_lost(now) {
-            if self.is_usurped(&owner) {
+            if self.is_false_owner(&owner) {
                 self.resources.counters.refuse(Refusal::FalseClaim);
                 self.guard.release(owner.name, &owner.pop);
             } else if let Some(due) = self.is_due(owner) {
                 add(calls.entry(due.owner.name.call_id).or_default(), due);
             }
         }
-        let mut calls: Vec<Vec<Due>> = calls.into_values().collect();
+        let mut calls: Vec<Vec<DueHalf>> = calls.into_values().collect();
         // Emergencies come first, then those who talk longest: they would miss most.
         calls.sort_by_key(|halves| {
             let started = halves.iter().map(|due| due.restored.record.started).min();
@@ -141,7 +141,7 @@ impl Takeover<'_> {
     fn find_lost(&mut self, now: Instant) -> Vec<Owner> {
         // All that a POP guards may be of one trunk.
         let halves = u32::try_from(self.guard.held_max).unwrap_or(u32::MAX);
-        let forget = FORGET + self.resources.config.limits.reinvite_gap() * halves;
+        let forget = LOST_CAPSULE_TIMEOUT + self.resources.config.limits.reinvite_gap() * halves;
         let guard = &mut self.guard;
         let view = &self.resources.view;
         let mut lost = Vec::new();
@@ -156,7 +156,7 @@ impl Takeover<'_> {
     }
 
     /// A half is ours to take if all guardians before us are lost.
-    fn is_due(&self, owner: Owner) -> Option<Due> {
+    fn is_due(&self, owner: Owner) -> Option<DueHalf> {
         let held = self.guard.find_held(&owner)?;
         let restored = RestoredHalf::read(Capsule::decode(held.bytes.clone()).ok()?, held.at)?;
         let declined = |(id, _): &(PopId, Epoch)| held.declined.as_ref() == Some(id);
@@ -167,12 +167,12 @@ impl Takeover<'_> {
             *id == self.resources.config.id && *epoch == self.resources.config.epoch
         });
         let over = held.over;
-        let said = held.at;
-        ours.then_some(Due { owner, restored, over, said })
+        let reported_at = held.at;
+        ours.then_some(DueHalf { owner, restored, over, reported_at })
     }
 
     /// Takes both halves of one call, or the one that was at the lost POP.
-    fn take_call(&mut self, halves: Vec<Due>, now: Instant) {
+    fn take_call(&mut self, halves: Vec<DueHalf>, now: Instant) {
         let mut here: Vec<LocalHalf> = Vec::new();
         let mut over = None;
         let mut due = Vec::new();
@@ -182,7 +182,7 @@ impl Takeover<'_> {
             match self.half(half.owner.name) {
                 // Its POP asked for it while it lived: now it is ours.
                 Some(taken) => {
-                    self.keep_asked(taken.key);
+                    self.keep_requested(taken.key);
                     self.guard.stays(taken.name);
                     here.push(taken);
                 }
@@ -200,12 +200,12 @@ impl Takeover<'_> {
         let lane = lane.unwrap_or_else(|| self.resources.ports.idlest());
         let far = far.map(|(far, _)| far);
         let whole = far.is_some() || due.len() + here.len() == 2 && over.is_none();
-        for Due { owner, restored, over, .. } in due {
+        for DueHalf { owner, restored, over, .. } in due {
             // A program goes on without the other half.
             if !whole && restored.program.is_none() {
                 let own = self.resources.config.id.clone();
                 self.guard.announce_taken(owner.name, &owner.pop, &restored.guardians, &own);
-                self.part(owner, restored, over.unwrap_or(EndCause::LinkLost), now);
+                self.hang_up(owner, restored, over.unwrap_or(EndCause::LinkLost), now);
                 continue;
             }
             let place = self.place(&owner.pop, &restored);
@@ -213,8 +213,15 @@ impl Takeover<'_> {
                 Some(_) => now,
                 None => self.pace(&restored, now),
             };
-            let how = How { lane, at, asked: false, until: None, far: far.clone(), place };
-            let taken = self.take(owner, restored, how, now);
+            let options = AdoptOptions {
+                lane,
+                at,
+                is_requested: false,
+                until: None,
+                far: far.clone(),
+                place,
+            };
+            let taken = self.take(owner, restored, options, now);
             here.extend(taken);
         }
         match here.as_slice() {
@@ -233,9 +240,9 @@ impl Takeover<'_> {
     }
 
     /// The POP that asked for this half is lost: whatever becomes of it, it does not go back.
-    fn keep_asked(&mut self, key: CallKey) {
+    fn keep_requested(&mut self, key: CallKey) {
         if let Some(call) = self.calls.get_mut(&key) {
-            call.keep_asked();
+            call.keep_requested();
         }
     }
 
@@ -249,21 +256,22 @@ impl Takeover<'_> {
         &mut self,
         owner: Owner,
         restored: RestoredHalf,
-        How { lane, at, asked, until, far, place }: How,
+        AdoptOptions { lane, at, is_requested, until, far, place }: AdoptOptions,
         now: Instant,
     ) -> Option<LocalHalf> {
         let key = self.resources.ids.new_key();
         let leg = self.resources.ids.new_leg(lane);
         let from = owner.pop;
         let peer = far.clone();
-        let taking = Taking { key, leg, from: from.clone(), at, asked, until, far, place };
+        let taking =
+            AdoptParams { key, leg, from: from.clone(), at, is_requested, until, far, place };
         self.resources.counters.halves_taken += 1;
         match Call::adopt(restored.clone(), taking, self.resources, self.guard, now) {
             Some(call) => {
                 self.keep(Box::new(call));
                 Some(LocalHalf { name: restored.name, key, leg })
             }
-            None if asked => {
+            None if is_requested => {
                 self.resources.index.forget(key);
                 let took = Duration::ZERO;
                 let last = until.is_some();
@@ -273,7 +281,7 @@ impl Takeover<'_> {
                 self.guard.arrivals.push(Arrival {
                     name,
                     from,
-                    asked,
+                    is_requested,
                     last,
                     status,
                     took,
@@ -292,16 +300,16 @@ impl Takeover<'_> {
                     return None;
                 }
                 self.resources.counters.halves_lost += 1;
-                farewell(restored, from, EndCause::NotMoved, self.resources, now);
+                end_lost_half(restored, from, EndCause::NotMoved, self.resources, now);
                 None
             }
         }
     }
 
     /// The peer of a half that cannot go on is told, and its record is written.
-    fn part(&mut self, owner: Owner, restored: RestoredHalf, cause: EndCause, now: Instant) {
+    fn hang_up(&mut self, owner: Owner, restored: RestoredHalf, cause: EndCause, now: Instant) {
         self.resources.counters.halves_lost += 1;
-        farewell(restored, owner.pop, cause, self.resources, now);
+        end_lost_half(restored, owner.pop, cause, self.resources, now);
     }
 
     pub(super) fn join(&mut self, one: LocalHalf, other: LocalHalf, now: Instant) {
@@ -326,7 +334,7 @@ impl Takeover<'_> {
     /// Handles what came of taking halves over.
     pub(super) fn handle_arrivals(&mut self, now: Instant) {
         for arrived in std::mem::take(&mut self.guard.arrivals) {
-            let asked = arrived.asked;
+            let is_requested = arrived.is_requested;
             let status = arrived.status;
             let counters = &mut self.resources.counters;
             if status == 200 {
@@ -335,9 +343,9 @@ impl Takeover<'_> {
                 counters.takeover_ms_max = counters.takeover_ms_max.max(took);
                 self.resources.history.takeovers.add(arrived.took);
             } else {
-                counters.halves_lost += u64::from(!asked);
+                counters.halves_lost += u64::from(!is_requested);
             }
-            if asked {
+            if is_requested {
                 self.report_handover(arrived, now);
             } else {
                 // Those that would have taken it after us need not.

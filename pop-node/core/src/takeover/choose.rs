@@ -1,7 +1,8 @@
-//! Who guards a half: the POP of the other half, and one that shares no region with either. If the half's trunk
-//! does not name the POP of the other half, one that it names comes before them: a carrier may refuse any other
-//! address. And before all comes the POP's heir, if it has one: only that one can go on without a word to the
-//! peer. A POP that the trunk rules out still guards where no other does: somebody has to end the call and
+//! Chooses the guardians of a half: the POP of the other half, and one that shares a region with neither.
+//!
+//! If the half's trunk does not list the POP of the other half, a POP that it lists comes first, since a
+//! carrier may refuse any other address. The POP's heir, if any, precedes them all: only it can continue
+//! without a re-INVITE. A POP that the trunk rules out still guards if no other does, to end the call and
 //! write its record.
 
 use std::cmp::Reverse;
@@ -10,12 +11,12 @@ use proto::control::Pop;
 use proto::id::{CallId, Epoch, PopId, TrunkId};
 
 use super::Accepted;
-use super::outlook::lacks_tls;
+use super::movability::lacks_tls;
 use crate::random::splitmix;
 use crate::view::View;
 
 /// A POP that has no half of the call.
-struct Other<'a> {
+struct GuardianCandidate<'a> {
     id: &'a PopId,
     /// It may be gone soon, but is better than none.
     leaves: bool,
@@ -25,8 +26,8 @@ struct Other<'a> {
     home: bool,
     /// A carrier of the halves here is known not to accept it.
     ruled_out: bool,
-    /// So many carriers of the halves here may not know it: see [`strange_to`].
-    strange: usize,
+    /// So many carriers of the halves here may not know it: see [`count_unlisting_trunks`].
+    unlisting: usize,
     /// With rendezvous hashing, when a POP comes or goes, only its own share of the calls changes hands.
     score: Reverse<u64>,
 }
@@ -84,12 +85,12 @@ pub(super) fn guardians(
 
 /// Chooses for a half whose other one is at `peer`, whose address its carrier may refuse.
 fn between<'a>(
-    others: &[Other<'a>],
+    others: &[GuardianCandidate<'a>],
     heir: Option<&'a PopId>,
     peer: &'a PopId,
     accepted: Accepted,
 ) -> Vec<&'a PopId> {
-    let named = others.iter().filter(|other| other.strange == 0);
+    let named = others.iter().filter(|other| other.unlisting == 0);
     let named = match accepted {
         Accepted::Yes => None,
         Accepted::Unknown => {
@@ -98,7 +99,7 @@ fn between<'a>(
         // There is no falling back on the peer, so this one has to outlive our region, too.
         Accepted::No => {
             let possible = others.iter().filter(|other| !other.ruled_out);
-            possible.min_by_key(|other| (other.strange, other.leaves, other.home, other.score))
+            possible.min_by_key(|other| (other.unlisting, other.leaves, other.home, other.score))
         }
     };
     let first = heir.or(named.map(|other| other.id)).filter(|id| *id != peer);
@@ -109,15 +110,15 @@ fn between<'a>(
 }
 
 /// Chooses for a call that has both halves here: they have to stay together.
-fn local<'a>(others: &[Other<'a>], heir: Option<&'a PopId>) -> Vec<&'a PopId> {
+fn local<'a>(others: &[GuardianCandidate<'a>], heir: Option<&'a PopId>) -> Vec<&'a PopId> {
     // A neighbour keeps the way short; the second is for the loss of the region.
     let first = others.iter().min_by_key(|other| {
-        (other.ruled_out, other.leaves, other.strange, !other.near, other.score)
+        (other.ruled_out, other.leaves, other.unlisting, !other.near, other.score)
     });
     let first = heir.or(first.map(|other| other.id));
     let rest = others.iter().filter(|other| Some(other.id) != first);
     let second = rest.min_by_key(|other| {
-        (other.ruled_out, other.leaves, other.near, other.strange, other.score)
+        (other.ruled_out, other.leaves, other.near, other.unlisting, other.score)
     });
     first.into_iter().chain(second.map(|other| other.id)).collect()
 }
@@ -128,25 +129,25 @@ fn others<'a>(
     peer: Option<&PopId>,
     trunks: &[TrunkId],
     call: CallId,
-) -> Vec<Other<'a>> {
+) -> Vec<GuardianCandidate<'a>> {
     let ends = [Some(own), peer].into_iter().flatten();
     let regions: Vec<&str> =
         ends.map(|id| view.pop(id).map_or("", |pop| pop.region.as_str())).collect();
     let others = view.pops().filter(|(id, pop)| *id != own && Some(*id) != peer && !pop.fenced);
-    let other = |(id, pop): (&'a PopId, &'a Pop)| Other {
+    let other = |(id, pop): (&'a PopId, &'a Pop)| GuardianCandidate {
         id,
         leaves: pop.expired || pop.cordoned || pop.is_unfit(),
         near: regions.contains(&pop.region.as_str()),
         home: regions.first() == Some(&pop.region.as_str()),
         ruled_out: Accepted::by_all(view, trunks, id) == Accepted::No,
-        strange: strange_to(view, trunks, id),
+        unlisting: count_unlisting_trunks(view, trunks, id),
         score: Reverse(score(call, id)),
     };
     others.map(other).collect()
 }
 
 /// Counts the trunks that do not name this POP: their carriers may refuse its address.
-fn strange_to(view: &View, trunks: &[TrunkId], pop: &PopId) -> usize {
+fn count_unlisting_trunks(view: &View, trunks: &[TrunkId], pop: &PopId) -> usize {
     trunks.iter().filter(|trunk| Accepted::by(view, trunk, pop) != Accepted::Yes).count()
 }
 
@@ -341,7 +342,8 @@ mod tests {
 
     #[test]
     fn a_pop_that_goes_takes_only_its_own_share_along() {
-        let (before, after) = (view(MESH, ""), view(MESH, "iad1"));
+        let before = view(MESH, "");
+        let after = view(MESH, "iad1");
         for call in 0..50 {
             let second = |view: &View| chosen(view, Some("sin1"), call)[1].clone();
             let kept = second(&before);

@@ -1,7 +1,7 @@
-//! Which claims of other POPs to a half are believed.
+//! Verifies other POPs' claims to have taken a half over.
 //!
-//! A half changes hands only if its own POP offers it, or if our own view says that this POP is lost.
-//! A guardian may have the verdict before we do, so its claim waits here until ours comes.
+//! A half changes owner only if its own POP offers it, or if our view says that its POP is lost. A guardian
+//! may learn that before we do, so its claim waits here until our view catches up.
 //!
 //! At most one claim waits for each of our halves and each guardian of its other half.
 
@@ -75,7 +75,7 @@ impl Takeover<'_> {
         self.find_half(name.other())?.peer()
     }
 
-    pub(super) fn judge_claim(&self, name: Name, sender: &PopId, rejoin: &CallRejoin) -> Proof {
+    pub(super) fn verify_claim(&self, name: Name, sender: &PopId, rejoin: &CallRejoin) -> Proof {
         let from = self.known_owner(name).filter(|from| from.as_str() == rejoin.taken_from);
         let capsule = self.guard.capsules(name).find(|((pop, _), held)| {
             Some(pop) == from && held.puts_first(sender, &self.resources.config.id)
@@ -125,7 +125,7 @@ impl Takeover<'_> {
     /// Accepts or refuses the claims that need wait no longer.
     pub(super) fn review_claims(&mut self, now: Instant) {
         for (stream, claim) in std::mem::take(&mut self.guard.claims.waiting) {
-            if self.judge_claim(claim.name, &stream.peer, &claim.rejoin) == Proof::AwaitsVerdict {
+            if self.verify_claim(claim.name, &stream.peer, &claim.rejoin) == Proof::AwaitsVerdict {
                 self.guard.claims.waiting.insert(stream, claim);
                 continue;
             }
@@ -141,7 +141,7 @@ impl Takeover<'_> {
 
     /// Returns whether a capsule is of a half that another, living POP has. Each guardian could send a copy
     /// of what it holds as its own, and then hand that over or have itself found lost.
-    pub(super) fn is_usurped(&self, owner: &Owner) -> bool {
+    pub(super) fn is_false_owner(&self, owner: &Owner) -> bool {
         if let Some(ours) = self.find_half(owner.name) {
             return ours.record.moved_from.as_ref() != Some(&owner.pop);
         }

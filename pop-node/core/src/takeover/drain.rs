@@ -21,15 +21,15 @@ const ROUND: Duration = Duration::from_millis(20);
 const AT_ONCE_SICK: usize = 96;
 const ROUND_SICK: Duration = Duration::from_millis(100);
 /// A guardian that says nothing has not taken the half.
-const TIMEOUT: Duration = Duration::from_secs(100);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(100);
 /// A half that could not be handed over is offered again after this.
-pub(super) const AGAIN: Duration = Duration::from_secs(30);
-/// Replaces [`AGAIN`] in a stopping process, which has no time to wait, if the peer was not even asked.
-const AGAIN_SOON: Duration = Duration::from_millis(500);
+pub(super) const REOFFER_DELAY: Duration = Duration::from_secs(30);
+/// Replaces [`REOFFER_DELAY`] in a stopping process, which has no time to wait, if the peer was not even asked.
+const STOPPING_REOFFER_DELAY: Duration = Duration::from_millis(500);
 
 /// The handover state of a half that is to leave.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Handing {
+pub(super) enum HandoverState {
     /// It was offered then to this POP, which has not answered yet.
     Offered(Instant, PopId),
     /// It was offered to this POP because its peer answers nothing here; the peer has to follow by then.
@@ -45,7 +45,7 @@ impl Takeover<'_> {
             // What is under way may come to something yet, unless its half is over.
             let own = &self.guard.own;
             self.guard.handing.retain(|name, handing| {
-                !matches!(handing, Handing::Refused(_)) && own.contains_key(name)
+                !matches!(handing, HandoverState::Refused(_)) && own.contains_key(name)
             });
             self.guard.drain_at = None;
             return;
@@ -59,15 +59,15 @@ impl Takeover<'_> {
         let own = &self.guard.own;
         self.guard.handing.retain(|name, handing| match handing {
             _ if !own.contains_key(name) => false,
-            Handing::Offered(at, _) => now.since(*at) < TIMEOUT,
-            Handing::Last(..) => true,
-            Handing::Refused(until) => *until > now,
+            HandoverState::Offered(at, _) => now.since(*at) < HANDOVER_TIMEOUT,
+            HandoverState::Last(..) => true,
+            HandoverState::Refused(until) => *until > now,
         });
-        let offered = |handing: &&Handing| matches!(handing, Handing::Offered(..));
+        let offered = |handing: &&HandoverState| matches!(handing, HandoverState::Offered(..));
         let room = at_once.saturating_sub(self.guard.handing.values().filter(offered).count());
         for name in self.movable(room) {
             if let Some(guardian) = self.hand_over(name, None, now) {
-                self.guard.handing.insert(name, Handing::Offered(now, guardian));
+                self.guard.handing.insert(name, HandoverState::Offered(now, guardian));
             }
         }
     }
@@ -125,9 +125,11 @@ impl Takeover<'_> {
         let guard = &self.guard;
         let view = &self.resources.view;
         let is_lost = |pop: &PopId| view.pop(pop).is_none_or(|known| known.fenced);
-        let offered = |(name, handing): (&Name, &Handing)| match handing {
-            Handing::Offered(_, to) if is_lost(to) => Some(*name),
-            Handing::Offered(..) | Handing::Last(..) | Handing::Refused(_) => None,
+        let offered = |(name, handing): (&Name, &HandoverState)| match handing {
+            HandoverState::Offered(_, to) if is_lost(to) => Some(*name),
+            HandoverState::Offered(..) | HandoverState::Last(..) | HandoverState::Refused(_) => {
+                None
+            }
         };
         for name in guard.handing.iter().filter_map(offered).collect::<Vec<_>>() {
             self.finish_handover(name, 503, now);
@@ -137,7 +139,7 @@ impl Takeover<'_> {
     /// Handles what a guardian says of a half it was offered.
     pub(super) fn finish_handover(&mut self, name: Name, status: u32, now: Instant) {
         let handing = self.guard.handing.remove(&name);
-        let offered = matches!(handing, Some(Handing::Offered(..) | Handing::Last(..)));
+        let offered = matches!(handing, Some(HandoverState::Offered(..) | HandoverState::Last(..)));
         let Some(key) = self.guard.own.get(&name).map(OwnHalf::key) else {
             // It left by the word of the other half already.
             self.resources.counters.halves_handed_over += u64::from(offered && status == 200);
@@ -149,21 +151,27 @@ impl Takeover<'_> {
             self.resources.counters.halves_handed_over += 1;
             return self.deliver(key, Input::Takeover(TakeoverInput::Moved), now);
         }
-        if let (Some(Handing::Offered(_, to)), Some(call)) = (&handing, self.calls.get_mut(&key)) {
+        if let (Some(HandoverState::Offered(_, to)), Some(call)) =
+            (&handing, self.calls.get_mut(&key))
+        {
             call.half.failed_move = Some((to.clone(), status));
         }
-        if let Some(last @ Handing::Last(..)) = handing {
+        if let Some(last @ HandoverState::Last(..)) = handing {
             // It counts as offered yet: its BYE needs a CSeq above those of that POP.
             self.guard.handing.insert(name, last);
             self.deliver(key, Input::Takeover(TakeoverInput::PeerUnreachable), now);
             if self.is_moving(key) {
                 // The peer was heard again meanwhile, and is re-INVITEd back.
-                self.guard.handing.insert(name, Handing::Refused(now + AGAIN));
+                self.guard.handing.insert(name, HandoverState::Refused(now + REOFFER_DELAY));
             }
             return;
         }
-        let again = if self.resources.is_closing() && status == 404 { AGAIN_SOON } else { AGAIN };
-        self.guard.handing.insert(name, Handing::Refused(now + again));
+        let again = if self.resources.is_closing() && status == 404 {
+            STOPPING_REOFFER_DELAY
+        } else {
+            REOFFER_DELAY
+        };
+        self.guard.handing.insert(name, HandoverState::Refused(now + again));
         self.resources.counters.halves_kept += u64::from(offered);
         // 404: it was never tried. Else the peer may have followed, also when a repeated word had the half
         // taken a second time.
@@ -173,14 +181,16 @@ impl Takeover<'_> {
     }
 }
 
-impl super::Guard {
+impl super::TakeoverState {
     /// Returns the halves that this guardian was asked to take, and of which it did not say how it went; with
     /// the moment by which their peers have to follow, if there is one.
     pub(super) fn offered_to(&self, guardian: &PopId) -> Vec<(Name, Option<Instant>)> {
-        let theirs = |(name, handing): (&Name, &Handing)| match handing {
-            Handing::Offered(_, to) if to == guardian => Some((*name, None)),
-            Handing::Last(until, to) if to == guardian => Some((*name, Some(*until))),
-            Handing::Offered(..) | Handing::Last(..) | Handing::Refused(_) => None,
+        let theirs = |(name, handing): (&Name, &HandoverState)| match handing {
+            HandoverState::Offered(_, to) if to == guardian => Some((*name, None)),
+            HandoverState::Last(until, to) if to == guardian => Some((*name, Some(*until))),
+            HandoverState::Offered(..) | HandoverState::Last(..) | HandoverState::Refused(_) => {
+                None
+            }
         };
         self.handing.iter().filter_map(theirs).collect()
     }
@@ -203,7 +213,7 @@ fn is_drained(resources: &Resources) -> bool {
 }
 
 fn is_leaving(resources: &Resources) -> bool {
-    resources.judge.defences().hand_over
+    resources.sickness_detector.defences().hand_over
         && registration(resources).is_some_and(|pop| pop.is_leaving())
 }
 

@@ -1,24 +1,24 @@
-//! The way into this room: the root machine calls [`Takeover`], and halves call [`Custody`].
+//! The entry points of `takeover`: the root machine calls [`Takeover`], and halves call [`TakeoverHooks`].
 
 use proto::call::call_message::Kind;
 use proto::id::{CallId, Epoch, PopId, TrunkId};
 use proto::time::Instant;
 
-use super::Guard;
-use super::drain::Handing;
-use crate::call::{Arrival, Call, Calls, Custody, Input, Name, Phase, TakeoverInput};
+use super::TakeoverState;
+use super::drain::HandoverState;
+use crate::call::{Arrival, Call, Calls, Input, Name, Phase, TakeoverHooks, TakeoverInput};
 use crate::resources::{CallKey, CallStream, EndCause, Limits, Refusal, Resources, StreamEvent};
 
-/// The [`Guard`], with the state it borrows for one event.
+/// The [`TakeoverState`], with the state it borrows for one event.
 pub(crate) struct Takeover<'a> {
-    pub(super) guard: &'a mut Guard,
+    pub(super) guard: &'a mut TakeoverState,
     pub(super) calls: &'a mut Calls,
     pub(super) resources: &'a mut Resources,
 }
 
 impl<'a> Takeover<'a> {
     pub(crate) fn new(
-        guard: &'a mut Guard,
+        guard: &'a mut TakeoverState,
         calls: &'a mut Calls,
         resources: &'a mut Resources,
     ) -> Self {
@@ -134,7 +134,7 @@ impl<'a> Takeover<'a> {
         self.close_feeds();
         let guard = &mut self.guard;
         (guard.own, guard.names) = Default::default();
-        (guard.handing, guard.waiting, guard.doomed) = Default::default();
+        (guard.handing, guard.waiting, guard.to_return) = Default::default();
         guard.came.clear();
     }
 
@@ -153,7 +153,7 @@ impl<'a> Takeover<'a> {
     }
 }
 
-impl Custody for Guard {
+impl TakeoverHooks for TakeoverState {
     fn holds(&self, name: Name) -> bool {
         self.held.contains_key(&name)
     }
@@ -184,7 +184,10 @@ impl Custody for Guard {
     }
 
     fn is_offered(&self, name: Name) -> bool {
-        matches!(self.handing.get(&name), Some(Handing::Offered(..) | Handing::Last(..)))
+        matches!(
+            self.handing.get(&name),
+            Some(HandoverState::Offered(..) | HandoverState::Last(..))
+        )
     }
 
     fn pace(&mut self, trunk: TrunkId, limits: &Limits, now: Instant) -> Instant {

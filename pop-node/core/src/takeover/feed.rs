@@ -1,4 +1,4 @@
-//! Our halves, as capsules, to the POPs that guard them.
+//! Sends the capsules of our halves to their guardians.
 
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,7 +6,7 @@ use std::hash::Hasher;
 
 use prost::Message as _;
 use proto::call::call_message::Kind;
-use proto::call::guard_message::Kind as Guarding;
+use proto::call::guard_message::Kind as GuardKind;
 use proto::call::{
     Capsule, CapsuleAck, CapsuleEnd, GuardMessage, GuardOpen, GuardSynced, Guardian, Handover,
 };
@@ -21,11 +21,11 @@ use crate::resources::{CallKey, CallStream, Link, Refusal, Resources};
 const REOPEN: Duration = Duration::from_millis(500);
 /// Maximum number of halves reviewed in one turn: all are reviewed when POPs come and go, and calls wait
 /// meanwhile.
-const LOOKS: usize = 128;
+const REVIEWS_PER_TURN: usize = 128;
 
 /// The inputs from which a half's guardians were chosen. When they change, guardians are chosen again.
 #[derive(Debug, Default, PartialEq)]
-struct Basis {
+struct ChoiceInputs {
     /// A hash of what the view says of the POPs.
     pops: u64,
     /// The POP of the other half.
@@ -43,7 +43,7 @@ pub(super) struct OwnHalf {
     /// A hash that shows whether the half has changed since its last review.
     hash: u64,
     version: u64,
-    chosen: Basis,
+    chosen: ChoiceInputs,
     /// Only these guardians may say that they have taken it.
     offered_to: BTreeSet<PopId>,
     pub(super) guardians: Vec<GuardianState>,
@@ -75,18 +75,18 @@ pub(super) struct Feed {
     reopen_at: Option<Instant>,
 }
 
-fn wrap(kind: Guarding) -> Kind {
+fn wrap(kind: GuardKind) -> Kind {
     Kind::Guard(GuardMessage { kind: Some(kind) })
 }
 
 /// Returns what a guardian is asked; `until`: the peer has to follow by then.
-fn handover(name: Name, until: Option<Instant>, now: Instant) -> Guarding {
+fn handover(name: Name, until: Option<Instant>, now: Instant) -> GuardKind {
     let within = until.map_or(0, |until| until.since(now).as_millis().max(1));
     let within_ms = u32::try_from(within).unwrap_or(u32::MAX);
-    Guarding::Handover(Handover { half: Some(name.write()), within_ms })
+    GuardKind::Handover(Handover { half: Some(name.write()), within_ms })
 }
 
-pub(super) fn say(stream: &CallStream, kind: Guarding, resources: &mut Resources) {
+pub(super) fn send_guard_message(stream: &CallStream, kind: GuardKind, resources: &mut Resources) {
     resources.send(&Link::Remote(stream.clone()), wrap(kind));
 }
 
@@ -114,11 +114,11 @@ impl Takeover<'_> {
             return self.guard.dirty.clear();
         }
         let mut changed = Capsules::new();
-        for _ in 0..LOOKS {
+        for _ in 0..REVIEWS_PER_TURN {
             let Some(key) = self.guard.dirty.pop_first() else { break };
-            self.look_at(key, &mut changed);
+            self.review_half(key, &mut changed);
         }
-        self.guard.look_at = (!self.guard.dirty.is_empty()).then_some(now);
+        self.guard.review_half = (!self.guard.dirty.is_empty()).then_some(now);
         if self.guard.reopens_at().is_some_and(|at| at <= now) {
             self.guard.pump_all();
         }
@@ -128,15 +128,15 @@ impl Takeover<'_> {
     }
 
     /// Checks whether a half is guarded as it is now.
-    fn look_at(&mut self, key: CallKey, changed: &mut Capsules) {
+    fn review_half(&mut self, key: CallKey, changed: &mut Capsules) {
         // One that waits for the other half of its call is its old POP's yet: that one calls the peer back.
         let waits = |(name, _): &(Name, Capsule)| self.guard.waiting.contains_key(name);
-        let said = self.calls.get(&key).and_then(named).filter(|half| !waits(half));
-        let Some((name, capsule)) = said else { return self.unguard(key) };
+        let current = self.calls.get(&key).and_then(named).filter(|half| !waits(half));
+        let Some((name, capsule)) = current else { return self.unguard(key) };
         let joined = self.calls.get(&key).is_some_and(|call| call.half.unjoined().is_none());
         let trunks = trunks(self.calls, key);
         let hash = hash(&capsule);
-        let basis = Basis {
+        let basis = ChoiceInputs {
             pops: self.guard.pops,
             peer: PopId::new(&capsule.peer).ok(),
             joined,
@@ -218,7 +218,7 @@ impl Takeover<'_> {
         }
         let stream = self.resources.open_guard_stream(guardian.clone());
         let epoch = self.resources.config.epoch.0;
-        say(&stream, Guarding::Open(GuardOpen { epoch }), self.resources);
+        send_guard_message(&stream, GuardKind::Open(GuardOpen { epoch }), self.resources);
         feed.stream = Some(stream);
     }
 
@@ -229,7 +229,11 @@ impl Takeover<'_> {
             feed.in_flight += 1;
             let half = Some(name.write());
             let taken_from = from.map_or_else(String::new, |from| from.as_str().to_owned());
-            say(stream, Guarding::End(CapsuleEnd { half, taken_from }), self.resources);
+            send_guard_message(
+                stream,
+                GuardKind::End(CapsuleEnd { half, taken_from }),
+                self.resources,
+            );
         }
         while feed.has_room()
             && let Some(name) = feed.pending.pop_first()
@@ -241,13 +245,13 @@ impl Takeover<'_> {
             };
             feed.in_flight += 1;
             self.resources.counters.capsules_sent += 1;
-            say(stream, Guarding::Capsule(capsule), self.resources);
+            send_guard_message(stream, GuardKind::Capsule(capsule), self.resources);
         }
         if feed.pending.is_empty() && !std::mem::replace(&mut feed.synced, true) {
-            say(stream, Guarding::Synced(GuardSynced {}), self.resources);
+            send_guard_message(stream, GuardKind::Synced(GuardSynced {}), self.resources);
             // What it said of these may have been lost with the stream before.
             for (name, until) in self.guard.offered_to(&stream.peer) {
-                say(stream, handover(name, until, now), self.resources);
+                send_guard_message(stream, handover(name, until, now), self.resources);
             }
         }
     }
@@ -299,7 +303,7 @@ impl Takeover<'_> {
         if self.guard.own.contains_key(&name.other()) {
             self.guard.known_at(name.other(), older).filter(|other| *other == stream)?;
         }
-        say(&stream, handover(name, until, now), self.resources);
+        send_guard_message(&stream, handover(name, until, now), self.resources);
         // A guardian that is asked for one half of a local call takes both.
         for half in [name, name.other()] {
             if let Some(own) = self.guard.own.get_mut(&half) {
@@ -329,7 +333,7 @@ impl Takeover<'_> {
     fn guardians(
         &mut self,
         name: Name,
-        Basis { peer, joined, .. }: &Basis,
+        ChoiceInputs { peer, joined, .. }: &ChoiceInputs,
         trunks: &[TrunkId],
         mut had: Vec<GuardianState>,
     ) -> Vec<GuardianState> {
@@ -429,7 +433,7 @@ impl GuardianState {
     }
 }
 
-impl super::Guard {
+impl super::TakeoverState {
     /// Returns whether a guardian may say how the handover of this half went. Its word may come late.
     pub(super) fn may_report(&self, name: Name, guardian: &PopId) -> bool {
         self.own.get(&name).is_none_or(|own| own.offered_to.contains(guardian))
@@ -484,7 +488,7 @@ impl super::Guard {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let streams =
             earlier(self.reopens_at(), earlier(self.claims.deadline(), self.ended.deadline()));
-        earlier(earlier(streams, self.drain_at), earlier(self.look_at, self.stop_at))
+        earlier(earlier(streams, self.drain_at), earlier(self.review_half, self.stop_at))
     }
 
     /// Lists the guardians of a half of ours for operators.
@@ -526,7 +530,7 @@ impl super::Guard {
         for own in self.own.values_mut() {
             own.guardians.clear();
             // They are to be chosen anew, though the POPs are the same.
-            own.chosen = Basis::default();
+            own.chosen = ChoiceInputs::default();
         }
         self.dirty.extend(self.own.values().map(OwnHalf::key));
         feeds.into_values().filter_map(|feed| feed.stream).collect()

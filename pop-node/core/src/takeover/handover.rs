@@ -1,16 +1,16 @@
-//! A living POP asks this one to take halves, because it is drained or does not reach their peers.
+//! Takes halves that a running POP hands over, because it is drained or cannot reach their peers.
 
 use pop_media::media::Lane;
 use prost::Message as _;
 use proto::call::call_message::Kind;
-use proto::call::guard_message::Kind as Guarding;
+use proto::call::guard_message::Kind as GuardKind;
 use proto::call::{CallBye, Capsule, HandoverResult};
 use proto::id::PopId;
 use proto::time::Instant;
 
-use super::adopt::{How, LocalHalf, is_urgent};
-use super::drain::AGAIN;
-use super::feed::say;
+use super::adopt::{AdoptOptions, LocalHalf, is_urgent};
+use super::drain::REOFFER_DELAY;
+use super::feed::send_guard_message;
 use super::{Owner, Takeover};
 use crate::call::{Arrival, Input, Name, RestoredHalf, TakeoverInput};
 use crate::resources::Refusal;
@@ -18,7 +18,7 @@ use crate::resources::Refusal;
 impl Takeover<'_> {
     /// A POP asks us to take a half while it still has it; `until`: it does not reach the peer, and ends
     /// the call then.
-    pub(super) fn take_asked(&mut self, owner: Owner, until: Option<Instant>, now: Instant) {
+    pub(super) fn take_requested(&mut self, owner: Owner, until: Option<Instant>, now: Instant) {
         let held = self.guard.find_held(&owner);
         let restored = held.and_then(|held| {
             RestoredHalf::read(Capsule::decode(held.bytes.clone()).ok()?, held.at)
@@ -37,7 +37,8 @@ impl Takeover<'_> {
             }
             return;
         }
-        if self.is_usurped(&owner) || self.known_owner(name).is_some_and(|known| *known != from) {
+        if self.is_false_owner(&owner) || self.known_owner(name).is_some_and(|known| *known != from)
+        {
             self.resources.counters.refuse(Refusal::FalseClaim);
             return self.answer_handover(&from, name, 404);
         }
@@ -56,8 +57,8 @@ impl Takeover<'_> {
         let lane =
             existing.map_or_else(|| self.resources.ports.idlest(), |other| Lane::of(other.leg));
         let at = self.pace(&restored, now);
-        let how = How { lane, at, asked: true, until, far: None, place: None };
-        let taken = self.take(owner, restored, how, now);
+        let options = AdoptOptions { lane, at, is_requested: true, until, far: None, place: None };
+        let taken = self.take(owner, restored, options, now);
         let Some(taken) = taken else { return };
         // Both of one call came: they belong together from now on. One whose other half is here
         // already has it from its old POP until the peer is here, too.
@@ -67,14 +68,14 @@ impl Takeover<'_> {
         // Its POP has both and asks for both: the peer of this one may have followed before it asks
         // for the other.
         if existing.is_none() && self.guard.find_held(&other).is_some() {
-            self.take_asked(other, until, now);
+            self.take_requested(other, until, now);
         }
     }
 
     /// So many of its trunk come first that its POP had better keep it, and ask again.
     fn has_to_wait(&self, restored: &RestoredHalf, now: Instant) -> bool {
         let next = self.guard.pace.get(&restored.trunk);
-        next.is_some_and(|next| next.since(now) > AGAIN) && !is_urgent(&restored.record)
+        next.is_some_and(|next| next.since(now) > REOFFER_DELAY) && !is_urgent(&restored.record)
     }
 
     /// Its POP waits to hear how it went; of both halves of a call only when both are here.
@@ -83,20 +84,20 @@ impl Takeover<'_> {
         let other = self.half(name.other());
         let other_moves = other.is_some_and(|other| self.is_moving(other.key));
         if status != 200 {
-            self.guard.doomed.remove(&name);
+            self.guard.to_return.remove(&name);
             self.answer_handover(&from, name, status);
             if self.guard.waiting.remove(&name.other()).is_some() {
                 self.send_back(name.other(), &from, status, last, now);
             } else if other_moves {
                 // Its INVITE is out: it goes back when that is answered.
-                self.guard.doomed.insert(name.other());
+                self.guard.to_return.insert(name.other());
             }
             return;
         }
         if self.half(name).is_none() {
             return self.end_during_handover(name, &from, now);
         }
-        if self.guard.doomed.remove(&name) {
+        if self.guard.to_return.remove(&name) {
             return self.send_back(name, &from, 487, last, now);
         }
         if other_moves {
@@ -120,7 +121,7 @@ impl Takeover<'_> {
 
     /// One side hung up while halves of the call were on their way here: it is over everywhere.
     fn end_during_handover(&mut self, name: Name, from: &PopId, now: Instant) {
-        self.guard.doomed.remove(&name);
+        self.guard.to_return.remove(&name);
         self.keep_handed(name, from, now);
         if let Some(from) = self.guard.waiting.remove(&name.other()) {
             self.keep_handed(name.other(), &from, now);
@@ -163,6 +164,10 @@ impl Takeover<'_> {
         let Some(stream) = self.guard.incoming_of(pop) else { return };
         let half = Some(name.write());
         let status = u32::from(status);
-        say(&stream, Guarding::Taken(HandoverResult { half, status }), self.resources);
+        send_guard_message(
+            &stream,
+            GuardKind::Taken(HandoverResult { half, status }),
+            self.resources,
+        );
     }
 }

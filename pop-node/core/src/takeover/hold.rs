@@ -1,29 +1,29 @@
-//! Capsules of other POPs.
+//! Stores the capsules of other POPs.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use prost::Message as _;
-use proto::call::guard_message::Kind as Guarding;
+use proto::call::guard_message::Kind as GuardKind;
 use proto::call::{Capsule, CapsuleAck, GuardMessage, GuardOpen, HalfName};
 use proto::id::{Epoch, PopId};
 use proto::time::{Duration, Instant};
 
-use super::feed::say;
+use super::feed::send_guard_message;
 use super::shares::Slot;
 use super::{HeldCapsule, Owner, Takeover, WINDOW, bytes_max};
 use crate::call::{Name, RestoredHalf};
 use crate::resources::{CallStream, Initiator, Refusal, is_lost};
 
 /// A POP that gave us a half asks for it within this, if it did not hear that we have it.
-const REMEMBER: Duration = Duration::from_secs(120);
+const HANDOVER_MEMORY: Duration = Duration::from_secs(120);
 
 /// A stream on which a POP says which halves it has.
 #[derive(Debug)]
 pub(super) struct Incoming {
     epoch: Epoch,
     /// The halves announced since the stream began; `None` once all have been.
-    said: Option<BTreeSet<Name>>,
+    announced: Option<BTreeSet<Name>>,
 }
 
 impl Takeover<'_> {
@@ -39,11 +39,11 @@ impl Takeover<'_> {
             return;
         }
         if self.resources.is_closing() {
-            self.say_stopping(&stream);
+            self.announce_stopping(&stream);
         }
         // One that is open yet is of a connection that is gone here, and not there.
         self.guard.incoming.retain(|other, _| other.peer != stream.peer);
-        self.guard.incoming.insert(stream, Incoming { epoch, said: Some(BTreeSet::new()) });
+        self.guard.incoming.insert(stream, Incoming { epoch, announced: Some(BTreeSet::new()) });
     }
 
     /// Handles a message from a guardian of ours, or from a POP that we guard.
@@ -55,11 +55,11 @@ impl Takeover<'_> {
     ) {
         if let Some(guardian) = self.guard.guardian_on(stream) {
             return match message.kind {
-                Some(Guarding::Ack(ack)) => self.handle_capsule_ack(&guardian, &ack, now),
-                Some(Guarding::Stopping(stopping)) => {
+                Some(GuardKind::Ack(ack)) => self.handle_capsule_ack(&guardian, &ack, now),
+                Some(GuardKind::Stopping(stopping)) => {
                     self.guard.stopping.insert(guardian, Epoch(stopping.epoch));
                 }
-                Some(Guarding::Taken(taken)) => match Name::read(taken.half.as_ref()) {
+                Some(GuardKind::Taken(taken)) => match Name::read(taken.half.as_ref()) {
                     Some(name) if self.guard.may_report(name, &guardian) => {
                         self.finish_handover(name, taken.status, now);
                     }
@@ -77,8 +77,8 @@ impl Takeover<'_> {
             return self.resources.counters.refuse(Refusal::StaleEpoch);
         }
         match message.kind {
-            Some(Guarding::Capsule(bytes)) => self.hold(stream, pop, epoch, bytes, now),
-            Some(Guarding::End(end)) => {
+            Some(GuardKind::Capsule(bytes)) => self.hold(stream, pop, epoch, bytes, now),
+            Some(GuardKind::End(end)) => {
                 let Some(name) = Name::read(end.half.as_ref()) else {
                     return self.resources.counters.refuse(Refusal::BadCapsule);
                 };
@@ -88,17 +88,20 @@ impl Takeover<'_> {
                 }
                 self.acknowledge(stream, end.half, 0);
             }
-            Some(Guarding::Synced(_)) => self.guard.sweep(stream),
-            Some(Guarding::Handover(handover)) => match Name::read(handover.half.as_ref()) {
+            Some(GuardKind::Synced(_)) => self.guard.sweep(stream),
+            Some(GuardKind::Handover(handover)) => match Name::read(handover.half.as_ref()) {
                 Some(name) => {
                     let within = Duration::from_millis(handover.within_ms.into());
                     let until = (!within.is_zero()).then(|| now + within);
-                    self.take_asked(Owner { name, pop, epoch }, until, now);
+                    self.take_requested(Owner { name, pop, epoch }, until, now);
                 }
                 None => self.resources.counters.refuse(Refusal::BadCapsule),
             },
             Some(
-                Guarding::Open(_) | Guarding::Ack(_) | Guarding::Taken(_) | Guarding::Stopping(_),
+                GuardKind::Open(_)
+                | GuardKind::Ack(_)
+                | GuardKind::Taken(_)
+                | GuardKind::Stopping(_),
             )
             | None => {
                 self.resources.counters.refuse(Refusal::BadPeerMessage);
@@ -107,7 +110,11 @@ impl Takeover<'_> {
     }
 
     fn acknowledge(&mut self, stream: &CallStream, half: Option<HalfName>, version: u64) {
-        say(stream, Guarding::Ack(CapsuleAck { half, version, window: WINDOW }), self.resources);
+        send_guard_message(
+            stream,
+            GuardKind::Ack(CapsuleAck { half, version, window: WINDOW }),
+            self.resources,
+        );
     }
 
     fn hold(
@@ -143,8 +150,8 @@ impl Takeover<'_> {
         // The POP that had it before is lost, or gave it away.
         self.forget_lost(owner.name);
         let guard = &mut self.guard;
-        if let Some(said) = guard.incoming.get_mut(stream).and_then(|i| i.said.as_mut()) {
-            said.insert(owner.name);
+        if let Some(announced) = guard.incoming.get_mut(stream).and_then(|i| i.announced.as_mut()) {
+            announced.insert(owner.name);
         }
         let before = guard.find_held(&owner);
         if before.is_some_and(|held| held.version > version) {
@@ -181,7 +188,7 @@ impl Takeover<'_> {
     }
 }
 
-impl super::Guard {
+impl super::TakeoverState {
     /// A POP says that a half of its own is over.
     fn forget_half(&mut self, name: Name, sender: &PopId, epoch: Epoch) {
         let Some(capsules) = self.held.get_mut(&name) else { return };
@@ -193,7 +200,7 @@ impl super::Guard {
 
     /// A half of `from` is here now, for good.
     pub(super) fn remember(&mut self, name: Name, from: &PopId, now: Instant) {
-        self.came.retain(|_, (_, at)| now.since(*at) < REMEMBER);
+        self.came.retain(|_, (_, at)| now.since(*at) < HANDOVER_MEMORY);
         if self.came.len() < self.held_max {
             self.came.insert(name, (from.clone(), now));
         }
@@ -246,9 +253,9 @@ impl super::Guard {
     /// All halves were said: others of this epoch are over.
     fn sweep(&mut self, stream: &CallStream) {
         let Some(incoming) = self.incoming.get_mut(stream) else { return };
-        let (epoch, Some(said)) = (incoming.epoch, incoming.said.take()) else { return };
+        let (epoch, Some(announced)) = (incoming.epoch, incoming.announced.take()) else { return };
         self.retain(|owner, _| {
-            owner.pop != stream.peer || owner.epoch != epoch || said.contains(&owner.name)
+            owner.pop != stream.peer || owner.epoch != epoch || announced.contains(&owner.name)
         });
     }
 

@@ -1,10 +1,10 @@
-//! The addresses of a lost POP, for whose heir the network brings them here (`[[inherit]]`): its halves go on
-//! as they were, and their peers hear nothing of it.
+//! Inherits the addresses of a lost POP, which the network routes to its heir (`[[inherit]]`), so that its
+//! halves continue without their peers noticing.
 //!
-//! They are ours from the verdict until the POP registers anew. Then the peers are re-INVITEd to our own
-//! addresses, and when the last has left, the others are given back: whoever announces them sees it
-//! (`Pop::inherited`). A newer process of the POP that was there before any verdict has its addresses
-//! itself: nothing is inherited.
+//! The addresses are ours from the verdict until the POP registers again. The peers are then re-INVITEd to
+//! our own addresses, and after the last has moved the inherited ones are released, which their announcer
+//! sees in `Pop::inherited`. If the POP restarts before any verdict, it keeps its addresses and nothing is
+//! inherited.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +13,12 @@ use proto::id::PopId;
 use proto::time::Instant;
 
 use super::Takeover;
-use crate::call::{Call, Custody as _, Input, Place, RestoredHalf, TakeoverInput};
+use crate::call::{Call, Input, Place, RestoredHalf, TakeoverHooks as _, TakeoverInput};
 use crate::resources::{CallKey, PopCommand};
 
 /// The state of a POP's inherited addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Hold {
+pub(crate) enum InheritState {
     Ours,
     /// The system did not give them.
     Refused,
@@ -27,12 +27,12 @@ pub(crate) enum Hold {
 }
 
 /// Bounded by the POPs that the configuration names.
-pub(crate) type InheritedAddresses = BTreeMap<PopId, Hold>;
+pub(crate) type InheritStates = BTreeMap<PopId, InheritState>;
 
 impl Takeover<'_> {
     pub(crate) fn handle_not_inherited(&mut self, pop: &PopId, now: Instant) {
         if let Some(hold) = self.guard.inherited.get_mut(pop) {
-            *hold = Hold::Refused;
+            *hold = InheritState::Refused;
             self.leave_addresses(pop, now);
         }
     }
@@ -44,23 +44,25 @@ impl Takeover<'_> {
             let is_lost = self.resources.view.pop(&pop).is_some_and(|known| known.fenced);
             match (is_lost, self.guard.inherited.get(&pop)) {
                 (true, None) => {
-                    self.guard.inherited.insert(pop, Hold::Ours);
+                    self.guard.inherited.insert(pop, InheritState::Ours);
                     self.resources.command(PopCommand::Inherit(heritage));
                 }
-                (true, Some(Hold::Returning)) => _ = self.guard.inherited.insert(pop, Hold::Ours),
-                (false, Some(Hold::Ours)) => {
-                    self.guard.inherited.insert(pop.clone(), Hold::Returning);
+                (true, Some(InheritState::Returning)) => {
+                    _ = self.guard.inherited.insert(pop, InheritState::Ours)
+                }
+                (false, Some(InheritState::Ours)) => {
+                    self.guard.inherited.insert(pop.clone(), InheritState::Returning);
                     self.leave_addresses(&pop, now);
                 }
-                (false, Some(Hold::Refused)) => _ = self.guard.inherited.remove(&pop),
-                (true, Some(Hold::Ours | Hold::Refused))
-                | (false, None | Some(Hold::Returning)) => {}
+                (false, Some(InheritState::Refused)) => _ = self.guard.inherited.remove(&pop),
+                (true, Some(InheritState::Ours | InheritState::Refused))
+                | (false, None | Some(InheritState::Returning)) => {}
             }
         }
     }
 
     /// Returns the calls at the addresses of this POP, and those that are leaving them.
-    fn guests(&self, pop: &PopId) -> Vec<CallKey> {
+    fn calls_at_addresses(&self, pop: &PopId) -> Vec<CallKey> {
         let heritage = self.resources.config.inherit.iter().find(|heritage| heritage.pop == *pop);
         let is_there = |flow: &Flow| heritage.is_some_and(|heritage| heritage.has(flow));
         let leaves =
@@ -71,7 +73,7 @@ impl Takeover<'_> {
     }
 
     fn leave_addresses(&mut self, pop: &PopId, now: Instant) {
-        for key in self.guests(pop) {
+        for key in self.calls_at_addresses(pop) {
             let Some(call) = self.calls.get(&key) else { continue };
             let at =
                 self.guard.pace(call.half.leg.trunk.clone(), &self.resources.config.limits, now);
@@ -81,17 +83,21 @@ impl Takeover<'_> {
 
     /// Gives back what the last call has left.
     pub(super) fn release_addresses(&mut self) {
-        let is_left = |(_, hold): &(&PopId, &Hold)| **hold == Hold::Returning;
+        let is_left = |(_, hold): &(&PopId, &InheritState)| **hold == InheritState::Returning;
         let returning: Vec<PopId> =
             self.guard.inherited.iter().filter(is_left).map(|(pop, _)| pop.clone()).collect();
-        for pop in returning.iter().filter(|pop| self.guests(pop).is_empty()).collect::<Vec<_>>() {
+        for pop in returning
+            .iter()
+            .filter(|pop| self.calls_at_addresses(pop).is_empty())
+            .collect::<Vec<_>>()
+        {
             self.disinherit(pop);
         }
     }
 
     fn disinherit(&mut self, pop: &PopId) {
         let heritage = self.resources.config.inherit.iter().find(|heritage| heritage.pop == *pop);
-        if self.guard.inherited.remove(pop).is_some_and(|hold| hold != Hold::Refused)
+        if self.guard.inherited.remove(pop).is_some_and(|hold| hold != InheritState::Refused)
             && let Some(heritage) = heritage.cloned()
         {
             self.resources.command(PopCommand::Disinherit(heritage));
@@ -113,14 +119,14 @@ impl Takeover<'_> {
         let place = restored.place.as_ref().filter(|_| !self.resources.config.media_shared)?;
         let is_there = heritage.sip.contains(&(restored.transport, place.sip))
             && heritage.media.all().any(|media| media == place.media.ip())
-            && self.guard.inherited.get(from) == Some(&Hold::Ours);
+            && self.guard.inherited.get(from) == Some(&InheritState::Ours);
         is_there.then(|| place.clone())
     }
 }
 
-impl super::Guard {
+impl super::TakeoverState {
     pub(crate) fn inherited(&self) -> Vec<PopId> {
-        let held = self.inherited.iter().filter(|(_, hold)| **hold != Hold::Refused);
+        let held = self.inherited.iter().filter(|(_, hold)| **hold != InheritState::Refused);
         held.map(|(pop, _)| pop.clone()).collect()
     }
 }

@@ -28,8 +28,8 @@ mod feed;
 mod handover;
 mod hold;
 mod inherit;
+mod movability;
 mod notice;
-mod outlook;
 mod rejoin;
 mod rescue;
 mod shares;
@@ -39,25 +39,23 @@ use std::collections::hash_map::DefaultHasher;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash as _, Hasher as _};
 
+pub use abort::Backlog;
+pub(crate) use abort::backlogs;
 use bytes::Bytes;
+pub(crate) use entry::Takeover;
+pub use movability::{Accepted, Guardian, Obstacle};
 use prost::Message as _;
 use proto::call::Capsule;
 use proto::id::{Epoch, PopId, TrunkId};
 use proto::time::Instant;
 
-use self::drain::Handing;
+use self::drain::HandoverState;
 use self::feed::{Feed, OwnHalf};
 use self::hold::Incoming;
-use self::inherit::InheritedAddresses;
+use self::inherit::InheritStates;
 use crate::call::{Arrival, Name};
 use crate::resources::{CallKey, CallStream, EndCause, Limits, is_lost};
 use crate::view::View;
-
-pub use abort::Backlog;
-pub(crate) use abort::backlogs;
-pub(crate) use entry::Takeover;
-
-pub use outlook::{Accepted, Guardian, Obstacle};
 
 /// A capsule has about 1.2 KiB; a longer one is refused.
 pub(crate) const CAPSULE_BYTES_MAX: usize = 4_096;
@@ -119,7 +117,7 @@ impl HeldCapsules {
 
 /// The state that lets halves outlive their POP.
 #[derive(Debug, Default)]
-pub(crate) struct Guard {
+pub(crate) struct TakeoverState {
     /// If a half has several owners, all but one are lost, or it is being handed over.
     pub(crate) held: BTreeMap<Name, HeldCapsules>,
     incoming: BTreeMap<CallStream, Incoming>,
@@ -139,7 +137,7 @@ pub(crate) struct Guard {
     /// A hash of the relevant parts of the view's POPs.
     pops: u64,
     /// Halves are left to be looked at, in a turn of their own.
-    look_at: Option<Instant>,
+    review_half: Option<Instant>,
     /// Nobody can have found us lost before.
     lease: Option<Instant>,
     /// The end of the last lease that was valid when it came.
@@ -151,35 +149,35 @@ pub(crate) struct Guard {
     /// When the next re-INVITE to the peers of a trunk may leave.
     pace: BTreeMap<TrunkId, Instant>,
     /// The halves that were offered to guardians because this POP is drained, or does not reach their peers.
-    handing: BTreeMap<Name, Handing>,
+    handing: BTreeMap<Name, HandoverState>,
     drain_at: Option<Instant>,
     /// The progress of a graceful stop, and when to check it again.
     stop: Option<stop::Stop>,
     stop_at: Option<Instant>,
     /// Guardians that announced that they are stopping, each with the epoch that ends.
     stopping: BTreeMap<PopId, Epoch>,
-    noticed: notice::Noticed,
+    noticed: notice::LoggedEvents,
     /// The halves whose peers followed here, while the other half of the same call is still to come; their
     /// POP waits for both.
     waiting: BTreeMap<Name, PopId>,
     /// POPs gave us these halves at these times, and may not have heard that we have them.
     came: BTreeMap<Name, (PopId, Instant)>,
     /// The halves that were to come with another one that did not: they go back.
-    doomed: BTreeSet<Name>,
+    to_return: BTreeSet<Name>,
     held_max: usize,
     shares: shares::Shares,
     claims: claims::Claims,
     ended: ended::Ended,
     /// The log was told that halves are guarded outside the region, since the POPs last changed.
     noticed_abroad: bool,
-    inherited: InheritedAddresses,
+    inherited: InheritStates,
     /// Halves whose peers have followed, or have not, wait here until the POP returns to its shell.
     arrivals: Vec<Arrival>,
     /// Halves whose peers answer nothing wait here for as long.
     unanswered: Vec<CallKey>,
 }
 
-impl Guard {
+impl TakeoverState {
     pub(crate) fn new(limits: &Limits) -> Self {
         Self { held_max: limits.max_calls.saturating_mul(HELD_PER_CALL), ..Self::default() }
     }
@@ -249,7 +247,7 @@ impl Guard {
             && self.halves.is_empty()
             && self.dirty.is_empty()
             && self.waiting.is_empty()
-            && self.doomed.is_empty()
+            && self.to_return.is_empty()
             && self.ended.is_empty()
     }
 }

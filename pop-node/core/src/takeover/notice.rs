@@ -1,4 +1,4 @@
-//! What the log says of drains and takeovers: when one begins and when it ends, however many calls it has.
+//! Logs the start and end of each drain and takeover once, however many calls it has.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::resources::Notice;
 
 /// Drains and takeovers whose start has been logged, but not yet their end.
 #[derive(Debug, Default)]
-pub(super) struct Noticed {
+pub(super) struct LoggedEvents {
     drain: Option<Drain>,
     takeovers: BTreeMap<PopId, Tally>,
 }

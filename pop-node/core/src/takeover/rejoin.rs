@@ -64,7 +64,7 @@ impl Takeover<'_> {
             self.resources.close_stream(stream);
             return;
         }
-        let proof = theirs.map(|theirs| self.judge_claim(theirs, &stream.peer, rejoin));
+        let proof = theirs.map(|theirs| self.verify_claim(theirs, &stream.peer, rejoin));
         if let (Some(theirs), Some(Proof::AwaitsVerdict)) = (theirs, proof) {
             return self.await_verdict(theirs, stream, rejoin.clone(), now);
         }
@@ -104,7 +104,7 @@ impl Takeover<'_> {
         self.resources.index.add(Handle::Stream(stream), key);
         call.half.link = Some(link);
         let answer = self::rejoin(&call.half, self.resources.config.epoch);
-        call.half.tell(Kind::Rejoin(answer), self.resources);
+        call.half.send_far(Kind::Rejoin(answer), self.resources);
         self.resources.counters.calls_rejoined += 1;
         self.deliver(key, Input::Far(Kind::Rejoin(rejoin.clone())), now);
     }

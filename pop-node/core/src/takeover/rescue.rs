@@ -1,23 +1,23 @@
-//! The peer of a half answers nothing here, and other POPs hear us well: the upstream to its carrier may be
-//! cut, or a firewall closed to us. Its guardian is asked to re-INVITE it, once, before the call ends.
+//! Asks a half's guardian to re-INVITE a peer that no longer responds to this POP, once, before the call
+//! ends. Other POPs still reach us, so the upstream to the carrier may be cut, or a firewall may block us.
 //!
-//! It works like a drain, but for this: the guardian has less time, for somebody hears silence; and if it
-//! does not succeed either, the call is over, which the peer can hear from the guardian only. Storms are held
-//! back there: it re-INVITEs at the pace of the carrier, and refuses what would come too late, or take the
-//! ports that new calls need.
+//! It works like a drain, with two differences: the guardian has less time, because a caller hears silence;
+//! and if it fails too, the call is over and only the guardian can send the BYE. The guardian prevents
+//! storms: it re-INVITEs at the carrier's pace, and refuses rescues that would come too late or take ports
+//! that new calls need.
 
 use proto::time::{Duration, Instant};
 
 use super::Takeover;
 use super::adopt::is_urgent;
-use super::drain::Handing;
-use crate::call::{Custody as _, Input, LAST_CHANCE, Name, RestoredHalf, TakeoverInput};
+use super::drain::HandoverState;
+use crate::call::{Input, Name, RESCUE_TIMEOUT, RestoredHalf, TakeoverHooks as _, TakeoverInput};
 use crate::resources::CallKey;
 
-/// The words to the guardian and back take less.
-const WORDS: Duration = Duration::from_secs(2);
+/// An upper bound on the round trip to the guardian.
+const ROUND_TRIP_MAX: Duration = Duration::from_secs(2);
 /// A peer that is re-INVITEd later than so long before the end would not answer in time.
-const ANSWER: Duration = Duration::from_secs(1);
+const ANSWER_TIME_MIN: Duration = Duration::from_secs(1);
 
 impl Takeover<'_> {
     /// The peer of this half answers nothing: another POP may reach it.
@@ -30,10 +30,10 @@ impl Takeover<'_> {
         if !self.may_leave(name, true) || !self.has_fit_taker(name) {
             return self.deliver(key, Input::Takeover(TakeoverInput::PeerUnreachable), now);
         }
-        let until = now + LAST_CHANCE.saturating_sub(WORDS);
+        let until = now + RESCUE_TIMEOUT.saturating_sub(ROUND_TRIP_MAX);
         for half in [name, name.other()] {
             if let Some(guardian) = self.hand_over(half, Some(until), now) {
-                self.guard.handing.insert(half, Handing::Last(until, guardian));
+                self.guard.handing.insert(half, HandoverState::Last(until, guardian));
             }
         }
     }
@@ -50,7 +50,7 @@ impl Takeover<'_> {
     pub(super) fn can_rescue(&self, restored: &RestoredHalf, until: Instant, now: Instant) -> bool {
         let next = self.guard.pace.get(&restored.trunk).filter(|_| !is_urgent(&restored.record));
         let at = next.map_or(now, |next| now.max(*next));
-        let in_time = at + ANSWER <= until && self.resources.ports.have_room(now);
+        let in_time = at + ANSWER_TIME_MIN <= until && self.resources.ports.have_room(now);
         in_time && !self.guard.is_offered(restored.name.other())
     }
 }

@@ -1,23 +1,23 @@
-//! The process is told to end, and its calls are to outlive it.
+//! Graceful stop of the process, so that its calls outlive it.
 //!
 //! ```text
 //!   Draining ── no call left, no POP to take one, or the limit ──▶ Ending ──▶ Stopped
 //! ```
 //!
 //! Draining needs no control plane and leaves no trace in it, so the next process takes calls at once. Ending
-//! hangs up what nobody could take over. The other halves carry media until the process is gone; to their
-//! guardians that is like a crash.
+//! hangs up the calls that no POP could take over. The other halves carry media until the process exits,
+//! which their guardians treat like a crash.
 //!
-//! A POP that stops says so to those whose halves it guards. Otherwise POPs that stop together would leave their
-//! calls to each other, and nobody would hang up or write the records.
+//! A stopping POP notifies the POPs whose halves it guards. Otherwise POPs that stop together would leave
+//! their calls to each other, and none would hang up or write the records.
 
 use proto::call::GuardStopping;
-use proto::call::guard_message::Kind as Guarding;
+use proto::call::guard_message::Kind as GuardKind;
 use proto::id::{Epoch, PopId};
 use proto::time::{Duration, Instant};
 
-use super::drain::Handing;
-use super::feed::say;
+use super::drain::HandoverState;
+use super::feed::send_guard_message;
 use super::{Accepted, Takeover};
 use crate::call::{Call, Input, Name, Phase};
 use crate::resources::{CallKey, CallStream, Notice, is_lost};
@@ -27,7 +27,7 @@ const ROUND: Duration = Duration::from_millis(20);
 /// Peers get so long to answer BYE, and guardians to confirm that a call is over.
 const ENDING: Duration = Duration::from_secs(5);
 /// Far from the control nodes a lease lapses between two heartbeats. After so long, the majority is gone.
-const LAPSE: Duration = Duration::from_secs(2);
+const LEASE_GRACE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stop {
@@ -58,10 +58,10 @@ impl Takeover<'_> {
         guard.stop = Some(Stop::Draining { until: now + limit });
         guard.stop_at = Some(now);
         // A peer that did not follow in an earlier drain gets a last chance.
-        guard.handing.retain(|_, handing| !matches!(handing, Handing::Refused(_)));
+        guard.handing.retain(|_, handing| !matches!(handing, HandoverState::Refused(_)));
         let streams: Vec<CallStream> = guard.incoming.keys().cloned().collect();
         for stream in &streams {
-            self.say_stopping(stream);
+            self.announce_stopping(stream);
         }
     }
 
@@ -91,7 +91,7 @@ impl Takeover<'_> {
                 let ended = calls.saturating_sub(left);
                 self.resources.notice(Notice::NotDrained { left, ended, quorum });
             }
-            StopRound::Later { until } if until <= now || self.has_said_all() => {
+            StopRound::Later { until } if until <= now || self.has_announced_all() => {
                 self.guard.stop = Some(Stop::Stopped);
                 self.guard.stop_at = None;
             }
@@ -135,9 +135,9 @@ impl Takeover<'_> {
 
     /// BYEs are answered, records written, and guardians up to date: one that missed the end of a call would
     /// take it over, and write a second record.
-    fn has_said_all(&self) -> bool {
+    fn has_announced_all(&self) -> bool {
         self.calls.values().all(|call| call.phase() == Phase::Answered)
-            && self.resources.farewells.is_empty()
+            && self.resources.pending_byes.is_empty()
             && self.resources.records.is_empty()
             && self.guard.dirty.is_empty()
             && self.guard.ended.is_empty()
@@ -149,13 +149,13 @@ impl Takeover<'_> {
     }
 
     /// Tells a POP whose halves are guarded here not to count on this one.
-    pub(super) fn say_stopping(&mut self, stream: &CallStream) {
+    pub(super) fn announce_stopping(&mut self, stream: &CallStream) {
         let epoch = self.resources.config.epoch.0;
-        say(stream, Guarding::Stopping(GuardStopping { epoch }), self.resources);
+        send_guard_message(stream, GuardKind::Stopping(GuardStopping { epoch }), self.resources);
     }
 
     fn has_quorum(&self, now: Instant) -> bool {
-        self.guard.last_lease.is_some_and(|until| now.since(until) < LAPSE)
+        self.guard.last_lease.is_some_and(|until| now.since(until) < LEASE_GRACE)
     }
 
     /// As far as is known here, this process runs and will go on running.
@@ -185,7 +185,7 @@ impl Takeover<'_> {
     }
 }
 
-impl super::Guard {
+impl super::TakeoverState {
     /// Returns whether the guardian announced that its process is about to end.
     pub(super) fn is_stopping(&self, pop: &PopId, epoch: Epoch) -> bool {
         self.stopping.get(pop) == Some(&epoch)

@@ -1,4 +1,4 @@
-//! What the view knows of caps, of destination rules, and of whose a trunk is.
+//! The caps, destination rules and trunk tenants in the view.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The policy of a route with its texts read, so that no call has to do that.
+//! A route's policy, parsed once rather than for each call.
 
 use std::collections::BTreeMap;
 

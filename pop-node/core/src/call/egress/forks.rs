@@ -12,7 +12,7 @@ use pop_sip::sip::digest::RETRIES_MAX;
 use pop_sip::sip::{ClientTx, Dialog, HeaderName, Method, RAck, Request, Response, Text};
 
 use crate::call::early::{self, Exchanged};
-use crate::call::leg::{Agreed, Negotiation, SDP};
+use crate::call::leg::{NegotiatedMedia, Negotiation, SDP};
 use crate::call::{Offer, Turn, fork};
 
 /// Maximum number of forks with media or reliable responses. Further ones may answer, but get no PRACK.
@@ -137,7 +137,11 @@ impl Forks {
     }
 
     /// Turns the leg to the media of the fork that sent this 18x or 2xx; `None` if it has none of use.
-    pub(super) fn follow(&mut self, response: &Response, turn: &mut Turn<'_>) -> Option<Agreed> {
+    pub(super) fn follow(
+        &mut self,
+        response: &Response,
+        turn: &mut Turn<'_>,
+    ) -> Option<NegotiatedMedia> {
         if response.body.is_empty() && !response.is_final() {
             return None;
         }
@@ -210,7 +214,7 @@ impl Forks {
     }
 
     /// The confirmed dialog goes on counting where its early one was.
-    pub(super) fn carry_on(&self, dialog: &mut Dialog) {
+    pub(super) fn continue_cseq(&self, dialog: &mut Dialog) {
         if let Some(fork) = self.forks.get(&dialog.remote.tag().unwrap_or_default()) {
             dialog.local_cseq = dialog.local_cseq.max(fork.dialog.local_cseq);
             dialog.remote_cseq = fork.dialog.remote_cseq;

@@ -10,12 +10,12 @@ use super::*;
 use crate::call::failover::Wait;
 use crate::call::leg::SipPeer;
 use crate::call::stray_answer;
-use crate::caller::{Introduction, emergency};
+use crate::caller::{CallerPresentation, emergency};
 use crate::dialplan::DialPlan;
 
 #[derive(Debug)]
 pub(crate) struct Inviting {
-    pub(super) wanted: Wanted,
+    pub(super) wanted: ValidatedSetup,
     host: String,
     pub(super) tx: ClientTx,
     pub(super) request: Request,
@@ -23,7 +23,7 @@ pub(crate) struct Inviting {
     /// The number of challenges from this address that were answered.
     challenges: u8,
     /// We ask for this session timer.
-    timer: Wish,
+    timer: TimerRequest,
     forks: Forks,
     pub(super) wait: Wait,
     /// If the trunk is an account, `tx` is one of several INVITEs.
@@ -38,7 +38,7 @@ impl Inviting {
     }
 
     pub(super) fn start(
-        wanted: Wanted,
+        wanted: ValidatedSetup,
         host: String,
         mut addresses: VecDeque<SocketAddr>,
         turn: &mut Turn<'_>,
@@ -52,7 +52,12 @@ impl Inviting {
         State::Inviting(Box::new(Self { host, addresses, ..Self::new(wanted, tx, request, turn) }))
     }
 
-    pub(super) fn new(wanted: Wanted, tx: ClientTx, request: Request, turn: &Turn<'_>) -> Self {
+    pub(super) fn new(
+        wanted: ValidatedSetup,
+        tx: ClientTx,
+        request: Request,
+        turn: &Turn<'_>,
+    ) -> Self {
         let timing = turn.resources.config.timing;
         Self {
             wanted,
@@ -62,7 +67,7 @@ impl Inviting {
             addresses: VecDeque::new(),
             phones: None,
             challenges: 0,
-            timer: Wish::new(&timing),
+            timer: TimerRequest::new(&timing),
             forks: Forks::default(),
             wait: servers::wait(turn),
         }
@@ -101,7 +106,7 @@ impl Inviting {
             }
             Input::Timeout if self.deadline() <= turn.now => {
                 turn.abandon(self.tx);
-                if self.wait.is_heard() {
+                if self.wait.has_response() {
                     return reject(EndCause::RingTimeout, 480, turn);
                 }
                 self.next_address(Failure::Unreachable(408), turn)
@@ -147,7 +152,7 @@ impl Inviting {
         let status =
             if matches!(response.status, 180..=182) { response.status.into() } else { 183 };
         let media = self.forks.follow(response, turn).map(|agreed| self.join(agreed, turn));
-        turn.tell(Kind::Progress(CallProgress { status, media, invited: None }));
+        turn.send_far(Kind::Progress(CallProgress { status, media, invited: None }));
     }
 
     /// Returns the response to a request in an early dialog. The other half hears of a new offer if more than
@@ -157,7 +162,7 @@ impl Inviting {
         let response = self.forks.respond(request, media::direction(&self.wanted.media), turn);
         if let Some(agreed) = turn.half.leg.media.agreed.filter(|agreed| before != Some(*agreed)) {
             let media = Some(self.join(agreed, turn));
-            turn.tell(Kind::Progress(CallProgress {
+            turn.send_far(Kind::Progress(CallProgress {
                 status: 183,
                 media,
                 ..CallProgress::default()
@@ -167,7 +172,7 @@ impl Inviting {
     }
 
     /// Joins our leg with the other half and says what it needs to know.
-    fn join(&self, agreed: Agreed, turn: &mut Turn<'_>) -> Media {
+    fn join(&self, agreed: NegotiatedMedia, turn: &mut Turn<'_>) -> Media {
         let far = FarMedia::with(&self.wanted.media, agreed.codec);
         turn.connect(far);
         turn.half.media(agreed, agreed.codec)
@@ -190,17 +195,21 @@ impl Inviting {
         }
         let flow = turn.dialog_flow(&dialog);
         turn.resources.endpoint.send_ack(self.tx, dialog.ack(dialog.local_cseq), flow, turn.now);
-        self.forks.carry_on(&mut dialog);
+        self.forks.continue_cseq(&mut dialog);
         let Some(agreed) = self.forks.follow(response, turn) else {
             turn.note_mismatch(&self.request, response);
             let reason = pop_sip::sip::reason_phrase(488).to_owned();
-            turn.part(Kind::Reject(CallReject { status: 488, reason, ..CallReject::default() }));
+            turn.send_final(Kind::Reject(CallReject {
+                status: 488,
+                reason,
+                ..CallReject::default()
+            }));
             turn.finish(EndCause::NoMedia, 488);
             return crate::call::ending::end(dialog, None, None, turn);
         };
         turn.half.record.answered = Some(turn.now);
         let media = self.join(agreed, turn);
-        turn.tell(Kind::Answer(CallAnswer { media: Some(media) }));
+        turn.send_far(Kind::Answer(CallAnswer { media: Some(media) }));
         let wish = media::direction(&self.wanted.media);
         let terms = Terms::as_client(&response.headers);
         let liveness = Liveness::new(terms, self.timer, &response.headers, turn);
@@ -265,7 +274,7 @@ impl Inviting {
     }
 
     /// Returns our INVITE again, for another session interval (RFC 4028 §7.3).
-    fn with_timer(&self, timer: Wish, turn: &mut Turn<'_>) -> Option<Request> {
+    fn with_timer(&self, timer: TimerRequest, turn: &mut Turn<'_>) -> Option<Request> {
         let CSeq { number, method } = self.request.headers.cseq()?;
         let mut again = self.request.clone();
         again.headers.set(HeaderName::CSeq, &CSeq { number: number.checked_add(1)?, method });
@@ -293,7 +302,7 @@ impl Inviting {
         self.tx = tx;
         self.request = request;
         self.challenges = 0;
-        self.timer = Wish::new(&turn.resources.config.timing);
+        self.timer = TimerRequest::new(&turn.resources.config.timing);
         self.forks = Forks::default();
         self.wait = servers::wait(turn);
         State::Inviting(self)
@@ -312,12 +321,12 @@ fn changes_family(addresses: &VecDeque<SocketAddr>, turn: &mut Turn<'_>) -> bool
     let transport = turn.half.leg.sip.flow.transport;
     let next =
         addresses.iter().find(|remote| turn.resources.local_sip(transport, remote.ip()).is_some());
-    next.is_some_and(|remote| turn.half.leg.face(remote.ip(), turn.resources))
+    next.is_some_and(|remote| turn.half.leg.match_family(remote.ip(), turn.resources))
 }
 
 /// Sends the INVITE to the first address we have a socket for.
 fn attempt(
-    wanted: &Wanted,
+    wanted: &ValidatedSetup,
     host: &str,
     addresses: &mut VecDeque<SocketAddr>,
     turn: &mut Turn<'_>,
@@ -326,7 +335,7 @@ fn attempt(
         let transport = turn.half.leg.sip.flow.transport;
         let Some(flow) = turn.resources.flow_to(&wanted.trunk, transport, remote) else { continue };
         turn.half.leg.sip.flow = flow;
-        turn.half.leg.sip.meet(remote.ip(), turn.resources, turn.now);
+        turn.half.leg.sip.allow_source(remote.ip(), turn.resources, turn.now);
         turn.half.leg.media.restart_security();
         let body = offer(wanted, turn);
         let mut request = compose(wanted, host, body, turn)?;
@@ -340,7 +349,7 @@ fn attempt(
     None
 }
 
-pub(super) fn offer(wanted: &Wanted, turn: &mut Turn<'_>) -> Bytes {
+pub(super) fn offer(wanted: &ValidatedSetup, turn: &mut Turn<'_>) -> Bytes {
     turn.half.leg.media.offer(Description {
         codecs: media::preferred(&wanted.codecs, &turn.half.leg.media.allowed),
         telephone_event: wanted.media.telephone_event,
@@ -354,7 +363,7 @@ pub(super) fn offer(wanted: &Wanted, turn: &mut Turn<'_>) -> Bytes {
 
 /// Writes the INVITE for the flow of the leg; `None` if the trunk is gone.
 pub(super) fn compose(
-    wanted: &Wanted,
+    wanted: &ValidatedSetup,
     host: &str,
     body: Bytes,
     turn: &Turn<'_>,
@@ -364,12 +373,13 @@ pub(super) fn compose(
     let number = wanted.from.as_ref();
     let trunk = turn.resources.view.trunk(&wanted.trunk)?;
     DialPlan::of(trunk).address(&mut request, &wanted.to);
-    Introduction { caller: &wanted.caller, number, called: &wanted.to, trunk }.write(&mut request);
+    CallerPresentation { caller: &wanted.caller, number, called: &wanted.to, trunk }
+        .write(&mut request);
     turn.resources.apply_scheme(&mut request, &turn.half.leg.sip.flow);
     Some(request)
 }
 
-fn invite(wanted: &Wanted, host: &str, turn: &Turn<'_>) -> Request {
+fn invite(wanted: &ValidatedSetup, host: &str, turn: &Turn<'_>) -> Request {
     let SipPeer { flow, call_id, tag, .. } = &turn.half.leg.sip;
     let to = match host.parse::<IpAddr>() {
         Ok(_) => Uri::sip(None, flow.remote),
@@ -385,7 +395,7 @@ fn invite(wanted: &Wanted, host: &str, turn: &Turn<'_>) -> Request {
     headers.push(HeaderName::CSeq, &CSeq { number: 1, method: Method::Invite });
     headers.push(HeaderName::Contact, &turn.resources.contact(flow));
     headers.push(HeaderName::Allow, ALLOW);
-    Wish::new(&turn.resources.config.timing).put(headers);
+    TimerRequest::new(&turn.resources.config.timing).put(headers);
     turn.offer_transfers(headers);
     request
 }

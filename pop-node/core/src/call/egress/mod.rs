@@ -32,14 +32,15 @@ use proto::profile::phone;
 use proto::time::Instant;
 
 use super::info::Infos;
-use super::leg::{Agreed, FarMedia, SDP};
+use super::leg::{FarMedia, NegotiatedMedia, SDP};
 use super::liveness::Liveness;
 use super::program::Program;
 use super::reinvite::Exchange;
 use super::session::Session;
-use super::timer::{Terms, Wish};
+use super::timer::{Terms, TimerRequest};
 use super::{
-    Begun, Half, Input, Leg, LinkInput, MediaInput, Opening, Side, SipInput, State, Turn, media,
+    Half, HalfParams, Input, Leg, LinkInput, MediaInput, Opening, Side, SipInput, State, Turn,
+    media,
 };
 use crate::resources::{
     Begin, Demand, Details, EndCause, Handle, Link, Record, Refusal, Resources, is_lost,
@@ -51,7 +52,7 @@ const INVITES_MAX: u32 = 4;
 
 /// A validated `CallSetup`.
 #[derive(Debug)]
-struct Wanted {
+struct ValidatedSetup {
     trunk: TrunkId,
     /// The port that the trunk names, for the Request-URI.
     port: Option<u16>,
@@ -67,7 +68,7 @@ struct Wanted {
     charge: Option<proto::call::CallCharge>,
 }
 
-impl Wanted {
+impl ValidatedSetup {
     fn of(setup: CallSetup) -> Option<Self> {
         let media = setup.media?;
         let codecs = media::codecs(&media);
@@ -157,8 +158,8 @@ pub(super) fn begin(
         other_from: None,
         details: Details { withheld: wanted.caller.withheld, ..<_>::default() },
     };
-    let begun = Begun { key, call_id, side: Side::Egress, link: Some(back), peer_leg };
-    let mut half = Half::new(begun, leg, record, resources);
+    let params = HalfParams { key, call_id, side: Side::Egress, link: Some(back), peer_leg };
+    let mut half = Half::new(params, leg, record, resources);
     half.charge = wanted.charge.take();
     if let Some(program) = program {
         half.own_placed_call(program, resources);
@@ -177,7 +178,7 @@ fn check(
     setup: CallSetup,
     resources: &mut Resources,
     now: Instant,
-) -> Result<(Wanted, control::Trunk), (u16, Refusal)> {
+) -> Result<(ValidatedSetup, control::Trunk), (u16, Refusal)> {
     if let Some(refusal) = resources.closed() {
         return Err((503, refusal));
     }
@@ -191,8 +192,8 @@ fn check(
         Link::Remote(stream) => may_leave(&resources.view, &stream.peer, &setup),
         Link::Local(_) => true,
     };
-    let charge = super::charge::read(&setup, &resources.view);
-    let mut wanted = Wanted::of(setup).ok_or((500, Refusal::BadPeerMessage))?;
+    let charge = super::cap_check::read(&setup, &resources.view);
+    let mut wanted = ValidatedSetup::of(setup).ok_or((500, Refusal::BadPeerMessage))?;
     let is_emergency = crate::caller::emergency::is_emergency(&wanted.caller, &wanted.to);
     if back.peer().is_some()
         && (resources.is_overloaded(Demand { is_emergency, is_transcoded: false })
@@ -221,7 +222,7 @@ fn check(
     }
     // This comes last, because it counts the call.
     if !is_emergency {
-        super::charge::admit(key, &charge, &wanted.trunk, resources, now)?;
+        super::cap_check::admit(key, &charge, &wanted.trunk, resources, now)?;
         wanted.charge = Some(charge);
     }
     Ok((wanted, trunk))
@@ -232,7 +233,7 @@ fn literal(host: &str) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).parse().ok()
 }
 
-fn call_out(mut wanted: Wanted, host: String, port: u16, turn: &mut Turn<'_>) -> State {
+fn call_out(mut wanted: ValidatedSetup, host: String, port: u16, turn: &mut Turn<'_>) -> State {
     if turn.half.leg.sip.phone.is_some() {
         return phones::ring(wanted, turn);
     }
@@ -260,7 +261,7 @@ fn reject(cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
     };
     let reason = reason.to_owned();
     let reject = CallReject { status: u32::from(status), reason, ..CallReject::default() };
-    turn.part(Kind::Reject(reject));
+    turn.send_final(Kind::Reject(reject));
     turn.finish(cause, status);
     State::Over
 }
@@ -284,7 +285,7 @@ fn gave_up(input: &Input) -> Option<EndCause> {
 /// Waits for the media port: the offer names it, so it must be ours.
 #[derive(Debug)]
 pub(crate) struct Preparing {
-    wanted: Wanted,
+    wanted: ValidatedSetup,
     host: String,
     port: u16,
     /// Addresses still to be tried. There are none before the host is looked up.
@@ -295,7 +296,7 @@ pub(crate) struct Preparing {
 impl Preparing {
     /// Opens a port for the next of these addresses, which is of another family than the port so far.
     fn again(
-        wanted: Wanted,
+        wanted: ValidatedSetup,
         host: String,
         addresses: VecDeque<SocketAddr>,
         resources: &Resources,
@@ -343,7 +344,7 @@ impl Preparing {
 
 #[derive(Debug)]
 pub(crate) struct Resolving {
-    wanted: Wanted,
+    wanted: ValidatedSetup,
     host: String,
     deadline: Instant,
 }

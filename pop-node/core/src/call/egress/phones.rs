@@ -1,7 +1,7 @@
-//! Ringing all devices of an account, and of those that ring with it, as a forking proxy does (RFC 3261 §16.7).
+//! Rings all devices of an account and its ring group, as a forking proxy does (RFC 3261 §16.7).
 //!
-//! Each device gets the same offer in an INVITE of its own, on one way at a time (RFC 5626 §7). [`Inviting`]
-//! knows one INVITE only, so it is turned to the branch that an input is about, and hears of a refusal only
+//! Each device gets the same offer in its own INVITE, on one flow at a time (RFC 5626 §7). [`Inviting`]
+//! tracks a single INVITE, so it is switched to the branch that each input concerns, and sees a refusal only
 //! when no branch is left.
 
 use std::net::IpAddr;
@@ -15,9 +15,9 @@ use proto::profile::phone;
 use proto::time::Instant;
 
 use super::inviting::{compose, offer, send};
-use super::{Inviting, Wanted, reject, servers};
+use super::{Inviting, ValidatedSetup, reject, servers};
 use crate::call::{Input, SipInput, State, TakeoverInput, Turn, cause};
-use crate::resources::phones::Reach;
+use crate::resources::phones::DeviceFlow;
 use crate::resources::{EndCause, Handle, Resources};
 
 /// One call tries at most so many ways.
@@ -27,7 +27,7 @@ const BRANCHES_MAX: usize = 64;
 struct Branch {
     tx: ClientTx,
     request: Request,
-    way: Reach,
+    device_flow: DeviceFlow,
     is_heard: bool,
     /// The To tag of its early dialog.
     tag: Option<Text>,
@@ -41,32 +41,32 @@ pub(super) struct Phones {
     /// An account that declines is taken out.
     accounts: Vec<TrunkId>,
     branches: Vec<Branch>,
-    tried: Vec<Reach>,
-    refused: Vec<Reach>,
+    tried: Vec<DeviceFlow>,
+    refused: Vec<DeviceFlow>,
     /// The caller is told this if nobody answers.
     best: Option<(Branch, Response)>,
 }
 
 /// Returns the best way to each device that a call to this trunk rings.
-fn devices(trunk: &TrunkId, resources: &Resources) -> Vec<Reach> {
+fn devices(trunk: &TrunkId, resources: &Resources) -> Vec<DeviceFlow> {
     resources.ring_group(trunk).iter().flat_map(|account| resources.devices_of(account)).collect()
 }
 
 /// Returns where the first of them is. The offer has an address of that family.
 pub(super) fn first_host(trunk: &TrunkId, resources: &Resources) -> Option<IpAddr> {
-    devices(trunk, resources).first().map(|way| way.flow.remote.ip())
+    devices(trunk, resources).first().map(|device_flow| device_flow.flow.remote.ip())
 }
 
 /// Returns whether another home has a flow to the phones and we have none: it is nearer to them.
 pub(super) fn are_nearer_to_other(trunk: &TrunkId, resources: &Resources) -> bool {
     let devices = devices(trunk, resources);
-    let mut holders = devices.iter().filter_map(|way| way.holder.as_ref());
-    devices.iter().all(|way| way.holder.is_some())
+    let mut holders = devices.iter().filter_map(|device_flow| device_flow.holder.as_ref());
+    devices.iter().all(|device_flow| device_flow.holder.is_some())
         && holders
             .any(|pop| !resources.view.is_avoided(pop, 0) && resources.homes(trunk).contains(pop))
 }
 
-pub(super) fn ring(wanted: Wanted, turn: &mut Turn<'_>) -> State {
+pub(super) fn ring(wanted: ValidatedSetup, turn: &mut Turn<'_>) -> State {
     let accounts = turn.resources.ring_group(&wanted.trunk);
     for account in &accounts {
         turn.resources.index.add(Handle::Phone(account.clone(), turn.half.key), turn.half.key);
@@ -87,7 +87,7 @@ impl Branch {
     fn focus(&self, inviting: &mut Inviting, turn: &mut Turn<'_>) {
         inviting.tx = self.tx;
         inviting.request = self.request.clone();
-        turn.take_way(&self.way);
+        turn.use_flow(&self.device_flow);
     }
 }
 
@@ -97,38 +97,40 @@ impl Phones {
     }
 
     /// Invites each device that neither rings nor has refused, on its best way that was not tried.
-    fn ring_more(&mut self, wanted: &Wanted, turn: &mut Turn<'_>) {
-        let ways: Vec<Reach> =
-            self.accounts.iter().flat_map(|name| turn.resources.ways_to(name)).collect();
-        for way in ways {
-            let mut settled = self.branches.iter().map(|branch| &branch.way).chain(&self.refused);
-            let is_tried = self.tried.iter().any(|tried| tried.token == way.token);
+    fn ring_more(&mut self, wanted: &ValidatedSetup, turn: &mut Turn<'_>) {
+        let device_flows: Vec<DeviceFlow> =
+            self.accounts.iter().flat_map(|name| turn.resources.flows_to(name)).collect();
+        for device_flow in device_flows {
+            let mut settled =
+                self.branches.iter().map(|branch| &branch.device_flow).chain(&self.refused);
+            let is_tried = self.tried.iter().any(|tried| tried.token == device_flow.token);
             if is_tried
-                || settled.any(|other| other.device == way.device)
+                || settled.any(|other| other.device == device_flow.device)
                 || self.tried.len() >= BRANCHES_MAX
             {
                 continue;
             }
-            self.tried.push(way.clone());
-            turn.take_way(&way);
-            let host = way.flow.remote.ip().to_string();
+            self.tried.push(device_flow.clone());
+            turn.use_flow(&device_flow);
+            let host = device_flow.flow.remote.ip().to_string();
             let Some(mut request) = compose(wanted, &host, self.offer.clone(), turn) else {
                 continue;
             };
-            let options = turn.resources.account(&way.account).and_then(phone::of);
-            way.address(
+            let options = turn.resources.account(&device_flow.account).and_then(phone::of);
+            device_flow.address(
                 &mut request,
                 options.is_some_and(|options| options.kind() == PhoneKind::Pbx),
             );
             // With the CSeq of its first INVITE, the device would take a second one for a loop.
-            let number = self.tried.iter().map(|tried| u32::from(tried.device == way.device)).sum();
+            let number =
+                self.tried.iter().map(|tried| u32::from(tried.device == device_flow.device)).sum();
             request.headers.set(HeaderName::CSeq, &CSeq { number, method: Method::Invite });
             if let Some(tx) = send(&request, turn) {
                 let replace_at = Some(servers::wait(turn).deadline());
                 self.branches.push(Branch {
                     tx,
                     request,
-                    way,
+                    device_flow,
                     is_heard: false,
                     tag: None,
                     replace_at,
@@ -170,15 +172,18 @@ impl Phones {
             Input::Sip(SipInput::Failed { tx, .. }) => {
                 self.branches.retain(|branch| branch.tx != *tx)
             }
-            Input::Timeout if !inviting.wait.is_heard() && inviting.deadline() <= turn.now => {
+            Input::Timeout if !inviting.wait.has_response() && inviting.deadline() <= turn.now => {
                 self.cancel(&|_, _| true, None, turn);
             }
             Input::Timeout if self.deadline().is_some_and(|at| at <= turn.now) => {
-                self.leave_silent_ways(turn);
+                self.drop_silent_flows(turn);
             }
             Input::Takeover(TakeoverInput::PhoneMoved) => {
-                let is_gone = |way: &Reach, resources: &Resources| {
-                    resources.ways_to(&way.account).iter().all(|left| left.flow != way.flow)
+                let is_gone = |device_flow: &DeviceFlow, resources: &Resources| {
+                    resources
+                        .flows_to(&device_flow.account)
+                        .iter()
+                        .all(|left| left.flow != device_flow.flow)
                 };
                 self.cancel(&is_gone, None, turn);
             }
@@ -196,20 +201,20 @@ impl Phones {
     }
 
     /// The last way to a device is kept, because the device may yet wake up while the others ring.
-    fn leave_silent_ways(&mut self, turn: &mut Turn<'_>) {
+    fn drop_silent_flows(&mut self, turn: &mut Turn<'_>) {
         let mut silent = Vec::new();
         for branch in &mut self.branches {
-            let is_next = |way: &Reach| {
-                way.device == branch.way.device
-                    && self.tried.iter().all(|tried| tried.token != way.token)
+            let is_next = |device_flow: &DeviceFlow| {
+                device_flow.device == branch.device_flow.device
+                    && self.tried.iter().all(|tried| tried.token != device_flow.token)
             };
             if branch.replace_at.take_if(|at| *at <= turn.now).is_some()
-                && turn.resources.ways_to(&branch.way.account).iter().any(is_next)
+                && turn.resources.flows_to(&branch.device_flow.account).iter().any(is_next)
             {
-                silent.push(branch.way.token);
+                silent.push(branch.device_flow.token);
             }
         }
-        self.cancel(&|way, _| silent.contains(&way.token), None, turn);
+        self.cancel(&|device_flow, _| silent.contains(&device_flow.token), None, turn);
     }
 
     fn note_refusal(&mut self, tx: ClientTx, response: &Response, turn: &mut Turn<'_>) {
@@ -217,14 +222,18 @@ impl Phones {
         let branch = self.branches.remove(at);
         turn.resources.index.remove(&Handle::Client(tx));
         // With these a proxy says that this way to the device has failed (RFC 5626 §7).
-        if response.status == 430 || response.status == 408 && !branch.way.path.is_empty() {
+        if response.status == 430 || response.status == 408 && !branch.device_flow.path.is_empty() {
             return;
         }
-        self.refused.push(branch.way.clone());
+        self.refused.push(branch.device_flow.clone());
         if response.status >= 600 {
             let reason = crate::call::reason(response.status, "Declined elsewhere");
-            self.accounts.retain(|account| *account != branch.way.account);
-            self.cancel(&|way, _| way.account == branch.way.account, Some(reason), turn);
+            self.accounts.retain(|account| *account != branch.device_flow.account);
+            self.cancel(
+                &|device_flow, _| device_flow.account == branch.device_flow.account,
+                Some(reason),
+                turn,
+            );
         }
         let rank = |status: u16| (status < 600, status / 100, status != 486);
         if self.best.as_ref().is_none_or(|(_, best)| rank(response.status) < rank(best.status)) {
@@ -278,12 +287,14 @@ impl Phones {
 
     fn cancel(
         &mut self,
-        is_meant: &dyn Fn(&Reach, &Resources) -> bool,
+        is_meant: &dyn Fn(&DeviceFlow, &Resources) -> bool,
         reason: Option<String>,
         turn: &mut Turn<'_>,
     ) {
-        let meant: Vec<Branch> =
-            self.branches.extract_if(.., |branch| is_meant(&branch.way, turn.resources)).collect();
+        let meant: Vec<Branch> = self
+            .branches
+            .extract_if(.., |branch| is_meant(&branch.device_flow, turn.resources))
+            .collect();
         for Branch { tx, .. } in meant {
             if let Some(reason) = &reason {
                 turn.resources.endpoint.set_cancel_reason(tx, reason.clone());

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use pop_sip::sip::{CSeq, HeaderName, Method, NameAddr, Request, Response, Uri};
 use proto::profile::transfer;
 
-use super::Wanted;
+use super::ValidatedSetup;
 use crate::call::forward::{FORWARDS_MAX, read_number};
 use crate::call::{Turn, failover};
 
@@ -45,7 +45,11 @@ fn preference(contact: &NameAddr) -> u32 {
 }
 
 /// Returns what may be followed of a response. Its best usable contact decides between servers and numbers.
-pub(super) fn read(response: &Response, wanted: &Wanted, turn: &Turn<'_>) -> Option<Redirect> {
+pub(super) fn read(
+    response: &Response,
+    wanted: &ValidatedSetup,
+    turn: &Turn<'_>,
+) -> Option<Redirect> {
     if !matches!(response.status, 300..=302) {
         return None;
     }

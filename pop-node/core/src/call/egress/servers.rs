@@ -1,4 +1,4 @@
-//! The servers of a trunk as one call meets them: which are tried, and what is learnt of them.
+//! Selects which of a trunk's servers a call tries, and reports the results to `health`.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -10,8 +10,8 @@ use proto::id::TrunkId;
 use proto::profile::failover::{first_response_time, rest_time};
 use proto::time::Instant;
 
-use super::Wanted;
-use crate::call::failover::{self, Circumstances, Ringing, Wait};
+use super::ValidatedSetup;
+use crate::call::failover::{self, FailoverContext, Ringing, Wait};
 use crate::call::{Input, SipInput, State, Turn, cause};
 use crate::health::{Fault, Sign};
 use crate::resources::{EndCause, Resources};
@@ -33,7 +33,7 @@ impl Failure {
             Self::Refused(refusal) => {
                 let status = crate::call::status(refusal.status, 500);
                 turn.half.record.details.q850 = cause::q850(&refusal.causes);
-                turn.part(Kind::Reject(refusal));
+                turn.send_final(Kind::Reject(refusal));
                 turn.finish(EndCause::Rejected, status);
                 State::Over
             }
@@ -83,17 +83,18 @@ pub(super) fn observe(invite: ClientTx, input: &Input, wait: &mut Wait, turn: &m
     let sign = match input {
         Input::Sip(SipInput::Response { tx, response }) if *tx == invite => {
             wait.note_response(response.status, turn.now);
-            let asked = (response.status == 503).then(|| response.headers.retry_after()).flatten();
-            asked
-                .and_then(|asked| {
-                    rest_time(failover::options(turn.resources.view.trunk(trunk)), asked)
+            let requested =
+                (response.status == 503).then(|| response.headers.retry_after()).flatten();
+            requested
+                .and_then(|requested| {
+                    rest_time(failover::options(turn.resources.view.trunk(trunk)), requested)
                 })
                 .map_or(Sign::CallResponse(response.status), Sign::RetryAfter)
         }
         Input::Sip(SipInput::Failed { tx, reason }) if *tx == invite => {
             Sign::CallFailed { fault: (*reason).into(), sent }
         }
-        Input::Timeout if !wait.is_heard() && wait.deadline() <= turn.now => {
+        Input::Timeout if !wait.has_response() && wait.deadline() <= turn.now => {
             turn.note_unanswered(invite);
             Sign::CallFailed { fault: Fault::Silent, sent }
         }
@@ -133,14 +134,14 @@ pub(super) fn refusal(response: &Response) -> CallReject {
 pub(super) fn leads_to_next(
     refusal: &CallReject,
     wait: &Wait,
-    wanted: &Wanted,
+    wanted: &ValidatedSetup,
     resources: &Resources,
     now: Instant,
 ) -> bool {
     let is_urgent = failover::is_urgent(&wanted.caller, &wanted.to);
-    let call = Circumstances { has_rung: wait.ringing.has_rung(now), is_urgent };
+    let call = FailoverContext { has_rung: wait.ringing.has_rung(now), is_urgent };
     let options = failover::options(resources.view.trunk(&wanted.trunk));
     let is_of_contact = wanted.redirected.is_some() && refusal.status < 600 && !call.has_rung;
     is_of_contact && refusal.forward_to.is_empty()
-        || refusal.status == 503 && failover::leads_on(refusal, call, options)
+        || refusal.status == 503 && failover::should_fail_over(refusal, call, options)
 }

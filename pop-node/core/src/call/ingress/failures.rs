@@ -1,4 +1,4 @@
-//! What a hunt does when its candidate refuses or takes too long, or the caller gives up.
+//! Handles a candidate that refuses or times out, and a caller that cancels.
 
 use proto::call::call_message::Kind;
 use proto::call::{CallCancel, CallReject, Cause};
@@ -6,7 +6,7 @@ use proto::profile::failover::progress_time;
 use proto::time::Instant;
 
 use super::Hunt;
-use crate::call::failover::{self, Attempt, Circumstances, Ringing, TRUNK_DOWN};
+use crate::call::failover::{self, Attempt, FailoverContext, Ringing, TRUNK_DOWN};
 use crate::call::{Half, State, Turn, cause, status};
 use crate::resources::{EndCause, Refusal, Resources};
 use crate::route::Candidate;
@@ -23,11 +23,11 @@ impl Hunt {
     ) {
         let options = failover::options(candidate.target.find_trunk(&resources.view));
         self.setup.has_alternative = !self.candidates.is_empty();
-        let is_other = |way: &Candidate| {
-            way.target != candidate.target && !resources.is_out_of_reach(&way.pop)
+        let is_other = |other: &Candidate| {
+            other.target != candidate.target && !resources.is_out_of_reach(&other.pop)
         };
         let has_other_trunk = self.candidates.iter().any(is_other);
-        self.ways.attempt = Some(Attempt {
+        self.hunt_progress.attempt = Some(Attempt {
             candidate: candidate.clone(),
             ringing: Ringing::new(options, resources.config.timing.ring_limit, now),
             progress_limit: has_other_trunk.then(|| now + progress_time(options)),
@@ -37,7 +37,7 @@ impl Hunt {
 
     pub(super) fn cancel(self: Box<Self>, causes: Vec<Cause>, turn: &mut Turn<'_>) -> State {
         turn.half.record.details.q850 = cause::q850(&causes);
-        turn.part(Kind::Cancel(CallCancel { causes }));
+        turn.send_final(Kind::Cancel(CallCancel { causes }));
         self.refuse(EndCause::CallerCancelled, 487, turn)
     }
 
@@ -46,7 +46,7 @@ impl Hunt {
             return State::Hunting(self);
         }
         // Without an attempt, it was a link that did not come.
-        let Some(attempt) = &self.ways.attempt else { return self.next(turn) };
+        let Some(attempt) = &self.hunt_progress.attempt else { return self.next(turn) };
         self.cancel_far(turn);
         if self.silence_limit.is_some() {
             return self.fail_candidate(EndCause::Unreachable, 408, turn);
@@ -56,7 +56,7 @@ impl Hunt {
         if !attempt.ringing.has_begun() || options.next_after_ringing || is_urgent {
             // This trunk has had the call, and would take as long again from another POP.
             if !is_urgent {
-                self.candidates.retain(|way| way.target != attempt.candidate.target);
+                self.candidates.retain(|other| other.target != attempt.candidate.target);
             }
             return self.fail_candidate(EndCause::RingTimeout, 480, turn);
         }
@@ -70,12 +70,17 @@ impl Hunt {
     ) -> State {
         turn.drop_link();
         let is_urgent = self.is_urgent(turn.half);
-        if self.ways.forwards.note(&reject, &turn.half.record, &self.setup, &turn.resources.view) {
+        if self.hunt_progress.forwards.note(
+            &reject,
+            &turn.half.record,
+            &self.setup,
+            &turn.resources.view,
+        ) {
             return self.forward(turn);
         }
-        let Some(attempt) = &mut self.ways.attempt else { return State::Hunting(self) };
+        let Some(attempt) = &mut self.hunt_progress.attempt else { return State::Hunting(self) };
         if reject.reason == TRUNK_DOWN && self.setup.has_alternative {
-            self.ways.down.push_back(attempt.candidate.clone());
+            self.hunt_progress.down.push_back(attempt.candidate.clone());
             turn.half.record.attempts = turn.half.record.attempts.saturating_sub(1);
             return self.next(turn);
         }
@@ -95,16 +100,16 @@ impl Hunt {
             return self.fail_candidate(cause, status, turn);
         }
         let has_rung = attempt.ringing.has_rung(turn.now);
-        let call = Circumstances { has_rung, is_urgent };
+        let call = FailoverContext { has_rung, is_urgent };
         let options = failover::options(attempt.candidate.target.find_trunk(&turn.resources.view));
-        if failover::leads_on(&reject, call, options) {
+        if failover::should_fail_over(&reject, call, options) {
             attempt.refusal = Some(reject);
             return self.fail_candidate(EndCause::Rejected, status, turn);
         }
         let caller = failover::options(turn.resources.view.trunk(&turn.half.leg.trunk));
         let status = failover::status_for_caller(EndCause::Rejected, status, caller);
         self.failure = (EndCause::Rejected, status);
-        self.ways.refusal = Some(reject);
+        self.hunt_progress.refusal = Some(reject);
         self.refuse(EndCause::Rejected, status, turn)
     }
 

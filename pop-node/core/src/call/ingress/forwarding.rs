@@ -1,10 +1,10 @@
-//! What a hunt does when its callee forwards the call.
+//! Handles a callee that forwards the call during the hunt.
 
 use pop_sip::sip::{HeaderName, NameAddr, Text};
 use proto::call::CallProgress;
 
 use super::Hunt;
-use crate::call::forward::find_ways;
+use crate::call::forward::find_candidates;
 use crate::call::{State, Turn};
 use crate::dialplan::DialPlan;
 use crate::resources::EndCause;
@@ -24,7 +24,7 @@ impl Hunt {
         let mut response = self.dialog.respond(&self.request, 302);
         let mut record = turn.half.record.clone();
         let mut tenths = 9;
-        while self.ways.forwards.advance(&mut record, &mut self.setup) {
+        while self.hunt_progress.forwards.advance(&mut record, &mut self.setup) {
             if turn.may_pass_on(&self.setup) {
                 let user = DialPlan::of(&trunk).write_called(&record.to);
                 let mut contact =
@@ -54,15 +54,15 @@ impl Hunt {
                 || (cause, status) == self.failure;
         if !is_of_number
             || status >= 600
-            || !self.ways.forwards.advance(&mut turn.half.record, &mut self.setup)
+            || !self.hunt_progress.forwards.advance(&mut turn.half.record, &mut self.setup)
         {
             return false;
         }
-        self.candidates = find_ways(&turn.half.record.to.clone(), turn);
-        self.ways.down.clear();
+        self.candidates = find_candidates(&turn.half.record.to.clone(), turn);
+        self.hunt_progress.down.clear();
         self.linkless.clear();
         self.failure = (EndCause::NoRoute, 404);
-        self.ways.refusal = None;
+        self.hunt_progress.refusal = None;
         true
     }
 }

@@ -21,14 +21,14 @@ use proto::call::{CallAnswer, CallCancel, CallProgress, CallSetup, Media};
 use proto::time::Instant;
 
 pub(crate) use self::ringing::Early;
-use super::failover::{self, Attempt, Ways};
+use super::failover::{self, Attempt, HuntProgress};
 use super::info::Infos;
 use super::leg::{FarMedia, SDP};
 use super::liveness::Liveness;
 use super::reinvite::{Exchange, full_offer};
-use super::reliable::{Held, Reliable};
+use super::reliable::{HeldResponse, Reliable};
 use super::session::Session;
-use super::timer::{self, Terms, Wish};
+use super::timer::{self, Terms, TimerRequest};
 use super::{
     Half, Input, LinkInput, MediaInput, SipInput, State, Turn, cause, early, is_of, media, status,
 };
@@ -79,7 +79,7 @@ pub(crate) struct Hunt {
     pub(crate) link_limit: Option<Instant>,
     /// Nothing is under way but that.
     pub(crate) waiting: bool,
-    pub(crate) ways: Ways,
+    pub(crate) hunt_progress: HuntProgress,
     /// The candidate must give a first sign of life by then.
     pub(crate) silence_limit: Option<Instant>,
     pub(crate) early: Early,
@@ -92,7 +92,7 @@ pub(crate) struct Hunt {
 impl Hunt {
     pub(super) fn deadline(&self) -> Option<Instant> {
         let limit = if self.waiting { self.link_limit } else { self.silence_limit };
-        proto::time::earlier(self.ways.attempt.as_ref().map(Attempt::deadline), limit)
+        proto::time::earlier(self.hunt_progress.attempt.as_ref().map(Attempt::deadline), limit)
     }
 
     pub(super) fn start(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
@@ -114,7 +114,7 @@ impl Hunt {
         if let Some(reliable) = &mut self.reliable {
             reliable.forget_held();
         }
-        self.ways.attempt = None;
+        self.hunt_progress.attempt = None;
         if let Some(candidate) = self.choose(turn) {
             self.begin_attempt(&candidate, turn.resources, turn.now);
             let Candidate { pop, target } = candidate;
@@ -161,13 +161,13 @@ impl Hunt {
         }
         let is_down = |candidate: &Candidate| turn.resources.is_out_of_reach(&candidate.pop);
         while let Some(candidate) =
-            self.candidates.pop_front().or_else(|| self.ways.down.pop_front())
+            self.candidates.pop_front().or_else(|| self.hunt_progress.down.pop_front())
         {
             if !is_down(&candidate) {
                 return Some(candidate);
             }
             self.failure = (EndCause::Unreachable, 503);
-            self.ways.refusal = None;
+            self.hunt_progress.refusal = None;
             self.linkless.push(candidate);
         }
         let at = self.linkless.iter().position(|candidate| !is_down(candidate))?;
@@ -212,7 +212,7 @@ impl Hunt {
             }
             Input::Sip(SipInput::Request { tx, request, .. }) => self.request(tx, &request, turn),
             Input::Far(Kind::Progress(progress)) => {
-                self.ways.note_progress(progress.status, turn.now);
+                self.hunt_progress.note_progress(progress.status, turn.now);
                 self.progress(&progress, turn);
                 State::Hunting(self)
             }
@@ -262,7 +262,7 @@ impl Hunt {
     }
 
     fn cancel_far(&self, turn: &mut Turn<'_>) {
-        turn.part(Kind::Cancel(CallCancel::default()));
+        turn.send_final(Kind::Cancel(CallCancel::default()));
     }
 
     /// Handles a request of the caller before the answer. BYE in an early dialog ends the call as CANCEL does
@@ -314,7 +314,7 @@ impl Hunt {
         };
         turn.half.record.ringing.get_or_insert(turn.now);
         if let Some(reliable) = self.reliable.as_mut().filter(|reliable| reliable.is_waiting()) {
-            return reliable.hold(Held::Progress(progress.clone()));
+            return reliable.hold(HeldResponse::Progress(progress.clone()));
         }
         self.ring(status, progress.media.as_ref(), turn);
     }
@@ -322,14 +322,14 @@ impl Hunt {
     fn handle_answer(mut self: Box<Self>, answer: &CallAnswer, turn: &mut Turn<'_>) -> State {
         if let Some(reliable) = self.reliable.as_mut().filter(|reliable| reliable.is_waiting()) {
             self.silence_limit = None;
-            self.ways.note_progress(200, turn.now);
-            reliable.hold(Held::Answer(answer.clone()));
+            self.hunt_progress.note_progress(200, turn.now);
+            reliable.hold(HeldResponse::Answer(answer.clone()));
             return State::Hunting(self);
         }
         let media = answer.media.clone().unwrap_or_default();
         let Some(far) = FarMedia::of(&media, None) else {
             turn.resources.counters.refuse(Refusal::BadPeerMessage);
-            turn.part_with_bye(502, "answer without media");
+            turn.send_final_bye(502, "answer without media");
             return self.fail_candidate(EndCause::Rejected, 502, turn);
         };
         turn.resources.counters.calls_answered += 1;
@@ -356,11 +356,11 @@ impl Hunt {
         }
         turn.respond(self.tx, response);
         self.dialog.confirm();
-        let told = self.offer.as_ref().map(|offer| offer.remote.direction);
-        let exchange = Exchange::AwaitingAck { tx: self.tx, first: true, offered, told };
+        let peer_direction = self.offer.as_ref().map(|offer| offer.remote.direction);
+        let exchange = Exchange::AwaitingAck { tx: self.tx, first: true, offered, peer_direction };
         let terms = agreed.map(Terms::as_server);
         let peer = &self.request.headers;
-        let liveness = Liveness::new(terms, Wish::new(&timing), peer, turn);
+        let liveness = Liveness::new(terms, TimerRequest::new(&timing), peer, turn);
         let infos = Infos::default();
         // An answer only mirrors what the caller wanted: the far party's own wish is not known.
         let wish = pop_media::media::Direction::SendRecv;
@@ -382,7 +382,8 @@ impl Hunt {
         turn.resources.counters.candidates_failed += 1;
         let caller = failover::options(turn.resources.view.trunk(&turn.half.leg.trunk));
         self.failure = (cause, failover::status_for_caller(cause, status, caller));
-        self.ways.refusal = self.ways.attempt.take().and_then(|attempt| attempt.refusal);
+        self.hunt_progress.refusal =
+            self.hunt_progress.attempt.take().and_then(|attempt| attempt.refusal);
         self.next(turn)
     }
 
@@ -393,7 +394,9 @@ impl Hunt {
             return self.next(turn);
         }
         let mut response: Response = self.dialog.respond(&self.request, status);
-        if let Some(refusal) = self.ways.refusal.as_ref().filter(|_| self.failure.0 == cause) {
+        if let Some(refusal) =
+            self.hunt_progress.refusal.as_ref().filter(|_| self.failure.0 == cause)
+        {
             turn.half.record.details.q850 = cause::q850(&refusal.causes);
             cause::put_refusal(refusal, &mut response);
         }

@@ -12,7 +12,7 @@ use proto::call::Media;
 use super::{Hunt, Offer};
 use crate::call::leg::{FarMedia, SDP};
 use crate::call::reinvite::{answer_description, full_offer};
-use crate::call::reliable::{Held, Reliable};
+use crate::call::reliable::{HeldResponse, Reliable};
 use crate::call::{State, Turn, early, media};
 
 /// The progress of offer/answer with the caller.
@@ -135,8 +135,8 @@ impl Hunt {
         };
         turn.respond(tx, response);
         match held {
-            Some(Held::Answer(answer)) => self.handle_answer(&answer, turn),
-            Some(Held::Progress(progress)) => {
+            Some(HeldResponse::Answer(answer)) => self.handle_answer(&answer, turn),
+            Some(HeldResponse::Progress(progress)) => {
                 self.progress(&progress, turn);
                 State::Hunting(self)
             }

@@ -21,14 +21,14 @@ use proto::id::{LegId, StreamId, TrunkId};
 use proto::time::Instant;
 pub(crate) use session::MediaSession;
 
-use super::media::{self, Treatment};
+use super::media::{self, MediaOptions};
 use super::phone::PhoneLeg;
 use crate::resources::{CallKey, Handle, Link, Resources};
 
 pub(crate) const SDP: &str = "application/sdp";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Agreed {
+pub(crate) struct NegotiatedMedia {
     pub(crate) codec: Codec,
     pub(crate) telephone_event: bool,
     /// The direction as we see it.
@@ -114,7 +114,7 @@ impl Leg {
         let flow = Flow { trunk: TrunkTag::of(&trunk), ..flow };
         let config = resources.view.trunk(&trunk)?;
         let allowed = media::leg_codecs(config);
-        let treatment = Treatment::of(config);
+        let treatment = MediaOptions::of(config);
         let policy = media::security(config);
         let credentials = credentials(config);
         let options = sip_options(config);
@@ -128,10 +128,10 @@ impl Leg {
         resources.index.add(Handle::Leg(id), key);
         resources.index.add(Handle::Dialog(call_id.clone(), tag.clone()), key);
         resources.media(MediaCommand::OpenLeg { leg: id, local });
-        let told = resources.advertise_media(local, &flow);
+        let advertised = resources.advertise_media(local, &flow);
         let security = Security::new(policy, resources.ids.key_source());
         let session_id = u64::from_be_bytes(resources.ids.unguessable());
-        let session = LocalSession::new(session_id, told.ip(), told.port(), security);
+        let session = LocalSession::new(session_id, advertised.ip(), advertised.port(), security);
         let media = MediaSession {
             allowed,
             treatment,
@@ -156,7 +156,7 @@ impl Leg {
         }
         let mut leg =
             Self { id, trunk, sip, media, measured: Measurements::default(), closed: false };
-        leg.sip.meet(flow.remote.ip(), resources, now);
+        leg.sip.allow_source(flow.remote.ip(), resources, now);
         Some(leg)
     }
 
@@ -184,7 +184,7 @@ impl Leg {
     /// The peer has its media there: if ours is of the other family and there is an address of that one, it
     /// moves. Returns true if so: its port is yet to be opened. The port is ours at all media addresses and
     /// open at one, because a leg open at both would have two sockets more.
-    pub(crate) fn face(&mut self, peer: IpAddr, resources: &mut Resources) -> bool {
+    pub(crate) fn match_family(&mut self, peer: IpAddr, resources: &mut Resources) -> bool {
         if peer.is_ipv4() == self.media.session.address.is_ipv4() {
             return false;
         }
@@ -270,7 +270,7 @@ impl Leg {
     }
 
     pub(super) fn restore_negotiation(&mut self, saved: Negotiation, resources: &mut Resources) {
-        self.face(saved.session.address, resources);
+        self.match_family(saved.session.address, resources);
         self.media.session = saved.session;
         self.media.described = saved.described;
     }

@@ -7,7 +7,7 @@ use pop_media::media::LegParams;
 use pop_sip::sdp::SessionDescription;
 use pop_sip::sdp::offer_answer::{Description, RemoteMedia, both, reversed};
 
-use super::{Agreed, Leg};
+use super::{Leg, NegotiatedMedia};
 use crate::resources::Resources;
 
 impl Leg {
@@ -21,7 +21,7 @@ impl Leg {
     ) -> Bytes {
         let what = self.media.treatment.describe(what);
         if let Some(rtp) = remote.rtp {
-            self.face(rtp.ip(), resources);
+            self.match_family(rtp.ip(), resources);
         }
         let bytes = self.media.session.answer(offer, &remote, &what);
         self.media.keep_theirs(offer, resources);
@@ -54,7 +54,7 @@ impl Leg {
         &mut self,
         body: &[u8],
         resources: &mut Resources,
-    ) -> Option<Agreed> {
+    ) -> Option<NegotiatedMedia> {
         match self.media.read_answer(body) {
             Ok((answer, remote, codec)) => {
                 self.media.keep_theirs(&answer, resources);
@@ -102,7 +102,8 @@ impl Leg {
             direction,
             srtp: self.media.session.security().keys().cloned().map(Box::new),
         };
-        self.media.agreed = Some(Agreed { codec, telephone_event: event.is_some(), direction });
+        self.media.agreed =
+            Some(NegotiatedMedia { codec, telephone_event: event.is_some(), direction });
         self.set_media(params, remote.named.as_deref(), resources);
         self.media.remote = Some(remote);
     }

@@ -62,18 +62,23 @@ impl SipPeer {
     pub(super) fn close(&mut self, resources: &mut Resources, now: Instant) {
         self.closed = true;
         for address in self.peers.drain(..) {
-            resources.peers.part(address, now);
+            resources.peers.release(address, now);
         }
     }
 
     /// The peer may speak to us from there; of a closed leg, as long as its last transactions live.
-    pub(crate) fn meet(&mut self, address: IpAddr, resources: &mut Resources, now: Instant) {
+    pub(crate) fn allow_source(
+        &mut self,
+        address: IpAddr,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
         if address.is_unspecified() || self.peers.contains(&address) {
             return;
         }
-        resources.peers.meet(address);
+        resources.peers.add(address);
         if self.closed {
-            resources.peers.part(address, now);
+            resources.peers.release(address, now);
         } else {
             self.peers.push(address);
         }
@@ -88,9 +93,9 @@ impl SipPeer {
     ) -> Flow {
         let flow = dialog.next_flow(self.flow);
         if flow.transport == Transport::Udp {
-            self.meet(flow.remote.ip(), resources, now);
+            self.allow_source(flow.remote.ip(), resources, now);
             if let Some(named) = dialog.mapped.and_then(|_| dialog.next_hop().host_ip()) {
-                self.meet(named, resources, now);
+                self.allow_source(named, resources, now);
             }
         }
         flow
@@ -109,7 +114,7 @@ impl SipPeer {
         }
         let flow = self.flow.redial(dialog.next_hop());
         self.flow = Flow { remote: dialog.mapped.unwrap_or(flow.remote), ..flow };
-        self.meet(self.flow.remote.ip(), resources, now);
+        self.allow_source(self.flow.remote.ip(), resources, now);
         true
     }
 

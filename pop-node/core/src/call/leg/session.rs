@@ -1,4 +1,4 @@
-//! The media side of a leg: its port, and what offers and answers have come to.
+//! The media side of a leg: its port and its offer/answer state.
 
 use bytes::Bytes;
 use pop_media::cidr::Block;
@@ -12,9 +12,9 @@ use proto::call::Media;
 use proto::id::StreamId;
 
 use super::lookup::Lookup;
-use super::{Agreed, Negotiation};
+use super::{NegotiatedMedia, Negotiation};
 use crate::call::media;
-use crate::call::media::Treatment;
+use crate::call::media::MediaOptions;
 use crate::resources::Resources;
 
 /// A longer description of a peer is not kept for an heir: capsules have a bound.
@@ -24,8 +24,8 @@ const THEIRS_BYTES_MAX: usize = 1_500;
 pub(crate) struct MediaSession {
     /// The trunk may use these codecs, in this order.
     pub(crate) allowed: Vec<Codec>,
-    pub(crate) treatment: Treatment,
-    pub(crate) agreed: Option<Agreed>,
+    pub(crate) treatment: MediaOptions,
+    pub(crate) agreed: Option<NegotiatedMedia>,
     pub(crate) remote: Option<RemoteMedia>,
     /// Why the peer's answer was unusable.
     pub(crate) bad_answer: Option<NegotiationError>,
@@ -57,7 +57,7 @@ impl MediaSession {
     }
 
     /// Returns where the peer is told to send.
-    pub(crate) const fn told(&self) -> std::net::SocketAddr {
+    pub(crate) const fn advertised_address(&self) -> std::net::SocketAddr {
         std::net::SocketAddr::new(self.session.address, self.session.port)
     }
 
@@ -121,7 +121,7 @@ impl MediaSession {
     /// codecs the peer then chooses, the other party can stay with its own.
     pub(in crate::call) fn repeatable(&self) -> Option<Description> {
         let mut what = self.described.clone()?;
-        if let Some(Agreed { codec, .. }) = self.agreed {
+        if let Some(NegotiatedMedia { codec, .. }) = self.agreed {
             what.codecs.retain(|other| other.reaches(codec));
             if what.codecs.is_empty() {
                 what.codecs.push(codec);

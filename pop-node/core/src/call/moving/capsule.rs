@@ -1,9 +1,9 @@
-//! An answered half as data: what another POP needs to go on with it (`proto::call::Capsule`).
+//! The capsule of an answered half: what another POP needs to continue it (`proto::call::Capsule`).
 //!
-//! No RTP state is in it, and no key: whoever takes the half over offers media of its own, with a new SSRC
-//! and new keys, so no packet index is ever used twice. Of the dialog and of the session description all that
-//! must stay the same is there. Exchanges under way are deliberately absent. Their peer hears 491 or nothing,
-//! and asks again.
+//! It holds the parts of the dialog and session description that must not change. It holds no RTP state and
+//! no keys: the POP that takes over offers its own media with a new SSRC and new keys, so no packet index is
+//! ever reused. Exchanges in progress are deliberately left out; their peer gets 491 or no response, and
+//! retries.
 
 use std::net::SocketAddr;
 
@@ -233,7 +233,7 @@ impl RestoredHalf {
         let sent = SessionDescription::parse(&session.sent).ok()?;
         let section = usize::try_from(session.section).ok()?;
         sent.media.get(section)?;
-        let said = session.described?;
+        let described = session.described?;
         let codec = proto::call::Codec::try_from(session.codec).ok()?;
         let far = capsule.far?;
         let (transport, remote) = address(&capsule.remote)?;
@@ -273,7 +273,7 @@ impl RestoredHalf {
             lane: Lane(u8::try_from(capsule.lane).ok()?),
             place: Place::read(&capsule.local, &capsule.theirs, &carried),
             carried,
-            described: read_description(&said, session.redundant)?,
+            described: read_description(&described, session.redundant)?,
             codec: Codec::try_from(codec).ok()?,
             direction: media::direction(&theirs),
             far: FarMedia::of(&far, None)?,
@@ -320,15 +320,15 @@ fn read_dialog(dialog: WireDialog) -> Option<Dialog> {
     })
 }
 
-fn read_description(said: &Media, redundant: bool) -> Option<Description> {
-    let codecs = media::codecs(said);
+fn read_description(described: &Media, redundant: bool) -> Option<Description> {
+    let codecs = media::codecs(described);
     (!codecs.is_empty()).then(|| Description {
         codecs,
-        telephone_event: said.telephone_event,
-        comfort_noise: said.comfort_noise,
-        direction: media::direction(said),
-        ptime_ms: media::ptime_ms(said),
-        opus: media::opus(said),
+        telephone_event: described.telephone_event,
+        comfort_noise: described.comfort_noise,
+        direction: media::direction(described),
+        ptime_ms: media::ptime_ms(described),
+        opus: media::opus(described),
         redundant,
     })
 }

@@ -1,9 +1,9 @@
-//! A half that goes on where its lost POP was: at the same SIP address, with the same media port and the
-//! same description. Its peer hears nothing of the move but another SSRC.
+//! Resumes a half at its lost POP's SIP address, with the same media port and description. The peer sees only
+//! a new SSRC.
 //!
-//! That works if the network brings the addresses here (`[[inherit]]`), and the first packet of the peer
-//! says that it does. If none comes in time, if the port is taken or if the lost POP is back, the peer is
-//! re-INVITEd to our own addresses, as any other.
+//! The network must route those addresses here (`[[inherit]]`), which the peer's first packet confirms. If
+//! none arrives in time, the port is taken, or the lost POP returns, the peer is re-INVITEd to our own
+//! addresses as usual.
 
 use pop_media::codec::Codec;
 use pop_sip::sdp::offer_answer::RemoteMedia;
@@ -15,7 +15,7 @@ use crate::call::{State, Turn};
 
 /// BGP gets so long to bring the peer's packets here, which is more than it takes between neighbouring
 /// routers.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const FIRST_PACKET_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A half that was resumed without a re-INVITE.
 #[derive(Debug, Default)]
@@ -23,14 +23,14 @@ pub(crate) struct InPlace {
     /// The peer's media description and the negotiated codec, kept until the port is open.
     session: Option<(RemoteMedia, Codec)>,
     /// The peer's media comes here.
-    heard: bool,
+    has_media: bool,
     /// It cannot stay.
     leaves: bool,
 }
 
 impl InPlace {
     pub(in crate::call) const fn new(theirs: RemoteMedia, codec: Codec) -> Self {
-        Self { session: Some((theirs, codec)), heard: false, leaves: false }
+        Self { session: Some((theirs, codec)), has_media: false, leaves: false }
     }
 }
 
@@ -46,7 +46,7 @@ impl Session {
         }
         if let Some(moving) = &mut self.moving {
             moving.opened = true;
-            moving.at = Some(turn.now + TIMEOUT);
+            moving.at = Some(turn.now + FIRST_PACKET_TIMEOUT);
         }
         if let Some(far) = turn.half.far {
             turn.connect(far);
@@ -58,7 +58,7 @@ impl Session {
     pub(in crate::call) fn note_first_packet(&mut self, turn: &mut Turn<'_>) {
         let Some(moving) = &mut self.moving else { return };
         if let Some(place) = moving.in_place.as_mut().filter(|place| !place.leaves) {
-            place.heard = true;
+            place.has_media = true;
             moving.at = None;
         }
         self.finish_move_if_ready(turn);
@@ -73,11 +73,11 @@ impl Session {
         }
         let place = self.moving.as_ref().and_then(|moving| moving.in_place.as_ref());
         let needs_nobody = turn.half.record.details.app.is_some() && turn.half.peer().is_none();
-        if place.is_some_and(|place| place.heard && !place.leaves)
+        if place.is_some_and(|place| place.has_media && !place.leaves)
             && (turn.half.is_joined() || needs_nobody)
         {
             self.finish_move(turn);
-            self.liveness.hurry(turn);
+            self.liveness.refresh_soon(turn);
         }
     }
 
@@ -107,7 +107,7 @@ impl Session {
                 Some(at) => at.max(turn.now),
                 // An emergency call waits for nobody.
                 None if turn.half.record.to.short_code().is_some() => turn.now,
-                None => turn.custody.pace(
+                None => turn.hooks.pace(
                     turn.half.leg.trunk.clone(),
                     &turn.resources.config.limits,
                     turn.now,

@@ -1,11 +1,13 @@
-//! A half that goes on at this POP: made of its capsule, it sends its peer a re-INVITE with
-//! our Contact and our media (RFC 3261 §14, §12.2.1.1).
+//! Continues a half at this POP: restores it from its capsule and re-INVITEs its peer with our Contact and
+//! media (RFC 3261 §14, §12.2.1.1).
 //!
-//! The peer may be in the middle of anything: 491 is tried again as RFC 3261 §14.1 says, 500 (our CSeq is not
-//! above what its POP sent last) with a higher one, 503 when it says, 488 with all we could do. What cannot
-//! be saved ends with a BYE and a record that says why; what nobody can even try to save, too (`farewell`).
-//! Carriers take only so many at once, so a half may wait for its turn; that costs it nothing else. It gets
-//! [`TRIES_MAX`] tries, within [`LIMIT`] of the first.
+//! The peer may be in any state, so failures are retried: 491 as RFC 3261 §14.1 says, 500 (our CSeq is not
+//! above the old POP's last) with a higher CSeq, 503 after its Retry-After, and 488 with a full offer. A half
+//! that cannot be saved, or cannot even be tried (`pending_bye`), ends with a BYE and a record that gives the
+//! cause.
+//!
+//! Carriers limit the rate of re-INVITEs, so a half may wait for its turn. It then gets [`TRIES_MAX`] tries
+//! within [`MOVE_TIMEOUT`] of the first.
 
 pub(super) mod capsule;
 mod in_place;
@@ -26,7 +28,7 @@ use super::leg::SDP;
 use super::liveness::{Liveness, RestoredTimer};
 use super::reinvite::{Draft, Exchange, full_offer};
 use super::session::Session;
-use super::{Begun, Call, Custody, Half, Leg, Opening, Side, State, Turn};
+use super::{Call, Half, HalfParams, Leg, Opening, Side, State, TakeoverHooks, Turn};
 use crate::resources::{CallKey, EndCause, Link, Resources};
 
 /// The POP before may have sent requests its capsule knows nothing of, and may send some yet: ours
@@ -38,9 +40,9 @@ pub(in crate::call) const JUMPS_MAX: u32 = 3;
 const CSEQ_MAX: u32 = i32::MAX.unsigned_abs();
 const TRIES_MAX: u32 = 12;
 /// The peer has to be re-INVITEd within this, once it is its turn.
-const LIMIT: Duration = Duration::from_secs(60);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(60);
 /// A phone may notice the loss of its POP only when its next REGISTER times out.
-const PHONE_LIMIT: Duration = Duration::from_secs(120);
+const PHONE_MOVE_TIMEOUT: Duration = Duration::from_secs(120);
 /// We wait so long after an answer that names no time.
 const RETRY: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(15);
@@ -66,7 +68,7 @@ pub(crate) struct Move {
     /// The direction that the peer announced at the previous POP.
     direction: Direction,
     /// The POP before lives, and waits to hear how it went.
-    pub(in crate::call) asked: bool,
+    pub(in crate::call) is_requested: bool,
     /// That POP waits only until then, because it does not reach the peer.
     pub(in crate::call) until: Option<Instant>,
     /// The POPs that would have taken the half.
@@ -85,7 +87,7 @@ pub(in crate::call) fn rank(guardians: &[(PopId, Epoch)], resources: &Resources)
 }
 
 /// Raises our CSeq above what so many other POPs may have sent in this dialog.
-pub(in crate::call) fn jump(dialog: &mut Dialog, times: u32) {
+pub(in crate::call) fn raise_cseq(dialog: &mut Dialog, times: u32) {
     dialog.local_cseq = dialog.local_cseq.saturating_add(times * CSEQ_JUMP).min(CSEQ_MAX);
 }
 
@@ -93,7 +95,7 @@ pub(in crate::call) fn jump(dialog: &mut Dialog, times: u32) {
 pub(crate) struct Arrival {
     pub(crate) name: Name,
     pub(crate) from: PopId,
-    pub(crate) asked: bool,
+    pub(crate) is_requested: bool,
     /// The POP before does not reach the peer, and ends the call if it is not here.
     pub(crate) last: bool,
     /// The peer answered with this; 200 means that it has followed.
@@ -105,14 +107,14 @@ pub(crate) struct Arrival {
 }
 
 #[derive(Debug)]
-pub(crate) struct Taking {
+pub(crate) struct AdoptParams {
     pub(crate) key: CallKey,
     pub(crate) leg: LegId,
     pub(crate) from: PopId,
     /// The peer is re-INVITEd at this time.
     pub(crate) at: Instant,
     /// Its POP asked for it.
-    pub(crate) asked: bool,
+    pub(crate) is_requested: bool,
     /// Its POP does not reach the peer, and ends the call then.
     pub(crate) until: Option<Instant>,
     /// The POP of the other half, if that stays where it is.
@@ -126,12 +128,12 @@ impl Call {
     /// address of ours for it.
     pub(crate) fn adopt(
         restored: RestoredHalf,
-        taking: Taking,
+        taking: AdoptParams,
         resources: &mut Resources,
-        custody: &mut dyn Custody,
+        hooks: &mut dyn TakeoverHooks,
         now: Instant,
     ) -> Option<Self> {
-        let Taking { key, leg, from, at, asked, until, far, place } = taking;
+        let AdoptParams { key, leg, from, at, is_requested, until, far, place } = taking;
         // Its own is needed in any case, should the peer have to follow after all.
         let home = restored.first_flow(resources)?;
         let local = place.as_ref().map_or(home.local, |place| place.sip);
@@ -140,8 +142,8 @@ impl Call {
         let tag = restored.dialog.local.tag();
         let media = place.as_ref().map(|place| place.media);
         // The POP before told the peer an address of its family.
-        let told = restored.carried.sent.audio_at(restored.carried.section);
-        let peer = told.map_or(flow.remote.ip(), |told| told.ip());
+        let advertised = restored.carried.sent.audio_at(restored.carried.section);
+        let peer = advertised.map_or(flow.remote.ip(), |advertised| advertised.ip());
         let trunk = restored.trunk.clone();
         let opening = Opening { id: leg, trunk, flow, call_id, tag, media, peer };
         let mut leg = Leg::open(key, opening, resources, now)?;
@@ -155,24 +157,24 @@ impl Call {
         leg.media.skip_versions(rank);
         let mut dialog = restored.dialog;
         dialog.contact = resources.contact_in(&dialog, None, &flow);
-        jump(&mut dialog, rank);
+        raise_cseq(&mut dialog, rank);
         // A connection that the peer opened ended at the POP before (RFC 3261 §18.4).
         leg.sip.reconnect(&dialog, resources, now);
         let Name { call_id, side } = restored.name;
-        let begun = Begun { key, call_id, side, link: None, peer_leg: None };
+        let params = HalfParams { key, call_id, side, link: None, peer_leg: None };
         let mut record = restored.record;
         record.moved_from = Some(from.clone());
         record.peer = far;
-        let mut half = Half::new(begun, leg, record, resources);
+        let mut half = Half::new(params, leg, record, resources);
         half.far = Some(restored.far);
         half.transfer = restored.kept.map(|kept| super::transfer::Transfer::restore(*kept));
-        half.adopt_charge(restored.charge, resources, now);
+        half.adopt_cap_ticket(restored.charge, resources, now);
         half.program = restored.program.map(|program| program.resume());
         let passed_on = restored.timer.passed_on || until.is_some();
         let timer = RestoredTimer { passed_on, ..restored.timer };
-        let turn = &mut Turn { half: &mut half, resources, custody, now };
+        let turn = &mut Turn { half: &mut half, resources, hooks, now };
         let mut liveness = Liveness::resume(timer, turn);
-        if !asked {
+        if !is_requested {
             liveness.await_reinvite(at, turn);
         }
         let moving = Move {
@@ -186,7 +188,7 @@ impl Call {
             aborted: false,
             wide: false,
             direction: restored.direction,
-            asked,
+            is_requested,
             until,
             guardians: restored.guardians,
             followed: false,
@@ -211,11 +213,11 @@ impl Call {
     }
 
     /// The POP that asked for it is lost.
-    pub(crate) fn keep_asked(&mut self) {
+    pub(crate) fn keep_requested(&mut self) {
         if let State::Talking(session) = &mut self.state
             && let Some(moving) = &mut session.moving
         {
-            moving.asked = false;
+            moving.is_requested = false;
             moving.until = None;
         }
     }
@@ -224,7 +226,7 @@ impl Call {
     /// `own`: if that one is lost, too, they do.
     pub(crate) fn is_others(&self, own: &PopId) -> bool {
         let State::Talking(session) = &self.state else { return false };
-        let moving = session.moving.as_ref().filter(|moving| !moving.asked);
+        let moving = session.moving.as_ref().filter(|moving| !moving.is_requested);
         moving.is_some_and(|moving| moving.guardians.iter().any(|(id, _)| id != own))
     }
 
@@ -253,7 +255,7 @@ impl Call {
     pub(crate) fn is_taken_over(&self, own: &PopId) -> bool {
         let State::Talking(session) = &self.state else { return false };
         let moving = session.moving.as_ref().filter(|_| session.moves_peer());
-        moving.is_some_and(|moving| !moving.asked && moving.from != *own)
+        moving.is_some_and(|moving| !moving.is_requested && moving.from != *own)
     }
 
     /// Returns whether its peer is still to be re-INVITEd.
@@ -268,15 +270,15 @@ impl Call {
         other: CallKey,
         other_leg: LegId,
         resources: &mut Resources,
-        custody: &mut dyn Custody,
+        hooks: &mut dyn TakeoverHooks,
         now: Instant,
     ) {
         let State::Talking(session) = &mut self.state else { return };
         session.orphaned = None;
         session.exchange.forget_far(resources, now);
-        let turn = &mut Turn { half: &mut self.half, resources, custody, now };
+        let turn = &mut Turn { half: &mut self.half, resources, hooks, now };
         // Its POP may live: the half there is not its own any more.
-        turn.part(Kind::Moved(CallMoved {}));
+        turn.send_final(Kind::Moved(CallMoved {}));
         turn.outdate_order(session);
         turn.recount(|half| {
             half.link = Some(Link::Local(other));
@@ -310,7 +312,7 @@ impl Session {
     pub(in crate::call) fn reinvite_back(&mut self, turn: &mut Turn<'_>) {
         // That POP raised the numbers, perhaps twice.
         turn.half.leg.media.skip_versions(JUMPS_MAX);
-        jump(&mut self.dialog, JUMPS_MAX);
+        raise_cseq(&mut self.dialog, JUMPS_MAX);
         let direction = turn.half.leg.media.remote.as_ref().map(|remote| remote.direction);
         let from = turn.resources.config.id.clone();
         self.moving = Some(Box::new(Move::new(from, direction.unwrap_or_default(), turn.now)));
@@ -354,9 +356,9 @@ impl Session {
         }
         let first_try = *moving.first_try.get_or_insert(turn.now);
         // A POP that has the half yet does not wait for longer in all.
-        let since = if moving.asked { moving.since } else { first_try };
-        let waits_for_phone = turn.half.leg.sip.phone.is_some() && !moving.asked;
-        let limit = if waits_for_phone { PHONE_LIMIT } else { LIMIT };
+        let since = if moving.is_requested { moving.since } else { first_try };
+        let waits_for_phone = turn.half.leg.sip.phone.is_some() && !moving.is_requested;
+        let limit = if waits_for_phone { PHONE_MOVE_TIMEOUT } else { MOVE_TIMEOUT };
         let is_late =
             moving.until.is_some_and(|until| until <= turn.now) || since + limit <= turn.now;
         if is_late || moving.tries >= TRIES_MAX {
@@ -408,7 +410,7 @@ impl Session {
         let at = match status {
             491 => turn.now + glare(turn),
             500 => {
-                jump(&mut self.dialog, 1);
+                raise_cseq(&mut self.dialog, 1);
                 turn.now + retry.unwrap_or(RETRY)
             }
             480 | 486 | 502..=504 | 600 => turn.now + retry.unwrap_or(RETRY * 2),
@@ -441,7 +443,7 @@ impl Session {
             && reason == FailReason::Transport
         {
             // Until the phone connects again, tries would only be used up.
-            sip.flow.connection = crate::resources::phones::NO_WAY;
+            sip.flow.connection = crate::resources::phones::NO_FLOW;
         }
         if reason != FailReason::Transport && sip.phone.is_none() {
             return self.fail_move(EndCause::PeerVanished, 408, turn);
@@ -460,7 +462,7 @@ impl Session {
             return Some(moving.direction);
         }
         let moving = self.moving.take()?;
-        turn.custody.note_arrival(moving.to_arrival(200, turn.half, turn.now));
+        turn.hooks.note_arrival(moving.to_arrival(200, turn.half, turn.now));
         Some(moving.direction)
     }
 
@@ -469,7 +471,7 @@ impl Session {
     pub(in crate::call) fn report_end_of_move(&mut self, status: u16, turn: &mut Turn<'_>) {
         if let Some(moving) = self.moving.take_if(|moving| moving.from != turn.resources.config.id)
         {
-            turn.custody.note_arrival(moving.to_arrival(status, turn.half, turn.now));
+            turn.hooks.note_arrival(moving.to_arrival(status, turn.half, turn.now));
         }
     }
 
@@ -499,8 +501,8 @@ impl Session {
             // The half was here all along, so a refusal changes nothing (RFC 3261 §14.1).
             return State::Talking(self);
         }
-        turn.custody.note_arrival(moving.to_arrival(status, turn.half, turn.now));
-        match (moving.asked, moving.until) {
+        turn.hooks.note_arrival(moving.to_arrival(status, turn.half, turn.now));
+        match (moving.is_requested, moving.until) {
             (false, _) => self.end(cause, status, turn),
             (true, None) => self.leave(turn),
             (true, Some(_)) => self.abandon_handover(turn),
@@ -514,7 +516,7 @@ impl Session {
         status: u16,
         turn: &mut Turn<'_>,
     ) -> State {
-        if self.moving.as_ref().is_some_and(|moving| moving.asked) {
+        if self.moving.as_ref().is_some_and(|moving| moving.is_requested) {
             return self.fail_move(cause, status, turn);
         }
         self.end(cause, status, turn)
@@ -542,7 +544,7 @@ impl Move {
             aborted: false,
             wide: false,
             direction,
-            asked: false,
+            is_requested: false,
             until: None,
             guardians: Vec::new(),
             followed: false,
@@ -553,10 +555,10 @@ impl Move {
     fn to_arrival(&self, status: u16, half: &Half, now: Instant) -> Arrival {
         let name = Name::of(half);
         let from = self.from.clone();
-        let asked = self.asked;
+        let is_requested = self.is_requested;
         let last = self.until.is_some();
         let took = now.since(self.since);
-        Arrival { name, from, asked, last, status, took, guardians: self.guardians.clone() }
+        Arrival { name, from, is_requested, last, status, took, guardians: self.guardians.clone() }
     }
 }
 

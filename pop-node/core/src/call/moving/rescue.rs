@@ -1,9 +1,9 @@
-//! A peer that answers nothing here. Perhaps only our way to it is cut: before its call ends, the half is
-//! offered to its guardian (`takeover/rescue.rs`), which re-INVITEs the peer to its own address.
+//! Rescue of a half whose peer has stopped responding. Only our path to it may be broken, so before the call
+//! ends the half is offered to its guardian (`takeover/rescue.rs`), which re-INVITEs the peer.
 //!
-//! Each half is rescued at most once, so that two POPs cannot pass it back and forth. A peer that says that
-//! it knows no such call (481) has answered: that one ends at once. The limit is [`LAST_CHANCE`]; then the
-//! call ends as it would have without.
+//! Each half is rescued at most once, so that two POPs cannot pass it back and forth. A 481 counts as a
+//! response and ends the call at once. After [`RESCUE_TIMEOUT`] the call ends as it would have without the
+//! rescue.
 
 use proto::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use crate::call::{State, Turn, ending, reason};
 use crate::resources::EndCause;
 
 /// A guardian gets so long to re-INVITE the peer and to say how it went.
-pub(crate) const LAST_CHANCE: Duration = Duration::from_secs(10);
+pub(crate) const RESCUE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Whether another POP may try to reach the peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,8 +34,8 @@ impl Session {
     ) -> State {
         match self.liveness.rescue {
             RescueAttempt::NotTried => {
-                self.liveness.rescue = RescueAttempt::Asked(turn.now + LAST_CHANCE, Some(cause));
-                turn.custody.ask_for_rescue(turn.half.key);
+                self.liveness.rescue = RescueAttempt::Asked(turn.now + RESCUE_TIMEOUT, Some(cause));
+                turn.hooks.ask_for_rescue(turn.half.key);
                 State::Talking(self)
             }
             RescueAttempt::Asked(..) => State::Talking(self),
@@ -63,7 +63,7 @@ impl Session {
     pub(in crate::call) fn abandon_handover(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         self.exchange.refuse_pending(turn.resources, turn.now);
         turn.leave();
-        let told = reason(408, EndCause::PeerVanished.name());
-        ending::end(self.dialog, None, Some(told), turn)
+        let bye_reason = reason(408, EndCause::PeerVanished.name());
+        ending::end(self.dialog, None, Some(bye_reason), turn)
     }
 }

@@ -11,7 +11,7 @@ use proto::time::{Instant, earlier};
 
 use crate::call::details::note_target;
 use crate::call::failover::{self, TRUNK_DOWN};
-use crate::call::forward::{Forwards, find_ways};
+use crate::call::forward::{Forwards, find_candidates};
 use crate::call::{Turn, cause, status};
 use crate::resources::{Begin, CallKey, EndCause, Handle, Link, Record, Refusal, Resources};
 use crate::route::Candidate;
@@ -37,7 +37,7 @@ pub(in crate::call) struct Attempt {
     candidate: Candidate,
     pub(in crate::call) link: Link,
     pub(in crate::call) receive: StreamId,
-    /// For a callee at this POP, this holds the address to which it sends its mail, and its leg.
+    /// For a callee at this POP, the key to which it sends its messages, and its leg.
     pub(in crate::call) local: Option<(CallKey, LegId)>,
     silence_limit: Option<Instant>,
     progress_limit: Option<Instant>,
@@ -45,7 +45,7 @@ pub(in crate::call) struct Attempt {
 }
 
 impl Branch {
-    pub(in crate::call) fn speaks_on(&self, link: &Link) -> bool {
+    pub(in crate::call) fn uses_link(&self, link: &Link) -> bool {
         self.attempt.as_ref().is_some_and(|attempt| match attempt.local {
             Some((address, _)) => *link == Link::Local(address),
             None => *link == attempt.link,
@@ -59,7 +59,7 @@ impl Branch {
 
     pub(in crate::call) fn try_next(&mut self, turn: &mut Turn<'_>) {
         let resources = &mut *turn.resources;
-        self.candidates.retain(|way| !resources.is_out_of_reach(&way.pop));
+        self.candidates.retain(|other| !resources.is_out_of_reach(&other.pop));
         let Some(candidate) = self.candidates.pop_front().or_else(|| self.down.pop_front()) else {
             return self.try_next_number(turn);
         };
@@ -93,7 +93,7 @@ impl Branch {
         };
         self.record.peer = link.peer().cloned();
         let options = failover::options(candidate.target.find_trunk(&resources.view));
-        let has_other_trunk = self.candidates.iter().any(|way| way.target != candidate.target);
+        let has_other_trunk = self.candidates.iter().any(|other| other.target != candidate.target);
         self.attempt = Some(Attempt {
             silence_limit: Some(turn.now + resources.config.timing.first_response),
             progress_limit: has_other_trunk.then(|| turn.now + progress_time(options)),
@@ -108,9 +108,9 @@ impl Branch {
     /// Goes on with the next number that the call was forwarded to, if there is one.
     fn try_next_number(&mut self, turn: &mut Turn<'_>) {
         if self.failure.1 < 600 && self.forwards.advance(&mut self.record, &mut self.setup) {
-            self.candidates = find_ways(&self.record.to, turn);
+            self.candidates = find_candidates(&self.record.to, turn);
             self.failure = (EndCause::NoRoute, 404);
-            self.candidates.retain(|way| way.target.trunk().is_some());
+            self.candidates.retain(|other| other.target.trunk().is_some());
             self.down.clear();
             self.try_next(turn);
         }

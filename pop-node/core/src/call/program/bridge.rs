@@ -1,6 +1,8 @@
-//! While its peer talks with a callee, the owner *is* the ingress half of the dialled call: it has that
-//! call's id and record, and its own wait in [`Parent`]. So the two are guarded, taken over and drained like
-//! any call, and nothing that is left of one callee can be mistaken for the next.
+//! Bridges a program's peer to a callee.
+//!
+//! While bridged, the owner *is* the ingress half of the dialled call: it takes that call's id and record,
+//! and keeps its own in [`Parent`]. So the pair is guarded, taken over and drained like any call, and no
+//! state of one callee can be mistaken for the next one's.
 
 use std::mem::replace;
 
@@ -23,7 +25,7 @@ pub(super) struct Parent {
 }
 
 fn rename(name: Name, turn: &mut Turn<'_>) {
-    turn.custody.forget_name(Name::of(turn.half));
+    turn.hooks.forget_name(Name::of(turn.half));
     turn.half.call_id = name.call_id;
     turn.half.side = name.side;
     turn.half.far_leg = None;
@@ -39,7 +41,7 @@ impl Program {
             turn.resources.pair_here(*callee, half.key, half.leg.id);
         }
         if let Some(link) = half.link.replace(attempt.link) {
-            self.node.aside = Some(link);
+            self.node.secondary = Some(link);
             self.node.far = half.far.or(self.node.far);
             self.node.receive = half.receive;
         }
@@ -63,7 +65,7 @@ impl Program {
         turn: &mut Turn<'_>,
     ) -> Option<Input> {
         let may_return = self.parted.is_none()
-            && (turn.custody.holds(Name::of(turn.half).other())
+            && (turn.hooks.holds(Name::of(turn.half).other())
                 || session.moving.is_some() && turn.half.peer().is_some());
         let cause = match input {
             Input::Far(Kind::Bye(bye)) => {
@@ -77,7 +79,7 @@ impl Program {
             }
             other => return Some(other),
         };
-        turn.part_with_bye(503, cause.name());
+        turn.send_final_bye(503, cause.name());
         self.parted.get_or_insert((turn.now, cause));
         session.orphaned = None;
         if session.moving.is_some() {
@@ -90,7 +92,7 @@ impl Program {
 
     pub(super) fn hang_up_on_callee(&mut self, turn: &mut Turn<'_>) {
         if self.is_bridged() {
-            turn.part_with_bye(0, "");
+            turn.send_final_bye(0, "");
             self.parted.get_or_insert((turn.now, EndCause::CallerHungUp));
         }
     }
@@ -124,7 +126,7 @@ impl Program {
         let (ended, cause) = self.parted.take().unwrap_or((turn.now, cause));
         let ended = turn.stop_transfer().unwrap_or(ended);
         turn.drop_link();
-        turn.custody.note_end(Name::of(turn.half).other(), cause);
+        turn.hooks.note_end(Name::of(turn.half).other(), cause);
         let half = &mut *turn.half;
         let resources = &mut *turn.resources;
         half.leg.disconnect(resources);

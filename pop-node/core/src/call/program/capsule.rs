@@ -7,14 +7,14 @@ use proto::id::PopId;
 use proto::time::{Duration, Instant};
 
 use super::bridge::Parent;
-use super::{Kept, Program, is_bounded};
+use super::{Program, SavedProgram, is_bounded};
 use crate::call::moving::capsule::{read_record, record};
 use crate::call::{Name, Side};
 use crate::resources::{CdrRole, EndCause, Record, Resources};
 
 #[derive(Debug, Clone)]
 pub(crate) struct RestoredProgram {
-    kept: Kept,
+    kept: SavedProgram,
     node: PopId,
 }
 
@@ -48,9 +48,9 @@ impl RestoredProgram {
         let then = |ms: u64| at.before(Duration::from_millis(their_now.saturating_sub(ms)));
         record.details.app = Some(state.app_id.clone());
         let mut parent = None;
-        if let Some(said) = state.parent_record {
+        if let Some(saved_record) = state.parent_record {
             let name = Name::read(state.parent.as_ref())?;
-            let mut own = read_record(said, their_now, at)?;
+            let mut own = read_record(saved_record, their_now, at)?;
             own.details.app.clone_from(&record.details.app);
             record.details.parent = Some(name.call_id);
             parent = Some(Parent { name, record: own });
@@ -62,7 +62,7 @@ impl RestoredProgram {
             }
             _ => outcome,
         });
-        let kept = Kept {
+        let kept = SavedProgram {
             app: state.app_id,
             tenant: state.tenant_id,
             orders: state.orders.filter(is_bounded),

@@ -106,7 +106,8 @@ impl Program {
             "" => self.kept.caller.clone(),
             number => Caller { number: number.to_owned(), ..Caller::default() },
         };
-        let (app, parent) = (Some(self.kept.app.clone()), Some(turn.half.call_id));
+        let app = Some(self.kept.app.clone());
+        let parent = Some(turn.half.call_id);
         let record = Record {
             from: E164::parse(&caller.number).ok(),
             to: to.clone(),
@@ -134,7 +135,7 @@ impl Program {
             source_app: self.kept.app.clone(),
             ..CallSetup::default()
         };
-        let candidates = find_ways(&to, &target.trunk_id, turn)?;
+        let candidates = find_candidates(&to, &target.trunk_id, turn)?;
         let down = VecDeque::new();
         let failure = (EndCause::Unreachable, 503);
         let forwards = crate::call::forward::Forwards::default();
@@ -183,17 +184,17 @@ impl Program {
         }
     }
 
-    pub(super) fn hear_branch(
+    pub(super) fn handle_branch(
         &mut self,
         link: &Link,
-        said: Option<Kind>,
+        message: Option<Kind>,
         state: &mut State,
         turn: &mut Turn<'_>,
     ) -> Option<Input> {
         let branches = &mut self.ringing.as_mut()?.branches;
         let (at, branch) =
-            branches.iter_mut().enumerate().find(|(_, branch)| branch.speaks_on(link))?;
-        match said {
+            branches.iter_mut().enumerate().find(|(_, branch)| branch.uses_link(link))?;
+        match message {
             Some(Kind::Progress(progress)) => branch.note_progress(progress, turn.now),
             Some(Kind::Reject(reject)) => branch.handle_reject(&reject, turn),
             Some(Kind::Answer(CallAnswer { media: Some(media) }))
@@ -227,7 +228,7 @@ fn join_callee(media: Media, state: &mut State, turn: &mut Turn<'_>) -> Option<I
 
 /// Returns the POPs of the named trunk, or else the routes of the number. A half has one program, so apps are
 /// left out.
-fn find_ways(to: &E164, trunk: &str, turn: &mut Turn<'_>) -> Option<VecDeque<Candidate>> {
+fn find_candidates(to: &E164, trunk: &str, turn: &mut Turn<'_>) -> Option<VecDeque<Candidate>> {
     let random = turn.resources.ids.random();
     let now = turn.now;
     let view = &turn.resources.view;
@@ -237,7 +238,10 @@ fn find_ways(to: &E164, trunk: &str, turn: &mut Turn<'_>) -> Option<VecDeque<Can
         let plan =
             router.plan(view, Query { to, local, random, unix_ms: router.unix_ms(now), now });
         return Some(
-            plan.candidates.into_iter().filter(|way| way.target.trunk().is_some()).collect(),
+            plan.candidates
+                .into_iter()
+                .filter(|candidate| candidate.target.trunk().is_some())
+                .collect(),
         );
     }
     let trunk = TrunkId::new(trunk).ok()?;

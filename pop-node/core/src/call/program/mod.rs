@@ -1,12 +1,13 @@
-//! A half that owns a program. It understands no verb: it keeps what its node last ordered, and after each
-//! input does what is left to do of that. The words are at the end of `call.proto`.
+//! A half that owns a program (a voice application). It does not interpret verbs: it stores its node's latest
+//! orders, and after each input carries out what remains of them. The messages are at the end of
+//! `call.proto`.
 //!
 //! ```text
 //!   alone ── CallConnect ─▶ ringing ── answer ─▶ bridged ── the callee is gone ─▶ alone
 //! ```
 //!
-//! `Half::link` leads to whom the peer hears: the node, or the callee while bridged. All other links
-//! are *aside*. A node is never `Half::peer`, so it guards nothing.
+//! `Half::link` leads to whatever the peer hears: the node, or the callee while bridged. All other links are
+//! *secondary*. A node is never `Half::peer`, so it guards nothing.
 
 mod branch;
 mod bridge;
@@ -19,7 +20,7 @@ pub(crate) use capsule::RestoredProgram;
 pub(super) use node::offer;
 use prost::Message as _;
 use proto::call::call_message::Kind;
-use proto::call::program_message::Kind as Word;
+use proto::call::program_message::Kind as ProgramKind;
 use proto::call::{CallBye, CallOutcome, CallProgram, CallSetup, Caller, ProgramSetup};
 use proto::id::{CallId, PopId};
 use proto::time::{Duration, Instant, earlier};
@@ -54,7 +55,7 @@ pub struct ProgramSummary {
 
 /// The part of a program that outlives its POP.
 #[derive(Debug, Clone)]
-struct Kept {
+struct SavedProgram {
     app: String,
     tenant: String,
     orders: Option<CallProgram>,
@@ -69,7 +70,7 @@ struct Kept {
 
 #[derive(Debug)]
 pub(crate) struct Program {
-    kept: Kept,
+    kept: SavedProgram,
     node: Node,
     ringing: Option<Ringing>,
     /// When and why the callee left, if the half is still nominally bridged.
@@ -105,7 +106,7 @@ pub(super) fn follow_orders(state: &mut State, turn: &mut Turn<'_>) {
 }
 
 impl Program {
-    fn new(kept: Kept, node: PopId) -> Box<Self> {
+    fn new(kept: SavedProgram, node: PopId) -> Box<Self> {
         let node = Node::new(node);
         Box::new(Self {
             kept,
@@ -128,7 +129,7 @@ impl Program {
         // Signatures and locations were given for the called number, and for no other.
         let Caller { number, name, withheld, asserted, .. } =
             setup.caller.as_deref().cloned().unwrap_or_default();
-        let kept = Kept {
+        let kept = SavedProgram {
             app: app.to_owned(),
             tenant: resources.view.app(app)?.tenant.clone(),
             orders: None,
@@ -149,10 +150,10 @@ impl Program {
         resources: &Resources,
         now: Instant,
     ) -> Option<Box<Self>> {
-        let told = setup.program.as_ref()?;
+        let ordered = setup.program.as_ref()?;
         let node = back.peer().filter(|sender| resources.view.app_node(sender).is_some())?;
-        let mut program = Self::begin(&told.app_id, node, setup, resources, now)?;
-        program.kept.orders = told.kept.clone().filter(is_bounded);
+        let mut program = Self::begin(&ordered.app_id, node, setup, resources, now)?;
+        program.kept.orders = ordered.kept.clone().filter(is_bounded);
         Some(program)
     }
 
@@ -165,7 +166,7 @@ impl Program {
     }
 
     fn to_setup(&self, answered_ms: Option<u64>) -> Box<ProgramSetup> {
-        let Kept { app, tenant, orders, outcome, .. } = &self.kept;
+        let SavedProgram { app, tenant, orders, outcome, .. } = &self.kept;
         let app_id = app.clone();
         let tenant_id = tenant.clone();
         Box::new(ProgramSetup {
@@ -183,11 +184,11 @@ impl Program {
 
     fn handle(&mut self, input: Input, state: &mut State, turn: &mut Turn<'_>) -> Option<Input> {
         match (input, state) {
-            (Input::Link(LinkInput::Aside { link, said }), state) => {
-                let said = said.map(|kind| *kind);
-                match self.node.aside.as_ref() == Some(&link) {
-                    true => self.hear_node(said, turn),
-                    false => self.hear_branch(&link, said, state, turn),
+            (Input::Link(LinkInput::SecondaryLink { link, message }), state) => {
+                let message = message.map(|kind| *kind);
+                match self.node.secondary.as_ref() == Some(&link) {
+                    true => self.handle_node(message, turn),
+                    false => self.handle_branch(&link, message, state, turn),
                 }
             }
             (input, State::Talking(session)) if self.is_bridged() => {
@@ -195,11 +196,11 @@ impl Program {
             }
             (input, _) if self.is_bridged() => Some(input),
             (Input::Far(kind @ (Kind::Program(_) | Kind::Moved(_))), _) => {
-                self.hear_node(Some(kind), turn)
+                self.handle_node(Some(kind), turn)
             }
             (Input::Link(LinkInput::Lost), State::Talking(session)) => {
                 session.exchange.forget_far(turn.resources, turn.now);
-                self.hear_node(None, turn)
+                self.handle_node(None, turn)
             }
             (Input::Far(Kind::Progress(mut progress)), _) => {
                 // This is for after the Dial. Until then the caller's own phone plays the ringing.
@@ -212,9 +213,9 @@ impl Program {
         }
     }
 
-    fn keep_orders(&mut self, word: Option<Word>, turn: &mut Turn<'_>) {
-        let orders = match word {
-            Some(Word::Program(orders)) if is_bounded(&orders) => orders,
+    fn keep_orders(&mut self, kind: Option<ProgramKind>, turn: &mut Turn<'_>) {
+        let orders = match kind {
+            Some(ProgramKind::Program(orders)) if is_bounded(&orders) => orders,
             _ => return turn.resources.counters.refuse(Refusal::BadPeerMessage),
         };
         let before = self.kept.orders.as_ref();
@@ -241,12 +242,12 @@ impl Program {
 
     fn follow_in_session(&mut self, session: &mut Session, turn: &mut Turn<'_>) {
         // During a handover two POPs have the half, and must not take the nodes from each other.
-        if session.moving.as_ref().is_some_and(|moving| moving.asked || !moving.opened) {
+        if session.moving.as_ref().is_some_and(|moving| moving.is_requested || !moving.opened) {
             return self.watch_ringing(turn);
         }
         self.set_taps(turn);
         self.watch_ringing(turn);
-        if turn.custody.is_offered(Name::of(turn.half)) {
+        if turn.hooks.is_offered(Name::of(turn.half)) {
             return self.wake_at(Some(turn.now + RETRY));
         }
         let Some(offer) = offer(turn.half) else { return };
@@ -336,7 +337,7 @@ impl Turn<'_> {
         let was_bridged = program.is_bridged();
         program.stop_ringing(EndCause::CallerCancelled, self);
         program.unbridge(cause, status, self);
-        if let Some(link) = program.node.aside.take() {
+        if let Some(link) = program.node.secondary.take() {
             self.resources.send(&link, Kind::Bye(CallBye::default()));
             self.resources.close_link(link);
         }
@@ -353,7 +354,7 @@ impl Turn<'_> {
     pub(super) fn leave_program(&mut self) {
         let Some(mut program) = self.half.program.take() else { return };
         program.stop_ringing(EndCause::LinkLost, self);
-        if let Some(link) = program.node.aside.take() {
+        if let Some(link) = program.node.secondary.take() {
             self.resources.close_link(link);
         }
         self.resources.leave_taps(self.half.leg.id);

@@ -1,9 +1,9 @@
-//! The application half as its owner sees it, and the search for another one.
+//! The owner's link to its application node, and the search for a replacement node.
 
 use pop_media::codec::Codec;
 use pop_media::media::Lane;
 use proto::call::call_message::Kind;
-use proto::call::program_message::Kind as Word;
+use proto::call::program_message::Kind as ProgramKind;
 use proto::call::{CallMoved, CallOutcome, CallSetup, Direction, Media, ProgramMessage};
 use proto::id::{PopId, StreamId};
 use proto::time::{Duration, Instant};
@@ -16,14 +16,14 @@ use crate::resources::{Link, Refusal};
 use crate::route::rank_nodes;
 
 /// A peer hears silence for so long before its call ends for want of a node.
-const TIMEOUT: Duration = Duration::from_secs(20);
+const NODE_SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
 pub(super) struct Node {
     /// The node that last ran the program; it may still have a bot's socket.
     pub(super) id: PopId,
     /// The link and its media wait here while the peer does not hear the node.
-    pub(super) aside: Option<Link>,
+    pub(super) secondary: Option<Link>,
     pub(super) far: Option<FarMedia>,
     pub(super) receive: StreamId,
     answer_by: Option<Instant>,
@@ -36,7 +36,7 @@ impl Node {
     pub(super) fn new(id: PopId) -> Self {
         Self {
             id,
-            aside: None,
+            secondary: None,
             far: None,
             receive: StreamId(0),
             answer_by: None,
@@ -56,24 +56,28 @@ pub(in crate::call) fn offer(half: &Half) -> Option<Media> {
 
 impl Program {
     pub(super) fn node_link<'a>(&'a self, half: &'a Half) -> Option<&'a Link> {
-        self.node.aside.as_ref().or(half.link.as_ref().filter(|_| !self.is_bridged()))
+        self.node.secondary.as_ref().or(half.link.as_ref().filter(|_| !self.is_bridged()))
     }
 
     /// Tells the node how an attempt stands. The next node finds that in its setup.
     pub(super) fn report(&mut self, outcome: CallOutcome, turn: &mut Turn<'_>) {
         self.kept.outcome = Some(outcome);
         if let Some(link) = self.node_link(turn.half) {
-            let message = ProgramMessage { kind: Some(Word::Outcome(outcome)) };
+            let message = ProgramMessage { kind: Some(ProgramKind::Outcome(outcome)) };
             turn.resources.send(link, Kind::Program(Box::new(message)));
         }
     }
 
-    pub(super) fn hear_node(&mut self, said: Option<Kind>, turn: &mut Turn<'_>) -> Option<Input> {
-        match said {
+    pub(super) fn handle_node(
+        &mut self,
+        message: Option<Kind>,
+        turn: &mut Turn<'_>,
+    ) -> Option<Input> {
+        match message {
             Some(Kind::Program(message)) => self.keep_orders(message.kind, turn),
             Some(Kind::Answer(answer)) => {
                 let far = FarMedia::of(&answer.media?, None)?;
-                self.node.id = self.node.aside.as_ref()?.peer()?.clone();
+                self.node.id = self.node.secondary.as_ref()?.peer()?.clone();
                 self.node.far = Some(far);
                 self.node.answer_by = None;
                 self.node.tried.clear();
@@ -93,8 +97,8 @@ impl Program {
     }
 
     fn drop_node(&mut self, turn: &mut Turn<'_>) {
-        let heard = turn.half.link.take_if(|_| !self.is_bridged());
-        if let Some(link) = self.node.aside.take().or(heard) {
+        let audible = turn.half.link.take_if(|_| !self.is_bridged());
+        if let Some(link) = self.node.secondary.take().or(audible) {
             // A node that was only out of sight must not wait for us with the program.
             turn.resources.send(&link, Kind::Moved(CallMoved {}));
             turn.resources.close_link(link);
@@ -142,7 +146,7 @@ impl Program {
         self.node.tried.push(node.clone());
         let link = turn.resources.open_stream(turn.half.key, node);
         turn.resources.send(&link, Kind::Setup(Box::new(setup)));
-        self.node.aside = Some(link);
+        self.node.secondary = Some(link);
         self.node.answer_by = Some(turn.now + turn.resources.config.timing.first_response);
         self.wake_at(self.node.answer_by);
     }
@@ -154,10 +158,10 @@ impl Program {
         }
         if turn.half.link.is_none() {
             let Some(far) = self.node.far.take() else {
-                session.orphaned.get_or_insert(turn.now + TIMEOUT);
+                session.orphaned.get_or_insert(turn.now + NODE_SEARCH_TIMEOUT);
                 return;
             };
-            turn.half.link = self.node.aside.take();
+            turn.half.link = self.node.secondary.take();
             turn.half.receive = self.node.receive;
             session.orphaned = None;
             session.exchange.forget_far(turn.resources, turn.now);

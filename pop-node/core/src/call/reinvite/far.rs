@@ -1,4 +1,4 @@
-//! The other half, or our own session timer, asks: we re-INVITE the near peer.
+//! Re-INVITEs to the near peer, requested by the other half or by our session timer.
 
 use super::*;
 
@@ -158,7 +158,7 @@ impl Session {
             } else {
                 before
             };
-            self.tell_of_change(before, turn);
+            self.send_direction_change(before, turn);
             return State::Talking(self);
         };
         // The egress never transcodes: its codec is what lies between the halves. At the ingress
@@ -173,7 +173,7 @@ impl Session {
         if let Some(far) = FarMedia::of(wanted, between) {
             turn.connect(far);
             let media = turn.half.media(agreed, far.codec);
-            turn.tell(Kind::UpdateAnswer(MediaUpdateAnswer { media: Some(media) }));
+            turn.send_far(Kind::UpdateAnswer(MediaUpdateAnswer { media: Some(media) }));
         }
         State::Talking(self)
     }

@@ -42,11 +42,11 @@ pub(crate) enum Exchange {
         offered: bool,
         /// The other half was told this direction for the first INVITE. The caller may have changed it
         /// while it rang.
-        told: Option<Direction>,
+        peer_direction: Option<Direction>,
     },
     /// The other half was told; its answer is due.
     AwaitingFar {
-        then: Then,
+        then: AfterAnswer,
         deadline: Instant,
     },
     /// We sent a re-INVITE for the other half's update.
@@ -58,7 +58,7 @@ pub(crate) enum Exchange {
 
 /// What to do with the other half's answer.
 #[derive(Debug)]
-pub(crate) enum Then {
+pub(crate) enum AfterAnswer {
     /// Answer the near peer's INVITE.
     Answer(Box<Pending>),
     /// Only the media is joined: the near peer has its answer.
@@ -69,14 +69,14 @@ pub(crate) enum Then {
 
 /// An INVITE of the near peer.
 #[derive(Debug, Clone)]
-struct Asked {
+struct PeerInvite {
     tx: ServerTx,
     request: Request,
 }
 
 #[derive(Debug)]
 pub(crate) struct Pending {
-    asked: Asked,
+    peer_invite: PeerInvite,
     offer: SessionDescription,
     remote: RemoteMedia,
 }
@@ -128,11 +128,11 @@ impl Exchange {
     /// The other half is another one from now on, and knows nothing of what it was asked.
     pub(super) fn forget_far(&mut self, resources: &mut Resources, now: Instant) {
         if let Self::AwaitingFar { .. } = self
-            && let Self::AwaitingFar { then: Then::Answer(pending), .. } =
+            && let Self::AwaitingFar { then: AfterAnswer::Answer(pending), .. } =
                 std::mem::replace(self, Self::Idle)
         {
             // It asks again (RFC 3261 §14.1).
-            refuse(&pending.asked, 491, resources, now);
+            refuse(&pending.peer_invite, 491, resources, now);
         }
     }
 
@@ -148,8 +148,12 @@ impl Exchange {
     /// it asked.
     pub(super) fn refuse_pending(&mut self, resources: &mut Resources, now: Instant) {
         match self {
-            Self::AwaitingFar { then: Then::Answer(pending), .. } => {
-                resources.respond(pending.asked.tx, plain(&pending.asked.request, 487), now);
+            Self::AwaitingFar { then: AfterAnswer::Answer(pending), .. } => {
+                resources.respond(
+                    pending.peer_invite.tx,
+                    plain(&pending.peer_invite.request, 487),
+                    now,
+                );
             }
             // A peer that rang but never answers would keep the transaction forever.
             Self::Inviting { invite, .. } => resources.abandon(invite.tx, now),
@@ -161,9 +165,9 @@ impl Exchange {
     }
 }
 
-impl Then {
+impl AfterAnswer {
     fn is_for_update(&self) -> bool {
-        matches!(self, Self::Answer(pending) if pending.asked.request.method == Method::Update)
+        matches!(self, Self::Answer(pending) if pending.peer_invite.request.method == Method::Update)
     }
 }
 
@@ -186,15 +190,15 @@ impl Draft {
 }
 
 /// Answers an INVITE of the near peer with no.
-fn refuse(asked: &Asked, status: u16, resources: &mut Resources, now: Instant) {
-    resources.respond(asked.tx, plain(&asked.request, status), now);
-    resources.index.remove(&Handle::Server(asked.tx));
+fn refuse(peer_invite: &PeerInvite, status: u16, resources: &mut Resources, now: Instant) {
+    resources.respond(peer_invite.tx, plain(&peer_invite.request, status), now);
+    resources.index.remove(&Handle::Server(peer_invite.tx));
 }
 
 fn reject_update(status: u16, turn: &mut Turn<'_>) {
     let reason = pop_sip::sip::reason_phrase(status).to_owned();
     let reject = MediaUpdateReject { status: u32::from(status), reason };
-    turn.tell(Kind::UpdateReject(reject));
+    turn.send_far(Kind::UpdateReject(reject));
 }
 
 /// Returns all we could do on a leg, what is in use first.

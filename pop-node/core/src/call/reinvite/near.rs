@@ -1,4 +1,4 @@
-//! The near peer asks: INVITE and UPDATE with an offer, and what the other half says to it.
+//! Offers from the near peer in INVITE and UPDATE, and the other half's replies to them.
 
 use pop_sip::sip::answers::ALLOW;
 
@@ -14,7 +14,7 @@ impl Session {
     ) -> State {
         let refusal = match &self.exchange {
             Exchange::Idle => None,
-            Exchange::AwaitingFar { then: Then::Answer(_), .. } => {
+            Exchange::AwaitingFar { then: AfterAnswer::Answer(_), .. } => {
                 let wait = u32::try_from(turn.resources.ids.random() % 11).unwrap_or(0);
                 let mut response = plain(request, 500);
                 response.headers.push(HeaderName::RetryAfter, wait);
@@ -40,7 +40,7 @@ impl Session {
             return State::Talking(self);
         }
         turn.resources.index.add(Handle::Server(tx), turn.half.key);
-        let asked = Asked { tx, request: request.clone() };
+        let peer_invite = PeerInvite { tx, request: request.clone() };
         match Offer::of(
             request,
             &turn.half.leg.media.allowed,
@@ -48,22 +48,22 @@ impl Session {
         ) {
             Err(status) => {
                 turn.resources.counters.refuse(Refusal::BadOffer);
-                refuse(&asked, status, turn.resources, turn.now);
+                refuse(&peer_invite, status, turn.resources, turn.now);
             }
             Ok(None) => {
                 // We offer what the far party wants, and all our codecs (RFC 3261 §14.2). The
                 // answer comes in the ACK.
                 let body = turn.half.leg.media.offer(full_offer(turn.half, self.wish));
-                self.accept(&asked, body, true, turn);
+                self.accept(&peer_invite, body, true, turn);
             }
-            Ok(Some(offer)) => self.handle_offer(asked, offer, turn),
+            Ok(Some(offer)) => self.handle_offer(peer_invite, offer, turn),
         }
         State::Talking(self)
     }
 
     fn handle_offer(
         &mut self,
-        asked: Asked,
+        peer_invite: PeerInvite,
         Offer { description, remote }: Offer,
         turn: &mut Turn<'_>,
     ) {
@@ -78,35 +78,46 @@ impl Session {
             && let Some(body) =
                 turn.half.leg.answer_again(&description, remote.clone(), turn.resources)
         {
-            return self.accept(&asked, body, false, turn);
+            return self.accept(&peer_invite, body, false, turn);
         }
         if self.orphaned.is_some() {
             // Nobody could be asked now; the peer asks again (RFC 3261 §14.1).
             turn.resources.counters.glare += 1;
-            return refuse(&asked, 491, turn.resources, turn.now);
+            return refuse(&peer_invite, 491, turn.resources, turn.now);
         }
         let media = turn.half.leg.media.to_far(&remote, turn.half.receive);
-        let pending = Pending { asked, offer: description, remote };
-        self.tell(media, Then::Answer(Box::new(pending)), turn);
+        let pending = Pending { peer_invite, offer: description, remote };
+        self.send_update(media, AfterAnswer::Answer(Box::new(pending)), turn);
     }
 
-    pub(super) fn tell(&mut self, media: Media, then: Then, turn: &mut Turn<'_>) {
-        turn.tell(Kind::Update(MediaUpdate { media: Some(media) }));
+    pub(super) fn send_update(&mut self, media: Media, then: AfterAnswer, turn: &mut Turn<'_>) {
+        turn.send_far(Kind::Update(MediaUpdate { media: Some(media) }));
         let limit = turn.resources.config.timing.update_limit;
         let limit = if then.is_for_update() { limit.min(UPDATE_LIMIT) } else { limit };
         self.exchange = Exchange::AwaitingFar { then, deadline: turn.now + limit };
     }
 
-    fn accept(&mut self, asked: &Asked, body: bytes::Bytes, offered: bool, turn: &mut Turn<'_>) {
-        let mut response = self.accept_refresh(&asked.request, turn);
+    fn accept(
+        &mut self,
+        peer_invite: &PeerInvite,
+        body: bytes::Bytes,
+        offered: bool,
+        turn: &mut Turn<'_>,
+    ) {
+        let mut response = self.accept_refresh(&peer_invite.request, turn);
         response.set_body(SDP, body);
-        turn.respond(asked.tx, response);
-        self.exchange = match asked.request.method {
+        turn.respond(peer_invite.tx, response);
+        self.exchange = match peer_invite.request.method {
             Method::Update => Exchange::Idle,
-            _ => Exchange::AwaitingAck { tx: asked.tx, first: false, offered, told: None },
+            _ => Exchange::AwaitingAck {
+                tx: peer_invite.tx,
+                first: false,
+                offered,
+                peer_direction: None,
+            },
         };
         if matches!(self.exchange, Exchange::Idle) {
-            turn.resources.index.remove(&Handle::Server(asked.tx));
+            turn.resources.index.remove(&Handle::Server(peer_invite.tx));
         }
     }
 
@@ -142,20 +153,20 @@ impl Session {
             return self.drop_offer(then, 500, turn.resources, turn.now);
         };
         match then {
-            Then::Settle => turn.connect(far),
-            Then::Undo => {
+            AfterAnswer::Settle => turn.connect(far),
+            AfterAnswer::Undo => {
                 turn.connect(far);
                 if let Some(remote) = &turn.half.leg.media.remote {
                     let media = turn.half.leg.media.to_far(remote, turn.half.receive);
-                    self.tell(media, Then::Settle, turn);
+                    self.send_update(media, AfterAnswer::Settle, turn);
                 }
             }
-            Then::Answer(pending) => {
-                let Pending { asked, offer, remote } = *pending;
+            AfterAnswer::Answer(pending) => {
+                let Pending { peer_invite, offer, remote } = *pending;
                 let what = answer_description(&remote, &turn.half.leg, far, answer);
                 let body = turn.half.leg.answer(&offer, remote, what, turn.resources);
                 turn.connect(far);
-                self.accept(&asked, body, false, turn);
+                self.accept(&peer_invite, body, false, turn);
             }
         }
     }
@@ -174,13 +185,13 @@ impl Session {
 
     pub(super) fn drop_offer(
         &mut self,
-        then: Then,
+        then: AfterAnswer,
         status: u16,
         resources: &mut Resources,
         now: Instant,
     ) {
-        if let Then::Answer(pending) = then {
-            refuse(&pending.asked, status, resources, now);
+        if let AfterAnswer::Answer(pending) = then {
+            refuse(&pending.peer_invite, status, resources, now);
         }
     }
 
@@ -192,10 +203,10 @@ impl Session {
         now: Instant,
     ) {
         if let Exchange::AwaitingFar { then, .. } = &mut self.exchange
-            && matches!(then, Then::Answer(pending) if pending.asked.tx == cancelled)
-            && let Then::Answer(pending) = std::mem::replace(then, Then::Undo)
+            && matches!(then, AfterAnswer::Answer(pending) if pending.peer_invite.tx == cancelled)
+            && let AfterAnswer::Answer(pending) = std::mem::replace(then, AfterAnswer::Undo)
         {
-            refuse(&pending.asked, 487, resources, now);
+            refuse(&pending.peer_invite, 487, resources, now);
         }
     }
 
@@ -206,9 +217,9 @@ impl Session {
         ack: &Request,
         turn: &mut Turn<'_>,
     ) -> State {
-        let (first, offered, told) = match self.exchange {
-            Exchange::AwaitingAck { tx, first, offered, told } if tx == acknowledged => {
-                (first, offered, told)
+        let (first, offered, peer_direction) = match self.exchange {
+            Exchange::AwaitingAck { tx, first, offered, peer_direction } if tx == acknowledged => {
+                (first, offered, peer_direction)
             }
             _ => return State::Talking(self),
         };
@@ -216,7 +227,7 @@ impl Session {
         self.exchange = Exchange::Idle;
         if !offered {
             if first {
-                self.tell_of_change(told, turn);
+                self.send_direction_change(peer_direction, turn);
             }
             return State::Talking(self);
         }
@@ -230,19 +241,19 @@ impl Session {
                     turn.connect(far);
                 }
                 let before = before.map(|before| before.direction);
-                self.tell_of_change(before, turn);
+                self.send_direction_change(before, turn);
             }
         }
         State::Talking(self)
     }
 
     /// After an answer in an ACK, the other half must know what it did not ask for.
-    pub(super) fn tell_of_change(&mut self, before: Option<Direction>, turn: &mut Turn<'_>) {
+    pub(super) fn send_direction_change(&mut self, before: Option<Direction>, turn: &mut Turn<'_>) {
         let Some(remote) = &turn.half.leg.media.remote else { return };
         let old = before.unwrap_or(Direction::SendRecv);
         if old != remote.direction {
             let media = turn.half.leg.media.to_far(remote, turn.half.receive);
-            self.tell(media, Then::Settle, turn);
+            self.send_update(media, AfterAnswer::Settle, turn);
         }
     }
 }

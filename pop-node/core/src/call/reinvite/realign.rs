@@ -1,7 +1,7 @@
-//! The two parties of a call have codecs that do not reach each other, as one of them is only relayed.
+//! Resolves a codec mismatch that transcoding cannot bridge, because one codec is relay-only.
 //!
-//! That happens when the caller was answered for an announcement, and whoever picks up chooses
-//! otherwise. Our peer is asked to change; if it will not, the call ends rather than stay silent.
+//! It arises when the caller was answered for an announcement and the callee then picks another codec. Our
+//! peer is asked to switch; if it refuses, the call ends rather than stay silent.
 
 use super::*;
 

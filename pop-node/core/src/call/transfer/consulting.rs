@@ -3,7 +3,7 @@
 use pop_media::media::Lane;
 use pop_sip::sip::Dialog;
 use proto::call::call_message::Kind;
-use proto::call::transfer_message::Kind as Word;
+use proto::call::transfer_message::Kind as TransferKind;
 use proto::call::{CallBye, Consultation, TransferJoin, TransferSearch};
 use proto::id::{CallId, LegId, PopId};
 use proto::profile::phone::is_phone;
@@ -19,7 +19,11 @@ use crate::resources::phones::is_served_by;
 use crate::resources::{EndCause, Handle, Link, Refusal};
 
 fn reply(asker: Link, found: Consultation, turn: &mut Turn<'_>) {
-    turn.resources.send_aside(&asker, turn.half.key, wrap(Word::Found(Box::new(found))));
+    turn.resources.send_secondary(
+        &asker,
+        turn.half.key,
+        wrap(TransferKind::Found(Box::new(found))),
+    );
     turn.resources.close_link(asker);
 }
 
@@ -29,7 +33,7 @@ pub(super) fn refuse(asker: Link, status: u32, turn: &mut Turn<'_>) {
 
 /// A trunk may name only its own dialogs, and only its own POPs speak for it: guardians know the tags, too.
 /// A phone has its calls at any POP that is given its password.
-fn is_meant(search: &TransferSearch, asker: &Link, dialog: &Dialog, turn: &Turn<'_>) -> bool {
+fn matches_search(search: &TransferSearch, asker: &Link, dialog: &Dialog, turn: &Turn<'_>) -> bool {
     let trunk = turn.resources.view.trunk(turn.half.peer_trunk());
     let is_of_trunk = |pop: &PopId| {
         trunk.is_some_and(|trunk| {
@@ -46,11 +50,11 @@ fn is_meant(search: &TransferSearch, asker: &Link, dialog: &Dialog, turn: &Turn<
 /// Handles an input of a half that is not talking. A target that still rings is cancelled, to be called anew
 /// by the transferee (RFC 5589 §7.6).
 pub(super) fn handle_unanswered(input: Input, state: &State, turn: &mut Turn<'_>) -> Input {
-    let Input::Link(LinkInput::Aside { link, said }) = &input else { return input };
-    let Some(Kind::Transfer(message)) = said.as_deref() else { return input };
+    let Input::Link(LinkInput::SecondaryLink { link, message }) = &input else { return input };
+    let Some(Kind::Transfer(message)) = message.as_deref() else { return input };
     match (&message.kind, state) {
-        (Some(Word::Search(search)), State::Hunting(hunt))
-            if is_meant(search, link, &hunt.dialog, turn) && !turn.half.is_emergency() =>
+        (Some(TransferKind::Search(search)), State::Hunting(hunt))
+            if matches_search(search, link, &hunt.dialog, turn) && !turn.half.is_emergency() =>
         {
             let to = turn.half.record.to.as_str().to_owned();
             reply(link.clone(), Consultation { status: 180, to, ..Consultation::default() }, turn);
@@ -59,7 +63,9 @@ pub(super) fn handle_unanswered(input: Input, state: &State, turn: &mut Turn<'_>
                 causes: vec![cause::answered_elsewhere()],
             });
         }
-        (Some(Word::Search(_) | Word::Join(_)), _) => refuse(link.clone(), 481, turn),
+        (Some(TransferKind::Search(_) | TransferKind::Join(_)), _) => {
+            refuse(link.clone(), 481, turn)
+        }
         _ => {}
     }
     Input::Timeout
@@ -73,7 +79,7 @@ impl Transfer {
         session: &Session,
         turn: &mut Turn<'_>,
     ) {
-        if !is_meant(search, &asker, &session.dialog, turn) {
+        if !matches_search(search, &asker, &session.dialog, turn) {
             return refuse(asker, 481, turn);
         }
         if turn.half.program.is_some() || turn.half.is_emergency() {
@@ -93,8 +99,8 @@ impl Transfer {
             pop_id: half.peer().unwrap_or(&turn.resources.config.id).to_string(),
             billed: records::billed(half),
         });
-        turn.tell(wrap(Word::Expect(call_id)));
-        self.assume(Role::Consulting { asker, found }, turn.now + REPLY_TIME);
+        turn.send_far(wrap(TransferKind::Expect(call_id)));
+        self.set_role(Role::Consulting { asker, found }, turn.now + REPLY_TIME);
     }
 
     pub(super) fn finish_consulting(&mut self, status: u32, turn: &mut Turn<'_>) {
@@ -117,12 +123,12 @@ impl Transfer {
         // The owner of a program cannot become an egress half.
         let is_able = self.is_free(session, turn) && turn.half.program.is_none();
         let call_id =
-            CallId::from_slice(call_id).filter(|id| is_able && !turn.custody.knows_call(*id));
-        turn.tell(wrap(Word::Ready(call_id.is_some())));
+            CallId::from_slice(call_id).filter(|id| is_able && !turn.hooks.knows_call(*id));
+        turn.send_far(wrap(TransferKind::Ready(call_id.is_some())));
         if let Some(call_id) = call_id {
             turn.resources.index.add(Handle::Target(call_id), turn.half.key);
             self.planned = None;
-            self.assume(Role::Target(call_id), turn.now + REPLY_TIME);
+            self.set_role(Role::Target(call_id), turn.now + REPLY_TIME);
         }
     }
 
@@ -139,9 +145,10 @@ impl Transfer {
             _ => return refuse(link, 481, turn),
         };
         self.drop_role(EndCause::Transferred, turn);
-        let told = join.record.and_then(|told| records::of_target(told, turn.half, turn.now));
+        let reported =
+            join.record.and_then(|reported| records::of_target(reported, turn.half, turn.now));
         let (Some(new), Some(offer), Some(agreed), Some(mut media), false) = (
-            told,
+            reported,
             join.media,
             turn.half.leg.media.agreed,
             program::offer(turn.half),
@@ -165,10 +172,14 @@ impl Transfer {
             leg: turn.half.leg.id.0,
             record: Some(record(&new)),
         };
-        turn.resources.send_aside(&link, turn.half.key, wrap(Word::Joined(Box::new(joined))));
+        turn.resources.send_secondary(
+            &link,
+            turn.half.key,
+            wrap(TransferKind::Joined(Box::new(joined))),
+        );
         let reason = EndCause::Transferred.name().to_owned();
         let leg = turn.half.latest_report(turn.now);
-        turn.part(Kind::Bye(CallBye { reason, leg, ..CallBye::default() }));
+        turn.send_final(Kind::Bye(CallBye { reason, leg, ..CallBye::default() }));
         let name = Name { call_id, side: Side::Egress };
         let peer_leg = link.peer().is_none().then_some(LegId(join.leg));
         self.switch(

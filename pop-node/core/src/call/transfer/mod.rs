@@ -1,4 +1,4 @@
-//! Transfers (RFC 3515, RFC 3891, RFC 5589). The roles and their words are in `call.proto`.
+//! Transfers (RFC 3515, RFC 3891, RFC 5589). The roles and their messages are in `call.proto`.
 //!
 //! ```text
 //!   blind      transferor ─order─▶ transferee ─CallSetup─▶ a new egress half
@@ -22,7 +22,7 @@ mod transferor;
 use pop_sip::sip::answers::{ALLOW, plain};
 use pop_sip::sip::{HeaderName, Headers, Method, Text};
 use proto::call::call_message::Kind;
-use proto::call::transfer_message::Kind as Word;
+use proto::call::transfer_message::Kind as TransferKind;
 use proto::call::{CallBye, Consultation, TransferMessage};
 use proto::id::CallId;
 use proto::profile::transfer::may_refer;
@@ -33,7 +33,7 @@ pub(crate) use self::records::KeptLeg;
 pub(super) use self::released::Released;
 pub(crate) use self::replaces::find_replaced;
 use self::switch::Resume;
-use self::transferee::Joining;
+use self::transferee::PendingJoin;
 use self::transferor::Referral;
 use super::program::Branch;
 use super::session::Session;
@@ -67,7 +67,7 @@ enum Role {
     /// The transferee calls the target.
     Ringing(Box<Branch>),
     /// The transferee has asked the half of a target that was consulted.
-    Joining(Box<Joining>),
+    Joining(Box<PendingJoin>),
     /// The peer of the transferee was passed the REFER.
     Passing,
     /// That peer has made the new call, and ours is expected to hang up.
@@ -89,8 +89,7 @@ pub(super) fn intercept(input: Input, state: &mut State, turn: &mut Turn<'_>) ->
         return consulting::handle_unanswered(input, state, turn);
     };
     let mut transfer = turn.half.transfer.take().unwrap_or_default();
-    let is_released =
-        matches!(&input, Input::Far(Kind::Transfer(said)) if said.kind == Some(Word::Status(200)));
+    let is_released = matches!(&input, Input::Far(Kind::Transfer(message)) if message.kind == Some(TransferKind::Status(200)));
     let mut rest = transfer.handle(input, session, turn);
     if let (None, Some((_, bye))) = (&transfer.role, &transfer.deserted) {
         rest = rest.or_else(|| Some(Input::Far(Kind::Bye(bye.clone()))));
@@ -112,8 +111,8 @@ fn may_begin_transfer(input: &Input) -> bool {
                 || request.method == Method::Invite && !request.is_in_dialog()
         }
         Input::Far(Kind::Transfer(_)) => true,
-        Input::Link(LinkInput::Aside { said, .. }) => {
-            matches!(said.as_deref(), Some(Kind::Transfer(_)))
+        Input::Link(LinkInput::SecondaryLink { message, .. }) => {
+            matches!(message.as_deref(), Some(Kind::Transfer(_)))
         }
         _ => false,
     }
@@ -122,34 +121,34 @@ fn may_begin_transfer(input: &Input) -> bool {
 /// Returns the half for which the first message of a stream is meant.
 pub(crate) fn find_addressee(message: &TransferMessage, resources: &Resources) -> Option<CallKey> {
     let handle = match message.kind.as_ref()? {
-        Word::Search(search) => Handle::Dialog(
+        TransferKind::Search(search) => Handle::Dialog(
             Text::from(search.sip_call_id.as_str()),
             Text::from(search.to_tag.as_str()),
         ),
-        Word::Join(join) => Handle::Target(CallId::from_slice(&join.call_id)?),
+        TransferKind::Join(join) => Handle::Target(CallId::from_slice(&join.call_id)?),
         _ => return None,
     };
     resources.index.find(&handle)
 }
 
-fn wrap(word: Word) -> Kind {
-    Kind::Transfer(Box::new(TransferMessage { kind: Some(word) }))
+fn wrap(kind: TransferKind) -> Kind {
+    Kind::Transfer(Box::new(TransferMessage { kind: Some(kind) }))
 }
 
-/// Begins to speak with a half of another call, at `pop`. Returns `None` if that should be here and is not.
-fn approach(pop: proto::id::PopId, word: Word, turn: &mut Turn<'_>) -> Option<Link> {
-    let message = TransferMessage { kind: Some(word) };
+/// Opens a secondary link to a half of another call, at `pop`. Returns `None` if that should be here and is not.
+fn open_secondary(pop: proto::id::PopId, kind: TransferKind, turn: &mut Turn<'_>) -> Option<Link> {
+    let message = TransferMessage { kind: Some(kind) };
     let link = match pop == turn.resources.config.id {
         true => Link::Local(find_addressee(&message, turn.resources)?),
         false => turn.resources.open_stream(turn.half.key, pop),
     };
-    turn.resources.send_aside(&link, turn.half.key, Kind::Transfer(Box::new(message)));
+    turn.resources.send_secondary(&link, turn.half.key, Kind::Transfer(Box::new(message)));
     Some(link)
 }
 
 /// A half keeps its name while it moves, because other POPs wait to hear of it by that name.
 fn is_moving(session: &Session, turn: &Turn<'_>) -> bool {
-    session.moving.is_some() || turn.custody.is_offered(Name::of(turn.half))
+    session.moving.is_some() || turn.hooks.is_offered(Name::of(turn.half))
 }
 
 impl Transfer {
@@ -172,7 +171,7 @@ impl Transfer {
         }
     }
 
-    fn assume(&mut self, role: Role, until: Instant) {
+    fn set_role(&mut self, role: Role, until: Instant) {
         self.role = Some(role);
         self.until = Some(until);
     }
@@ -190,10 +189,10 @@ impl Transfer {
         match input {
             Input::Sip(input) => return self.handle_sip(input, session, turn).map(Input::Sip),
             Input::Far(Kind::Transfer(message)) => {
-                self.hear_other_half(message.kind?, session, turn)
+                self.handle_other_half(message.kind?, session, turn)
             }
-            Input::Link(LinkInput::Aside { link, said }) => {
-                return self.hear_aside(link, said, session, turn);
+            Input::Link(LinkInput::SecondaryLink { link, message }) => {
+                return self.handle_secondary(link, message, session, turn);
             }
             Input::Far(Kind::Bye(bye))
                 if matches!(
@@ -202,7 +201,7 @@ impl Transfer {
                 ) =>
             {
                 turn.drop_link();
-                turn.custody.note_end(Name::of(turn.half).other(), EndCause::Transferred);
+                turn.hooks.note_end(Name::of(turn.half).other(), EndCause::Transferred);
                 session.exchange.forget_far(turn.resources, turn.now);
                 session.orphaned = self.until;
                 self.deserted.get_or_insert((turn.now, bye));
@@ -217,7 +216,7 @@ impl Transfer {
                     if self.role.take_if(|role| matches!(role, Role::Passed)).is_some() {
                         // Nobody is left to talk in this call, so both peers get BYE.
                         let reason = EndCause::Transferred.name().to_owned();
-                        turn.part_with_bye(0, &reason);
+                        turn.send_final_bye(0, &reason);
                         let bye = CallBye { reason, ..CallBye::default() };
                         return Some(Input::Far(Kind::Bye(bye)));
                     }
@@ -260,7 +259,7 @@ impl Transfer {
         let status = if session.dialog.accept_request(request).is_err() {
             500
         } else if request.method == Method::Notify {
-            self.hear_notify(request, turn)
+            self.handle_notify(request, turn)
         } else {
             let status = self.begin_referral(*tx, request, session, turn).err()?;
             turn.resources.counters.transfers_failed += 1;
@@ -270,47 +269,61 @@ impl Transfer {
         None
     }
 
-    fn hear_other_half(&mut self, word: Word, session: &mut Session, turn: &mut Turn<'_>) {
-        match word {
-            Word::Order(order) => self.follow_order(*order, session, turn),
-            Word::PeerStatus(200..=299) => self.report_passed(session, turn),
-            Word::Status(status) | Word::PeerStatus(status) => {
+    fn handle_other_half(
+        &mut self,
+        kind: TransferKind,
+        session: &mut Session,
+        turn: &mut Turn<'_>,
+    ) {
+        match kind {
+            TransferKind::Order(order) => self.follow_order(*order, session, turn),
+            TransferKind::PeerStatus(200..=299) => self.report_passed(session, turn),
+            TransferKind::Status(status) | TransferKind::PeerStatus(status) => {
                 let status =
                     u16::try_from(status).ok().filter(|status| (100..700).contains(status));
                 self.report(status.unwrap_or(500), session, turn);
             }
-            Word::Expect(call_id) => self.expect_transferee(&call_id, session, turn),
-            Word::Ready(is_ready) => self.finish_consulting(if is_ready { 200 } else { 603 }, turn),
-            Word::Search(_) | Word::Found(_) | Word::Join(_) | Word::Joined(_) => {
+            TransferKind::Expect(call_id) => self.expect_transferee(&call_id, session, turn),
+            TransferKind::Ready(is_ready) => {
+                self.finish_consulting(if is_ready { 200 } else { 603 }, turn)
+            }
+            TransferKind::Search(_)
+            | TransferKind::Found(_)
+            | TransferKind::Join(_)
+            | TransferKind::Joined(_) => {
                 turn.resources.counters.refuse(Refusal::BadPeerMessage);
             }
         }
     }
 
-    fn hear_aside(
+    fn handle_secondary(
         &mut self,
         link: Link,
-        said: Option<Box<Kind>>,
+        message: Option<Box<Kind>>,
         session: &mut Session,
         turn: &mut Turn<'_>,
     ) -> Option<Input> {
-        let word = match said.as_deref() {
+        let kind = match message.as_deref() {
             Some(Kind::Transfer(message)) => message.kind.clone(),
             _ => None,
         };
-        match (&self.role, word) {
-            (_, Some(Word::Search(search))) => self.begin_consulting(link, &search, session, turn),
-            (_, Some(Word::Join(join))) => self.accept_transferee(link, *join, session, turn),
-            (Some(Role::Ringing(branch)), _) if branch.speaks_on(&link) => {
-                self.hear_branch(said.map(|kind| *kind), session, turn);
+        match (&self.role, kind) {
+            (_, Some(TransferKind::Search(search))) => {
+                self.begin_consulting(link, &search, session, turn)
             }
-            (Some(Role::Joining(joining)), word) if joining.link == link => {
-                self.hear_target(word, session, turn)
+            (_, Some(TransferKind::Join(join))) => {
+                self.accept_transferee(link, *join, session, turn)
             }
-            (Some(Role::Transferor(referral)), word) if referral.searches_on(&link) => {
-                self.hear_consulting(word, session, turn);
+            (Some(Role::Ringing(branch)), _) if branch.uses_link(&link) => {
+                self.handle_branch(message.map(|kind| *kind), session, turn);
             }
-            _ => return Some(Input::Link(LinkInput::Aside { link, said })),
+            (Some(Role::Joining(joining)), kind) if joining.link == link => {
+                self.handle_target(kind, session, turn)
+            }
+            (Some(Role::Transferor(referral)), kind) if referral.searches_on(&link) => {
+                self.handle_search_reply(kind, session, turn);
+            }
+            _ => return Some(Input::Link(LinkInput::SecondaryLink { link, message })),
         }
         None
     }

@@ -25,7 +25,7 @@ impl std::fmt::Debug for Draft {
 }
 
 #[derive(Debug)]
-struct Sent {
+struct PendingRequest {
     tx: ClientTx,
     request: Request,
     retries: u8,
@@ -34,7 +34,7 @@ struct Sent {
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     waiting: VecDeque<Draft>,
-    sent: Option<Box<Sent>>,
+    sent: Option<Box<PendingRequest>>,
 }
 
 impl Outbox {
@@ -69,7 +69,7 @@ impl Outbox {
     fn transmit(&mut self, request: Request, retries: u8, dialog: &Dialog, turn: &mut Turn<'_>) {
         let flow = turn.dialog_flow(dialog);
         let tx = turn.request(request.clone(), flow);
-        self.sent = tx.map(|tx| Box::new(Sent { tx, request, retries }));
+        self.sent = tx.map(|tx| Box::new(PendingRequest { tx, request, retries }));
     }
 
     pub(super) fn awaits(&self, input: &SipInput) -> bool {

@@ -51,7 +51,7 @@ impl KeptLeg {
         Self { call_id: self.call_id, record }
     }
 
-    pub(in crate::call) fn hand_in(self, cause: EndCause, resources: &mut Resources, now: Instant) {
+    pub(in crate::call) fn submit(self, cause: EndCause, resources: &mut Resources, now: Instant) {
         let mut cdr = self.record.close(resources.config.id.clone(), self.call_id, cause, 200, now);
         cdr.role = CdrRole::Local;
         resources.records.add(cdr, BTreeMap::new(), now);
@@ -121,8 +121,8 @@ pub(super) fn continue_leg(record: &mut Record, billed: RecordState) {
 }
 
 /// Returns the record of a target's half, given that of the transferee's.
-pub(super) fn of_target(told: RecordState, half: &Half, now: Instant) -> Option<Record> {
-    let mut record = read_record(told, 0, now)?;
+pub(super) fn of_target(reported: RecordState, half: &Half, now: Instant) -> Option<Record> {
+    let mut record = read_record(reported, 0, now)?;
     record.trunk_in = None;
     record.trunk_out = Some(half.leg.trunk.clone());
     record.details.side_in = None;

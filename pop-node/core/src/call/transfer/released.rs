@@ -10,7 +10,7 @@ use crate::call::session::Session;
 use crate::call::{Input, SipInput, State, Turn, ending, is_of};
 use crate::resources::EndCause;
 
-pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const HANGUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(crate) struct Released {
@@ -25,7 +25,7 @@ impl Released {
         session.report_end_of_move(200, turn);
         turn.finish(EndCause::Transferred, 200);
         // Without a NOTIFY, only our BYE tells the peer that it is done.
-        let until = if outbox.is_empty() { turn.now } else { turn.now + TIMEOUT };
+        let until = if outbox.is_empty() { turn.now } else { turn.now + HANGUP_TIMEOUT };
         State::Released(Box::new(Self { dialog: session.dialog, outbox, until }))
     }
 

@@ -11,8 +11,8 @@ use crate::call::leg::SDP;
 use crate::call::liveness::Liveness;
 use crate::call::reinvite::{Exchange, full_offer};
 use crate::call::session::Session;
-use crate::call::timer::{self, Wish};
-use crate::call::{Calls, State, Turn, early, farewell, too_short};
+use crate::call::timer::{self, TimerRequest};
+use crate::call::{Calls, State, Turn, early, pending_bye, too_short};
 use crate::resources::{CallKey, Handle, Resources};
 
 /// Reads the value of Replaces.
@@ -95,7 +95,7 @@ fn accept(
     dialog.confirm();
     let old_flow = turn.dialog_flow(&session.dialog);
     let offered = invite.body.is_empty();
-    let told = turn.half.leg.media.remote.as_ref().map(|remote| remote.direction);
+    let peer_direction = turn.half.leg.media.remote.as_ref().map(|remote| remote.direction);
     // Media is taken from where the peer's SIP comes from, so the flow changes before the answer.
     turn.half.leg.sip.flow = flow;
     let body = match offered {
@@ -108,7 +108,7 @@ fn accept(
     };
     let key = turn.half.key;
     let leg = &mut turn.half.leg;
-    farewell::say(
+    pending_bye::send_bye(
         session.dialog.request(Method::Bye),
         old_flow,
         &leg.trunk,
@@ -120,14 +120,18 @@ fn accept(
     turn.resources.index.add(Handle::Server(tx), key);
     leg.sip.call_id = dialog.call_id.clone();
     leg.sip.tag = tag;
-    leg.sip.meet(flow.remote.ip(), turn.resources, turn.now);
+    leg.sip.allow_source(flow.remote.ip(), turn.resources, turn.now);
     if let Some(phone) = &mut leg.sip.phone {
         **phone = crate::call::phone::PhoneLeg::on(&flow, &phone.account, turn.resources);
     }
     session.dialog = dialog;
-    session.liveness =
-        Liveness::new(None, Wish::new(&turn.resources.config.timing), &invite.headers, turn);
-    session.exchange = Exchange::AwaitingAck { tx, first: true, offered, told };
+    session.liveness = Liveness::new(
+        None,
+        TimerRequest::new(&turn.resources.config.timing),
+        &invite.headers,
+        turn,
+    );
+    session.exchange = Exchange::AwaitingAck { tx, first: true, offered, peer_direction };
     let mut response = session.accept_refresh(invite, turn);
     response.set_body(SDP, body);
     Ok(response)

@@ -32,7 +32,7 @@ pub(super) struct Resume {
 }
 
 impl Transfer {
-    /// Hands in the record of the old call, whose other half has had the last word.
+    /// Submits the record of the old call, whose other half has sent its final message.
     pub(super) fn switch(
         &mut self,
         successor: Successor,
@@ -42,8 +42,8 @@ impl Transfer {
         let cause = EndCause::Transferred;
         let old = Name::of(turn.half);
         let ended = self.deserted.take().map_or(turn.now, |(at, _)| at);
-        turn.custody.note_end(old.other(), cause);
-        turn.custody.forget_name(old);
+        turn.hooks.note_end(old.other(), cause);
+        turn.hooks.forget_name(old);
         let half = &mut *turn.half;
         let resources = &mut *turn.resources;
         half.leg.disconnect(resources);
@@ -60,9 +60,11 @@ impl Transfer {
         half.link = link;
         half.receive = receive;
         half.far_leg = None;
-        half.told = None;
+        half.sent_report = None;
         turn.recount(|half| {
-            (half.call_id, half.side, half.peer_leg) = (name.call_id, name.side, peer_leg)
+            half.call_id = name.call_id;
+            half.side = name.side;
+            half.peer_leg = peer_leg;
         });
         session.exchange.disown(turn.resources, turn.now);
         session.orphaned = None;

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use pop_media::media::Lane;
 use pop_sip::sip::{HeaderName, Headers, Method, NameAddr, Request, Uri};
 use proto::call::call_message::Kind;
-use proto::call::transfer_message::Kind as Word;
+use proto::call::transfer_message::Kind as TransferKind;
 use proto::call::{
     CallAnswer, CallSetup, Caller, Consultation, Forwarding, Media, TransferJoin, TransferOrder,
 };
@@ -15,8 +15,8 @@ use proto::id::{CallId, LegId, PopId, StreamId, TrunkId};
 use super::outbox::Draft;
 use super::records::{self, KeptLeg, Party};
 use super::switch::Successor;
-use super::{REPLY_TIME, RING_TIME, Role, Transfer, approach, is_moving, wrap};
-use crate::call::forward::{Forwards, find_ways};
+use super::{REPLY_TIME, RING_TIME, Role, Transfer, is_moving, open_secondary, wrap};
+use crate::call::forward::{Forwards, find_candidates};
 use crate::call::leg::FarMedia;
 use crate::call::moving::capsule;
 use crate::call::program::{self, Branch};
@@ -27,7 +27,7 @@ use crate::resources::{EndCause, Link, Record, Refusal};
 use crate::route::{Candidate, Sample, Target};
 
 #[derive(Debug)]
-pub(super) struct Joining {
+pub(super) struct PendingJoin {
     pub(super) link: Link,
     call_id: CallId,
     receive: StreamId,
@@ -46,7 +46,7 @@ impl Transfer {
         turn: &mut Turn<'_>,
     ) {
         if let Err(status) = self.try_order(order, session, turn) {
-            turn.tell(wrap(Word::Status(status)));
+            turn.send_far(wrap(TransferKind::Status(status)));
         }
     }
 
@@ -69,7 +69,7 @@ impl Transfer {
         self.planned = order.billed.and_then(|billed| KeptLeg::plan(billed, &record, turn));
         if let Some(consultation) = order.consultation {
             self.join_target(consultation, record, offer, turn).ok_or(481_u32)?;
-            turn.tell(wrap(Word::Status(100)));
+            turn.send_far(wrap(TransferKind::Status(100)));
             return Ok(());
         }
         let mut setup = make_setup(&record, offer, turn);
@@ -78,12 +78,12 @@ impl Transfer {
                 return Err(403);
             }
             self.outbox.send(refer, &mut session.dialog, turn);
-            self.assume(Role::Passing, turn.now + RING_TIME);
+            self.set_role(Role::Passing, turn.now + RING_TIME);
             return Ok(());
         }
-        turn.tell(wrap(Word::Status(100)));
+        turn.send_far(wrap(TransferKind::Status(100)));
         let call_id = turn.resources.ids.new_call_id();
-        let mut candidates = find_ways(&record.to, turn);
+        let mut candidates = find_candidates(&record.to, turn);
         setup.call_id = call_id.0.to_vec();
         if let Some(Candidate { pop, target: Target::App(app) }) = candidates.front()
             && turn.half.program.is_none()
@@ -100,7 +100,7 @@ impl Transfer {
             turn.begin_program(app, pop, &mut setup);
             return Ok(());
         }
-        candidates.retain(|way| way.target.trunk().is_some());
+        candidates.retain(|candidate| candidate.target.trunk().is_some());
         let down = VecDeque::new();
         let forwards = Forwards::default();
         let failure = (EndCause::Unreachable, 503);
@@ -119,7 +119,7 @@ impl Transfer {
             branch.refuse(Refusal::NoRoute, 404, turn.resources);
         }
         branch.try_next(turn);
-        self.assume(Role::Ringing(branch), turn.now + RING_TIME);
+        self.set_role(Role::Ringing(branch), turn.now + RING_TIME);
         self.watch_ringing(turn);
         Ok(())
     }
@@ -127,12 +127,12 @@ impl Transfer {
     pub(super) fn fail(&mut self, cause: EndCause, status: u16, turn: &mut Turn<'_>) {
         self.drop_role(cause, turn);
         turn.resources.counters.transfers_failed += u64::from(self.deserted.is_some());
-        turn.tell(wrap(Word::Status(status.into())));
+        turn.send_far(wrap(TransferKind::Status(status.into())));
     }
 
     fn succeed(&mut self, successor: Successor, session: &mut Session, turn: &mut Turn<'_>) {
         turn.resources.counters.transfers_made += 1;
-        turn.part(wrap(Word::Status(200)));
+        turn.send_final(wrap(TransferKind::Status(200)));
         self.switch(successor, session, turn);
         self.keep_leg(turn.now);
     }
@@ -149,17 +149,17 @@ impl Transfer {
         }
     }
 
-    pub(super) fn hear_branch(
+    pub(super) fn handle_branch(
         &mut self,
-        said: Option<Kind>,
+        message: Option<Kind>,
         session: &mut Session,
         turn: &mut Turn<'_>,
     ) {
         let Some(Role::Ringing(branch)) = &mut self.role else { return };
-        match said {
+        match message {
             Some(Kind::Progress(progress)) => {
                 if progress.status >= 180 {
-                    turn.tell(wrap(Word::Status(180)));
+                    turn.send_far(wrap(TransferKind::Status(180)));
                 }
                 branch.note_progress(progress, turn.now);
             }
@@ -204,7 +204,7 @@ impl Transfer {
         turn: &mut Turn<'_>,
     ) -> Option<()> {
         let call_id =
-            CallId::from_slice(&consultation.call_id).filter(|id| !turn.custody.knows_call(*id))?;
+            CallId::from_slice(&consultation.call_id).filter(|id| !turn.hooks.knows_call(*id))?;
         let pop = PopId::new(&consultation.pop_id)
             .ok()
             .filter(|pop| turn.resources.view.pop(pop).is_some())?;
@@ -219,26 +219,27 @@ impl Transfer {
             leg: turn.half.leg.id.0,
             record: Some(capsule::record(&record)),
         };
-        let link = approach(pop, Word::Join(Box::new(join)), turn)?;
-        self.assume(
-            Role::Joining(Box::new(Joining { link, call_id, receive, record })),
+        let link = open_secondary(pop, TransferKind::Join(Box::new(join)), turn)?;
+        self.set_role(
+            Role::Joining(Box::new(PendingJoin { link, call_id, receive, record })),
             turn.now + REPLY_TIME,
         );
         Some(())
     }
 
-    pub(super) fn hear_target(
+    pub(super) fn handle_target(
         &mut self,
-        word: Option<Word>,
+        kind: Option<TransferKind>,
         session: &mut Session,
         turn: &mut Turn<'_>,
     ) {
-        let Some(Word::Joined(joined)) = word.filter(|_| !is_moving(session, turn)) else {
+        let Some(TransferKind::Joined(joined)) = kind.filter(|_| !is_moving(session, turn)) else {
             return self.fail(EndCause::Unreachable, 503, turn);
         };
         let Some(Role::Joining(joining)) = self.role.take() else { return };
-        let Joining { link, call_id, receive, mut record } = *joining;
-        record.trunk_out = joined.record.and_then(|told| TrunkId::new(&told.trunk_out).ok());
+        let PendingJoin { link, call_id, receive, mut record } = *joining;
+        record.trunk_out =
+            joined.record.and_then(|reported| TrunkId::new(&reported.trunk_out).ok());
         let name = Name { call_id, side: Side::Ingress };
         let peer_leg = link.peer().is_none().then_some(LegId(joined.leg));
         self.succeed(
@@ -250,13 +251,13 @@ impl Transfer {
     }
 
     /// Takes a NOTIFY for a REFER of ours, and returns the status of its response.
-    pub(super) fn hear_notify(&mut self, notify: &Request, turn: &mut Turn<'_>) -> u16 {
+    pub(super) fn handle_notify(&mut self, notify: &Request, turn: &mut Turn<'_>) -> u16 {
         if !matches!(self.role, Some(Role::Passing)) {
             return 481;
         }
-        let said =
+        let message =
             std::str::from_utf8(&notify.body).ok().and_then(|line| line.split_whitespace().nth(1));
-        let status = said.and_then(|status| status.parse().ok()).unwrap_or(100);
+        let status = message.and_then(|status| status.parse().ok()).unwrap_or(100);
         let state =
             notify.headers.get_str(&HeaderName::new("Subscription-State")).unwrap_or_default();
         let is_cut_short = status < 200 && state.to_ascii_lowercase().starts_with("terminated");
@@ -266,7 +267,7 @@ impl Transfer {
 
     pub(super) fn pass_status(&mut self, status: u16, turn: &mut Turn<'_>) {
         if matches!(self.role, Some(Role::Passing)) {
-            turn.tell(wrap(Word::PeerStatus(status.into())));
+            turn.send_far(wrap(TransferKind::PeerStatus(status.into())));
             turn.resources.counters.transfers_made += u64::from((200..300).contains(&status));
             self.role.take_if(|_| status >= 200);
         }

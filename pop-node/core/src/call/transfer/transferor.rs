@@ -1,14 +1,15 @@
-//! The half that gets a REFER: it finds out who is meant, gives the order, and tells its peer how it goes.
+//! The half that receives a REFER: it resolves the target, orders the transfer, and reports progress to its
+//! peer.
 
 use pop_sip::sip::answers::plain;
 use pop_sip::sip::{HeaderName, Headers, Method, NameAddr, Request, ServerTx, reason_phrase};
-use proto::call::transfer_message::Kind as Word;
+use proto::call::transfer_message::Kind as TransferKind;
 use proto::call::{Consultation, TransferOrder, TransferSearch};
 use proto::id::PopId;
 
 use super::outbox::Draft;
-use super::released::TIMEOUT;
-use super::{REPLY_TIME, RING_TIME, Role, Transfer, approach, records, replaces, wrap};
+use super::released::HANGUP_TIMEOUT;
+use super::{REPLY_TIME, RING_TIME, Role, Transfer, open_secondary, records, replaces, wrap};
 use crate::call::forward::read_number;
 use crate::call::session::Session;
 use crate::call::{Turn, status};
@@ -25,7 +26,7 @@ pub(super) struct Referral {
     request: Request,
     search: Option<Search>,
     /// The last NOTIFY had this status.
-    told: u16,
+    notified_status: u16,
     /// NOTIFY names the CSeq of any REFER but the first (RFC 3515 §2.4.6). A proxy that logs in for its
     /// phones renumbers their requests, and such a phone would not know the number.
     id: Option<u32>,
@@ -105,7 +106,7 @@ impl Transfer {
             tx: Some(tx),
             request: request.clone(),
             search: None,
-            told: 0,
+            notified_status: 0,
             id,
         });
         match uri.header("Replaces") {
@@ -118,15 +119,15 @@ impl Transfer {
                 give_order(to.as_str().to_owned(), None, turn);
             }
         }
-        self.assume(Role::Transferor(referral), turn.now + 2 * REPLY_TIME);
-        self.hear_consulting(None, session, turn);
+        self.set_role(Role::Transferor(referral), turn.now + 2 * REPLY_TIME);
+        self.handle_search_reply(None, session, turn);
         Ok(())
     }
 
     /// Takes the reply to a search, and asks the next POP if that was not it.
-    pub(super) fn hear_consulting(
+    pub(super) fn handle_search_reply(
         &mut self,
-        word: Option<Word>,
+        kind: Option<TransferKind>,
         session: &mut Session,
         turn: &mut Turn<'_>,
     ) {
@@ -136,7 +137,7 @@ impl Transfer {
             turn.resources.close_link(link);
         }
         self.until = Some(turn.now + 2 * REPLY_TIME);
-        if let Some(Word::Found(found)) = word {
+        if let Some(TransferKind::Found(found)) = kind {
             return match found.status {
                 180 => give_order(found.to, None, turn),
                 200 => give_order(found.to.clone(), Some(*found), turn),
@@ -144,7 +145,7 @@ impl Transfer {
             };
         }
         while let Some(pop) = search.pops.pop() {
-            search.link = approach(pop, Word::Search(search.dialog.clone()), turn);
+            search.link = open_secondary(pop, TransferKind::Search(search.dialog.clone()), turn);
             if search.link.is_some() {
                 referral.search = Some(search);
                 return;
@@ -156,7 +157,7 @@ impl Transfer {
     pub(super) fn expire_referral(&mut self, session: &mut Session, turn: &mut Turn<'_>) {
         match &self.role {
             Some(Role::Transferor(referral)) if referral.search.is_some() => {
-                self.hear_consulting(None, session, turn)
+                self.handle_search_reply(None, session, turn)
             }
             _ => self.report(504, session, turn),
         }
@@ -166,9 +167,9 @@ impl Transfer {
     pub(super) fn report_passed(&mut self, session: &mut Session, turn: &mut Turn<'_>) {
         let Some(Role::Transferor(referral)) = &self.role else { return };
         // Without a NOTIFY, only our BYE tells the peer that it is done.
-        let until = if referral.is_subscribed() { turn.now + TIMEOUT } else { turn.now };
+        let until = if referral.is_subscribed() { turn.now + HANGUP_TIMEOUT } else { turn.now };
         self.report(200, session, turn);
-        self.assume(Role::Passed, until);
+        self.set_role(Role::Passed, until);
     }
 
     /// Tells a transferor how its transfer stands.
@@ -183,8 +184,8 @@ impl Transfer {
             turn.respond(tx, response);
             self.until = Some(turn.now + RING_TIME + REPLY_TIME);
         }
-        if referral.tx.is_none() && referral.is_subscribed() && status > referral.told {
-            referral.told = status;
+        if referral.tx.is_none() && referral.is_subscribed() && status > referral.notified_status {
+            referral.notified_status = status;
             self.outbox.send(referral.to_notify(status), &mut session.dialog, turn);
         }
         if status >= 200
@@ -199,7 +200,12 @@ impl Transfer {
 fn give_order(to: String, consultation: Option<Consultation>, turn: &mut Turn<'_>) {
     let trunk_id = turn.half.peer_trunk().to_string();
     let billed = records::billed(turn.half);
-    turn.tell(wrap(Word::Order(Box::new(TransferOrder { trunk_id, to, billed, consultation }))));
+    turn.send_far(wrap(TransferKind::Order(Box::new(TransferOrder {
+        trunk_id,
+        to,
+        billed,
+        consultation,
+    }))));
 }
 
 /// Returns the POPs at which the peer may have another call, this one last.
@@ -210,8 +216,10 @@ fn list_pops(turn: &Turn<'_>) -> Vec<PopId> {
     let named =
         trunk.into_iter().flat_map(|trunk| &trunk.pop_ids).filter_map(|pop| PopId::new(pop).ok());
     // A phone calls by the POP where it has registered, which its account need not name.
-    let holders =
-        resources.ways_to(turn.half.peer_trunk()).into_iter().filter_map(|way| way.holder);
+    let holders = resources
+        .flows_to(turn.half.peer_trunk())
+        .into_iter()
+        .filter_map(|device_flow| device_flow.holder);
     let mut pops = vec![own.clone()];
     for pop in holders.chain(named) {
         if pops.len() <= SEARCHED_MAX && !pops.contains(&pop) && !resources.is_out_of_reach(&pop) {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use pop_sip::sip::{HeaderName, Message, Request, Transport, parse};
 use proptest::prelude::*;
-use proto::call::call_message::Kind as Said;
+use proto::call::call_message::Kind as CallKind;
 use proto::control::resource::Kind;
 use proto::id::{PopId, Revision};
 
@@ -189,7 +189,7 @@ fn an_older_pop_learns_a_withheld_caller_only_in_an_emergency() {
         pop.handle_sip(flow, &invite, now);
         let setup = loop {
             if let PopCommand::SendCall { message, .. } = pop.poll_command().unwrap()
-                && let Some(Said::Setup(setup)) = message.kind
+                && let Some(CallKind::Setup(setup)) = message.kind
             {
                 break setup;
             }

@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 use proto::call::call_message::Kind;
-use proto::call::guard_message::Kind as Guarding;
+use proto::call::guard_message::Kind as GuardKind;
 use proto::call::{
     CallBye, CallRejoin, Capsule, CapsuleEnd, GuardOpen, Guardian, Handover, HandoverResult,
 };
@@ -27,7 +27,7 @@ fn stream(peer: &str, number: u64) -> CallStream {
 
 fn feed(world: &mut World, peer: &str) -> CallStream {
     let stream = stream(peer, 900);
-    hears(world, &stream, Guarding::Open(GuardOpen { epoch: 1 }));
+    hears(world, &stream, GuardKind::Open(GuardOpen { epoch: 1 }));
     stream
 }
 
@@ -55,7 +55,7 @@ fn a_claim_counts_only_with_a_verdict_and_only_of_the_guardian_that_is_next() {
         let mut world = talking();
         let fra1 = feed(&mut world, "fra1");
         let half = guarded_by(&world, &guardians);
-        hears(&mut world, &fra1, Guarding::Capsule(half.encode_to_vec()));
+        hears(&mut world, &fra1, GuardKind::Capsule(half.encode_to_vec()));
         claim_and_hang_up(&mut world);
         assert_eq!((sin1(&world).active_calls(), sin1(&world).counters().calls_rejoined), (1, 0));
         act(&mut world, &["dies", "fra1"]).unwrap();
@@ -70,9 +70,9 @@ fn a_copy_of_a_capsule_gives_no_right_to_its_half() {
         let iad1 = feed(&mut world, "iad1");
         let copy = guarded_by(&world, &["sin1"]);
         let held = sin1(&world).guarding().held;
-        hears(&mut world, &iad1, Guarding::Capsule(copy.encode_to_vec()));
+        hears(&mut world, &iad1, GuardKind::Capsule(copy.encode_to_vec()));
         claim_and_hang_up(&mut world);
-        hears(&mut world, &iad1, Guarding::Handover(Handover { half: copy.half, within_ms: 0 }));
+        hears(&mut world, &iad1, GuardKind::Handover(Handover { half: copy.half, within_ms: 0 }));
         // It brings a verdict about by registering anew.
         world.declare("iad1", |pop| pop.epoch = 2);
         let counters = sin1(&world).counters();
@@ -93,7 +93,7 @@ fn a_copy_of_our_own_capsule_does_not_part_our_half_from_the_other() {
     let iad1 = feed(&mut world, "iad1");
     let copy =
         Capsule { guardians: guarded_by(&world, &["sin1"]).guardians, ..capsule(&world, "sin1") };
-    hears(&mut world, &iad1, Guarding::Capsule(copy.encode_to_vec()));
+    hears(&mut world, &iad1, GuardKind::Capsule(copy.encode_to_vec()));
     world.declare("iad1", |pop| pop.epoch = 2);
     assert!(!sin1(&world).calls()[0].guard.orphan);
     assert_eq!(sin1(&world).counters().refused(Refusal::FalseClaim), 1);
@@ -105,7 +105,7 @@ fn a_half_that_was_not_offered_is_not_given_up() {
     let half = capsule(&world, "sin1").half;
     // This is the second stream for capsules that sin1 has opened.
     let feed = CallStream { initiator: Initiator::Local, ..stream("iad1", (1 << 62) + 2) };
-    hears(&mut world, &feed, Guarding::Taken(HandoverResult { half, status: 200 }));
+    hears(&mut world, &feed, GuardKind::Taken(HandoverResult { half, status: 200 }));
     assert_eq!(
         (sin1(&world).active_calls(), sin1(&world).counters().refused(Refusal::FalseClaim)),
         (1, 1)
@@ -118,9 +118,9 @@ fn a_later_guardian_cannot_make_an_earlier_one_forget() {
         let mut world = after(LOCAL);
         let [fra1, iad1] = ["fra1", "iad1"].map(|pop| feed(&mut world, pop));
         let half = guarded_by(&world, &guardians);
-        hears(&mut world, &fra1, Guarding::Capsule(half.encode_to_vec()));
+        hears(&mut world, &fra1, GuardKind::Capsule(half.encode_to_vec()));
         let end = CapsuleEnd { half: half.half, taken_from: "fra1".into() };
-        hears(&mut world, &iad1, Guarding::End(end));
+        hears(&mut world, &iad1, GuardKind::End(end));
         assert_eq!(sin1(&world).guarding().held, held);
     }
 }
@@ -134,7 +134,7 @@ fn a_pop_that_fills_the_room_leaves_others_their_share() {
         calls
             .filter(|call| {
                 half.half.as_mut().unwrap().call_id = vec![*call; 16];
-                acknowledged(&hears(world, stream, Guarding::Capsule(half.encode_to_vec())))
+                acknowledged(&hears(world, stream, GuardKind::Capsule(half.encode_to_vec())))
                     == Some(7)
             })
             .count()
@@ -143,7 +143,7 @@ fn a_pop_that_fills_the_room_leaves_others_their_share() {
     assert_eq!(accepted(&mut world, &fra1, 50..100), 6);
     assert_eq!(accepted(&mut world, &iad1, 0..100), 12, "what is held can still change");
     let anew = stream("iad1", 901);
-    hears(&mut world, &anew, Guarding::Open(GuardOpen { epoch: 1 }));
-    hears(&mut world, &anew, Guarding::Synced(<_>::default()));
+    hears(&mut world, &anew, GuardKind::Open(GuardOpen { epoch: 1 }));
+    hears(&mut world, &anew, GuardKind::Synced(<_>::default()));
     assert_eq!(accepted(&mut world, &fra1, 50..100), 12, "room that is given back is free");
 }

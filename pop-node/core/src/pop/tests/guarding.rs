@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use prost::Message as _;
 use proto::call::call_message::Kind;
-use proto::call::guard_message::Kind as Guarding;
+use proto::call::guard_message::Kind as GuardKind;
 use proto::call::{
     CallMessage, CallRejoin, Capsule, DialogState, GuardMessage, GuardOpen, HalfName, Handover,
 };
@@ -12,7 +12,7 @@ use proto::time::{Duration, Instant};
 
 use super::script::act;
 use super::world::World;
-use crate::call::{Custody as _, Name, RestoredHalf, Side};
+use crate::call::{Name, RestoredHalf, Side, TakeoverHooks as _};
 use crate::resources::{CallStream, Initiator, PopCommand, Refusal, StreamEvent};
 
 /// Alice talks to Carol: a half at fra1, one at sin1.
@@ -45,7 +45,7 @@ fn stream(number: u64) -> CallStream {
 }
 
 /// sin1 hears a message about guarding from fra1. Returns what it answers.
-pub(super) fn hears(world: &mut World, stream: &CallStream, kind: Guarding) -> Vec<Guarding> {
+pub(super) fn hears(world: &mut World, stream: &CallStream, kind: GuardKind) -> Vec<GuardKind> {
     says(world, stream, Kind::Guard(GuardMessage { kind: Some(kind) }))
         .into_iter()
         .filter_map(|kind| match kind {
@@ -75,9 +75,9 @@ fn refused(world: &mut World, reason: Refusal) -> u64 {
     world.pop(&PopId::new("sin1").unwrap()).counters().refused(reason)
 }
 
-pub(super) fn acknowledged(said: &[Guarding]) -> Option<u64> {
+pub(super) fn acknowledged(said: &[GuardKind]) -> Option<u64> {
     said.iter().find_map(|kind| match kind {
-        Guarding::Ack(ack) => Some(ack.version),
+        GuardKind::Ack(ack) => Some(ack.version),
         _ => None,
     })
 }
@@ -101,8 +101,8 @@ fn damaged_and_oversized_capsules_are_refused_and_said_to_be() {
     let mut world = talking();
     let good = capsule(&world, "fra1");
     let s = stream(900);
-    hears(&mut world, &s, Guarding::Open(GuardOpen { epoch: 1 }));
-    let said = hears(&mut world, &s, Guarding::Capsule(good.encode_to_vec()));
+    hears(&mut world, &s, GuardKind::Open(GuardOpen { epoch: 1 }));
+    let said = hears(&mut world, &s, GuardKind::Capsule(good.encode_to_vec()));
     assert_eq!(acknowledged(&said), Some(7));
     let damaged = [
         Capsule { half: None, ..good.clone() },
@@ -115,13 +115,13 @@ fn damaged_and_oversized_capsules_are_refused_and_said_to_be() {
     ];
     let count = damaged.len() as u64;
     for capsule in damaged {
-        let said = hears(&mut world, &s, Guarding::Capsule(capsule.encode_to_vec()));
+        let said = hears(&mut world, &s, GuardKind::Capsule(capsule.encode_to_vec()));
         assert_eq!(acknowledged(&said), Some(0));
     }
     assert_eq!(refused(&mut world, Refusal::BadCapsule), count);
     let mut long = good.clone();
     long.dialog.as_mut().unwrap().route_set = vec![b"<sip:192.0.2.1;lr>".repeat(20); 20];
-    hears(&mut world, &s, Guarding::Capsule(long.encode_to_vec()));
+    hears(&mut world, &s, GuardKind::Capsule(long.encode_to_vec()));
     let refused =
         refused(&mut world, Refusal::CapsuleTooLong) + refused(&mut world, Refusal::BadCapsule);
     assert_eq!(refused, count + 1);
@@ -136,13 +136,13 @@ fn a_capsule_gives_way_to_a_newer_one_of_its_own_pop_only() {
     good.guardians = ["sin1", "iad1"].map(guardian).into();
     let told = |version, local_cseq| {
         let dialog = good.dialog.clone().map(|dialog| DialogState { local_cseq, ..dialog });
-        Guarding::Capsule(Capsule { version, dialog, ..good.clone() }.encode_to_vec())
+        GuardKind::Capsule(Capsule { version, dialog, ..good.clone() }.encode_to_vec())
     };
     let iad1 = CallStream { peer: PopId::new("iad1").unwrap(), ..stream(911) };
     let mut said = |stream: &CallStream, version, cseq| {
-        hears(&mut world, stream, Guarding::Open(GuardOpen { epoch: 1 }));
+        hears(&mut world, stream, GuardKind::Open(GuardOpen { epoch: 1 }));
         let said = hears(&mut world, stream, told(version, cseq));
-        hears(&mut world, stream, Guarding::Synced(proto::call::GuardSynced {}));
+        hears(&mut world, stream, GuardKind::Synced(proto::call::GuardSynced {}));
         acknowledged(&said)
     };
     assert_eq!(said(&stream(909), 7, 0), Some(7));
@@ -158,14 +158,14 @@ fn a_capsule_gives_way_to_a_newer_one_of_its_own_pop_only() {
 fn an_epoch_that_is_over_says_nothing_any_more() {
     let mut world = talking();
     let good = capsule(&world, "fra1");
-    let open = |epoch| Guarding::Open(GuardOpen { epoch });
+    let open = |epoch| GuardKind::Open(GuardOpen { epoch });
     // A newer registration comes, then a verdict.
     world.declare("fra1", |pop| pop.epoch = 2);
     hears(&mut world, &stream(901), open(1));
     assert_eq!(refused(&mut world, Refusal::StaleEpoch), 1);
     hears(&mut world, &stream(902), open(2));
     world.declare("fra1", |pop| pop.fenced = true);
-    let said = hears(&mut world, &stream(902), Guarding::Capsule(good.encode_to_vec()));
+    let said = hears(&mut world, &stream(902), GuardKind::Capsule(good.encode_to_vec()));
     assert_eq!(said, []);
     assert_eq!(refused(&mut world, Refusal::StaleEpoch), 2);
     // Nor does it get a call back.
@@ -206,10 +206,13 @@ fn a_restarted_pop_ends_no_call_of_the_process_before_it() {
 fn a_handover_of_what_is_not_here_is_refused() {
     let mut world = talking();
     let s = stream(904);
-    hears(&mut world, &s, Guarding::Open(GuardOpen { epoch: 1 }));
+    hears(&mut world, &s, GuardKind::Open(GuardOpen { epoch: 1 }));
     let half = Some(HalfName { call_id: vec![9; 16], egress: false });
-    let said = hears(&mut world, &s, Guarding::Handover(Handover { half, within_ms: 0 }));
-    assert!(matches!(said.as_slice(), [Guarding::Taken(taken)] if taken.status == 404), "{said:?}");
+    let said = hears(&mut world, &s, GuardKind::Handover(Handover { half, within_ms: 0 }));
+    assert!(
+        matches!(said.as_slice(), [GuardKind::Taken(taken)] if taken.status == 404),
+        "{said:?}"
+    );
 }
 
 /// A peer that follows at once would be here before the other half of its call is asked for.
@@ -222,7 +225,7 @@ fn both_halves_of_a_call_come_when_one_is_asked_for() {
     let bob = names.into_iter().find(|name| name.side == Side::Egress).unwrap();
     let s = world.pop(&sin1).guard.incoming_of(&fra1).unwrap();
     let handover =
-        |name: Name| Guarding::Handover(Handover { half: Some(name.write()), within_ms: 0 });
+        |name: Name| GuardKind::Handover(Handover { half: Some(name.write()), within_ms: 0 });
     hears(&mut world, &s, handover(bob));
     assert_eq!(world.pops[&sin1].calls.values().count(), 2);
     // And when it is, nothing new happens.
@@ -242,7 +245,7 @@ fn a_half_whose_other_one_is_on_its_way_is_not_said_to_be_here() {
     let names = world.pops[&fra1].calls.values().map(|call| Name::of(&call.half));
     let alice = names.into_iter().find(|name| name.side == Side::Ingress).unwrap();
     let s = world.pop(&sin1).guard.incoming_of(&fra1).unwrap();
-    let again = Guarding::Handover(Handover { half: Some(alice.write()), within_ms: 0 });
+    let again = GuardKind::Handover(Handover { half: Some(alice.write()), within_ms: 0 });
     assert_eq!(hears(&mut world, &s, again), []);
 }
 
@@ -276,8 +279,8 @@ fn an_heir_leaves_a_half_to_whoever_guards_both() {
         half.guardians = [("sin1", 1), ("iad1", 1), third].map(guardian).into();
         let s = stream(906);
         let sin1 = PopId::new("sin1").unwrap();
-        hears(&mut world, &s, Guarding::Open(GuardOpen { epoch: 1 }));
-        hears(&mut world, &s, Guarding::Capsule(half.encode_to_vec()));
+        hears(&mut world, &s, GuardKind::Open(GuardOpen { epoch: 1 }));
+        hears(&mut world, &s, GuardKind::Capsule(half.encode_to_vec()));
         act(&mut world, &["dies", "iad1"]).unwrap();
         // Another process of fra1 is there, and would be the third guardian.
         act(&mut world, &["returns", "fra1"]).unwrap();
@@ -315,9 +318,9 @@ fn what_is_not_said_again_is_over() {
     let name = Name::read(good.half.as_ref()).unwrap();
     let sin1 = PopId::new("sin1").unwrap();
     let s = stream(905);
-    hears(&mut world, &s, Guarding::Open(GuardOpen { epoch: 1 }));
+    hears(&mut world, &s, GuardKind::Open(GuardOpen { epoch: 1 }));
     assert!(world.pop(&sin1).guard.holds(name), "kept until all is said");
-    hears(&mut world, &s, Guarding::Synced(proto::call::GuardSynced {}));
+    hears(&mut world, &s, GuardKind::Synced(proto::call::GuardSynced {}));
     assert!(!world.pop(&sin1).guard.holds(name));
 }
 
@@ -427,8 +430,8 @@ proptest! {
         // What can be read can be taken over, whatever comes of it.
         let mut world = talking();
         let stream = stream(99);
-        hears(&mut world, &stream, Guarding::Open(GuardOpen { epoch: 1 }));
-        hears(&mut world, &stream, Guarding::Capsule(bytes));
+        hears(&mut world, &stream, GuardKind::Open(GuardOpen { epoch: 1 }));
+        hears(&mut world, &stream, GuardKind::Capsule(bytes));
         act(&mut world, &["dies", "fra1"]).unwrap();
         act(&mut world, &["lost", "fra1"]).unwrap();
         world.wait(Duration::from_secs(100));

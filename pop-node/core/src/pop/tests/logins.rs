@@ -6,14 +6,14 @@ use proto::time::Instant;
 
 use super::world::config;
 use crate::abuse_patterns::logins::{Answer, Login, patterns};
-use crate::resources::{Applicant, Refusal, Resources};
+use crate::resources::{AuthRequest, Refusal, Resources};
 
 fn play(resources: &mut Resources, login: &Login, transport: Transport) -> Result<(), Refusal> {
     let flow = Flow::new(transport, resources.config.sip[0].1, (login.source, 5060).into());
     let password =
         |user: &str| (user.len() == 3 && user.starts_with('1')).then(|| "right".to_owned());
     let mut send = |request: &Request| {
-        let applicant = Applicant {
+        let auth_request = AuthRequest {
             flow: &flow,
             request,
             realm: "",
@@ -22,7 +22,7 @@ fn play(resources: &mut Resources, login: &Login, transport: Transport) -> Resul
             named: Some(&login.user),
             is_emergency: false,
         };
-        resources.log_in(&applicant, &password, Instant::from_millis(login.at_ms))
+        resources.log_in(&auth_request, &password, Instant::from_millis(login.at_ms))
     };
     let request = Request::new(Method::Register, Uri::sip(None, flow.local));
     let (challenge, refusal) = send(&request).unwrap_err();
@@ -41,7 +41,8 @@ fn failures(seed: u64, transport: Transport) -> Vec<&'static str> {
     let mut failures = Vec::new();
     for pattern in patterns(seed) {
         let mut resources = Resources::new(config("fra1", "127.0.1.1", 1), Instant::ZERO);
-        let (mut heard, mut wronged) = (0, 0);
+        let mut heard = 0;
+        let mut wronged = 0;
         for login in &pattern.logins {
             let outcome = play(&mut resources, login, transport);
             heard += usize::from(outcome != Err(Refusal::Banned));

@@ -1,7 +1,7 @@
 //! Peers that answer nothing to their POP, and whom another one may reach.
 
 use proto::call::Handover;
-use proto::call::guard_message::Kind as Guarding;
+use proto::call::guard_message::Kind as GuardKind;
 use proto::id::PopId;
 use proto::time::Duration;
 
@@ -46,9 +46,12 @@ fn a_half_that_would_come_too_late_is_not_taken() {
         world.pop(&sin1).takeover().pace(&kept, now);
     }
     let s = world.pop(&sin1).guard.incoming_of(&fra1).unwrap();
-    let asked = |within_ms| Guarding::Handover(Handover { half: half.clone(), within_ms });
+    let asked = |within_ms| GuardKind::Handover(Handover { half: half.clone(), within_ms });
     let said = hears(&mut world, &s, asked(8_000));
-    assert!(matches!(said.as_slice(), [Guarding::Taken(taken)] if taken.status == 404), "{said:?}");
+    assert!(
+        matches!(said.as_slice(), [GuardKind::Taken(taken)] if taken.status == 404),
+        "{said:?}"
+    );
     assert_eq!(hears(&mut world, &s, asked(0)), []);
     assert_eq!(world.pops[&sin1].calls.values().count(), 2);
 }

@@ -2,7 +2,7 @@
 
 use pop_media::media::MediaCommand;
 use proto::call::call_message::Kind;
-use proto::call::program_message::Kind as Word;
+use proto::call::program_message::Kind as ProgramKind;
 use proto::call::{CallMessage, CallTap, ProgramMessage, TapReady};
 use proto::control::{self, Resource, resource};
 use proto::id::{CallId, LegId, Revision};
@@ -46,7 +46,7 @@ fn order(pop: &mut Pop, orders: &[CallTap], ages_ms: &[u64], ms: u64) -> String 
 }
 
 fn answer(pop: &mut Pop, stream: CallStream, ms: u64) {
-    let ready = ProgramMessage { kind: Some(Word::TapReady(TapReady { stream: 7 })) };
+    let ready = ProgramMessage { kind: Some(ProgramKind::TapReady(TapReady { stream: 7 })) };
     let message = CallMessage { kind: Some(Kind::Program(Box::new(ready))) };
     pop.handle_call_stream(stream, StreamEvent::Message(message), at(ms));
 }
@@ -62,9 +62,11 @@ fn said(pop: &mut Pop, ms: u64) -> String {
                 let word = match message.kind.unwrap() {
                     Kind::Bye(_) => "bye".to_owned(),
                     Kind::Program(message) => match message.kind.unwrap() {
-                        Word::TapOpen(open) => format!("open {}", open.age_ms),
-                        Word::TapState(state) if state.paused => format!("paused {}", state.age_ms),
-                        Word::TapState(state) => format!("running {}", state.age_ms),
+                        ProgramKind::TapOpen(open) => format!("open {}", open.age_ms),
+                        ProgramKind::TapState(state) if state.paused => {
+                            format!("paused {}", state.age_ms)
+                        }
+                        ProgramKind::TapState(state) => format!("running {}", state.age_ms),
                         other => panic!("{other:?}"),
                     },
                     other => panic!("{other:?}"),

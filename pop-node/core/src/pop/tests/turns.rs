@@ -1,7 +1,7 @@
 //! Halves whose carriers have many others to answer first: nothing else may run out meanwhile.
 
 use proto::call::Handover;
-use proto::call::guard_message::Kind as Guarding;
+use proto::call::guard_message::Kind as GuardKind;
 use proto::e164::E164;
 use proto::id::{PopId, TrunkId};
 use proto::time::Duration;
@@ -72,8 +72,11 @@ fn a_drained_pop_keeps_a_half_that_would_wait_for_long() {
     let half = capsule(&world, "fra1").half;
     behind(&mut world, 151);
     let stream = world.pop(&pop("sin1")).guard.incoming_of(&pop("fra1")).unwrap();
-    let said = hears(&mut world, &stream, Guarding::Handover(Handover { half, within_ms: 0 }));
-    assert!(matches!(said.as_slice(), [Guarding::Taken(taken)] if taken.status == 404), "{said:?}");
+    let said = hears(&mut world, &stream, GuardKind::Handover(Handover { half, within_ms: 0 }));
+    assert!(
+        matches!(said.as_slice(), [GuardKind::Taken(taken)] if taken.status == 404),
+        "{said:?}"
+    );
 }
 
 /// sin1 should have taken Alice, and may have waited with it until it was lost itself.

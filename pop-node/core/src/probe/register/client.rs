@@ -18,7 +18,7 @@ use proto::profile::failover::first_response_time;
 use proto::profile::register::Account;
 use proto::time::{Duration, Instant};
 
-use super::messages::{self, Ask};
+use super::messages::{self, RegisterAction};
 use super::{PACE, Registration, RegistrationState};
 use crate::call::failover;
 use crate::resources::{Notice, Resources};
@@ -27,12 +27,12 @@ use crate::route::registrant;
 const ADDRESSES_MAX: usize = 16;
 /// One round removes at most so many bindings.
 const REMOVALS_MAX: usize = 4;
-/// A look-up has so long, and so has a registrar after which there is no other.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// The time allowed for a lookup, and for the last registrar to respond.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A binding is refreshed so long before its end, or after half of its time if that is later.
 const MARGIN: Duration = Duration::from_secs(60);
 /// A registrar that closes each connection is not asked more often than this.
-const DOUBT_INTERVAL: Duration = Duration::from_secs(30);
+const EARLY_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// The pause after a failure doubles four times.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 /// Carriers lock accounts that repeat a wrong password quickly.
@@ -48,7 +48,7 @@ pub(super) enum Awaited {
 /// A REGISTER that waits for its response.
 #[derive(Debug)]
 struct Exchange {
-    ask: Ask,
+    action: RegisterAction,
     request: Request,
     flow: Flow,
     contact: Uri,
@@ -187,16 +187,16 @@ impl Client {
         resources.registrars.set(&self.id, Vec::new());
         if let Some(Binding { flow, contact, .. }) = self.binding.take().filter(|_| !has_successor)
         {
-            self.ask(Ask::Remove(Box::new(contact)), flow, resources, now);
+            self.send_register(RegisterAction::Remove(Box::new(contact)), flow, resources, now);
         }
     }
 
-    pub(super) fn doubt(&mut self, registrar: SocketAddr, now: Instant) {
+    pub(super) fn refresh_early(&mut self, registrar: SocketAddr, now: Instant) {
         let is_there = self.binding.as_ref().is_some_and(|bound| bound.flow.remote == registrar);
         let at = self.next_doubt.max(now);
         if is_there && self.failures == 0 && self.awaited().is_none() && Some(at) < self.due {
             self.due = Some(at);
-            self.next_doubt = at + DOUBT_INTERVAL;
+            self.next_doubt = at + EARLY_REFRESH_INTERVAL;
         }
     }
 
@@ -220,7 +220,7 @@ impl Client {
             return self.try_addresses(&[SocketAddr::new(ip, port)], resources, now);
         }
         self.round.query = Some(resources.look_up(self.trunk.host.clone(), port, transport));
-        self.due = Some(now + TIMEOUT);
+        self.due = Some(now + RESPONSE_TIMEOUT);
     }
 
     /// Goes on with what the look-up found, or else with the addresses of the round before.
@@ -249,20 +249,31 @@ impl Client {
             if let Some(flow) = resources.flow_to(&self.id, Transport::of(&self.trunk), address) {
                 self.round =
                     Round { untried: std::mem::take(&mut self.round.untried), ..Round::default() };
-                return self.ask(Ask::Bind(self.expires_seconds), flow, resources, now);
+                return self.send_register(
+                    RegisterAction::Bind(self.expires_seconds),
+                    flow,
+                    resources,
+                    now,
+                );
             }
         }
         self.fail(why, self.back_off(FIRST_PAUSE), resources, now);
     }
 
-    fn ask(&mut self, ask: Ask, flow: Flow, resources: &mut Resources, now: Instant) {
+    fn send_register(
+        &mut self,
+        action: RegisterAction,
+        flow: Flow,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
         let Some(account) = Account::of(&self.trunk) else {
             return self.end_round(None, resources, now);
         };
         let contact = messages::contact(&self.id, account, &flow, resources);
-        let mut request = messages::write(&ask, account, &contact, &flow, resources);
+        let mut request = messages::write(&action, account, &contact, &flow, resources);
         request.headers.push(HeaderName::CallId, self.call_id.clone());
-        self.send(Exchange { ask, request, flow, contact, challenges: 0 }, resources, now);
+        self.send(Exchange { action, request, flow, contact, challenges: 0 }, resources, now);
     }
 
     fn send(&mut self, mut exchange: Exchange, resources: &mut Resources, now: Instant) {
@@ -273,18 +284,19 @@ impl Client {
             Ok(tx) => tx,
             Err(full) => return self.fail(full.to_string(), FIRST_PAUSE, resources, now),
         };
-        resources.peers.meet(exchange.flow.remote.ip());
+        resources.peers.add(exchange.flow.remote.ip());
         let brief = first_response_time(failover::options(Some(&self.trunk)))
             .unwrap_or(resources.config.timing.first_response);
-        self.due =
-            Some(now + if self.round.untried.is_empty() { TIMEOUT.max(brief) } else { brief });
+        self.due = Some(
+            now + if self.round.untried.is_empty() { RESPONSE_TIMEOUT.max(brief) } else { brief },
+        );
         self.round.sent = Some((tx, Box::new(exchange)));
     }
 
     fn take_exchange(&mut self, resources: &mut Resources, now: Instant) -> Option<Exchange> {
         let (tx, exchange) = self.round.sent.take()?;
         resources.endpoint.forget(tx);
-        resources.peers.part(exchange.flow.remote.ip(), now);
+        resources.peers.release(exchange.flow.remote.ip(), now);
         Some(*exchange)
     }
 
@@ -314,17 +326,20 @@ impl Client {
             let challenges = exchange.challenges + 1;
             return self.send(Exchange { request, challenges, ..exchange }, resources, now);
         }
-        let Exchange { ask, flow, contact, .. } = exchange;
+        let Exchange { action, flow, contact, .. } = exchange;
         let mut stale = messages::left_by_others(response, &contact);
         stale.truncate(if self.round.stale.is_none() { REMOVALS_MAX } else { 0 });
-        match ask {
-            Ask::Remove(_) if self.is_retired => return self.end_round(None, resources, now),
-            Ask::Remove(_) => return self.remove_next(flow, resources, now),
-            Ask::Bind(_) if !response.is_success() => {
+        match action {
+            RegisterAction::Remove(_) if self.is_retired => {
+                return self.end_round(None, resources, now);
+            }
+            RegisterAction::Remove(_) => return self.remove_next(flow, resources, now),
+            RegisterAction::Bind(_) if !response.is_success() => {
                 return self.handle_refusal(response, flow, resources, now);
             }
-            Ask::Bind(asked) => {
-                let time = Duration::from_secs(messages::granted(response, &contact, asked).into());
+            RegisterAction::Bind(requested) => {
+                let time =
+                    Duration::from_secs(messages::granted(response, &contact, requested).into());
                 if time.is_zero() {
                     self.binding = None;
                     return self.try_next(
@@ -339,7 +354,7 @@ impl Client {
                     return self.end_round(Some(refresh), resources, now);
                 }
             }
-            Ask::List => {}
+            RegisterAction::List => {}
         }
         let refusal = self.round.refusal.take().filter(|_| stale.is_empty());
         self.round.stale = Some(stale);
@@ -368,7 +383,12 @@ impl Client {
 
     fn remove_next(&mut self, flow: Flow, resources: &mut Resources, now: Instant) {
         let stale = self.round.stale.as_mut().and_then(Vec::pop).map(Box::new);
-        self.ask(stale.map_or(Ask::Bind(self.expires_seconds), Ask::Remove), flow, resources, now);
+        self.send_register(
+            stale.map_or(RegisterAction::Bind(self.expires_seconds), RegisterAction::Remove),
+            flow,
+            resources,
+            now,
+        );
     }
 
     fn handle_refusal(
@@ -382,14 +402,14 @@ impl Client {
         if let Some(least) = least.filter(|_| !self.round.has_lengthened) {
             self.expires_seconds = least;
             self.round.has_lengthened = true;
-            return self.ask(Ask::Bind(least), flow, resources, now);
+            return self.send_register(RegisterAction::Bind(least), flow, resources, now);
         }
         let status = response.status;
         // Asterisk says 403 when an account has too many bindings, and Kamailio 503.
         if matches!(status, 403 | 503) && self.round.stale.is_none() && self.trunk.pop_ids.len() > 1
         {
             self.round.refusal = Some(response.clone());
-            return self.ask(Ask::List, flow, resources, now);
+            return self.send_register(RegisterAction::List, flow, resources, now);
         }
         let fix = match status {
             401 | 407 => ": check --outbound-auth",
@@ -402,8 +422,8 @@ impl Client {
             return self.try_next(why, resources, now);
         }
         let pause = self.back_off(if is_passing { FIRST_PAUSE } else { FIRST_PAUSE_IF_REFUSED });
-        let asked = response.headers.retry_after().unwrap_or(0).min(RETRY_AFTER_MAX);
-        self.fail(why, pause.max(Duration::from_secs(asked.into())), resources, now);
+        let requested = response.headers.retry_after().unwrap_or(0).min(RETRY_AFTER_MAX);
+        self.fail(why, pause.max(Duration::from_secs(requested.into())), resources, now);
     }
 
     fn note_bound(&mut self, binding: Binding, resources: &mut Resources) {

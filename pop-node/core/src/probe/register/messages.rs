@@ -11,7 +11,7 @@ use crate::resources::registrars::{LINE, line_mark, mark_of};
 
 /// The operation that one REGISTER requests.
 #[derive(Debug, Clone)]
-pub(super) enum Ask {
+pub(super) enum RegisterAction {
     /// It makes or refreshes our binding for so many seconds.
     Bind(u32),
     /// It only fetches the bindings (RFC 3261 §10.2.3).
@@ -35,7 +35,7 @@ pub(super) fn contact(
 
 /// Returns a request that lacks Call-ID and CSeq.
 pub(super) fn write(
-    ask: &Ask,
+    action: &RegisterAction,
     account: Account<'_>,
     contact: &Uri,
     flow: &Flow,
@@ -54,10 +54,10 @@ pub(super) fn write(
     let address = NameAddr::new(at_domain(Some(account.user)));
     headers.push(HeaderName::From, &address.clone().with_tag(resources.endpoint.new_token()));
     headers.push(HeaderName::To, &address);
-    let binding = match ask {
-        Ask::Bind(seconds) => Some((contact, *seconds)),
-        Ask::Remove(contact) => Some((&**contact, 0)),
-        Ask::List => None,
+    let binding = match action {
+        RegisterAction::Bind(seconds) => Some((contact, *seconds)),
+        RegisterAction::Remove(contact) => Some((&**contact, 0)),
+        RegisterAction::List => None,
     };
     if let Some((contact, seconds)) = binding {
         headers.push(HeaderName::Contact, &NameAddr::new(contact.clone()));
@@ -69,7 +69,7 @@ pub(super) fn write(
 
 /// Returns for how many seconds our binding was made (RFC 3261 §10.2.4). A registrar may have rewritten
 /// its address, or dropped its parameters.
-pub(super) fn granted(response: &Response, ours: &Uri, asked: u32) -> u32 {
+pub(super) fn granted(response: &Response, ours: &Uri, requested: u32) -> u32 {
     let is_ours = |listed: &Uri| match listed.params.get(LINE) {
         Some(line) => ours.params.get(LINE) == Some(line),
         None => listed.host == ours.host && listed.user == ours.user,
@@ -77,7 +77,7 @@ pub(super) fn granted(response: &Response, ours: &Uri, asked: u32) -> u32 {
     let contacts = response.headers.contacts();
     let listed = contacts.iter().filter(|contact| is_ours(&contact.uri));
     let seconds = listed.filter_map(|contact| contact.params.get("expires")?.parse::<u32>().ok());
-    seconds.max().or(response.headers.expires()).unwrap_or(asked).min(EXPIRES_MAX)
+    seconds.max().or(response.headers.expires()).unwrap_or(requested).min(EXPIRES_MAX)
 }
 
 /// Returns the bindings that other POPs made for this trunk. Those of other devices are none of ours.

@@ -1,10 +1,10 @@
 //! Registration of trunks at their carriers (RFC 3261 §10.2).
 //!
-//! The view says which POP registers (`route::registrant`), so POPs exchange no word about it. One that is
-//! relieved only stops refreshing. Its successor removes its binding after it has made its own, so that
-//! the carrier always has somebody to call.
+//! The view determines which POP registers (`route::registrant`), so POPs need not coordinate. A POP that is
+//! replaced just stops refreshing. Its successor removes the old binding after making its own, so the carrier
+//! always has a contact.
 //!
-//! Deliberately absent: Service-Route, redirection, and relieving a POP that lives but is refused.
+//! Deliberately absent: Service-Route, redirection, and replacing a POP that is up but is refused.
 
 mod client;
 mod messages;
@@ -24,7 +24,7 @@ use crate::resources::{Resolved, Resources};
 /// Trunks that come to this POP together begin so far apart.
 const PACE: Duration = Duration::from_millis(2);
 /// The binding of an account that was changed has so long to go, before one is made that may look the same.
-const SUCCESSION: Duration = Duration::from_secs(2);
+const UNBIND_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RegistrationState {
@@ -98,7 +98,7 @@ impl Registrations {
         });
         let new: Vec<TrunkId> = new.map(|(id, _)| id.clone()).collect();
         if self.clients.len() > self.current.len() {
-            start += SUCCESSION;
+            start += UNBIND_TIMEOUT;
         }
         for id in new {
             let key = resources.ids.number();
@@ -152,14 +152,14 @@ impl Registrations {
         now: Instant,
     ) {
         for trunk in resources.registrars.trunks_at(flow.remote.ip()).into_iter().flatten() {
-            self.doubt(trunk, flow.remote, now);
+            self.refresh_early(trunk, flow.remote, now);
         }
     }
 
     /// Refreshes early if the binding is at this registrar.
-    pub(crate) fn doubt(&mut self, trunk: &TrunkId, registrar: SocketAddr, now: Instant) {
+    pub(crate) fn refresh_early(&mut self, trunk: &TrunkId, registrar: SocketAddr, now: Instant) {
         if let Some(key) = self.current.get(trunk).copied() {
-            self.change(key, &mut |client| client.doubt(registrar, now));
+            self.change(key, &mut |client| client.refresh_early(registrar, now));
         }
     }
 

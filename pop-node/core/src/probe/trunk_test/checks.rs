@@ -1,6 +1,6 @@
-//! What a test call shows beside its verdict: DNS, TLS, OPTIONS, codecs and NAT, each in words.
+//! The checks that a test call reports besides its verdict: DNS, TLS, OPTIONS, codecs and NAT.
 //!
-//! A topic of which the call saw nothing has no check.
+//! A topic that the call did not exercise has no check.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -44,7 +44,7 @@ pub struct Check {
 
 /// Observations that only the checks need.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Seen {
+pub(super) struct Observations {
     /// What the host's name resolved to.
     pub(super) addresses: Vec<SocketAddr>,
     /// An outcome is `None` while its ping is under way.
@@ -60,7 +60,7 @@ pub(super) struct Seen {
     has_keys: bool,
 }
 
-impl Seen {
+impl Observations {
     pub(super) fn note_input(&mut self, input: &Input) {
         match input {
             // Later names are those of media.
@@ -141,8 +141,8 @@ impl TestReport {
 
     fn check_tls(&self) -> Option<Finding> {
         Some(match self.handshake.clone()? {
-            Ok(words) => (Grade::Ok, words),
-            Err(words) => (Grade::Failed, words),
+            Ok(text) => (Grade::Ok, text),
+            Err(text) => (Grade::Failed, text),
         })
     }
 
@@ -162,7 +162,8 @@ impl TestReport {
     fn check_codecs(&self) -> Option<Finding> {
         let names =
             |codecs: &[Codec]| codecs.iter().map(|c| c.name()).collect::<Vec<_>>().join(", ");
-        let (offered, taken) = (names(&super::offered(&self.order.trunk)), names(&self.seen.taken));
+        let offered = names(&super::offered(&self.order.trunk));
+        let taken = names(&self.seen.taken);
         if self.verdict() == TestVerdict::NoCommonMedia {
             return Some((Grade::Failed, format!("our offer of {offered} led to no agreement")));
         }
@@ -179,9 +180,12 @@ impl TestReport {
     fn check_own_address(&self) -> Option<Finding> {
         self.response.as_ref()?;
         Some(match (self.seen.sent_by, self.seen.received) {
-            (Some(told), Some(seen)) if told != seen.to_canonical() => {
+            (Some(advertised), Some(seen)) if advertised != seen.to_canonical() => {
                 let fix = format!("set advertise = \"{seen}\" in [sip] and [media] of that POP");
-                (Grade::Warning, format!("the POP says {told}, but the peer sees {seen}: {fix}"))
+                (
+                    Grade::Warning,
+                    format!("the POP says {advertised}, but the peer sees {seen}: {fix}"),
+                )
             }
             (_, Some(seen)) => (Grade::Ok, format!("the peer sees the POP at {seen}")),
             (_, None) => (Grade::Ok, "the peer tells of no other address than the POP says".into()),

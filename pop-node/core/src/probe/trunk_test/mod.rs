@@ -1,7 +1,7 @@
 //! Test calls: an operator asks whether a trunk works.
 //!
 //! The call is an ordinary egress half, so it resolves, authenticates, negotiates and writes its
-//! record as any other. A [`Test`] stands where the ingress half would: it gets that half's mail,
+//! record as any other. A [`Test`] stands where the ingress half would: it gets that half's messages,
 //! has the media plane play and listen, and hangs up.
 //!
 //! Guardians are deliberately absent. A test call ends with its POP.
@@ -34,11 +34,11 @@ use crate::resources::{Begin, CallKey, EndCause, Link, Refusal, Resources};
 const RING: Duration = Duration::from_secs(30);
 /// A test call lasts so long once it is answered.
 const TALK: Duration = Duration::from_secs(5);
-/// The media plane has told what it heard within this.
-const LAST_WORDS: Duration = Duration::from_secs(10);
-/// Calls cost money: a POP places so many within [`KEPT`], and remembers them as long.
+/// The time allowed for the media plane's final report.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Calls cost money: a POP places so many within [`RETENTION`], and remembers them as long.
 const TESTS_MAX: usize = 20;
-const KEPT: Duration = Duration::from_secs(600);
+const RETENTION: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Clone)]
 pub struct TestOrder {
@@ -83,7 +83,7 @@ enum Stage {
 #[derive(Debug)]
 struct Test {
     id: String,
-    /// The egress half sends its mail here.
+    /// The egress half sends its messages here.
     key: CallKey,
     egress: CallKey,
     leg: LegId,
@@ -106,7 +106,7 @@ impl Prober<'_> {
         now: Instant,
     ) -> Result<TestState, TestRefusal> {
         let tests = &mut self.tests.0;
-        tests.retain(|test| test.stage.is_some() || now.since(test.began) < KEPT);
+        tests.retain(|test| test.stage.is_some() || now.since(test.began) < RETENTION);
         let of_trunk = || tests.iter().filter(|t| t.report.order.trunk.trunk_id == trunk.as_str());
         if let Some(test) = of_trunk().find(|test| test.id == id) {
             return Ok(match test.stage {
@@ -136,12 +136,12 @@ impl Prober<'_> {
     pub(crate) fn deliver_to_test(&mut self, call: &mut Call, input: Input, now: Instant) {
         let resources = &mut *self.resources;
         let Some(test) = self.tests.running(|test| test.egress == call.half.key) else {
-            return call.handle(input, resources, self.custody, now);
+            return call.handle(input, resources, self.hooks, now);
         };
         if matches!(test.stage, Some((Stage::Ringing, _))) {
             test.report.note_input(&input);
         }
-        call.handle(input, resources, self.custody, now);
+        call.handle(input, resources, self.hooks, now);
         let report = &mut test.report;
         let key = test.key;
         let trunk = &call.half.leg.trunk;
@@ -183,7 +183,7 @@ impl Prober<'_> {
         if let Some(mut call) = Call::egress(begin, resources, now) {
             call.half.is_test = true;
             test.report.call_id = Some(call_id);
-            self.calls.keep(Box::new(call), resources, self.custody);
+            self.calls.keep(Box::new(call), resources, self.hooks);
         }
         self.tests.0.push(test);
     }
@@ -222,8 +222,8 @@ impl Tests {
         }
     }
 
-    /// Handles mail for a half that is none of the calls.
-    pub(crate) fn mail(
+    /// Handles a local message that is addressed to a test rather than a call.
+    pub(crate) fn handle_local_message(
         &mut self,
         key: CallKey,
         kind: Kind,
@@ -248,7 +248,7 @@ impl Tests {
             Kind::Bye(bye) => {
                 test.report.hung_up = true;
                 test.report.hindrance = (bye.status != 0).then_some(bye.reason);
-                test.stage = Some((Stage::Closing, now + LAST_WORDS));
+                test.stage = Some((Stage::Closing, now + REPORT_TIMEOUT));
             }
             // Carriers often settle on one codec by a re-INVITE: whatever they want is fine.
             Kind::Update(update) => {
@@ -293,7 +293,7 @@ impl Tests {
                 Stage::Ringing => resources.send(&egress, Kind::Cancel(CallCancel::default())),
                 Stage::Talking => {
                     resources.send(&egress, Kind::Bye(CallBye::default()));
-                    test.stage = Some((Stage::Closing, now + LAST_WORDS));
+                    test.stage = Some((Stage::Closing, now + REPORT_TIMEOUT));
                 }
                 Stage::Closing => {}
             }

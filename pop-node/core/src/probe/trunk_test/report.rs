@@ -7,7 +7,7 @@ use proto::id::{CallId, PopId};
 use proto::time::Duration;
 
 use super::TestOrder;
-use super::checks::Seen;
+use super::checks::Observations;
 use crate::call::{Input, Leg, MediaInput, SipInput};
 use crate::resources::ResolveError;
 
@@ -16,7 +16,7 @@ const SOUND_MIN: Duration = Duration::from_millis(100);
 /// With more packets lost, people complain.
 const LOST_PERCENT_MAX: u64 = 5;
 /// A carrier's own words are cut to this length.
-const WORDS_MAX: usize = 200;
+const REASON_TEXT_MAX: usize = 200;
 
 #[derive(Debug, Clone)]
 pub struct TestReport {
@@ -48,7 +48,7 @@ pub struct TestReport {
     pub quality: Option<Box<QualityReport>>,
     /// A description of the TLS handshake: what was negotiated, or the problem and its fix.
     pub handshake: Option<Result<String, String>>,
-    pub(super) seen: Seen,
+    pub(super) seen: Observations,
 }
 
 /// Whether a trunk works, or the first thing that is wrong with it.
@@ -120,7 +120,7 @@ impl TestReport {
             heard: None,
             quality: None,
             handshake: None,
-            seen: Seen::default(),
+            seen: Observations::default(),
         }
     }
 
@@ -141,7 +141,7 @@ impl TestReport {
                 if response.method() == Some(Method::Invite) =>
             {
                 self.challenged |= matches!(response.status, 401 | 407);
-                self.response = Some((response.status, words(response)));
+                self.response = Some((response.status, reason_text(response)));
             }
 
             _ => {}
@@ -196,10 +196,10 @@ impl TestReport {
 }
 
 /// Returns the reason phrase, Reason and Warning, without what could steer the operator's terminal.
-fn words(response: &Response) -> String {
+fn reason_text(response: &Response) -> String {
     let more = [HeaderName::Reason, HeaderName::Warning];
     let more = more.iter().filter_map(|name| response.headers.get(name));
     let parts = std::iter::once(&response.reason).chain(more);
     let parts: Vec<_> = parts.map(|part| String::from_utf8_lossy(part)).collect();
-    parts.join("; ").chars().filter(|c| !c.is_control()).take(WORDS_MAX).collect()
+    parts.join("; ").chars().filter(|c| !c.is_control()).take(REASON_TEXT_MAX).collect()
 }

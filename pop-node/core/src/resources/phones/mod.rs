@@ -1,7 +1,7 @@
-//! How a request reaches the devices of an account. The room `registrar` keeps this up to date.
+//! The flows by which requests reach an account's devices. `registrar` keeps them up to date.
 
 mod relay;
-mod strangers;
+mod response_limiter;
 mod table;
 
 use std::cmp::Reverse;
@@ -13,7 +13,7 @@ use proto::control::{MediaEncryption, Trunk};
 use proto::id::{Epoch, PopId, TrunkId};
 use proto::profile::phone;
 use proto::time::{Duration, Instant, earlier};
-pub(crate) use relay::{NO_WAY, POP_PARAM, is_relayed};
+pub(crate) use relay::{NO_FLOW, POP_PARAM, is_relayed};
 pub(crate) use table::{Account, Binding, Holder, Origin};
 
 use super::{PopCommand, Resources, is_lost};
@@ -27,7 +27,7 @@ pub(crate) const FOR_HOLDER: &str = "alive.";
 pub(crate) struct Phones {
     pub(crate) table: table::Table,
     pub(crate) relay: relay::Relay,
-    pub(crate) strangers: strangers::Strangers,
+    pub(crate) response_limiter: response_limiter::ResponseLimiter,
     /// The halves of these accounts are to look at their ways again.
     pub(crate) changed: BTreeSet<TrunkId>,
     /// All accounts are looked at then, because POPs, links or trunks have changed.
@@ -48,7 +48,7 @@ impl Phones {
 
 /// One flow to a device.
 #[derive(Debug, Clone)]
-pub(crate) struct Reach {
+pub(crate) struct DeviceFlow {
     pub(crate) account: TrunkId,
     pub(crate) device: u64,
     pub(crate) token: u64,
@@ -59,7 +59,7 @@ pub(crate) struct Reach {
     pub(crate) path: Vec<NameAddr>,
 }
 
-impl Reach {
+impl DeviceFlow {
     /// Sets Request-URI and Route (RFC 3327 §5.4). With `keeps_user` the user of the Request-URI stays.
     pub(crate) fn address(&self, request: &mut Request, keeps_user: bool) {
         let user = if keeps_user { request.uri.user.take() } else { self.target.user.clone() };
@@ -117,11 +117,11 @@ impl Resources {
     }
 
     /// Returns all ways to the devices of an account: the newest first, and adopted ones last.
-    pub(crate) fn ways_to(&self, name: &TrunkId) -> Vec<Reach> {
+    pub(crate) fn flows_to(&self, name: &TrunkId) -> Vec<DeviceFlow> {
         let known = self.phones.table.bindings(name).iter();
         let mut usable: Vec<&Binding> = known.filter(|binding| self.is_usable(binding)).collect();
         usable.sort_by_key(|binding| (binding.origin.is_some(), Reverse(binding.renewed)));
-        let reach = |binding: &Binding| Reach {
+        let reach = |binding: &Binding| DeviceFlow {
             account: name.clone(),
             device: binding.device,
             token: binding.token,
@@ -134,8 +134,8 @@ impl Resources {
     }
 
     /// Returns the best way to each device of an account.
-    pub(crate) fn devices_of(&self, name: &TrunkId) -> Vec<Reach> {
-        let mut ways = self.ways_to(name);
+    pub(crate) fn devices_of(&self, name: &TrunkId) -> Vec<DeviceFlow> {
+        let mut ways = self.flows_to(name);
         let mut seen = BTreeSet::new();
         ways.retain(|way| seen.insert(way.device));
         ways

@@ -1,9 +1,9 @@
-//! What this POP says to others about phones, and the flows that it uses through them.
+//! Messages to other POPs about phones, and SIP flows relayed through those POPs.
 //!
-//! Only the POP where a phone registered gets through its router, or has its connection. So any other POP
-//! sends its SIP through that one. Such a flow looks like any other, but for the upper bits of its
-//! connection, which name the holder. Our Via and Contact name us, so the holder keeps no state for the way
-//! back.
+//! Only the POP where a phone registered (the holder) can pass its NAT or use its connection, so other POPs
+//! relay their SIP through it. A relayed flow looks like any other, except that the upper bits of its
+//! connection id name the holder. Our Via and Contact name this POP, so the holder keeps no state for the
+//! return path.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -20,7 +20,7 @@ use crate::resources::{CallStream, Link, Refusal, Resources};
 /// The parameter of our Via and Contact that names the POP with the transaction or dialog.
 pub(crate) const POP_PARAM: &str = "pop";
 /// What is sent on this connection is lost. A half has it while no way to its phone is known.
-pub(crate) const NO_WAY: u64 = u64::MAX;
+pub(crate) const NO_FLOW: u64 = u64::MAX;
 const CONNECTION_BITS: u32 = 48;
 const CONNECTION_MASK: u64 = (1 << CONNECTION_BITS) - 1;
 /// A message between POPs may have 64 KiB.

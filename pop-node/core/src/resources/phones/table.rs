@@ -74,7 +74,7 @@ pub(crate) struct Account {
     /// Each holder has at most `DEVICES_MAX`.
     pub(crate) bindings: Vec<Binding>,
     /// POPs whose copies of our bindings are current.
-    pub(crate) told: Vec<PopId>,
+    pub(crate) synced: Vec<PopId>,
     /// POPs that get the same updates as homes, each with its expiry.
     pub(crate) watchers: BTreeMap<PopId, Instant>,
     /// What we hold has changed since others were told.

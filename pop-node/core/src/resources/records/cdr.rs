@@ -162,13 +162,13 @@ impl EndCause {
                 _ => Self::Unreachable,
             };
         }
-        let told = [Self::Unreachable, Self::Unresolved];
-        told.into_iter().find(|cause| cause.name() == reason).unwrap_or(Self::Rejected)
+        let reportable = [Self::Unreachable, Self::Unresolved];
+        reportable.into_iter().find(|cause| cause.name() == reason).unwrap_or(Self::Rejected)
     }
 
     /// Returns why the other half ended the call, by the name it gave.
     pub(crate) fn of_other_half(name: &str) -> Self {
-        let told = [
+        let reportable = [
             Self::NoMedia,
             Self::NotMoved,
             Self::PeerVanished,
@@ -177,7 +177,7 @@ impl EndCause {
             Self::Refused(Refusal::CapReached),
             Self::Refused(Refusal::DestinationClosed),
         ];
-        told.into_iter().find(|cause| cause.name() == name).unwrap_or(Self::PeerEnded)
+        reportable.into_iter().find(|cause| cause.name() == name).unwrap_or(Self::PeerEnded)
     }
 }
 

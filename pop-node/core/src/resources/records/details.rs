@@ -1,4 +1,4 @@
-//! What a record says for comparing it with a carrier's, and what routing learns from it.
+//! The fields of a record used to reconcile it with a carrier's, and the samples that routing takes from it.
 
 use std::fmt;
 

@@ -15,7 +15,7 @@ use pop_media::media::QualityReport;
 use proto::id::{LegId, TrunkId};
 use proto::time::{Duration, Instant};
 
-use self::past::Past;
+use self::past::PastTimelines;
 
 /// One kind of refusal gets at most this many records in a minute. Anybody can forge a trunk's address, and
 /// must not fill the disk that way.
@@ -49,7 +49,7 @@ pub(crate) struct Records {
     /// Refusals since `minute` began: by trunk, cause, and whether a short code was called.
     refusals: BTreeMap<(Option<TrunkId>, EndCause, bool), u32>,
     minute: Instant,
-    pub(crate) past: Past,
+    pub(crate) past: PastTimelines,
 }
 
 impl Records {
@@ -63,7 +63,7 @@ impl Records {
             ready: Vec::new(),
             refusals: BTreeMap::new(),
             minute: Instant::ZERO,
-            past: Past::default(),
+            past: PastTimelines::default(),
         }
     }
 

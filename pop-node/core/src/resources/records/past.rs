@@ -1,4 +1,4 @@
-//! How calls that are over sounded.
+//! Quality timelines of recently ended calls.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -33,13 +33,13 @@ pub struct CallTimeline {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Past {
+pub(crate) struct PastTimelines {
     calls: BTreeMap<CallId, CallTimeline>,
     /// The oldest comes first.
     order: VecDeque<CallId>,
 }
 
-impl Past {
+impl PastTimelines {
     /// A leg of an answered call is closed.
     pub(crate) fn add(&mut self, call: CallId, leg: LegTimeline, cause: EndCause, now: Instant) {
         let past = self.calls.entry(call).or_default();
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn the_oldest_call_goes_first_and_long_ones_are_kept_short() {
-        let mut past = Past::default();
+        let mut past = PastTimelines::default();
         let mut timeline = Timeline::default();
         (1..=100).for_each(|n| timeline.push(point(n * 5, 4.4)));
         let id = |n: usize| CallId((n as u128).to_be_bytes());

@@ -1,6 +1,6 @@
 //! Placing a call: what is asked for, whether the tenant may, and by which ways.
 
-use pop_core::route::ways_to_trunks;
+use pop_core::route::trunk_candidates;
 use proto::call::ConnectTarget;
 use proto::control::App;
 use proto::e164::E164;
@@ -84,7 +84,7 @@ impl Node {
             let to = E164::parse_called(&target.to).ok()?;
             let near = PopId::new(certified_name(self.shared.config.id.as_str())).ok()?;
             let random = u128::from_be_bytes(call.0) as u64;
-            return Some(ways_to_trunks(view, &to, &near, random, self.shared.unix_ms(now)));
+            return Some(trunk_candidates(view, &to, &near, random, self.shared.unix_ms(now)));
         }
         let trunk = TrunkId::new(&target.trunk_id).ok()?;
         let pops = view.trunk(&trunk)?.pop_ids.iter().filter_map(|pop| PopId::new(pop).ok());

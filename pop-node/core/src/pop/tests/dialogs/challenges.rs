@@ -46,7 +46,8 @@ fn challenge(story: &mut Story, method: &str) {
 
 #[track_caller]
 fn assert_ack_repeats_credentials(story: &mut Story) {
-    let (invite, ack) = (story.last("frank", "INVITE"), story.last("frank", "ACK"));
+    let invite = story.last("frank", "INVITE");
+    let ack = story.last("frank", "ACK");
     for name in [HeaderName::Authorization, HeaderName::ProxyAuthorization] {
         assert_eq!(ack.headers.get(&name), Some(invite.headers.get(&name).unwrap()));
     }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pop_media::media::Far;
 use pop_sip::sip::Method;
 use proto::call::call_message::Kind;
-use proto::call::program_message::Kind as Word;
+use proto::call::program_message::Kind as ProgramKind;
 use proto::call::{
     CallAnswer, CallConnect, CallMessage, CallOutcome, CallProgram, CallProgress, CallSetup, Codec,
     ConnectTarget, Media, ProgramMessage, ProgramSetup, TapOpen,
@@ -95,10 +95,10 @@ impl World {
                 }
             }
             Kind::Program(message) => match message.kind {
-                Some(Word::Outcome(outcome)) if from == self.nodes.running => {
+                Some(ProgramKind::Outcome(outcome)) if from == self.nodes.running => {
                     self.nodes.outcome = Some(outcome)
                 }
-                Some(Word::TapOpen(open)) => self.nodes.taps.push(open),
+                Some(ProgramKind::TapOpen(open)) => self.nodes.taps.push(open),
                 _ => {}
             },
             Kind::Bye(_) if from == self.nodes.running => self.nodes.has_ended = true,
@@ -114,7 +114,7 @@ impl World {
     fn send_orders(&mut self) {
         if let Some(orders) = self.nodes.orders.clone() {
             self.node_says(Kind::Program(Box::new(ProgramMessage {
-                kind: Some(Word::Program(orders)),
+                kind: Some(ProgramKind::Program(orders)),
             })));
         }
     }

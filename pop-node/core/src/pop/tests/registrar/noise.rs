@@ -20,7 +20,7 @@ const STRAY: [&str; 20] = [
     "=", "@", "?",
 ];
 /// A message that is turned away for one of these has not reached the code that reads its values.
-const AT_THE_DOOR: [Refusal; 6] = [
+const UNAUTHENTICATED: [Refusal; 6] = [
     Refusal::AuthChallenge,
     Refusal::AuthWrong,
     Refusal::Banned,
@@ -167,10 +167,10 @@ impl Noise {
 
     fn turned_away(&self) -> u64 {
         let pops = self.office.0.pops.values();
-        pops.flat_map(|pop| AT_THE_DOOR.map(|reason| pop.counters().refused(reason))).sum()
+        pops.flat_map(|pop| UNAUTHENTICATED.map(|reason| pop.counters().refused(reason))).sum()
     }
 
-    /// Sends a message, and returns whether it passed the door and its sender then heard `reply`.
+    /// Sends a message, and returns whether it passed screening and its sender then heard `reply`.
     fn is_let_in(&mut self, name: &str, bytes: &Bytes, reply: &str) -> bool {
         let mark = self.office.0.trace.len();
         let before = self.turned_away();
@@ -322,10 +322,11 @@ impl Noise {
             let name = self.dice.pick(&["desk", "pbx"]);
             self.ask("INVITE", name, BOB, INVITE, OFFER);
             self.attempt("bob rejects 603");
-            let (name, to) =
-                (self.dice.pick(&["desk", "pbx", "bob"]), self.dice.pick(&[DESK, BOB]));
+            let name = self.dice.pick(&["desk", "pbx", "bob"]);
+            let to = self.dice.pick(&[DESK, BOB]);
             self.ask("MESSAGE", name, to, MESSAGE, "Grüezi");
-            let (name, lines) = (self.dice.pick(&["desk", "pbx"]), self.dice.pick(&SUBSCRIBE));
+            let name = self.dice.pick(&["desk", "pbx"]);
+            let lines = self.dice.pick(&SUBSCRIBE);
             self.ask("SUBSCRIBE", name, DESK, lines, "");
             let name = self.dice.pick(&["pbx", "bob"]);
             self.ask("NOTIFY", name, DESK, SUMMARY, WAITING);
@@ -359,11 +360,14 @@ fn damaged_values_behind_the_right_password_do_no_harm() {
         noise.play();
         noise.assert_call_is_carried();
         for (kind, is_let_in) in &noise.outcomes {
-            let (let_in, sent) = shares.entry(*kind).or_default();
-            *let_in += u32::from(*is_let_in);
+            let (admit_waiting, sent) = shares.entry(*kind).or_default();
+            *admit_waiting += u32::from(*is_let_in);
             *sent += 1;
         }
     }
     assert_eq!(shares.len(), 9, "{shares:?}");
-    assert!(shares.values().all(|(let_in, sent)| let_in * 4 >= *sent), "too few: {shares:?}");
+    assert!(
+        shares.values().all(|(admit_waiting, sent)| admit_waiting * 4 >= *sent),
+        "too few: {shares:?}"
+    );
 }

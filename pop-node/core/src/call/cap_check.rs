@@ -1,7 +1,7 @@
-//! The one check that every call passes before a trunk is called: caps, closed destinations and holds.
+//! The check that every call passes before a trunk is called: caps, closed destinations and holds.
 //!
-//! It is made where the call leaves, because trunks, phones, programs, transfers and redirections all ask for
-//! an egress half. The charge stays with that half wherever it moves.
+//! It runs at the egress, because trunks, phones, programs, transfers and redirections all create an egress
+//! half. The call's `CallCharge` stays with that half wherever it moves.
 
 use proto::call::call_message::Kind;
 use proto::call::{CallCharge, CallSetup};
@@ -10,7 +10,7 @@ use proto::id::TrunkId;
 use proto::profile::phone;
 use proto::time::Instant;
 
-use super::{Call, Custody, Half, Input, State, Turn};
+use super::{Call, Half, Input, State, TakeoverHooks, Turn};
 use crate::caps::{Denial, Ticket};
 use crate::resources::{CallKey, EndCause, Refusal, Resources};
 use crate::view::View;
@@ -26,7 +26,7 @@ pub(super) fn read(setup: &CallSetup, view: &View) -> CallCharge {
     charge
 }
 
-/// Leaves aside by which trunk the call leaves. A call to a number of the mesh is no tenant's expense.
+/// Ignores the outgoing trunk. A call to a number of the mesh is no tenant's expense.
 fn read_by_number(setup: &CallSetup, view: &View) -> CallCharge {
     let (source_trunk, app) = match &setup.program {
         Some(placed) => (String::new(), &placed.app_id),
@@ -64,7 +64,7 @@ const fn to_refusal(denial: Denial) -> (u16, Refusal) {
 }
 
 impl Half {
-    pub(super) fn adopt_charge(
+    pub(super) fn adopt_cap_ticket(
         &mut self,
         charge: Option<CallCharge>,
         resources: &mut Resources,
@@ -94,7 +94,7 @@ impl Turn<'_> {
         verdict.inspect_err(|(_, refusal)| self.resources.counters.refuse(*refusal)).is_ok()
     }
 
-    pub(super) fn end_charge(&mut self, cause: EndCause) {
+    pub(super) fn release_cap_ticket(&mut self, cause: EndCause) {
         let caps = &mut self.resources.caps;
         let key = self.half.key.0;
         match (cause, &self.half.record.moved_from) {
@@ -115,13 +115,13 @@ impl Call {
         &mut self,
         denial: Denial,
         resources: &mut Resources,
-        custody: &mut dyn Custody,
+        hooks: &mut dyn TakeoverHooks,
         now: Instant,
     ) {
         let (status, refusal) = to_refusal(denial);
         match std::mem::replace(&mut self.state, State::Over) {
             State::Talking(session) => {
-                let turn = &mut Turn { half: &mut self.half, resources, custody, now };
+                let turn = &mut Turn { half: &mut self.half, resources, hooks, now };
                 self.state = session.end_here(EndCause::Refused(refusal), status, turn);
             }
             unanswered => {
@@ -129,7 +129,7 @@ impl Call {
                 if let Some(link) = self.half.link.take() {
                     resources.reject(link, status, refusal.name());
                 }
-                self.handle(Input::Far(Kind::Cancel(<_>::default())), resources, custody, now);
+                self.handle(Input::Far(Kind::Cancel(<_>::default())), resources, hooks, now);
             }
         }
     }

@@ -5,7 +5,7 @@ use std::fmt;
 use proto::id::{PopId, TrunkId};
 use proto::time::Instant;
 
-use super::drain::{Handing, is_spared};
+use super::drain::{HandoverState, is_spared};
 use super::feed::trunks;
 use crate::call::{Call, Calls, Name, Phase};
 use crate::resources::Resources;
@@ -108,7 +108,7 @@ impl fmt::Display for Obstacle {
     }
 }
 
-impl super::Guard {
+impl super::TakeoverState {
     /// Lists who would take this call over if this POP were lost.
     pub(crate) fn guardians_of(
         &self,
@@ -155,7 +155,7 @@ impl super::Guard {
         Some(match (refused, &call.half.failed_move, self.handing.get(&name)) {
             (Some(pop), ..) => Obstacle::NotAccepted(pop.clone()),
             (_, Some((pop, status)), _) => Obstacle::Failed(pop.clone(), *status),
-            (.., Some(Handing::Offered(_, pop))) => Obstacle::Pending(pop.clone()),
+            (.., Some(HandoverState::Offered(_, pop))) => Obstacle::Pending(pop.clone()),
             _ => match &taker {
                 None => Obstacle::NoGuardian,
                 Some(pop) if is_spared(resources, pop) => Obstacle::Spared(pop.clone()),

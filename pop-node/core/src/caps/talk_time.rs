@@ -1,15 +1,15 @@
-//! The sum of the times for which some calls have talked.
+//! The total talk time of a set of calls.
 
 use proto::time::{Duration, Instant};
 
 #[derive(Debug, Default)]
-pub(super) struct Talk {
+pub(super) struct TalkTime {
     pub(super) calls: u32,
     until: Instant,
     total: Duration,
 }
 
-impl Talk {
+impl TalkTime {
     pub(super) fn total(&self, now: Instant) -> Duration {
         self.total + now.since(self.until) * self.calls
     }

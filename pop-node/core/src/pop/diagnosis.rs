@@ -1,4 +1,4 @@
-//! What `meshctl doctor` is told of the calls at this POP.
+//! Facts about this POP's calls for `meshctl doctor`.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

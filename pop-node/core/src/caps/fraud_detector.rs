@@ -1,7 +1,8 @@
-//! Closed destinations, and sudden changes in where and how long a tenant or trunk calls.
+//! Detects calls to closed destinations, and sudden changes in where and for how long a tenant or trunk
+//! calls.
 //!
-//! A POP judges at once by what it knows, also when it is cut off. Its reports add its talk to that of the
-//! mesh, and bring what it has noticed into the view of all.
+//! A POP decides immediately from local state, even when cut off. Its reports add its talk time to the mesh's
+//! total, and publish the changes it detected to every view.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use proto::destination::Destination;
 use proto::time::{Duration, Instant};
 
 use super::alarms::{Alarm, AlarmKind, Alarms};
-use super::talk::Talk;
+use super::talk_time::TalkTime;
 use super::{Denial, Moment};
 
 /// An hour's talk with one destination is a surge above so many times the usual.
@@ -26,17 +27,17 @@ const WORKING_SECONDS: u32 = 900;
 /// Talk is reported in portions of at least so many seconds while it lasts.
 const PORTION_SECONDS: u64 = 10;
 /// A habit without calls is forgotten here after this; the control plane keeps it.
-const FORGET: Duration = Duration::from_secs(3_600);
+const HABIT_IDLE_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Relation {
+pub(super) struct HabitKey {
     pub(super) subject: String,
     pub(super) destination: String,
 }
 
 #[derive(Debug, Default)]
 struct Tally {
-    talk: Talk,
+    talk_time: TalkTime,
     changed: Instant,
     /// So many seconds of the talk were reported, and so many are in the habit.
     reported: u64,
@@ -47,7 +48,7 @@ struct Tally {
 
 /// A change that the view does not show yet.
 #[derive(Debug)]
-struct Noticed {
+struct PendingChange {
     change: SuddenChange,
     is_reported: bool,
     /// The view shows it, or the operator's answer, from this revision on.
@@ -55,11 +56,11 @@ struct Noticed {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Habits {
+pub(super) struct FraudDetector {
     /// There is at most one for each subject with rules and each country.
-    tallies: BTreeMap<Relation, Tally>,
+    tallies: BTreeMap<HabitKey, Tally>,
     /// There are at most `CAPS_MAX`; a further one is noticed again later.
-    noticed: Vec<Noticed>,
+    noticed: Vec<PendingChange>,
 }
 
 /// Returns how narrowly the best of these names describes the destination.
@@ -96,7 +97,7 @@ fn narrow(seconds: u64) -> u32 {
     u32::try_from(seconds).unwrap_or(u32::MAX)
 }
 
-impl Habits {
+impl FraudDetector {
     /// Judges a new call by the rules of one subject.
     pub(super) fn check(
         &mut self,
@@ -142,14 +143,14 @@ impl Habits {
         let is_news = rules.find_change(&change, at.unix_ms).is_none()
             && !self.noticed.iter().any(|noticed| noticed.change == change);
         if is_news && self.noticed.len() < CAPS_MAX {
-            self.noticed.push(Noticed { change, is_reported: false, revision: None });
+            self.noticed.push(PendingChange { change, is_reported: false, revision: None });
         }
         is_news
     }
 
-    pub(super) fn add_calls(&mut self, relation: &Relation, calls: i32, now: Instant) {
+    pub(super) fn add_calls(&mut self, relation: &HabitKey, calls: i32, now: Instant) {
         let tally = self.tallies.entry(relation.clone()).or_default();
-        tally.talk.add_calls(calls, now);
+        tally.talk_time.add_calls(calls, now);
         tally.changed = now;
     }
 
@@ -157,7 +158,7 @@ impl Habits {
     pub(super) fn find_surges(&mut self, alarms: &mut Alarms, at: Moment<'_>) {
         let mut surging = Vec::new();
         for (relation, tally) in &mut self.tallies {
-            let total = tally.talk.total(at.now).as_secs();
+            let total = tally.talk_time.total(at.now).as_secs();
             let Some(habit) = tally.habit.as_mut().filter(|_| total > tally.counted) else {
                 continue;
             };
@@ -165,7 +166,7 @@ impl Habits {
             tally.counted = total;
             surging.extend(is_surge(habit).then(|| relation.clone()));
         }
-        for Relation { subject, destination } in surging {
+        for HabitKey { subject, destination } in surging {
             if let Some(rules) = at.view.destination_rules(&subject)
                 && rules.on_change() != OnChange::Ignore
                 && rules.learns_until_ms <= at.unix_ms
@@ -179,11 +180,11 @@ impl Habits {
     /// Talk is reported once: it is better missed than counted twice.
     pub(super) fn fill(&mut self, report: &mut CapReport, at: Moment<'_>) {
         self.tallies.retain(|relation, tally| {
-            let seconds = tally.talk.total(at.now).as_secs().saturating_sub(tally.reported);
-            let portion = if tally.talk.calls == 0 { 1 } else { PORTION_SECONDS };
+            let seconds = tally.talk_time.total(at.now).as_secs().saturating_sub(tally.reported);
+            let portion = if tally.talk_time.calls == 0 { 1 } else { PORTION_SECONDS };
             if seconds >= portion && report.talked.len() < CAPS_MAX {
                 tally.reported += seconds;
-                let Relation { subject, destination } = relation.clone();
+                let HabitKey { subject, destination } = relation.clone();
                 let seconds = narrow(seconds);
                 report.talked.push(CallingHabit {
                     subject,
@@ -192,7 +193,7 @@ impl Habits {
                     ..<_>::default()
                 });
             }
-            tally.talk.calls > 0 || at.now.since(tally.changed) < FORGET
+            tally.talk_time.calls > 0 || at.now.since(tally.changed) < HABIT_IDLE_TIMEOUT
         });
         let shown = at.view.revision().0;
         self.noticed.retain(|noticed| noticed.revision.is_none_or(|revision| revision > shown));
@@ -209,7 +210,7 @@ impl Habits {
         for habit in answer.habits {
             let subject = habit.subject.clone();
             let destination = habit.destination.clone();
-            if let Some(tally) = self.tallies.get_mut(&Relation { subject, destination }) {
+            if let Some(tally) = self.tallies.get_mut(&HabitKey { subject, destination }) {
                 tally.habit = Some(habit);
                 tally.counted = tally.reported;
             }

@@ -1,4 +1,4 @@
-//! A BYE without a call: to the peer of a half that cannot go on anywhere, or to one whose answer nobody wants.
+//! BYE outside a call: to the peer of a half that no POP can continue, or to a peer whose answer is unwanted.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,12 @@ use pop_sip::sip::{
 use proto::id::{PopId, TrunkId};
 use proto::time::Instant;
 
-use super::moving::{jump, rank};
+use super::moving::{raise_cseq, rank};
 use super::{RestoredHalf, Side, leg};
-use crate::resources::{CdrRole, EndCause, Farewell, Resources};
+use crate::resources::{CdrRole, EndCause, PendingBye, Resources};
 
 /// Ends a half that cannot go on, here or anywhere: BYE to its peer, and its record.
-pub(crate) fn farewell(
+pub(crate) fn end_lost_half(
     restored: RestoredHalf,
     from: PopId,
     cause: EndCause,
@@ -23,14 +23,14 @@ pub(crate) fn farewell(
 ) {
     let flow = restored.last_flow(resources);
     let mut dialog = restored.dialog;
-    jump(&mut dialog, rank(&restored.guardians, resources));
+    raise_cseq(&mut dialog, rank(&restored.guardians, resources));
     if let Some(flow) = flow {
         let mut bye = dialog.request(Method::Bye);
         bye.headers.push(HeaderName::Reason, super::reason(503, cause.name()));
-        say(bye, flow, &restored.trunk, resources, now);
+        send_bye(bye, flow, &restored.trunk, resources, now);
     }
     if let Some(kept) = restored.kept {
-        kept.hand_in(cause, resources, now);
+        kept.submit(cause, resources, now);
     }
     let RestoredHalf { name, record, far, codec, peer, program, .. } = restored;
     let is_alone = program.as_ref().is_some_and(|program| !program.is_bridged());
@@ -82,11 +82,11 @@ pub(crate) fn stray_answer(
     let flow = dialog.next_flow(flow);
     resources.endpoint.send_ack(tx, dialog.ack(dialog.local_cseq), flow, now);
     // The BYE must be above the PRACKs of its early dialog, which is forgotten (RFC 3261 §12.2.2).
-    jump(&mut dialog, 1);
-    say(dialog.request(Method::Bye), flow, &trunk, resources, now);
+    raise_cseq(&mut dialog, 1);
+    send_bye(dialog.request(Method::Bye), flow, &trunk, resources, now);
 }
 
-pub(super) fn say(
+pub(super) fn send_bye(
     bye: Request,
     flow: Flow,
     trunk: &TrunkId,
@@ -94,17 +94,17 @@ pub(super) fn say(
     now: Instant,
 ) {
     // Its answer may come from an address that no trunk lists.
-    resources.peers.meet(flow.remote.ip());
-    resources.peers.part(flow.remote.ip(), now);
+    resources.peers.add(flow.remote.ip());
+    resources.peers.release(flow.remote.ip(), now);
     // Without room for a transaction the peer's session timer has to do it.
     let Ok(tx) = resources.endpoint.request(bye.clone(), flow, now) else { return };
     if let Some(credentials) = resources.view.trunk(trunk).and_then(leg::credentials) {
-        resources.farewells.insert(tx, Farewell { bye, flow, credentials, retries: 0 });
+        resources.pending_byes.insert(tx, PendingBye { bye, flow, credentials, retries: 0 });
     }
 }
 
 /// Handles a response to a request of no call: to a challenge the BYE is said again (RFC 3261 §22.2).
-pub(crate) fn handle_farewell_response(
+pub(crate) fn handle_pending_bye_response(
     tx: ClientTx,
     response: &Response,
     resources: &mut Resources,
@@ -113,12 +113,14 @@ pub(crate) fn handle_farewell_response(
     if !response.is_final() {
         return;
     }
-    let Some(said) = resources.farewells.remove(&tx) else { return };
+    let Some(pending) = resources.pending_byes.remove(&tx) else { return };
     if matches!(response.status, 401 | 407)
-        && said.retries < RETRIES_MAX
-        && let Some(bye) = leg::authorize(&said.bye, response, &said.credentials, resources)
-        && let Ok(tx) = resources.endpoint.request(bye.clone(), said.flow, now)
+        && pending.retries < RETRIES_MAX
+        && let Some(bye) = leg::authorize(&pending.bye, response, &pending.credentials, resources)
+        && let Ok(tx) = resources.endpoint.request(bye.clone(), pending.flow, now)
     {
-        resources.farewells.insert(tx, Farewell { bye, retries: said.retries + 1, ..said });
+        resources
+            .pending_byes
+            .insert(tx, PendingBye { bye, retries: pending.retries + 1, ..pending });
     }
 }

@@ -1,5 +1,5 @@
-//! Whose fault it is when POPs hear each other badly. Loss from everybody is ours; pauses or loss from one
-//! POP while another is heard well are that one's. With a single peer nobody can tell.
+//! Attributes packet loss and pauses between POPs. Loss from all peers is our fault; pauses or loss from one
+//! peer while another is received well are that peer's. With a single peer the cause cannot be determined.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,11 +11,11 @@ use proto::time::{Duration, Instant};
 /// A path that loses this many percent is lossy.
 pub(super) const LOSSY: u32 = 4;
 /// Loss is judged on the latest datagrams, on this many if there are as many, and never on less than half.
-const ENOUGH: u64 = 100;
+const DATAGRAMS_WANTED: u64 = 100;
 /// Maximum number of samples kept, which is half a minute. An idle path needs most of that.
-const LOOKS_MAX: usize = 120;
-/// A path that brought enough within so many looks tells of the present.
-const LOOKS_BUSY: usize = 12;
+const SAMPLES_MAX: usize = 120;
+/// A path with enough datagrams within this many samples counts as current.
+const BUSY_SAMPLES: usize = 12;
 /// A POP stutters whose pauses add up to [`PAUSED`] within this time.
 const WINDOW: Duration = Duration::from_secs(8);
 const PAUSED: Duration = Duration::from_millis(1_500);
@@ -45,7 +45,7 @@ struct Peer {
 struct Path {
     totals: LinkStats,
     /// Each look has the datagrams received and lost. The newest comes first.
-    looks: VecDeque<(u64, u64)>,
+    samples: VecDeque<(u64, u64)>,
 }
 
 impl Hearing {
@@ -57,7 +57,7 @@ impl Hearing {
             peer.add(&reception, now);
             self.0.insert(reception.peer, peer);
         }
-        let loss = self.shared_loss(LOOKS_BUSY).or_else(|| self.shared_loss(LOOKS_MAX));
+        let loss = self.shared_loss(BUSY_SAMPLES).or_else(|| self.shared_loss(SAMPLES_MAX));
         let is_well = |peer: &Peer| peer.is_seen && peer.pauses() < PAUSED / 3 && !peer.is_lossy();
         let hears_well = self.0.values().any(is_well);
         let those = |is: fn(&Peer) -> bool| {
@@ -71,8 +71,8 @@ impl Hearing {
         }
     }
 
-    fn shared_loss(&self, looks: usize) -> Option<u32> {
-        let losses: Vec<u32> = self.0.values().filter_map(|peer| peer.loss(looks)).collect();
+    fn shared_loss(&self, samples: usize) -> Option<u32> {
+        let losses: Vec<u32> = self.0.values().filter_map(|peer| peer.loss(samples)).collect();
         losses.iter().copied().min().filter(|_| losses.len() >= 2)
     }
 }
@@ -97,12 +97,12 @@ impl Peer {
     }
 
     /// Returns the loss of its best path, because media takes that one.
-    fn loss(&self, looks: usize) -> Option<u32> {
-        self.paths.values().filter_map(|path| path.loss(looks)).min()
+    fn loss(&self, samples: usize) -> Option<u32> {
+        self.paths.values().filter_map(|path| path.loss(samples)).min()
     }
 
     fn is_lossy(&self) -> bool {
-        self.loss(LOOKS_BUSY).or_else(|| self.loss(LOOKS_MAX)).is_some_and(|loss| loss >= LOSSY)
+        self.loss(BUSY_SAMPLES).or_else(|| self.loss(SAMPLES_MAX)).is_some_and(|loss| loss >= LOSSY)
     }
 }
 
@@ -113,19 +113,20 @@ impl Path {
         let lost = totals.lost.saturating_sub(before.lost);
         // What an outage took counts as a pause, and says nothing of the path now.
         let was_outage = totals.bursts > before.bursts && lost > received;
-        self.looks.truncate(LOOKS_MAX - 1);
-        self.looks.push_front((received, if was_outage { 0 } else { lost }));
+        self.samples.truncate(SAMPLES_MAX - 1);
+        self.samples.push_front((received, if was_outage { 0 } else { lost }));
     }
 
-    fn loss(&self, looks: usize) -> Option<u32> {
-        let (mut all, mut missing) = (0, 0);
-        for (received, lost) in self.looks.iter().take(looks) {
+    fn loss(&self, samples: usize) -> Option<u32> {
+        let mut all = 0;
+        let mut missing = 0;
+        for (received, lost) in self.samples.iter().take(samples) {
             all = all + received + lost;
-            missing = missing + lost;
-            if all >= ENOUGH {
+            missing += lost;
+            if all >= DATAGRAMS_WANTED {
                 break;
             }
         }
-        (all >= ENOUGH / 2).then(|| u32::try_from(missing * 100 / all).unwrap_or(100))
+        (all >= DATAGRAMS_WANTED / 2).then(|| u32::try_from(missing * 100 / all).unwrap_or(100))
     }
 }

@@ -1,4 +1,4 @@
-//! A MESSAGE, or a NOTIFY of waiting messages without a subscription, on its way to all devices of a trunk.
+//! Relays a MESSAGE, or an unsolicited message-waiting NOTIFY, to all devices of a trunk.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,9 +15,9 @@ use proto::profile::phone::is_phone;
 use proto::profile::transfer::takes_messages;
 use proto::time::{Duration, Instant};
 
-use super::board::{SUMMARY_BYTES_MAX, mailbox_of};
 use super::documents::{Package, SUMMARY};
-use super::{Asked, Desk, find_addressee, is_desk};
+use super::presence::{SUMMARY_BYTES_MAX, mailbox_of};
+use super::{AuthenticatedRequest, Context, find_addressee, is_desk_phone};
 use crate::call::{authorize, credentials};
 use crate::caller::identify;
 use crate::dialplan::DialPlan;
@@ -28,27 +28,27 @@ const BODY_BYTES_MAX: usize = 8_192;
 const UNDER_WAY_MAX: usize = 1_024;
 const PER_SENDER_MAX: usize = 64;
 /// The sender gets a response before its own transaction ends (RFC 4320 §4.2).
-const TIMEOUT: Duration = Duration::from_secs(20);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Default)]
-pub(super) struct Letters {
+pub(super) struct MessageRelay {
     /// The senders of these wait for their responses.
-    accepted: BTreeMap<u64, Accepted>,
+    accepted: BTreeMap<u64, InboundMessage>,
     resolving: BTreeMap<u64, (PopId, Letter)>,
-    sent: BTreeMap<ClientTx, Sent>,
+    sent: BTreeMap<ClientTx, OutboundMessage>,
 }
 
 #[derive(Debug)]
-struct Accepted {
+struct InboundMessage {
     tx: ServerTx,
     request: Request,
     sender: TrunkId,
-    courier: PopId,
+    next_hop: PopId,
     until: Instant,
 }
 
 #[derive(Debug)]
-struct Sent {
+struct OutboundMessage {
     origin: PopId,
     id: u64,
     trunk: TrunkId,
@@ -57,41 +57,45 @@ struct Sent {
     request: Option<Request>,
 }
 
-impl Letters {
+impl MessageRelay {
     pub(super) fn is_idle(&self) -> bool {
         self.accepted.is_empty()
     }
 
     /// Hands a request to a POP of its addressee. The error is the status of the response.
-    pub(super) fn accept(&mut self, asked: &Asked, desk: &mut Desk<'_>) -> Result<(), u16> {
-        let request = &asked.request;
-        let resources = &mut *desk.resources;
+    pub(super) fn accept(
+        &mut self,
+        incoming: &AuthenticatedRequest,
+        context: &mut Context<'_>,
+    ) -> Result<(), u16> {
+        let request = &incoming.request;
+        let resources = &mut *context.resources;
         let is_summary = request.method == Method::Notify;
         let id = u64::from_be_bytes(resources.ids.unguessable());
-        let sender = resources.view.trunk(&asked.trunk).ok_or(403_u16)?;
+        let sender = resources.view.trunk(&incoming.trunk).ok_or(403_u16)?;
         match request.headers.event().as_deref() {
             _ if !is_summary => {}
             // Some phones keep their router open so.
             Some("keep-alive") => {
-                resources.respond(asked.tx, plain(request, 200), desk.now);
+                resources.respond(incoming.tx, plain(request, 200), context.now);
                 return Ok(());
             }
             // Other events make phones restart, or fetch their settings.
             _ if Package::of(request) != Some(Package::Summary) => return Err(489),
-            _ if is_desk(sender) => return Err(403),
+            _ if is_desk_phone(sender) => return Err(403),
             _ => {}
         }
         if request.body.len() > if is_summary { SUMMARY_BYTES_MAX } else { BODY_BYTES_MAX } {
             return Err(413);
         }
-        let own = self.accepted.values().filter(|other| other.sender == asked.trunk).count();
+        let own = self.accepted.values().filter(|other| other.sender == incoming.trunk).count();
         if self.accepted.len() >= UNDER_WAY_MAX || own >= PER_SENDER_MAX {
             return Err(503);
         }
-        let to = find_addressee(&request.uri, &asked.trunk, &resources.view).ok_or(404_u16)?;
+        let to = find_addressee(&request.uri, &incoming.trunk, &resources.view).ok_or(404_u16)?;
         let mut pops = pops_of(&resources.view, &to.trunk, &resources.config.id);
         pops.retain(|pop| !resources.is_out_of_reach(pop));
-        let courier = pops.first().cloned().ok_or(480_u16)?;
+        let next_hop = pops.first().cloned().ok_or(480_u16)?;
         let caller = identify(&mut request.clone(), sender).caller;
         let letter = Letter {
             id,
@@ -107,70 +111,85 @@ impl Letters {
             body: request.body.to_vec(),
             max_forwards: u32::from(request.headers.max_forwards().unwrap_or(70)).saturating_sub(1),
         };
-        if is_summary && to.is_desk {
+        if is_summary && to.is_desk_phone {
             let subject = mailbox_of(&to.trunk);
-            let rank = resources.router.unix_ms(desk.now);
+            let rank = resources.router.unix_ms(context.now);
             let mailboxes = vec![SubjectState { subject, rank, body: letter.body.clone() }];
             let bulletin = Bulletin { mailboxes, ..Bulletin::default() };
-            desk.bulletins.extend(pops.into_iter().map(|pop| (pop, bulletin.clone())));
-            resources.respond(asked.tx, plain(request, 200), desk.now);
+            context.bulletins.extend(pops.into_iter().map(|pop| (pop, bulletin.clone())));
+            resources.respond(incoming.tx, plain(request, 200), context.now);
         } else {
             let request = request.clone();
-            let sender = asked.trunk.clone();
-            let until = desk.now + TIMEOUT;
+            let sender = incoming.trunk.clone();
+            let until = context.now + DELIVERY_TIMEOUT;
             self.accepted.insert(
                 id,
-                Accepted { tx: asked.tx, request, sender, courier: courier.clone(), until },
+                InboundMessage {
+                    tx: incoming.tx,
+                    request,
+                    sender,
+                    next_hop: next_hop.clone(),
+                    until,
+                },
             );
         }
         resources.counters.messages_relayed += 1;
-        desk.bulletins
-            .push_back((courier, Bulletin { letter: Some(letter), ..Bulletin::default() }));
+        context
+            .bulletins
+            .push_back((next_hop, Bulletin { letter: Some(letter), ..Bulletin::default() }));
         Ok(())
     }
 
-    pub(super) fn confirm(&mut self, from: &PopId, receipt: LetterReceipt, desk: &mut Desk<'_>) {
-        if self.accepted.get(&receipt.id).is_some_and(|letter| letter.courier == *from)
-            && let Some(Accepted { tx, request, .. }) = self.accepted.remove(&receipt.id)
+    pub(super) fn confirm(
+        &mut self,
+        from: &PopId,
+        receipt: LetterReceipt,
+        context: &mut Context<'_>,
+    ) {
+        if self.accepted.get(&receipt.id).is_some_and(|letter| letter.next_hop == *from)
+            && let Some(InboundMessage { tx, request, .. }) = self.accepted.remove(&receipt.id)
         {
             let is_passed_on = |status: &u16| matches!(status, 200..=299 | 403 | 404 | 413 | 415 | 486 | 488 | 600..=699);
             let status = u16::try_from(receipt.status).ok().filter(is_passed_on).unwrap_or(480);
-            desk.resources.respond(tx, Response::to_request(&request, status), desk.now);
+            context.resources.respond(tx, Response::to_request(&request, status), context.now);
         }
     }
 
-    pub(super) fn expire(&mut self, desk: &mut Desk<'_>) {
+    pub(super) fn expire(&mut self, context: &mut Context<'_>) {
         self.accepted.retain(|_, letter| {
             let is_lost =
-                letter.until <= desk.now || desk.resources.is_out_of_reach(&letter.courier);
+                letter.until <= context.now || context.resources.is_out_of_reach(&letter.next_hop);
             if is_lost {
-                desk.resources.respond(letter.tx, plain(&letter.request, 480), desk.now);
+                context.resources.respond(letter.tx, plain(&letter.request, 480), context.now);
             }
             !is_lost
         });
     }
 
-    pub(super) fn deliver(&mut self, origin: &PopId, letter: Letter, desk: &mut Desk<'_>) {
+    pub(super) fn deliver(&mut self, origin: &PopId, letter: Letter, context: &mut Context<'_>) {
         let has_room = self.sent.len() + self.resolving.len() < UNDER_WAY_MAX;
-        let Some((name, trunk)) = find_trunk(&letter, desk.resources).filter(|_| has_room) else {
-            return self.report(origin, letter.id, 480, desk);
+        let Some((name, trunk)) = find_trunk(&letter, context.resources).filter(|_| has_room)
+        else {
+            return self.report(origin, letter.id, 480, context);
         };
         if is_phone(&trunk) {
-            for device in desk.resources.devices_of(&name) {
-                let mut request = write(&letter, &trunk, &device.flow, desk.resources);
-                request.iter_mut().for_each(|request| device.address(request, !is_desk(&trunk)));
+            for device in context.resources.devices_of(&name) {
+                let mut request = write(&letter, &trunk, &device.flow, context.resources);
+                request
+                    .iter_mut()
+                    .for_each(|request| device.address(request, !is_desk_phone(&trunk)));
                 self.send(
-                    Sent {
+                    OutboundMessage {
                         origin: origin.clone(),
                         id: letter.id,
                         trunk: name.clone(),
                         flow: device.flow,
                         request,
                     },
-                    desk,
+                    context,
                 );
             }
-            return self.report(origin, letter.id, 480, desk);
+            return self.report(origin, letter.id, 480, context);
         }
         let transport = Transport::of(&trunk);
         let port = u16::try_from(trunk.port).unwrap_or(0);
@@ -178,18 +197,23 @@ impl Letters {
             Ok(ip) => {
                 let address =
                     SocketAddr::new(ip, if port == 0 { transport.default_port() } else { port });
-                self.send_to_host(origin, &letter, &[address], desk);
+                self.send_to_host(origin, &letter, &[address], context);
             }
             Err(_) => {
-                let query = desk.resources.look_up(trunk.host, port, transport);
+                let query = context.resources.look_up(trunk.host, port, transport);
                 self.resolving.insert(query, (origin.clone(), letter));
             }
         }
     }
 
-    pub(super) fn handle_resolved(&mut self, query: u64, result: &Resolved, desk: &mut Desk<'_>) {
+    pub(super) fn handle_resolved(
+        &mut self,
+        query: u64,
+        result: &Resolved,
+        context: &mut Context<'_>,
+    ) {
         if let Some((origin, letter)) = self.resolving.remove(&query) {
-            self.send_to_host(&origin, &letter, result.as_deref().unwrap_or_default(), desk);
+            self.send_to_host(&origin, &letter, result.as_deref().unwrap_or_default(), context);
         }
     }
 
@@ -198,59 +222,68 @@ impl Letters {
         origin: &PopId,
         letter: &Letter,
         addresses: &[SocketAddr],
-        desk: &mut Desk<'_>,
+        context: &mut Context<'_>,
     ) {
-        if let Some((name, trunk)) = find_trunk(letter, desk.resources)
+        if let Some((name, trunk)) = find_trunk(letter, context.resources)
             && let Some(flow) = addresses
                 .iter()
-                .find_map(|to| desk.resources.flow_to(&name, Transport::of(&trunk), *to))
+                .find_map(|to| context.resources.flow_to(&name, Transport::of(&trunk), *to))
         {
             // Its response may come from an address that no trunk lists.
-            desk.resources.peers.meet(flow.remote.ip());
-            desk.resources.peers.part(flow.remote.ip(), desk.now);
-            let request = write(letter, &trunk, &flow, desk.resources);
+            context.resources.peers.add(flow.remote.ip());
+            context.resources.peers.release(flow.remote.ip(), context.now);
+            let request = write(letter, &trunk, &flow, context.resources);
             self.send(
-                Sent { origin: origin.clone(), id: letter.id, trunk: name, flow, request },
-                desk,
+                OutboundMessage {
+                    origin: origin.clone(),
+                    id: letter.id,
+                    trunk: name,
+                    flow,
+                    request,
+                },
+                context,
             );
         }
-        self.report(origin, letter.id, 480, desk);
+        self.report(origin, letter.id, 480, context);
     }
 
-    fn send(&mut self, sent: Sent, desk: &mut Desk<'_>) {
+    fn send(&mut self, sent: OutboundMessage, context: &mut Context<'_>) {
         if let Some(request) = sent.request.clone()
-            && let Ok(tx) = desk.resources.endpoint.request(request, sent.flow, desk.now)
+            && let Ok(tx) = context.resources.endpoint.request(request, sent.flow, context.now)
         {
             self.sent.insert(tx, sent);
         }
     }
 
-    /// Returns whether `tx` is that of a letter.
+    /// Returns whether `tx` is that of a relayed message.
     pub(super) fn take_response(
         &mut self,
         tx: ClientTx,
         response: Option<&Response>,
-        desk: &mut Desk<'_>,
+        context: &mut Context<'_>,
     ) -> bool {
         let Some(mut sent) = self.sent.remove(&tx) else { return false };
         let status = response.map_or(480, |response| response.status);
         if let (401 | 407, Some(request), Some(challenge)) = (status, sent.request.take(), response)
-            && let Some(credentials) = desk.resources.view.trunk(&sent.trunk).and_then(credentials)
-            && let Some(again) = authorize(&request, challenge, &credentials, desk.resources)
-            && let Ok(tx) = desk.resources.endpoint.request(again, sent.flow, desk.now)
+            && let Some(credentials) =
+                context.resources.view.trunk(&sent.trunk).and_then(credentials)
+            && let Some(again) = authorize(&request, challenge, &credentials, context.resources)
+            && let Ok(tx) = context.resources.endpoint.request(again, sent.flow, context.now)
         {
             self.sent.insert(tx, sent);
         } else {
-            self.report(&sent.origin, sent.id, status, desk);
+            self.report(&sent.origin, sent.id, status, context);
         }
         true
     }
 
-    /// A success is told at once, and a failure only if no other device may still take the letter.
-    fn report(&self, origin: &PopId, id: u64, status: u16, desk: &mut Desk<'_>) {
+    /// A success is reported at once, and a failure only if no other device may still take the message.
+    fn report(&self, origin: &PopId, id: u64, status: u16, context: &mut Context<'_>) {
         if status < 300 || self.sent.values().all(|sent| sent.id != id) {
             let receipt = Some(LetterReceipt { id, status: status.into() });
-            desk.bulletins.push_back((origin.clone(), Bulletin { receipt, ..Bulletin::default() }));
+            context
+                .bulletins
+                .push_back((origin.clone(), Bulletin { receipt, ..Bulletin::default() }));
         }
     }
 }
@@ -261,7 +294,7 @@ fn find_trunk(letter: &Letter, resources: &Resources) -> Option<(TrunkId, Trunk)
     Some((name, trunk))
 }
 
-/// Returns `None` for a letter that no POP should have written.
+/// Returns `None` for a message that no POP should have written.
 fn write(
     letter: &Letter,
     trunk: &Trunk,

@@ -1,6 +1,7 @@
-//! What all POPs together know of lines and mailboxes.
+//! The state of lines and mailboxes, collected from all POPs.
 //!
-//! The subject of a line is the name of an account that is a desk phone's or has no number, or else a number.
+//! A line's subject is the account name for a desk phone or an account without a number, and otherwise the
+//! number.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,8 +9,8 @@ use proto::call::{Bulletin, SubjectState};
 use proto::id::{PopId, TrunkId};
 use proto::time::{Duration, Instant};
 
-use super::Desk;
-use super::documents::Line;
+use super::Context;
+use super::documents::LineState;
 use crate::call::{Calls, Phase, Side};
 use crate::resources::{Refusal, Resources};
 
@@ -33,7 +34,7 @@ fn is_mailbox_of_account(subject: &str, resources: &Resources) -> bool {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Board {
+pub(super) struct PresenceTable {
     /// The POPs to notify of changes here, each with its expiry.
     watchers: BTreeMap<String, BTreeMap<PopId, Instant>>,
     /// Watched lines that have calls here.
@@ -41,93 +42,102 @@ pub(super) struct Board {
     /// There is at most one for each account.
     mailboxes: BTreeMap<String, SubjectState>,
     /// The subjects of our own subscriptions, and the state that each POP has reported.
-    heard: BTreeMap<String, BTreeMap<PopId, (SubjectState, Instant)>>,
+    remote_states: BTreeMap<String, BTreeMap<PopId, (SubjectState, Instant)>>,
     unasked: Vec<String>,
     /// The POPs, with their epochs, that were reachable at the last renewal.
-    asked: Vec<(PopId, u64)>,
+    queried: Vec<(PopId, u64)>,
     next_renewal: Instant,
     pub(super) changed: BTreeSet<String>,
 }
 
-impl Board {
+impl PresenceTable {
     pub(super) fn is_idle(&self) -> bool {
-        self.watchers.is_empty() && self.heard.is_empty()
+        self.watchers.is_empty() && self.remote_states.is_empty()
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.heard.len() >= WATCHED_MAX
+        self.remote_states.len() >= WATCHED_MAX
     }
 
     pub(super) fn watch(&mut self, subject: &str) {
-        if !self.heard.contains_key(subject) {
-            self.heard.insert(subject.to_owned(), BTreeMap::new());
+        if !self.remote_states.contains_key(subject) {
+            self.remote_states.insert(subject.to_owned(), BTreeMap::new());
             self.unasked.push(subject.to_owned());
         }
     }
 
     pub(super) fn state(&self, subject: &str) -> Option<&SubjectState> {
-        self.heard.get(subject)?.values().map(|(state, _)| state).max_by_key(|state| state.rank)
+        self.remote_states
+            .get(subject)?
+            .values()
+            .map(|(state, _)| state)
+            .max_by_key(|state| state.rank)
     }
 
     /// Forgets the mailboxes of accounts that are gone, so that a new one of the same name inherits nothing.
     pub(super) fn forget_mailboxes(&mut self, resources: &Resources) {
         self.mailboxes.retain(|subject, _| is_mailbox_of_account(subject, resources));
-        for (subject, said) in &mut self.heard {
+        for (subject, reports) in &mut self.remote_states {
             if subject.starts_with(MAILBOX) && !is_mailbox_of_account(subject, resources) {
-                said.clear();
+                reports.clear();
             }
         }
     }
 
     /// Asks about new subjects; and about all that are `wanted` when that is due, or POPs have come or gone.
-    pub(super) fn renew<'a>(&mut self, wanted: impl Iterator<Item = &'a str>, desk: &mut Desk<'_>) {
-        let resources = &*desk.resources;
-        let now = desk.now;
+    pub(super) fn renew<'a>(
+        &mut self,
+        wanted: impl Iterator<Item = &'a str>,
+        context: &mut Context<'_>,
+    ) {
+        let resources = &*context.resources;
+        let now = context.now;
         let pops = resources.view.pops().filter(|(id, _)| !resources.is_out_of_reach(id));
         let pops: Vec<_> = pops.map(|(id, pop)| (id.clone(), pop.epoch)).collect();
-        if self.next_renewal <= now || pops != self.asked {
+        if self.next_renewal <= now || pops != self.queried {
             let wanted: BTreeSet<&str> = wanted.collect();
-            self.heard.retain(|subject, _| wanted.contains(subject.as_str()));
-            self.asked.retain(|pop| pops.contains(pop));
-            for (subject, said) in &mut self.heard {
-                let before = said.len();
-                said.retain(|pop, (_, until)| {
-                    *until > now && self.asked.iter().any(|(id, _)| id == pop)
+            self.remote_states.retain(|subject, _| wanted.contains(subject.as_str()));
+            self.queried.retain(|pop| pops.contains(pop));
+            for (subject, reports) in &mut self.remote_states {
+                let before = reports.len();
+                reports.retain(|pop, (_, until)| {
+                    *until > now && self.queried.iter().any(|(id, _)| id == pop)
                 });
-                if said.len() < before {
+                if reports.len() < before {
                     self.changed.insert(subject.clone());
                 }
             }
             self.watchers.values_mut().for_each(|pops| pops.retain(|_, until| *until > now));
             self.watchers.retain(|_, pops| !pops.is_empty());
-            self.unasked = self.heard.keys().cloned().collect();
-            self.asked = pops;
+            self.unasked = self.remote_states.keys().cloned().collect();
+            self.queried = pops;
             self.next_renewal = now + RENEWAL;
         }
         for watched in std::mem::take(&mut self.unasked).chunks(BATCH) {
             let bulletin = Bulletin { watched: watched.to_vec(), ..Bulletin::default() };
-            desk.bulletins
-                .extend(self.asked.iter().map(|(pop, _)| (pop.clone(), bulletin.clone())));
+            context
+                .bulletins
+                .extend(self.queried.iter().map(|(pop, _)| (pop.clone(), bulletin.clone())));
         }
     }
 
     /// Tells the watchers of lines whose calls here have changed.
-    pub(super) fn publish(&mut self, calls: &Calls, desk: &mut Desk<'_>) {
+    pub(super) fn publish(&mut self, calls: &Calls, context: &mut Context<'_>) {
         let mut lines = BTreeMap::<String, u64>::new();
         for call in calls.values() {
             let half = &call.half;
             let is_caller = call.half.side == Side::Ingress;
             let line = match call.phase() {
-                Phase::SettingUp if is_caller => Line::Calling,
-                Phase::SettingUp => Line::Ringing,
-                Phase::Answered => Line::Talking,
+                Phase::SettingUp if is_caller => LineState::Calling,
+                Phase::SettingUp => LineState::Ringing,
+                Phase::Answered => LineState::Talking,
                 Phase::Ending => continue,
             };
             let number = if is_caller { half.record.from.as_ref() } else { Some(&half.record.to) };
             // While several accounts ring, the peer of the half is only the one that spoke last.
             let ringing = match line {
-                Line::Ringing => desk.resources.ring_group(&half.leg.trunk),
-                Line::Calling | Line::Talking => Vec::new(),
+                LineState::Ringing => context.resources.ring_group(&half.leg.trunk),
+                LineState::Calling | LineState::Talking => Vec::new(),
             };
             let own = [half.peer_trunk().as_str(), number.map_or("", |number| number.as_str())];
             for subject in own.into_iter().chain(ringing.iter().map(TrunkId::as_str)) {
@@ -140,7 +150,7 @@ impl Board {
         let before = std::mem::replace(&mut self.lines, lines);
         let subjects = before.keys().chain(self.lines.keys());
         let changed = subjects.filter(|subject| before.get(*subject) != self.lines.get(*subject));
-        self.tell_watchers(&changed.collect(), desk);
+        self.notify_watchers(&changed.collect(), context);
     }
 
     fn own_state(&self, subject: &str) -> SubjectState {
@@ -149,18 +159,18 @@ impl Board {
         self.mailboxes.get(subject).cloned().unwrap_or_else(line)
     }
 
-    fn tell_watchers(&self, subjects: &BTreeSet<&String>, desk: &mut Desk<'_>) {
+    fn notify_watchers(&self, subjects: &BTreeSet<&String>, context: &mut Context<'_>) {
         let mut news = BTreeMap::<&PopId, Vec<SubjectState>>::new();
         for subject in subjects {
             for pop in self.watchers.get(*subject).into_iter().flat_map(BTreeMap::keys) {
                 news.entry(pop).or_default().push(self.own_state(subject));
             }
         }
-        news.into_iter().for_each(|(pop, states)| tell(pop, &states, desk));
+        news.into_iter().for_each(|(pop, states)| send_states(pop, &states, context));
     }
 
-    pub(super) fn read(&mut self, from: &PopId, bulletin: Bulletin, desk: &mut Desk<'_>) {
-        let until = desk.now + LIFETIME;
+    pub(super) fn read(&mut self, from: &PopId, bulletin: Bulletin, context: &mut Context<'_>) {
+        let until = context.now + LIFETIME;
         let mut states = Vec::new();
         for subject in bulletin.watched {
             let has_room =
@@ -169,32 +179,33 @@ impl Board {
                 states.extend(Some(self.own_state(&subject)).filter(|state| state.rank > 0));
                 self.watchers.entry(subject).or_default().insert(from.clone(), until);
             } else {
-                desk.resources.counters.refuse(Refusal::BadPeerMessage);
+                context.resources.counters.refuse(Refusal::BadPeerMessage);
             }
         }
-        tell(from, &states, desk);
+        send_states(from, &states, context);
         let is_bounded = |state: &SubjectState| state.body.len() <= SUMMARY_BYTES_MAX;
         for state in bulletin.states.into_iter().filter(is_bounded) {
-            if let Some(said) = self.heard.get_mut(&state.subject) {
+            if let Some(reports) = self.remote_states.get_mut(&state.subject) {
                 self.changed.insert(state.subject.clone());
-                said.insert(from.clone(), (state, until));
+                reports.insert(from.clone(), (state, until));
             }
         }
         for state in bulletin.mailboxes.into_iter().filter(is_bounded) {
             let subject = state.subject.clone();
-            if is_mailbox_of_account(&subject, desk.resources) {
+            if is_mailbox_of_account(&subject, context.resources) {
                 // The later word wins here, whatever the clocks of POPs say.
                 let rank = state.rank.max(self.own_state(&subject).rank.saturating_add(1));
                 self.mailboxes.insert(subject.clone(), SubjectState { rank, ..state });
-                self.tell_watchers(&BTreeSet::from([&subject]), desk);
+                self.notify_watchers(&BTreeSet::from([&subject]), context);
             }
         }
     }
 }
 
-fn tell(pop: &PopId, states: &[SubjectState], desk: &mut Desk<'_>) {
+fn send_states(pop: &PopId, states: &[SubjectState], context: &mut Context<'_>) {
     for states in states.chunks(BATCH) {
-        desk.bulletins
+        context
+            .bulletins
             .push_back((pop.clone(), Bulletin { states: states.to_vec(), ..Bulletin::default() }));
     }
 }

@@ -1,4 +1,4 @@
-//! Anybody can write a victim's address into a datagram, so strangers get only so many responses.
+//! Limits responses to unauthenticated sources, whose address may be spoofed to flood a victim.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,12 +10,12 @@ const RESPONSES_PER_SECOND: u32 = 20;
 const HOSTS_MAX: usize = 16_384;
 
 #[derive(Debug, Default)]
-pub(crate) struct Strangers {
+pub(crate) struct ResponseLimiter {
     answered: BTreeMap<IpAddr, u32>,
     until: Instant,
 }
 
-impl Strangers {
+impl ResponseLimiter {
     pub(crate) fn may_answer(&mut self, host: IpAddr, now: Instant) -> bool {
         if self.until <= now || self.answered.len() >= HOSTS_MAX {
             *self = Self { answered: BTreeMap::new(), until: now + Duration::from_secs(1) };

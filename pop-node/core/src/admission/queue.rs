@@ -1,7 +1,7 @@
-//! Where new calls wait while the POP has other things to do.
+//! The queue in which new calls wait while the POP is busy.
 //!
-//! Those of trunks whose calls get answered go first. A trunk that floods loses that rank by itself,
-//! because most of its calls are refused, and so does a forged address, which acknowledges no answer.
+//! Trunks whose calls get answered have priority. A flooding trunk loses it because most of its calls are
+//! refused, and so does a spoofed address, which never acknowledges an answer.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,9 +15,9 @@ const WAIT_MAX: Duration = Duration::from_millis(250);
 /// So many calls wait in each rank.
 const WAITING_MAX: usize = 512;
 /// So many refusals and tickets are kept, each by its remainder, so that a new one displaces an old one.
-const PLACES: u64 = 8_192;
+const SLOTS: u64 = 8_192;
 /// The POP counts as overloaded for so long after a refusal.
-const AFTERMATH: Duration = Duration::from_secs(2);
+const OVERLOAD_HOLD: Duration = Duration::from_secs(2);
 /// A trunk goes first while one of so many of its calls is answered, its first few aside.
 const OFFERS_PER_ANSWER: u64 = 4;
 const FIRST_OFFERS: u64 = 20;
@@ -39,7 +39,7 @@ struct Tally {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Lobby {
+pub(crate) struct AdmissionQueue {
     first: VecDeque<Waiting>,
     second: VecDeque<Waiting>,
     /// Phones, whose addresses are of no trunk, share the entry `None`.
@@ -52,7 +52,7 @@ pub(crate) struct Lobby {
     shedding_until: Instant,
 }
 
-impl Lobby {
+impl AdmissionQueue {
     /// Counts a new call, and returns whether it goes first.
     pub(crate) fn note_offer(&mut self, trunk: Option<&TrunkId>, now: Instant) -> bool {
         let halvings = (now - self.halved).as_secs() / HALF_LIFE.as_secs();
@@ -104,21 +104,21 @@ impl Lobby {
     }
 
     pub(crate) fn give_ticket(&mut self, ticket: u64) {
-        self.tickets.insert(ticket % PLACES, ticket);
+        self.tickets.insert(ticket % SLOTS, ticket);
     }
 
     pub(crate) fn redeem(&mut self, ticket: u64) -> bool {
-        let place = ticket % PLACES;
+        let place = ticket % SLOTS;
         self.tickets.get(&place) == Some(&ticket) && self.tickets.remove(&place).is_some()
     }
 
     pub(crate) fn note_refusal(&mut self, fingerprint: u64, now: Instant) {
-        self.refused.insert(fingerprint % PLACES, fingerprint);
-        self.shedding_until = now + AFTERMATH;
+        self.refused.insert(fingerprint % SLOTS, fingerprint);
+        self.shedding_until = now + OVERLOAD_HOLD;
     }
 
     pub(crate) fn has_refused(&self, fingerprint: u64) -> bool {
-        self.refused.get(&(fingerprint % PLACES)) == Some(&fingerprint)
+        self.refused.get(&(fingerprint % SLOTS)) == Some(&fingerprint)
     }
 
     pub(crate) fn is_shedding(&self, now: Instant) -> bool {
