@@ -5,7 +5,7 @@
 use crate::control::{CallingHabit, Cap, DestinationRules, OnChange, SuddenChange};
 use crate::destination::{HIGH_COST, PREMIUM, SATELLITE};
 
-/// These are the places of the three meters in reports, shares and grants.
+/// The indices of the three meters in reports, shares and grants.
 pub const CALLS: usize = 0;
 pub const SETUPS: usize = 1;
 pub const SECONDS: usize = 2;

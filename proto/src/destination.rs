@@ -34,7 +34,7 @@ pub fn check(name: &str) -> Result<(), String> {
     ))
 }
 
-/// This says where a number leads.
+/// Where a number leads.
 #[derive(Clone)]
 pub struct Destination {
     number: String,

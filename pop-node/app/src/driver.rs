@@ -27,7 +27,7 @@ use super::jobs::{Access, Jobs, Reported};
 use super::recording::Spool;
 use super::stores::Stores;
 
-/// This holds what other tasks bring to the loop.
+/// What other tasks send to the driver loop.
 pub(super) enum Errand {
     Request(Request, oneshot::Sender<Response>),
     Status(oneshot::Sender<Status>),
@@ -35,7 +35,7 @@ pub(super) enum Errand {
 }
 
 pub(super) struct Status {
-    /// This is the view's revision, or `None` before the first view.
+    /// The view's revision, or `None` before the first view.
     pub(super) revision: Option<u64>,
     pub(super) links: Vec<PopId>,
     pub(super) programs: Vec<Summary>,
@@ -61,7 +61,7 @@ pub(super) struct Outputs {
     pub(super) drops: Drops,
 }
 
-/// This holds the process last linked with at a peer, and the `stable_id` of its connection on each path.
+/// The peer process last linked with, and the `stable_id` of its connection on each path.
 #[derive(Default)]
 struct Peer {
     instance: link::Instance,
@@ -76,7 +76,7 @@ pub(super) struct Driver {
     outputs: Outputs,
     peers: BTreeMap<PopId, Peer>,
     streams: BTreeMap<CallStream, Outbox>,
-    /// These are requests of the calls API that wait for other nodes.
+    /// Requests of the calls API that wait for other nodes.
     requests: BTreeMap<u64, oneshot::Sender<Response>>,
     last_request: u64,
     /// Jobs that connect to nothing use this.

@@ -51,7 +51,7 @@ impl Clock {
     }
 }
 
-/// This is one reading of the wall clock. Moments that it converts keep their order and distance.
+/// One reading of the wall clock. Moments that it converts keep their order and distance.
 #[derive(Debug, Clone, Copy)]
 pub struct Wall(Duration);
 

@@ -11,7 +11,7 @@ macro_rules! reasons {
         }
 
         impl Reason {
-            /// This lists all of them, in the order of their counters.
+            /// All reasons, in the order of their counters.
             pub const ALL: &'static [Self] = &[$(Self::$name,)+];
 
             /// Returns the name in metrics.

@@ -18,7 +18,7 @@ use crate::media::SocketDrops;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A write that failed counts as one that took so long.
 const FAILED: Duration = Duration::from_secs(60);
-/// These drops say that this process was behind with voice.
+/// Drop reasons that show that this process fell behind with media.
 const BEHIND: [Reason; 3] =
     [Reason::MediaSocketFull, Reason::OverlaySocketFull, Reason::DatagramQueueFull];
 
@@ -30,7 +30,7 @@ pub struct Gauges {
 
 #[derive(Debug, Default)]
 struct Disk {
-    /// These are the times of the last two writes.
+    /// The durations of the last two writes.
     took: [Duration; 2],
     writing_since: Option<Instant>,
 }

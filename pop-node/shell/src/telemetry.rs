@@ -19,7 +19,7 @@ pub struct Metric {
     pub name: &'static str,
     pub kind: Kind,
     pub unit: Unit,
-    /// This gives the meaning, with the labels in braces.
+    /// The help text, with the labels in braces.
     pub help: &'static str,
 }
 

@@ -65,7 +65,7 @@ const AGE: Duration = Duration::from_secs(10);
 const RENEW_AGAIN: Duration = Duration::from_secs(600);
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 
-/// This is what [`keep_fresh`] last saw. A process has one certificate.
+/// What [`keep_fresh`] last saw. A process has one certificate.
 #[derive(Clone)]
 struct Kept {
     validity: Validity,

@@ -55,7 +55,7 @@ pub struct Rate {
 }
 
 impl PriceList {
-    /// This list with these rates, of which no two have the same prefix and terms.
+    /// Returns the list with these rates, of which no two have the same prefix and terms.
     #[must_use]
     pub fn pack(self, mut rates: Vec<Rate>) -> Self {
         let mut list = Self { decimals: 0, ..self };

@@ -8,7 +8,7 @@ use crate::control::{RegisterOptions, Trunk};
 /// No registration is asked for, or counted on, for more seconds than this.
 pub const EXPIRES_MAX: u32 = 86_400;
 
-/// These are the options of a trunk that registers, with their defaults filled in.
+/// The options of a trunk that registers, with their defaults filled in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Account<'a> {
     pub user: &'a str,

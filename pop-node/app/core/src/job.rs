@@ -19,7 +19,7 @@ pub enum Job {
     Fetch(Request),
     /// Tells the app something. Only a failure is reported.
     Notify(Request),
-    /// This is like `Notify`, but carries a voice message.
+    /// Like `Notify`, but carries a voice message.
     Deliver(Request, Sound),
     Load(Prompt),
     Transcribe(Utterance),
@@ -53,7 +53,7 @@ pub enum Method {
     Post,
 }
 
-/// This is a signed request to the app.
+/// A signed request to the app.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Request {
     pub url: Url,
@@ -67,7 +67,7 @@ pub struct Request {
 pub enum Prompt {
     Say(Phrase),
     Url(Url),
-    /// This is a path below the directory of prompts.
+    /// A path below the directory of prompts.
     File(String),
 }
 
@@ -165,7 +165,7 @@ impl Reason {
     }
 }
 
-/// This says why a step of a program failed, in words for its developer.
+/// Why a step of a program failed, worded for the app's developer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {detail}", reason.label())]
 pub struct Fault {

@@ -23,7 +23,7 @@ use super::{Access, sha256_hex};
 /// One address gets so long; then the next is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const IDLE_MAX: usize = 256;
-/// This is less than the five seconds after which Node and Uvicorn close a connection.
+/// Less than the five seconds after which Node and Uvicorn close a connection.
 const IDLE_TIME: Duration = Duration::from_secs(4);
 /// With megabytes in the kernel, a peer that has stopped reading would be noticed minutes late.
 const UNSENT_BYTES_MAX: u32 = 32 << 10;

@@ -33,9 +33,9 @@ const JOBS_MAX: usize = 4096;
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub speech: SpeechConfig,
-    /// This is the directory of `file:` prompts.
+    /// The directory of `file:` prompts.
     pub prompts: Option<PathBuf>,
-    /// This is the directory in which spoken phrases are kept.
+    /// The directory in which spoken phrases are kept.
     pub cache: PathBuf,
 }
 

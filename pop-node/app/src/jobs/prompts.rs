@@ -22,7 +22,7 @@ pub(super) const FILE_BYTES_MAX: usize = 32 << 20;
 /// Memory and the disk each hold so much, which is two hours of sound.
 const BYTES_MAX: usize = 128 << 20;
 const ENTRIES_MAX: usize = 4096;
-/// These limit the files that are held before they are decoded, and those that are decoded at once.
+/// Limits on the files held before decoding, and on those decoded at once.
 const DOWNLOADS_MAX: usize = 32;
 const DECODERS_MAX: usize = 2;
 /// A prompt stays fresh so long without `Cache-Control`, and after a failure of the server.
@@ -47,12 +47,12 @@ struct Entry {
 #[derive(Default)]
 struct Slot {
     sound: Option<Sound>,
-    /// This holds when the latest load ended, and how.
+    /// When the latest load ended, and how.
     latest: Option<(Instant, Result<Sound, Fault>)>,
-    /// This is a server's `ETag`, or the time and size of a file.
+    /// A server's `ETag`, or the time and size of a file.
     version: Option<String>,
     fresh_until: Option<Instant>,
-    /// This is the only program that has said this phrase, while it is not on the disk.
+    /// The only program that has used this phrase, while it is not cached on disk.
     said_by: Option<u64>,
 }
 

@@ -9,7 +9,7 @@ use app_core::job::{Fault, Reason};
 use pop_media::bgp::Prefix;
 use url::{Host, Url};
 
-/// These blocks are not the internet, in IPv4 and within IPv6's 2000::/3 (tunnels that embed IPv4).
+/// Non-public address blocks, in IPv4 and within IPv6's 2000::/3 (tunnels that embed IPv4).
 const INTERNAL: [&str; 12] = [
     "0.0.0.0/8",
     "10.0.0.0/8",
@@ -30,9 +30,9 @@ pub struct Access {
     pub tenant: String,
     /// The first signs requests.
     pub secrets: Vec<String>,
-    /// These are names, `*.domain`, addresses and blocks.
+    /// Names, `*.domain`, addresses and blocks.
     pub reach: Vec<String>,
-    /// These are the URLs that were stored with the app: their hosts and ports are in reach.
+    /// The URLs stored with the app, whose hosts and ports are allowed.
     pub urls: Vec<String>,
 }
 
@@ -108,7 +108,7 @@ fn is_public(address: IpAddr) -> bool {
 mod tests {
     use super::*;
 
-    /// This tests only the judgement: nothing is looked up or dialled.
+    /// Tests only the decision: nothing is looked up or dialled.
     #[test]
     fn the_address_behind_a_name_is_judged() {
         for (reach, url, address, permitted) in [

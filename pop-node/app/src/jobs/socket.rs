@@ -29,25 +29,25 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const FAREWELL: Duration = Duration::from_secs(2);
 /// A `clear` returns the marks of a whole minute at once.
 const QUEUED_MAX: usize = 8192;
-/// This holds six minutes of sound.
+/// Six minutes of audio.
 const MESSAGE_BYTES_MAX: usize = 4 << 20;
 
 type Connection = WebSocketStream<Box<dyn Io>>;
 
-/// This is the loop's end. Dropping it closes the socket once all is sent.
+/// The driver loop's end of a WebSocket. Dropping it closes the socket once all is sent.
 pub(super) struct Socket {
     queue: mpsc::Sender<String>,
     flow: Arc<Flow>,
 }
 
-/// This is the task's end.
+/// The task's end of a WebSocket.
 pub(super) struct Pump {
     queue: mpsc::Receiver<String>,
     flow: Arc<Flow>,
 }
 
 struct Flow {
-    /// This counts how much more the program may be given to hold.
+    /// How much more data the program may be given to buffer.
     room: Semaphore,
     overflowed: Notify,
 }

@@ -17,7 +17,7 @@ use url::Url;
 use super::http::{Body, Client, Exchange};
 use super::prompts::FILE_BYTES_MAX;
 
-/// This includes the wait for a turn.
+/// Includes the wait for a free slot.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// So many commands of each kind run at once.
 const COMMANDS_MAX: usize = 4;

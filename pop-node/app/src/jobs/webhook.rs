@@ -17,15 +17,15 @@ use super::{Access, Task, sha256_hex};
 const TIMEOUT: Duration = Duration::from_secs(10);
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(60);
 const REDIRECTS_MAX: usize = 5;
-/// These pauses come before each retry: while a caller waits, of a notification, and of a voice message.
+/// The delays before each retry: while a caller waits, of a notification, and of a voice message.
 const AWAITED_PAUSES_S: &[u64] = &[0];
 const NOTICE_PAUSES_S: &[u64] = &[1, 5, 30];
 const MESSAGE_PAUSES_S: &[u64] = &[1, 5, 30, 60, 300, 600, 900, 1800];
 
-/// This is a request with all its tries.
+/// A request with all its retries.
 pub(super) struct Errand {
     url: Url,
-    /// These parameters go in the body.
+    /// Parameters for the body.
     params: Vec<(String, String)>,
     body: Option<Body>,
     pub(super) headers: Vec<(&'static str, String)>,

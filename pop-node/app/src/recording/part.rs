@@ -19,7 +19,7 @@ pub(super) const MARKS: &str = "marks";
 pub(super) const OPEN: &str = "open";
 /// A part is uploaded with one request, from memory. This is 70 minutes of G.711.
 const SOUND_BYTES_MAX: usize = 64 << 20;
-/// These empty lines push the marks before them out of the sealer, which holds back a segment.
+/// Empty lines that flush earlier marks out of the sealer, which holds back a segment.
 const PUSH: [u8; 4_096] = [b'\n'; 4_096];
 
 pub(super) struct Part {

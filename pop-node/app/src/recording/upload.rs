@@ -20,7 +20,8 @@ const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 /// So many parts go to one store side by side. Each is in memory meanwhile.
 const AT_ONCE: usize = 4;
-/// This is what a directory is renamed to before it is removed, so that no half of one is uploaded again.
+/// What a directory is renamed to before removal, so that a partly removed one is not uploaded
+/// again.
 const STORED: &str = "stored";
 
 struct Waiting {

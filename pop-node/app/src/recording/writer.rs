@@ -32,7 +32,7 @@ pub(super) struct Writer {
     dir: Arc<Path>,
     node: PopId,
     open: BTreeMap<RecordingId, Open>,
-    /// This wakes the uploader.
+    /// Wakes the uploader.
     finished: Sender<()>,
     gap_ms: BTreeMap<Cause, u64>,
     has_complained: bool,

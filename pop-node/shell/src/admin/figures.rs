@@ -16,7 +16,7 @@ use crate::telemetry::{self as t, Metric};
 /// No trunk can have this name.
 const OTHER: &str = "_other";
 
-/// This is copied in the signaling loop, and rendered beside it.
+/// Figures copied in the signaling loop and rendered outside it.
 pub(super) struct Snapshot {
     trunks: BTreeMap<Option<TrunkId>, TrunkTally>,
     takeovers: Histogram,

@@ -69,10 +69,10 @@ pub struct Page {
     pub media: media::Handle,
     pub control: Arc<control::Shared>,
     pub links: crate::link::Links,
-    /// This holds what routers tell, if there are any.
+    /// Routing data from the routers, if any are configured.
     pub bgp: Option<crate::bgp::Handle>,
     pub drops: Drops,
-    /// This holds what the kernel dropped at sockets of media and of the overlay.
+    /// Kernel drops at the media and overlay sockets.
     pub socket_drops: Arc<Mutex<media::SocketDrops>>,
 }
 

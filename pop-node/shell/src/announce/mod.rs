@@ -53,7 +53,7 @@ pub enum Router {
     /// FRR is reached by this command.
     Frr {
         asn: u32,
-        /// These are the program and its first arguments.
+        /// The program and its first arguments.
         vtysh: Vec<String>,
     },
 }
@@ -62,7 +62,7 @@ pub enum Router {
 pub struct Options {
     pub admin: SocketAddr,
     pub prefixes: Vec<Prefix>,
-    /// These are prefixes of other POPs, announced while it has their addresses.
+    /// Prefixes of other POPs, announced while this POP has their addresses.
     pub inherited: Vec<(PopId, Prefix)>,
     pub router: Router,
 }
@@ -140,7 +140,7 @@ pub async fn run(options: Options) -> Result<()> {
     bail!("the POP's prefixes could not be withdrawn: see above")
 }
 
-/// These are prefixes that are announced together.
+/// Prefixes that are announced together.
 struct Group {
     /// The prefixes belong to this lost POP, or to us if it is `None`.
     of: Option<PopId>,

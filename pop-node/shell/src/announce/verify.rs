@@ -21,10 +21,10 @@ const ASKED_AGAIN: Duration = Duration::from_secs(30);
 /// What stays wrong is said again after so long.
 const SAID_AGAIN: Duration = Duration::from_secs(60);
 
-/// This is what FRR was told of each prefix.
+/// The announcement configured in FRR for each prefix.
 pub(super) type Told = BTreeMap<Prefix, Announcement>;
 
-/// This is a sentence about a prefix: an error if it is not as FRR was told.
+/// A sentence about a prefix: an error if its state differs from what was configured.
 type Finding = Result<String, String>;
 
 /// Runs until the sender of `told` is gone.

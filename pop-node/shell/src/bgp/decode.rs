@@ -24,17 +24,17 @@ use super::nlri::{HEADER_BYTES, OPEN, Sections, message};
 
 /// ADD-PATH is remembered for so many neighbors of a router.
 const NEIGHBORS_MAX: usize = 1_024;
-/// This limits the ASes of a path, and the marks of a route.
+/// Limits on the ASes of a path, and on the marks of a route.
 const ASES_MAX: usize = 256;
 const COMMUNITIES_MAX: usize = 256;
-/// These bytes hold a local address and two ports (RFC 7854 §4.10).
+/// The length of a local address and two ports (RFC 7854 §4.10).
 const PEER_UP_BYTES: usize = 20;
 /// RFC 7854 §4.4 defines this type.
 const SYS_NAME: u16 = 2;
 /// A router's name has at most so many characters.
 const NAME_MAX: usize = 64;
 
-/// This says for each family whether the neighbor sends several routes to a prefix, with ids.
+/// Per family, whether the neighbor sends several routes to a prefix, with path ids (ADD-PATH).
 #[derive(Debug, Clone, Copy, Default)]
 struct AddPath {
     ipv4: bool,

@@ -47,11 +47,11 @@ enum Input {
     Report(oneshot::Sender<Report>),
 }
 
-/// This holds what was counted outside of the machine.
+/// Counters kept outside the state machine.
 #[derive(Debug, Default)]
 pub struct Counters {
     messages: AtomicU64,
-    /// These count connections that ended, in the order of [`Hangup::NAMES`].
+    /// Connections that ended, in the order of [`Hangup::NAMES`].
     hangups: [AtomicU64; Hangup::NAMES.len()],
 }
 
@@ -124,14 +124,14 @@ struct Station {
     bgp: Bgp,
     clock: Clock,
     links: Links,
-    /// These are addresses at the other ends of paths.
+    /// The remote addresses of overlay paths.
     remotes: watch::Receiver<BTreeSet<IpAddr>>,
     peers: watch::Receiver<Vec<Peer>>,
     interest: watch::Sender<Arc<BTreeSet<IpAddr>>>,
     readers: BTreeMap<Session, AbortHandle>,
     sender: mpsc::Sender<Input>,
     counters: Arc<Counters>,
-    /// This holds when the log was last told of a refused connection.
+    /// When a refused connection was last logged.
     told_refused: Option<proto::time::Instant>,
 }
 

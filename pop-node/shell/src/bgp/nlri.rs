@@ -10,15 +10,15 @@ use super::decode::Malformed;
 
 /// The header holds marker, length and type (RFC 4271 §4.1).
 pub(super) const HEADER_BYTES: usize = 19;
-/// These are types of BGP messages.
+/// BGP message types.
 pub(super) const OPEN: u8 = 1;
 const UPDATE: u8 = 2;
-/// These attributes are of use: AS_PATH, NEXT_HOP, COMMUNITIES, AS4_PATH, LARGE_COMMUNITIES.
+/// The attributes we use: AS_PATH, NEXT_HOP, COMMUNITIES, AS4_PATH, LARGE_COMMUNITIES.
 const OF_USE: [u8; 5] = [2, 3, 8, 17, 32];
 /// RFC 4760 §3 and §4 define these attributes.
 const MP_REACH: u8 = 14;
 const MP_UNREACH: u8 = 15;
-/// These are the AFI and SAFI of IPv6 unicast, and of IPv4 unicast, which may stand there, too.
+/// The AFI and SAFI of IPv6 unicast, and of IPv4 unicast, which may also appear there.
 const IPV6_UNICAST: [u8; 3] = [0, 2, 1];
 const IPV4_UNICAST: [u8; 3] = [0, 1, 1];
 
@@ -34,7 +34,7 @@ pub(super) struct Sections<'a> {
     pub(super) all: Vec<Section<'a>>,
     /// The next hop is that of MP_REACH_NLRI (RFC 4760 §3), and of IPv6 the global one (RFC 2545 §3).
     pub(super) next_hop: Option<IpAddr>,
-    /// These are attributes [`OF_USE`], each with its header.
+    /// The attributes in [`OF_USE`], each with its header.
     of_use: Vec<&'a [u8]>,
 }
 

@@ -25,7 +25,7 @@ pub(super) struct Reader {
     decoder: Decoder,
 }
 
-/// This is what was in the bytes of one read.
+/// The messages decoded from one read.
 #[derive(Default)]
 struct Batch(Vec<Message>);
 

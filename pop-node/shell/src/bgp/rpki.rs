@@ -77,9 +77,9 @@ struct Client {
     inputs: mpsc::Sender<Input>,
     told: watch::Sender<RtrReport>,
     caches: Caches,
-    /// This is what the station knows.
+    /// The VRPs last sent to the station.
     published: Arc<Vrps>,
-    /// These are caches of which the log says that they are lost.
+    /// For each cache, whether its loss has been logged.
     lost: Vec<bool>,
 }
 

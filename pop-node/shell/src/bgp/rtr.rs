@@ -10,7 +10,7 @@ use bytes::{Buf, BytesMut};
 use pop_media::bgp::{Leave, Pdu, Prefix, Query, State, Timing, Vrp};
 
 const HEADER_BYTES: usize = 8;
-/// These are types of PDUs.
+/// PDU types.
 const NOTIFY: u8 = 0;
 const ERROR: u8 = 10;
 /// An error report carries the PDU it is about, and a text.

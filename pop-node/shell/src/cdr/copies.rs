@@ -32,7 +32,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// A POP that failed to take a batch is not asked for so long.
 const SHUN: Duration = Duration::from_secs(5);
 
-/// These are the other POPs, and whether each is in our region.
+/// The other POPs, and whether each is in our region.
 type Pops = BTreeMap<PopId, bool>;
 
 struct Waiting {
@@ -41,7 +41,7 @@ struct Waiting {
     since: Instant,
 }
 
-/// This sends our copies, and keeps those of others.
+/// Sends copies of our records to other POPs, and stores theirs.
 pub struct Copies {
     queue: mpsc::Sender<Waiting>,
     pops: watch::Sender<Pops>,

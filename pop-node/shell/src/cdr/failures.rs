@@ -9,7 +9,7 @@ use proto::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_secs(60);
 
-/// This holds when the next line is due, and the records since the last one. They are kept by cause, with
+/// When the next log line is due, and the records since the last one. They are kept by cause, with
 /// short codes apart: misdialled numbers must not hide an emergency call that failed.
 #[derive(Default)]
 pub(super) struct Failures(BTreeMap<(EndCause, bool), (Instant, u64)>);

@@ -83,7 +83,7 @@ fn to_text(unix_ms: u64) -> String {
     rfc3339(UNIX_EPOCH + Duration::from_millis(unix_ms))
 }
 
-/// This is the beginning of a file, which is yet to be read.
+/// The part of a file, from its start, that is yet to be read.
 struct Unread {
     path: PathBuf,
     bytes: u64,

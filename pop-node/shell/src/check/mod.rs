@@ -30,7 +30,7 @@ use crate::tls::{Credentials, TlsError};
 /// A control node that answers does so within this.
 const CONTROL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// This holds what keeps the POP from starting.
+/// Something that keeps the POP from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum Problem {
     #[error(transparent)]

@@ -41,15 +41,15 @@ pub struct Apps {
     pub api_url: String,
     /// With one, the API speaks HTTPS.
     pub certificates: Vec<CertificateFiles>,
-    /// This is the directory of `file:` prompts.
+    /// The directory of `file:` prompts.
     pub prompts: Option<PathBuf>,
     pub speech: SpeechConfig,
-    /// These are private keys with which the API opens recordings.
+    /// Private keys with which the API opens recordings.
     pub recording_keys: Vec<PathBuf>,
     child: Option<Child>,
 }
 
-/// This holds what a child does not share with its POP.
+/// The settings that a child process does not share with its POP.
 #[derive(Debug, Clone)]
 struct Child {
     id: PopId,

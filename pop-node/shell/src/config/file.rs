@@ -29,7 +29,7 @@ pub(super) struct File {
     pub(super) apps: Option<AppsFile>,
 }
 
-/// This is the file of a host that only runs programs.
+/// The configuration file of a host that only runs programs.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NodeFile {
@@ -126,7 +126,7 @@ const fn session_expires() -> u32 {
     1_800
 }
 
-/// This is the least that RFC 4028 §5 allows.
+/// The minimum that RFC 4028 §5 allows.
 const fn min_session_expires() -> u32 {
     90
 }
@@ -148,7 +148,7 @@ pub(super) struct Media {
     pub(super) dscp: u8,
 }
 
-/// This is expedited forwarding, as RFC 4594 §4.1 wants for voice.
+/// Expedited forwarding, as RFC 4594 §4.1 recommends for voice.
 const fn dscp() -> u8 {
     46
 }

@@ -55,7 +55,7 @@ pub enum ConfigError {
     /// A value is impossible.
     #[error("[{table}] {key} {problem}; {fix}")]
     Value { table: &'static str, key: &'static str, problem: String, fix: &'static str },
-    /// This holds all that was found, one sentence a line.
+    /// All errors found, one per line.
     #[error("{}", lines(.0))]
     All(Vec<ConfigError>),
 }
@@ -93,7 +93,7 @@ impl fmt::Display for SipListen {
     }
 }
 
-/// These times, in seconds, say when a peer counts as gone.
+/// Timeouts, in seconds, after which a peer counts as gone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Liveness {
     /// `[sip] session_expires` is the session timer we ask for and grant at most (RFC 4028).
@@ -106,14 +106,14 @@ pub struct Liveness {
 
 #[derive(Debug, Clone)]
 pub struct TlsFiles {
-    /// This is the mesh's certificate authority.
+    /// The mesh's certificate authority.
     pub ca: PathBuf,
     /// The file holds our certificate, with its chain after it.
     pub cert: PathBuf,
     pub key: PathBuf,
 }
 
-/// This is one certificate that carriers are shown.
+/// One certificate presented to carriers.
 #[derive(Debug, Clone, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CertificateFiles {
@@ -138,13 +138,13 @@ pub struct Config {
     pub sip: Vec<SipListen>,
     pub phones: Phones,
     pub sip_certificates: Vec<CertificateFiles>,
-    /// This holds `[sip] advertise` and `[media] advertise`.
+    /// `[sip] advertise` and `[media] advertise`.
     pub advertise: Advertise,
     /// `[sip]` says how dead peers are found.
     pub liveness: Liveness,
     /// `[media] address` gives one address, or one of each family.
     pub media_addresses: MediaAddresses,
-    /// These are `[media] ports` (first even, last odd), or a pair for each thread from `[media]
+    /// `[media] ports` (first even, last odd), or a pair for each thread from `[media]
     /// shared_port`.
     pub media_ports: RangeInclusive<u16>,
     /// `[media] opus_complexity` is 0 to 10. With `None` the load decides.
@@ -183,7 +183,7 @@ pub struct Config {
     /// `[limits] drain_seconds` says how long calls get to move after SIGTERM.
     pub drain_seconds: u32,
     pub max_tcp_connections: usize,
-    /// This is false for a node that only runs programs: it has neither SIP nor media ports.
+    /// False for a node that only runs programs: it has neither SIP nor media ports.
     pub is_pop: bool,
     pub apps: Option<Apps>,
 }

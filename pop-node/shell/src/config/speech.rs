@@ -12,7 +12,7 @@ use url::Url;
 pub struct SpeechConfig {
     pub say: Engine,
     pub transcribe: Engine,
-    /// This gives the engine's voice for a document's `voice`, its `language`, or `default`.
+    /// The engine's voice for a document's `voice`, its `language`, or `default`.
     pub voices: BTreeMap<String, String>,
 }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use pop_core::view::View;
 
-/// This is the file `view` in the data directory.
+/// The file `view` in the data directory.
 #[derive(Debug, Clone)]
 pub struct Copy {
     path: PathBuf,

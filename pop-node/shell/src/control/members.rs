@@ -31,7 +31,7 @@ pub(super) struct Members {
     endpoints: Vec<String>,
     roster: Roster,
     file: PathBuf,
-    /// These are the nodes in use and their heartbeat tasks, by address.
+    /// The nodes in use and their heartbeat tasks, by address.
     open: BTreeMap<String, (Arc<Node>, AbortHandle)>,
 }
 

@@ -42,22 +42,22 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A node answers if it did so to a beat that is no older: the last one may be on its way yet.
 const ANSWERS: Duration = Duration::from_millis(2 * heartbeat::INTERVAL.as_millis() as u64 + 200);
 
-/// This holds what the control plane tells the signaling loop.
+/// An event from the control plane for the signaling loop.
 #[derive(Debug)]
 pub enum Event {
     /// Our registration has this epoch.
     Registered(Epoch),
     /// A newer process registered as this POP: this one must not go on.
     Fenced,
-    /// This POP was found lost, and others have its calls; it registers anew.
+    /// The POP was declared lost and others have its calls; it registers again.
     Lost,
     /// Until then no majority of the control nodes can have found this POP lost.
     Lease(std::time::Instant),
-    /// This is the whole view, built already.
+    /// The whole view, already built.
     Snapshot(Box<View>),
-    /// This is a change of the view, checked to follow the one before.
+    /// A change of the view, checked to follow the previous one.
     View(ViewUpdate),
-    /// This answers a report about caps.
+    /// The response to a report about caps.
     CapGrants(proto::control::CapGrants),
 }
 
@@ -66,7 +66,7 @@ pub struct Node {
     pub endpoint: String,
     /// It answers heartbeats.
     pub heard: AtomicBool,
-    /// This holds when the last beat that it answered was sent.
+    /// When the last heartbeat that the node acknowledged was sent.
     answered: Mutex<Option<std::time::Instant>>,
     /// Its clock differed from ours by so much at least, in ms. A node that does not tell agrees.
     skew_ms: AtomicU64,
@@ -90,7 +90,7 @@ struct Nodes {
     majority: usize,
 }
 
-/// This is a question of an operator, through a control node.
+/// An operator's query, forwarded by a control node.
 #[derive(Debug)]
 pub struct Asked {
     pub question: PopQuestion,
@@ -98,17 +98,17 @@ pub struct Asked {
     pub answer: oneshot::Sender<PopAnswer>,
 }
 
-/// This holds what the tasks share, with the signaling loop and the admin page.
+/// State that the tasks share with the signaling loop and the admin page.
 #[derive(Debug)]
 pub struct Shared {
     nodes: channel::Sender<Nodes>,
-    /// These are `[control] endpoints`, as last read.
+    /// `[control] endpoints`, as last read.
     endpoints: channel::Sender<Vec<String>>,
     /// The signaling loop sets the current count of calls, and heartbeats send it.
     pub calls: AtomicU32,
     /// The revision of the view in use is set and sent likewise.
     pub revision: AtomicU64,
-    /// This is the epoch of our registration, 0 before the first of this process.
+    /// The epoch of our registration, 0 before the first of this process.
     pub epoch: AtomicU64,
     /// A watch feeds the view now.
     pub live: AtomicBool,
@@ -121,9 +121,9 @@ pub struct Shared {
     registered: Notify,
     revocations: mesh_identity::revocation::Revocations,
     asked: mpsc::Sender<Asked>,
-    /// This is the latest epoch of ours that a node calls outdated.
+    /// The latest epoch of ours that a node calls outdated.
     fenced: AtomicU64,
-    /// This is the latest epoch of ours that was found lost, though no newer process has our name.
+    /// Our latest epoch that was declared lost, though no newer process has our name.
     lost: AtomicU64,
     fenced_anew: Notify,
 }
@@ -197,7 +197,7 @@ impl Shared {
 
 #[derive(Debug)]
 pub struct Settings {
-    /// This is our registration; its epoch is ignored.
+    /// Our registration; its epoch is ignored.
     pub pop: Pop,
     /// The client begins with these control nodes.
     pub endpoints: Vec<String>,

@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use proto::control::{ClusterMember, MemberRole};
 use serde::{Deserialize, Serialize};
 
-/// This is more than any cluster has.
+/// More than any cluster has.
 const MEMBERS_MAX: usize = 64;
 
-/// This holds the id of the node that answered at each address.
+/// The id of the node that answered at each address.
 pub(super) type Answered = BTreeMap<String, u64>;
 
-/// This is a control node, as the cluster knows it.
+/// A control node, as the cluster knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Member {
     pub(super) id: u64,
@@ -35,11 +35,11 @@ impl Member {
     }
 }
 
-/// This is what a POP has learnt; it is empty until a cluster has named its members.
+/// The cluster members that a POP has learnt; empty until a cluster has named them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Roster {
     pub(super) members: Vec<Member>,
-    /// This holds where each member answered last.
+    /// Where each member answered last.
     reached: BTreeMap<u64, String>,
 }
 

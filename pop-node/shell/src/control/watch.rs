@@ -47,7 +47,7 @@ enum Left {
     Closed,
 }
 
-/// This is the watch and its own copy of the view.
+/// The watch stream and its own copy of the view.
 pub(super) struct Watch {
     shared: Arc<Shared>,
     own: String,
@@ -62,7 +62,7 @@ pub(super) struct Watch {
     saving: Option<JoinHandle<io::Result<()>>>,
     /// The watch asks for a snapshot although we hold a view.
     anew: bool,
-    /// This is a snapshot on its way.
+    /// The parts of a snapshot received so far.
     parts: Vec<Resource>,
 }
 

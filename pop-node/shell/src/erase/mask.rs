@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use proto::e164::E164;
 
-/// This is a line that had the number.
+/// A line that contained the number.
 pub(super) struct Found {
-    /// This is the id of the call, if it is certain that the person took part in it.
+    /// The id of the call, if it is certain that the person took part in it.
     pub(super) call: Option<String>,
 }
 

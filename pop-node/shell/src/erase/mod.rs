@@ -25,7 +25,7 @@ const JOBS_MAX: usize = 8;
 const CALLS_MAX: usize = 20_000;
 const UNREAD_MAX: usize = 100;
 
-/// This runs erasures, each on a thread of its own.
+/// Runs erasures, each on a thread of its own.
 pub struct Eraser {
     data_dir: PathBuf,
     outbox: Outbox,
@@ -33,7 +33,7 @@ pub struct Eraser {
 }
 
 struct Job {
-    /// This is a hash of the request, so that the number is not kept.
+    /// A hash of the request, so that the number is not kept.
     key: u64,
     report: Arc<OnceLock<String>>,
 }
@@ -82,11 +82,11 @@ impl Eraser {
 #[derive(Debug, Default, Serialize)]
 struct Report {
     files: u64,
-    /// These count the lines that had the number, and those that have it now.
+    /// The number of lines that had the number; the next field counts those that still have it.
     records: u64,
     left: u64,
     calls: BTreeSet<String>,
-    /// This holds what may hold the number and could not be dealt with, and why.
+    /// What may contain the number but could not be processed, and why.
     unread: BTreeSet<String>,
 }
 
@@ -105,7 +105,7 @@ fn erase(dir: &Path, outbox: &Outbox, number: &E164) -> Report {
     Report { files: proof.files, left: proof.left, ..pass.report }
 }
 
-/// This is one reading of all files.
+/// One pass over all files.
 struct Pass<'a> {
     number: &'a E164,
     overwrites: bool,

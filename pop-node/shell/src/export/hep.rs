@@ -16,7 +16,7 @@ use crate::signaling::StatusRequest;
 
 const INTERVAL: Duration = Duration::from_millis(50);
 
-/// These are the types of chunks. A destination's is one more than its source's.
+/// Chunk types. A destination's is one more than its source's.
 const FAMILY: u16 = 1;
 const PROTOCOL: u16 = 2;
 const SOURCE_V4: u16 = 3;

@@ -38,20 +38,20 @@ const TELL_MIN: Duration = Duration::from_millis(1);
 pub(super) enum Input {
     /// The connections with a POP are not what they were: the registry has them.
     Changed(PopId),
-    /// These are the other POPs of the view.
+    /// The other POPs of the view.
     Known(Vec<PopId>),
-    /// This holds a probe for us, and the POP at the other end of the connection.
+    /// A probe for us, and the POP at the other end of the connection.
     Probe(PopId, Bytes),
     /// Each hint is about the way from an upstream of ours to an address.
     Hints(Vec<(u8, IpAddr, Hint)>),
     Report(oneshot::Sender<Vec<PeerReport>>),
-    /// This asks for the paths to a POP at a moment.
+    /// A query for the paths to a POP at a past moment.
     Past(String, Instant, oneshot::Sender<Option<Moment>>),
 }
 
 #[derive(Clone)]
 pub(super) struct Known {
-    /// These are addresses at the other ends of paths.
+    /// The remote addresses of overlay paths.
     pub(super) remotes: watch::Receiver<BTreeSet<IpAddr>>,
     /// A path led to these POPs and none does now.
     pub(super) unseen: watch::Receiver<BTreeSet<PopId>>,
@@ -67,12 +67,12 @@ pub(super) struct Keeper {
     drops: Drops,
     inputs: mpsc::Receiver<Input>,
     peers: BTreeMap<PopTag, PopId>,
-    /// These are the POPs of the view.
+    /// The POPs of the view.
     known: Vec<PopId>,
-    /// These are the connections the paths know of.
+    /// The connections the paths know of.
     connected: BTreeMap<PopId, (Instance, BTreeMap<PathId, usize>)>,
     own_id: PopId,
-    /// This holds our upstream and their address, of each direct path.
+    /// Our upstream and the peer's address, for each direct path.
     ways: BTreeMap<(PopId, PathId), (u8, IpAddr)>,
     hints: BTreeMap<(u8, IpAddr), Hint>,
     remotes: watch::Sender<BTreeSet<IpAddr>>,
@@ -82,14 +82,14 @@ pub(super) struct Keeper {
     hearing: Hearing,
     heard: watch::Sender<Heard>,
     listened: Instant,
-    /// These are routes the media threads had no room for.
+    /// Routes that did not fit into the queues of the media threads.
     held: BTreeMap<PopId, Route>,
     keys: BTreeMap<PopTag, Option<RelayKeys>>,
     /// The media threads have yet to get the keys of these peers.
     rekeyed: BTreeSet<PopId>,
-    /// These are round trips the media threads know.
+    /// The round-trip times last sent to the media threads.
     told: BTreeMap<PopId, Duration>,
-    /// This is an answer of the media threads under way.
+    /// A pending response of the media threads.
     counts: Option<oneshot::Receiver<Vec<PathCounts>>>,
 }
 

@@ -42,7 +42,7 @@ pub struct Peer {
     pub address: String,
 }
 
-/// This holds what links tell the signaling loop.
+/// An event from the links for the signaling loop.
 #[derive(Debug)]
 pub enum Event {
     /// A connection is up; an older one of the same path is replaced, and so are all that were
@@ -51,19 +51,19 @@ pub enum Event {
         peer: PopId,
         path: PathId,
         connection: quinn::Connection,
-        /// This is the process at the other end.
+        /// The process at the other end.
         instance: Instance,
     },
     /// A connection is gone.
     Down {
         peer: PopId,
         path: PathId,
-        /// This is the `stable_id` of the connection: a newer one may already be up.
+        /// The `stable_id` of the connection: a newer one may already be up.
         connection: usize,
     },
     /// The peer opened a call stream; its events follow.
     Accepted {
-        /// This POP chose the number.
+        /// The stream's number, chosen by this POP.
         stream: CallStream,
         outbox: stream::Outbox,
     },
@@ -79,7 +79,7 @@ pub(crate) struct Context {
     /// The key shares for all peers are made from this.
     relay_secret: [u8; 32],
     credentials: Credentials,
-    /// These are the settings of the moment, since certificates change.
+    /// The current settings; they change with the certificates.
     client: watch::Sender<quinn::ClientConfig>,
     max_calls: u32,
     /// There is one for each upstream.
@@ -89,9 +89,9 @@ pub(crate) struct Context {
     events: mpsc::Sender<Event>,
     media: media::Handle,
     drops: Drops,
-    /// These call streams of peers may go on with another QUIC stream.
+    /// Call streams of peers that may resume on another QUIC stream.
     resumable: Mutex<stream::Resumable>,
-    /// This numbers the streams peers open.
+    /// The counter that numbers the streams peers open.
     accepted: AtomicU64,
 }
 
@@ -252,15 +252,15 @@ fn replace(old: &quinn::Connection) {
 
 pub struct Settings {
     pub own: PopId,
-    /// This sizes windows and stream counts.
+    /// Determines window sizes and stream counts.
     pub max_calls: u32,
     /// The secret of stateless resets is kept here.
     pub data_dir: PathBuf,
-    /// These go to the signaling loop.
+    /// The channel to the signaling loop.
     pub events: mpsc::Sender<Event>,
     pub media: media::Handle,
     pub drops: Drops,
-    /// This is the clock of the media thread.
+    /// The clock of the media thread.
     pub clock: Clock,
 }
 

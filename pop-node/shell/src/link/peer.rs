@@ -46,7 +46,7 @@ const HANDSHAKE: Duration = Duration::from_secs(4);
 /// is the older one, and has to go.
 const REPLACED_PAUSE: Duration = Duration::from_secs(4);
 
-/// These are the application error codes of a close.
+/// The application error codes of a close.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Close {
     Shutdown = 0,
@@ -349,7 +349,7 @@ fn holder(connection: &Connection) -> Option<Holder> {
     Holder::of(chain.first()?)
 }
 
-/// This is a task of its own, so that no datagram pays for it.
+/// Runs as a task of its own, so that the check costs nothing per datagram.
 async fn close_when_revoked(context: Arc<Context>, connection: Connection) {
     let Some(holder) = holder(&connection) else { return };
     let peer = holder.identity.principal();

@@ -19,7 +19,7 @@ use crate::tls::Credentials;
 
 /// A silent connection is over after this. Calls go on over another one, or wait for one.
 const IDLE: Duration = Duration::from_secs(4);
-/// This is often enough to survive two losses within [`IDLE`].
+/// Often enough to survive two losses within [`IDLE`].
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// Voice older than this queue is worth nothing: QUIC drops the oldest. It holds 75 ms of 200 calls; half of
 /// it was seen to overflow when the machine gave the sending task no core for 40 ms.
@@ -28,7 +28,7 @@ const DATAGRAM_SEND_BYTES: usize = 128 << 10;
 const DATAGRAM_RECEIVE_BYTES: usize = 256 << 10;
 /// One call takes so much in one direction, uncompressed with all headers.
 const CALL_BYTES_PER_SECOND: u64 = 12_000;
-/// This is the longest round trip between regions that the window must cover, in ms.
+/// The longest round trip between regions that the window must cover, in ms.
 const RTT_MAX_MS: u64 = 500;
 /// Nobody sends voice again, so one acknowledgement for so many packets is enough, or one in 25 ms
 /// (draft-ietf-quic-ack-frequency). By default every second packet has one.

@@ -33,7 +33,7 @@ impl Connections {
     }
 }
 
-/// This holds all connections. Its lock is held for a moment, never by a media thread.
+/// All connections. Its lock is held for a moment, never by a media thread.
 #[derive(Debug, Default)]
 pub(crate) struct Registry(Mutex<BTreeMap<PopId, watch::Sender<Connections>>>);
 

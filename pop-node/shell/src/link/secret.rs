@@ -15,7 +15,7 @@ use quinn_proto::HashedConnectionIdGenerator;
 
 const BYTES: usize = 32;
 
-/// This is the content of `overlay.key` in the data directory.
+/// The content of `overlay.key` in the data directory.
 pub(super) struct Secret(Key);
 
 impl Secret {

@@ -15,7 +15,7 @@ const AUDIBLE: Duration = Duration::from_millis(40);
 pub(super) struct Lateness {
     /// The next turn should be over by then. It is 0 while none is expected.
     due: AtomicU64,
-    /// This adds up the audible delays.
+    /// The sum of the audible delays.
     stalled: AtomicU64,
     longest: AtomicU64,
     /// The delay of the turn that was due then has been reported while it went on.

@@ -6,11 +6,11 @@ use proto::time::Instant;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// This measures the CPU time of the thread that asks, second by second.
+/// Measures the CPU time of the calling thread, second by second.
 #[derive(Debug, Default)]
 pub(super) struct Load {
     before: Option<(Instant, Duration)>,
-    /// This is the last measurement.
+    /// The last measurement.
     pub(super) percent: u32,
 }
 

@@ -54,7 +54,7 @@ const DATAGRAMS_MAX: usize = 4_096;
 
 #[derive(Debug)]
 pub enum Order {
-    /// This comes from the call machine.
+    /// A command from the call state machine.
     Command(MediaCommand),
     /// A path came up.
     LinkUp(PopId, PathId, quinn::Connection),
@@ -68,7 +68,7 @@ pub enum Order {
     Route(PopId, Route),
     /// So long media for a POP and back is under way.
     RoundTrip(PopId, Duration),
-    /// This asks what was counted on the paths.
+    /// A query for the counters of the paths.
     Paths(oneshot::Sender<Vec<PathCounts>>),
     Status(oneshot::Sender<Status>),
     Stop,
@@ -107,7 +107,7 @@ impl Inlet {
 struct Wake {
     waker: poll::Waker,
     pending: AtomicBool,
-    /// This counts the turns of the thread so far.
+    /// The number of loop iterations of the thread so far.
     turns: AtomicU64,
     lateness: lateness::Lateness,
 }
@@ -238,7 +238,7 @@ pub struct Faces {
     /// All legs of the first thread use this RTP port (RTCP the next) at these addresses, and those of the
     /// next thread the next pair, instead of a pair for each leg.
     pub shared: Option<(MediaAddresses, u16)>,
-    /// This is the differentiated services code point of RTP and RTCP.
+    /// The differentiated services code point of RTP and RTCP.
     pub dscp: u8,
     /// There are so many threads, at least one. A call lives on one of them.
     pub threads: u8,

@@ -8,7 +8,7 @@ use crossbeam_channel::{Receiver, Sender, bounded};
 
 pub(super) struct Newest<T> {
     sender: Sender<T>,
-    /// This is the media thread's end, too: what is taken here makes room.
+    /// The receiver, shared with the media thread, which drops the oldest item to make room.
     oldest: Receiver<T>,
 }
 

@@ -15,7 +15,7 @@ use rustix::event::{EventfdFlags, Timespec, eventfd};
 
 /// So many reports are taken at once.
 const EVENTS_MAX: usize = 1_024;
-/// This is the data of the wake-up.
+/// The token of the wake-up event.
 const WAKE: u64 = u64::MAX;
 
 pub(super) struct Poll {
@@ -23,7 +23,7 @@ pub(super) struct Poll {
     wake: Arc<OwnedFd>,
 }
 
-/// This is room for the reports of one [`Poll::wait`]; it stays in its thread.
+/// A buffer for the events of one [`Poll::wait`]; it stays in its thread.
 pub(super) struct Events(Vec<Event>);
 
 impl Events {
@@ -32,10 +32,10 @@ impl Events {
     }
 }
 
-/// This wakes [`Poll::wait`] from another thread.
+/// Wakes [`Poll::wait`] from another thread.
 pub(super) enum Waker {
     Thread(Arc<OwnedFd>),
-    /// This instead wakes the task that reads a [`Portless`](super::Portless).
+    /// Wakes the task that reads a [`Portless`](super::Portless) instead.
     Task(Arc<tokio::sync::Notify>),
 }
 

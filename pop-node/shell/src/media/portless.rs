@@ -20,7 +20,7 @@ use crate::drops::Drops;
 /// One turn takes so many orders, and so many datagrams.
 const PER_TURN: usize = 64;
 
-/// This holds the queues, and the connections that datagrams leave by.
+/// The queues, and the connections on which datagrams are sent.
 pub struct Portless {
     inputs: Inputs,
     woken: Arc<Notify>,

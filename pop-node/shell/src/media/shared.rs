@@ -20,16 +20,16 @@ const BATCH: usize = 64;
 /// The kernel may hold so much for us: 100 ms of 2,000 calls. Less is granted where `net.core.rmem_max` says
 /// so.
 const SOCKET_BYTES: usize = 8 << 20;
-/// These tokens lie beyond those of legs. They are for the first address, and for that of the other family.
+/// Tokens above those of legs: for the first address, and for that of the other family.
 const RTP: u64 = u64::MAX - 1;
 const RTCP: u64 = u64::MAX - 2;
 const OTHER_RTP: u64 = u64::MAX - 3;
 const OTHER_RTCP: u64 = u64::MAX - 4;
 
-/// These are the sockets of all addresses, at most one of a family.
+/// The sockets of all addresses, at most one of a family.
 pub(super) struct Shared(Vec<Face>);
 
-/// These are the two sockets of an address.
+/// The two sockets of an address.
 struct Face {
     is_ipv4: bool,
     rtp: UdpSocket,
@@ -104,7 +104,7 @@ pub(super) struct Received {
     pub(super) source: SocketAddr,
 }
 
-/// This is room for the packets of one call of the kernel, used again and again.
+/// A reusable buffer for the packets of one receive system call.
 pub(super) struct Batch {
     pub(super) buffers: Vec<[u8; PACKET_BYTES_MAX]>,
     pub(super) received: Vec<Received>,
@@ -176,7 +176,7 @@ impl Batch {
     }
 }
 
-/// This is room for one call of the kernel that sends.
+/// A buffer for one send system call.
 struct Outbox {
     headers: MultiHeaders<SockaddrStorage>,
     to: Vec<Option<SockaddrStorage>>,

@@ -17,12 +17,12 @@ const TABLES: [&str; 2] = ["/proc/self/net/udp", "/proc/self/net/udp6"];
 #[derive(Debug)]
 pub struct SocketDrops(Vec<Sockets>);
 
-/// This holds the last figures of the ports of one address.
+/// The last figures of the ports of one address.
 #[derive(Debug)]
 struct Sockets {
     /// Their drops count as this.
     reason: Reason,
-    /// This is the address as the kernel writes it.
+    /// The address as the kernel writes it.
     address: String,
     table: &'static str,
     ports: RangeInclusive<u16>,

@@ -6,20 +6,20 @@ use proto::id::PopId;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ThreadFigures {
     pub legs: usize,
-    /// This counts RTP packets received from legs.
+    /// RTP packets received from legs.
     pub rtp_received: u64,
 }
 
 #[derive(Debug, Default)]
 pub struct Status {
     pub counters: Counters,
-    /// These are measured on media, by peer.
+    /// Link statistics measured on media, by peer.
     pub links: Vec<(PopId, LinkStats)>,
     pub legs: usize,
-    /// This is the libopus complexity in use, where it is lowest.
+    /// The lowest libopus complexity in use.
     pub opus_complexity: Option<u8>,
     pub threads: Vec<ThreadFigures>,
-    /// This is the load of the busiest thread in the last second.
+    /// The load of the busiest thread in the last second.
     pub busy_percent: u32,
 }
 

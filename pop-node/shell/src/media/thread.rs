@@ -64,14 +64,14 @@ pub(super) struct Thread {
     now: Instant,
     media: Media,
     sockets: Sockets,
-    /// These serve instead of sockets of legs.
+    /// Shared sockets, used instead of per-leg sockets.
     shared: Option<(Shared, Batch)>,
     dscp: u8,
     /// RTP and RTCP made here waits for the others of its turn, but only on the shared ports.
     made: Vec<(Bytes, SocketAddr)>,
     links: Links,
     reports: Vec<(Bytes, SocketAddr)>,
-    /// These sockets have a packet in this turn.
+    /// The sockets that are readable in this turn.
     ready: Vec<u64>,
     /// The calls had no room for this event.
     event: Option<MediaEvent>,

@@ -17,7 +17,7 @@ const HUNG: Duration = Duration::from_secs(3);
 /// hardly gets a core, does not blame its threads.
 const LOOK_MAX: Duration = Duration::from_millis(100);
 
-/// This says what was found of a thread, by its number.
+/// A change in the state of a thread, with its number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Finding {
     /// It stands still for a second.
@@ -26,11 +26,11 @@ pub enum Finding {
     Hung(usize),
 }
 
-/// This remembers the turns of all threads. Look at least each [`LOOK_MAX`].
+/// Tracks the turns of all threads. Poll it at least each [`LOOK_MAX`].
 #[derive(Debug, Default)]
 pub struct Watch {
     looked: Option<Instant>,
-    /// This holds each thread's turns, and for how long there were no more.
+    /// Each thread's turn count, and how long it has been unchanged.
     threads: Vec<(u64, Duration)>,
 }
 

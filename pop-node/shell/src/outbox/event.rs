@@ -11,9 +11,9 @@ use serde_json::json;
 
 use crate::clock::rfc3339;
 
-/// This is the record to bill: one for each call.
+/// The record to bill: one for each call.
 pub const CALL_ENDED: &str = "call.ended";
-/// This is the record of the POP where a call left, or tried to.
+/// The record of the POP where a call left, or tried to.
 pub const CALL_EGRESS_ENDED: &str = "call.egress_ended";
 /// A cap was reached, a closed destination was called, or calling has changed suddenly.
 pub const FRAUD_ALARM: &str = "fraud.alarm";
@@ -38,7 +38,7 @@ pub struct Event {
     #[serde(rename = "type")]
     pub(super) kind: String,
     pub(super) time: String,
-    /// This is all of it, as one line with its line feed.
+    /// The whole event, as one line with its line feed.
     #[serde(skip)]
     pub(super) line: Bytes,
 }

@@ -39,12 +39,12 @@ pub struct Outbox {
     queues: Vec<Arc<Queue>>,
 }
 
-/// This holds what producers share with the courier of one destination.
+/// State that producers share with the delivery worker of one destination.
 struct Queue {
     settings: Settings,
     spool: Mutex<Spool>,
     stored: Notify,
-    /// This ends the courier's pause between two batches.
+    /// Ends the delivery worker's pause between two batches.
     hurry: Notify,
     is_failing: AtomicBool,
     is_dropping: AtomicBool,

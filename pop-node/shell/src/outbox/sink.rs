@@ -34,7 +34,7 @@ impl Target {
     }
 }
 
-/// These are the events of a batch that a destination did not take, where it takes them one by one.
+/// The events of a batch that were refused by a destination that takes them one by one.
 #[derive(Default)]
 pub(super) struct Refused {
     pub(super) events: Vec<Event>,

@@ -22,7 +22,7 @@ pub(super) struct Position {
     offset: u64,
 }
 
-/// These are the oldest events of the queue.
+/// The oldest events of the queue.
 pub(super) struct Batch {
     pub(super) events: Vec<Event>,
     /// So many lines among them cannot be read.
@@ -34,9 +34,9 @@ pub(super) struct Batch {
 
 pub(super) struct Spool {
     directory: PathBuf,
-    /// This holds the length of each segment, by its number.
+    /// The length of each segment, by its number.
     segments: BTreeMap<u64, u64>,
-    /// This holds the highest number so far, and that segment if it is open for appending.
+    /// The highest number so far, and that segment if it is open for appending.
     newest: u64,
     file: Option<File>,
     cursor: Position,

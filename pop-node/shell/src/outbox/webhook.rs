@@ -18,7 +18,7 @@ use super::sink::Refused;
 /// A whole request may take so long.
 const TIMEOUT: Duration = Duration::from_secs(15);
 const ANSWER_BYTES_MAX: usize = 64 << 10;
-/// This is the least that the specification allows.
+/// The minimum that the specification allows.
 const SECRET_BYTES_MIN: usize = 24;
 
 pub(super) struct Webhook {

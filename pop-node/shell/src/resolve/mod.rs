@@ -26,7 +26,7 @@ const QUERIES_MAX: usize = 256;
 pub struct Query {
     /// The answer repeats this number.
     pub number: u64,
-    /// This is a name, or an address.
+    /// A name, or an address.
     pub host: String,
     /// With 0 the port comes from NAPTR and SRV, or is the transport's own.
     pub port: u16,
@@ -41,7 +41,7 @@ pub struct Answer {
     pub result: Result<Vec<SocketAddr>, ResolveError>,
 }
 
-/// This asks the name servers of the system.
+/// A resolver that uses the system's name servers.
 #[derive(Clone)]
 pub struct Resolver {
     system: Arc<OnceCell<Records>>,

@@ -23,7 +23,7 @@ const QUESTIONS_MAX: usize = 32_768;
 type Question = (String, RecordType);
 
 struct Last {
-    /// This is `None` if there never was an answer.
+    /// `None` if there never was an answer.
     records: Option<Vec<RData>>,
     at: Instant,
     /// The question is under way or has failed: until then nobody asks it.

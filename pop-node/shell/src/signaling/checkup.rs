@@ -13,7 +13,7 @@ const PACKETS_PER_CALL: u64 = 100;
 /// Fewer calls count as so many, or a handful of drops would make an idle POP sick.
 const CALLS_MIN: u64 = 10;
 
-/// This is what the last checkup found.
+/// What the last checkup found.
 #[derive(Debug, Default)]
 pub(super) struct Examined {
     at: Instant,

@@ -81,28 +81,28 @@ pub enum SipEvent {
     },
 }
 
-/// This runs in the loop, so it must be short.
+/// Runs in the signaling loop, so it must be short.
 pub type Inspection = Box<dyn FnOnce(&mut Pop, Instant) + Send>;
 
-/// This is a question of the admin page.
+/// A query from the admin page.
 pub enum StatusRequest {
     Figures(oneshot::Sender<Status>),
     Phones(pop_core::pop::PhonesQuestion, oneshot::Sender<pop_core::pop::PhonesPage>),
     Inspect(Inspection),
-    /// This asks what the legs of a call received; the answer is `None` if it is not here, and was not
-    /// lately.
+    /// Queries what the legs of a call received; the answer is `None` if the call is neither active
+    /// nor recent here.
     Call(CallId, oneshot::Sender<Option<CallTimeline>>),
     Bans(oneshot::Sender<Vec<pop_core::bans::Ban>>),
-    /// This ends the bans of an address. The answer is how many there were.
+    /// Lifts the bans of an address. The answer is how many there were.
     LiftBans(std::net::IpAddr, oneshot::Sender<usize>),
-    /// This asks which way a call would go.
+    /// Queries how a call would be routed.
     Route(RouteQuestion, oneshot::Sender<RouteAnswer>),
-    /// This asks what is left to do of takeovers, by trunk.
+    /// Queries the takeover backlog, by trunk.
     Takeovers(oneshot::Sender<BTreeMap<TrunkId, Backlog>>),
-    /// This gives up what is left of them, of one trunk or of all. The answer is how many halves ended;
-    /// `None` means that this POP may have been found lost itself, and ends nobody's call.
+    /// Aborts the backlog of one trunk or of all. The answer is how many halves ended; `None` means
+    /// that this POP may have been declared lost itself, and ends no calls.
     AbortTakeover(Option<TrunkId>, oneshot::Sender<Option<usize>>),
-    /// This asks how far the test of a trunk with this id is; the order begins it.
+    /// Queries the progress of the trunk test with this id; an order starts the test.
     TestTrunk(
         TrunkId,
         String,
@@ -113,11 +113,11 @@ pub enum StatusRequest {
 
 #[derive(Debug)]
 pub struct Status {
-    /// This is the revision of the view in use.
+    /// The revision of the view in use.
     pub revision: Revision,
-    /// This names the view's cluster, and is empty while there is no view yet.
+    /// The view's cluster; empty while there is no view yet.
     pub cluster_id: String,
-    /// These count the trunks, routes and numbers in the view.
+    /// The numbers of trunks, routes and phone numbers in the view.
     pub resources: (usize, usize, usize),
     pub calls: Vec<(CallSummary, Duration)>,
     /// So many calls are not yet over.
@@ -129,21 +129,21 @@ pub struct Status {
     pub leaving: (bool, bool),
     pub counters: PopCounters,
     pub sip: SipCounters,
-    /// These figures are about calls that outlive their POP.
+    /// Figures about calls that outlive their POP.
     pub guard: GuardFigures,
-    /// These are lost POPs whose addresses are in use here.
+    /// Lost POPs whose addresses are in use here.
     pub inherited: Vec<PopId>,
-    /// These are the trunks that this POP watches.
+    /// The trunks that this POP watches.
     pub trunks: Vec<(TrunkId, pop_core::health::TrunkHealth)>,
     pub registrations: Vec<(TrunkId, pop_core::pop::Registration)>,
     pub tcp_connections: usize,
     pub phones: usize,
-    /// These are peers with a link up, and its round trip by QUIC.
+    /// Peers with a link up, and its round trip by QUIC.
     pub links: Vec<(PopId, Duration)>,
 }
 
 pub struct Inputs {
-    /// This tells of SIGTERM or SIGINT, with the time that calls get to move.
+    /// Fires on SIGTERM or SIGINT, with the time that calls get to move.
     pub stop: oneshot::Receiver<Duration>,
     pub control: mpsc::Receiver<control::Event>,
     pub link: mpsc::Receiver<link::Event>,
@@ -196,7 +196,7 @@ pub struct Signaling {
     outputs: Outputs,
     /// The connections of a POP are kept by path, and no entry is without one.
     links: BTreeMap<PopId, BTreeMap<PathId, (quinn::Connection, link::Instance)>>,
-    /// These are the process last linked with, of each POP.
+    /// The process last linked with, for each POP.
     processes: BTreeMap<PopId, link::Instance>,
     /// The core was told that there is no link to these POPs.
     missing: BTreeSet<PopId>,
@@ -207,8 +207,8 @@ pub struct Signaling {
     more: bool,
     /// Heartbeats are told at this time what is news to them.
     publish: Option<Instant>,
-    /// This process did not run for a while: until it knows whether its calls are its own still,
-    /// it says nothing.
+    /// Set after this process was paused: it sends nothing until it knows whether it still owns its
+    /// calls.
     hushed: Option<Instant>,
     media_watch: media::Watch,
     media_stalls: u64,

@@ -23,7 +23,7 @@ const UNRECORDED: [Refusal; 7] = [
 #[derive(Default)]
 pub(super) struct RefusalLog {
     looked: Instant,
-    /// This holds when each reason had its last line, and its total then.
+    /// When each reason was last logged, and its total then.
     lines: BTreeMap<Refusal, (Instant, u64)>,
     sources_told: Instant,
 }

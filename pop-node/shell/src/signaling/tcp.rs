@@ -32,8 +32,8 @@ const OUTBOX_BYTES_MAX: usize = 2 << 20;
 const SHARE_OF_ONE_SOURCE: usize = 4;
 /// One address may have so many unfinished TLS handshakes.
 const HANDSHAKES_MAX: usize = 64;
-/// This keeps the mapping of a NAT open. A connection that acknowledges nothing for twice as long is given
-/// up, or new calls would go into it for a quarter of an hour.
+/// Keeps a NAT mapping open. A connection that acknowledges nothing for twice as long is closed, or
+/// new calls would go into it for a quarter of an hour.
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
 /// So many bytes are read at once.
 const READ_BYTES: usize = 8 << 10;
@@ -49,7 +49,7 @@ const LAST_WORDS: Duration = Duration::from_secs(1);
 
 pub struct Tcp {
     connections: BTreeMap<u64, Connection>,
-    /// This holds the newest connection to a peer, by its [`reuse_key`].
+    /// The newest connection to a peer, by its [`reuse_key`].
     by_remote: BTreeMap<Flow, u64>,
     by_host: BTreeSet<(IpAddr, u64)>,
     handshakes_max: usize,
@@ -63,7 +63,7 @@ pub struct Tcp {
 struct Connection {
     flow: Flow,
     outbox: mpsc::Sender<Waiting>,
-    /// This holds a permit for each byte that the outbox may still take.
+    /// A permit for each byte that the outbox may still take.
     room: Arc<Semaphore>,
     handshake: Option<Handshake>,
     is_shaking_hands: bool,

@@ -18,8 +18,8 @@ use crate::drops::{Drops, Reason};
 
 /// Received messages are cut from blocks of this size; only their own bytes stay in use.
 const BLOCK_BYTES: usize = 4 * MAX_MESSAGE_BYTES;
-/// This holds some 200 ms of a thousand calls a second, which is less than a peer waits before it repeats
-/// itself. The system grants `net.core.rmem_max` at most.
+/// Holds about 200 ms of a thousand calls a second, which is less than a peer waits before it
+/// retransmits. The system grants `net.core.rmem_max` at most.
 const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 /// While fewer messages wait, the call machine judges each source: it may know one that the gate
 /// does not know yet.
@@ -27,7 +27,7 @@ const STRANGERS_MAX: usize = 16;
 /// An overloaded POP lets datagrams gather for so long: handling them together costs far less.
 const NAP: std::time::Duration = std::time::Duration::from_millis(10);
 
-/// This holds all UDP sockets, by local address.
+/// All UDP sockets, by local address.
 pub struct Udp {
     sockets: BTreeMap<SocketAddr, (Arc<UdpSocket>, AbortHandle)>,
     events: mpsc::Sender<SipEvent>,

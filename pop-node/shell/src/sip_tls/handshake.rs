@@ -39,11 +39,11 @@ pub enum Progress {
     Begun,
     /// The handshake is complete.
     Done(Session),
-    /// This says what is wrong, and the fix. With TLS 1.3 a peer refuses our certificate only after `Done`.
+    /// What is wrong, and the fix. With TLS 1.3 a peer refuses our certificate only after `Done`.
     Failed(String),
 }
 
-/// This holds what a handshake showed of the peer.
+/// What a handshake showed of the peer.
 #[derive(Debug)]
 pub struct Session {
     pub(super) chain: Vec<CertificateDer<'static>>,
@@ -181,7 +181,7 @@ pub(crate) fn explain(error: &io::Error) -> String {
     }
 }
 
-/// This checks a server against its trunk.
+/// Verifies a server against its trunk.
 #[derive(Debug)]
 struct TrunkVerifier {
     policy: Arc<Policy>,
@@ -229,8 +229,8 @@ impl ServerCertVerifier for TrunkVerifier {
     }
 }
 
-/// This checks only that a client has the key of its certificate. `SipTls::review` says what that is good
-/// for.
+/// Verifies only that a client has the key of its certificate. `SipTls::review` decides what the
+/// certificate authorises.
 #[derive(Debug)]
 struct KeyVerifier {
     asks: bool,

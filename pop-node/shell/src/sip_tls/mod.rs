@@ -31,7 +31,7 @@ use proto::time::{Duration, Instant};
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const LOGGED_MAX: usize = 100;
 
-/// This holds what the signaling loop keeps of TLS.
+/// The TLS state of the signaling loop.
 pub struct SipTls {
     certificates: Arc<Certificates>,
     policies: BTreeMap<TrunkTag, Arc<Policy>>,
@@ -54,7 +54,7 @@ struct Verdict {
     outcome: Result<(), String>,
 }
 
-/// This says who is at the other end of a connection, by the trunks as they are now.
+/// Who is at the other end of a connection, according to the current trunks.
 pub(crate) struct Review {
     pub(crate) peer: TlsPeer,
     /// A trunk wants a certificate that the peer was not asked for when it connected.

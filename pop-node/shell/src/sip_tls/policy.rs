@@ -14,7 +14,7 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use super::Certificates;
 use super::names::Subject;
 
-/// This holds the TLS options of a trunk, read once.
+/// The TLS options of a trunk, read once.
 #[derive(Debug)]
 pub(crate) struct Policy {
     pub(super) options: TlsOptions,

@@ -27,7 +27,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use crate::clock::rfc3339;
 use crate::config::Config;
 
-/// This is the ALPN of the overlay, version 1.
+/// The ALPN of the overlay, version 1.
 pub const ALPN: &[u8] = b"voxmesh/1";
 
 #[derive(Debug, thiserror::Error)]
@@ -35,7 +35,7 @@ pub enum TlsError {
     /// A file cannot be read.
     #[error("[tls] {field} {path} cannot be read: {source}; correct the path or its permissions")]
     Unreadable {
-        /// This is the key in the TOML.
+        /// The key in the TOML.
         field: &'static str,
         path: PathBuf,
         source: std::io::Error,
@@ -43,7 +43,7 @@ pub enum TlsError {
     /// A file is not PEM, or not of the kind wanted.
     #[error("[tls] {field} {path} holds no {wanted}; give the PEM file meshctl pki wrote")]
     Malformed {
-        /// This is the key in the TOML.
+        /// The key in the TOML.
         field: &'static str,
         path: PathBuf,
         /// The file should hold this.
@@ -58,7 +58,7 @@ pub enum TlsError {
          set the clock (NTP)"
     )]
     NotYetValid {
-        /// This is the key in the TOML.
+        /// The key in the TOML.
         field: &'static str,
         path: PathBuf,
         /// The time is written as in RFC 3339.
@@ -72,7 +72,7 @@ pub enum TlsError {
          issue a new one (meshctl pki issue)"
     )]
     Expired {
-        /// This is the key in the TOML.
+        /// The key in the TOML.
         field: &'static str,
         path: PathBuf,
         /// The time is written as in RFC 3339.
@@ -89,7 +89,7 @@ pub enum TlsError {
     /// The identity is not the configured one.
     #[error("[pop] {field} is \"{ours}\" but [tls] cert {cert} is for {theirs}; make them agree")]
     WrongIdentity {
-        /// This is the key in the TOML.
+        /// The key in the TOML.
         field: &'static str,
         ours: String,
         cert: PathBuf,
@@ -113,7 +113,7 @@ pub enum IdentityError {
     Malformed,
 }
 
-/// This is our certificate, its key, and whom we trust.
+/// Our certificate, its key, and whom we trust.
 #[derive(Clone)]
 pub struct Credentials {
     identity: Identity,

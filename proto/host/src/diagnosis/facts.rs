@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-/// These are names in [`PopFacts::counted`], beside those of refusals and drops in the metrics.
+/// Names in [`PopFacts::counted`], beside those of refusals and drops in the metrics.
 pub const CONNTRACK_DROPS: &str = "conntrack_drops";
 pub const RATED: &str = "rated_intervals";
 pub const RATED_BAD: &str = "bad_intervals";
@@ -22,17 +22,17 @@ pub struct PopFacts {
     /// There is none if all legs share a port.
     pub ports_limit: Option<usize>,
     pub media_ports: String,
-    /// This is the load of the busiest media thread.
+    /// The load of the busiest media thread.
     pub busy_percent: u32,
     /// At least so many halves have had no guardian at each of the last looks.
     pub unguarded: usize,
     pub view_is_stale: bool,
-    /// These counters grew in the time that was asked about.
+    /// The counters that grew in the requested period.
     pub counted: BTreeMap<String, Counted>,
     pub trunks: BTreeMap<String, TrunkFacts>,
     /// So many trunks found no room in the answer.
     pub trunks_left_out: usize,
-    /// These POPs are in service, but no path to them carries.
+    /// POPs that are in service but have no working path.
     pub unreached: Vec<String>,
     pub silent_routers: Vec<String>,
     pub certificate: Option<Certificate>,
@@ -65,20 +65,20 @@ pub struct TrunkFacts {
     pub sent: u64,
     pub failed: u64,
     pub slow: u64,
-    /// This counts those that failed by their SIP status.
+    /// Failed calls, by SIP status.
     pub statuses: BTreeMap<u16, u64>,
-    /// This counts the calls that came from it and were not answered, by their causes.
+    /// Unanswered calls from this trunk, by cause.
     pub causes: BTreeMap<String, Counted>,
     /// Symptoms were looked for in so many calls.
     pub examined: u64,
     pub symptoms: BTreeMap<String, Seen>,
     pub reflection: Option<Reflection>,
-    /// These say why, if so.
+    /// Why the trunk is down, if it is; likewise for the fields below.
     pub down: Option<String>,
     pub unregistered: Option<String>,
     /// Each sentence is about one of its addresses that is banned.
     pub bans: Vec<String>,
-    /// This counts INVITEs from addresses of no trunk that are nearest to this one.
+    /// INVITEs from unknown addresses for which this trunk is the closest match.
     pub strangers: BTreeMap<String, Counted>,
 }
 
@@ -88,9 +88,9 @@ pub struct Seen {
     pub count: u64,
     /// So many calls have ended without the symptom since the last case.
     pub calls_since: u64,
-    /// These are the last ones, the newest first.
+    /// The most recent cases, newest first.
     pub cases: Vec<Case>,
-    /// These are labels and values of the newest.
+    /// Labels and values of the newest case.
     pub evidence: Vec<(String, String)>,
 }
 
@@ -104,7 +104,7 @@ pub struct Case {
     pub hung_up: bool,
 }
 
-/// This sets what a trunk is told of our addresses beside what its last response shows.
+/// The addresses that we advertise to a trunk, compared with those in its last response.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Reflection {
@@ -127,7 +127,7 @@ pub struct Host {
     pub ways: Vec<Way>,
 }
 
-/// This says how packets from one of our addresses leave for the internet.
+/// How packets from one of our addresses are routed to the internet.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Way {
@@ -143,7 +143,7 @@ pub struct Certificate {
     pub left_seconds: i64,
     pub lifetime_seconds: i64,
     pub renews_itself: bool,
-    /// This says why its file could not be replaced.
+    /// Why its file could not be replaced.
     pub obstacle: Option<String>,
 }
 
@@ -151,7 +151,7 @@ pub struct Certificate {
 #[serde(default)]
 pub struct ControlFacts {
     pub unix_ms: u64,
-    /// This is the median of its last writes to the log.
+    /// The median duration of its last writes to the log.
     pub sync_ms: Option<u64>,
     pub election_ms: u64,
     pub disk_free_bytes: Option<u64>,

@@ -9,14 +9,14 @@ use serde::Serialize;
 pub struct Finding {
     /// Each code has a heading in docs/guides/troubleshooting.md.
     pub code: &'static str,
-    /// This is a POP, or `control-ID`; empty for the mesh as a whole.
+    /// A POP, or `control-ID`; empty for the mesh as a whole.
     pub node: String,
     pub trunk: Option<String>,
     pub sentence: String,
     pub evidence: Vec<String>,
     pub fix: String,
     pub calls_hurt: u64,
-    /// These are the ids of the last few.
+    /// The ids of the last few.
     pub calls: Vec<String>,
     pub last_seconds_ago: u64,
 }

@@ -20,7 +20,7 @@ pub const VERBS_MAX: usize = 100;
 #[derive(Debug, Default, PartialEq)]
 pub struct Document {
     pub(crate) verbs: Vec<Verb>,
-    /// This counts the attributes that mean nothing here and do no harm.
+    /// The number of attributes that were ignored as unsupported but harmless.
     pub(crate) ignored: u32,
 }
 
@@ -138,7 +138,7 @@ pub enum Target {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Record {
     pub(crate) length_s: u32,
-    /// This much silence ends it; 0 means never.
+    /// Seconds of silence that end the recording; 0 means never.
     pub(crate) timeout_s: u32,
     pub(crate) finish_keys: String,
     pub(crate) beep: bool,
@@ -147,7 +147,7 @@ pub(crate) struct Record {
     pub(crate) action: Option<Hook>,
 }
 
-/// This is a URL of the app, and how it is asked.
+/// A webhook of the app: its URL and HTTP method.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Hook {
     #[prost(string, tag = "1")]
@@ -168,7 +168,7 @@ pub(crate) struct Stream {
     pub(crate) parameters: BTreeMap<String, String>,
     #[prost(message, optional, tag = "5")]
     pub(crate) callback: Option<Hook>,
-    /// This is given when it starts.
+    /// Assigned when the stream starts.
     #[prost(string, tag = "6")]
     pub(crate) sid: String,
 }
@@ -184,7 +184,7 @@ pub(crate) struct Recording {
     /// The callback also wants to know that it has begun.
     #[prost(bool, tag = "4")]
     pub(crate) tells_start: bool,
-    /// These are given as it runs.
+    /// Assigned when the verb runs, as are the fields below.
     #[prost(uint32, tag = "5")]
     pub(crate) number: u32,
     #[prost(string, tag = "6")]

@@ -15,9 +15,9 @@ pub(super) struct Element {
     pub(super) name: String,
     pub(super) attributes: Vec<(String, String)>,
     pub(super) children: Vec<Element>,
-    /// This is the text before the first child.
+    /// The text before the first child.
     pub(super) text: String,
-    /// This is the text between this element's end and its next sibling.
+    /// The text between this element's end and its next sibling.
     pub(super) tail: String,
     place: Place,
 }

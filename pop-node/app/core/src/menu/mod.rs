@@ -55,9 +55,9 @@ struct Visit<'a> {
     menu: &'a Menu,
     unix_ms: u64,
     language: &'a str,
-    /// This says how often the prompt of this step was heard in vain.
+    /// How often this step's prompt was played without a valid choice.
     tried: u32,
-    /// This is the beginning of an extension.
+    /// The digits of an extension typed so far.
     typed: String,
 }
 

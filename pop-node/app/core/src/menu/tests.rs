@@ -4,7 +4,7 @@ use super::*;
 use crate::document::Document;
 
 const HOUR: u64 = 3_600;
-/// This is Thursday, 24 December 2026, noon in Berlin.
+/// Thursday, 24 December 2026, noon in Berlin.
 const OPEN: u64 = 1_798_110_000;
 
 /// Its prompt is its name and the language.

@@ -6,10 +6,10 @@ use proto::recording::RecordingId;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Kept {
-    /// This is the interpreter's own state. It is empty until the program has begun.
+    /// The interpreter's own state. It is empty until the program has begun.
     #[prost(bytes = "bytes", tag = "1")]
     pub(super) program: Bytes,
-    /// This is the process that wrote this.
+    /// The process that saved this state.
     #[prost(fixed64, tag = "2")]
     pub(super) writer: u64,
     #[prost(string, tag = "3")]
@@ -22,7 +22,7 @@ pub(super) struct Kept {
     pub(super) placed: Option<Placed>,
     #[prost(message, repeated, tag = "7")]
     pub(super) recordings: Vec<Recording>,
-    /// This is the number of the latest tap.
+    /// The number of the latest tap.
     #[prost(uint32, tag = "8")]
     pub(super) last_tap: u32,
     /// Secret keys are being gathered, so all taps pause.
@@ -34,7 +34,7 @@ pub(super) struct Kept {
     pub(super) last_fault: String,
 }
 
-/// This is what the calls API was told when it placed the call. An empty URL stands for that of the app.
+/// The parameters with which the calls API placed the call. An empty URL means the app's own.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Placed {
     #[prost(string, tag = "1")]
@@ -64,7 +64,7 @@ pub(crate) struct Recording {
     pub(super) is_paused: bool,
     #[prost(bool, tag = "5")]
     pub(super) is_stopped: bool,
-    /// This is for a recording that the calls API began.
+    /// The callback of a recording started through the calls API.
     #[prost(string, tag = "6")]
     pub(super) callback: String,
 }

@@ -16,7 +16,7 @@ use proto::time::{Duration, Instant};
 
 use crate::sound::{FRAME, Frame};
 
-/// This stands for the program. Nothing is ever sent there.
+/// A placeholder address for the program. Nothing is ever sent there.
 const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2);
 const PTIME_MS: u32 = 20;
 const PCMA: u8 = 8;
@@ -34,12 +34,12 @@ pub(super) struct Leg {
     id: LegId,
     pub(super) lane: Lane,
     receive: StreamId,
-    /// This is what is between the halves, once that is agreed.
+    /// The codec between the halves, once negotiated.
     codec: Option<Codec>,
     direction: call::Direction,
     /// The next packet gets this header.
     header: Header,
-    /// This says how and when the last key of each code came.
+    /// How and when each DTMF key last arrived, by event code.
     keys: [Option<(Way, Instant)>; 16],
 }
 

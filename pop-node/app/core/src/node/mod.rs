@@ -54,7 +54,7 @@ pub struct Node {
     shared: Shared,
     halves: BTreeMap<u64, Box<Half>>,
     calls: BTreeMap<CallId, u64>,
-    /// This says when the next frame of each half is due.
+    /// When the next frame of each half is due.
     ticks: BTreeSet<(Instant, u64)>,
     recorders: Recorders,
     listeners: BTreeMap<StreamId, Listener>,

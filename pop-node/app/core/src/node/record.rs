@@ -48,7 +48,7 @@ impl Status {
     }
 }
 
-/// This is what is known of a call, also for a while after its end.
+/// What is known of a call, also for a while after its end.
 #[derive(Debug, Clone)]
 pub(super) struct Record {
     pub(super) call: CallId,

@@ -34,7 +34,7 @@ pub(crate) struct Shared {
     pub(super) unseen: BTreeSet<PopId>,
     pub(super) commands: VecDeque<Command>,
     pub(super) counters: Counters,
-    /// This is the Unix time in ms at `Instant::ZERO`.
+    /// The Unix time in ms at `Instant::ZERO`.
     pub(super) origin_ms: u64,
     numbers: u64,
 }

@@ -70,13 +70,13 @@ pub enum Command {
         request: u64,
         reply: Reply,
     },
-    /// This goes to the outbox. `id` is the same if another node tells of the same thing.
+    /// An event for the outbox. `id` is the same if another node reports the same event.
     Event {
         kind: &'static str,
         id: String,
         data: Value,
     },
-    /// This goes to the log.
+    /// A fault for the log.
     Fault {
         call: CallId,
         app: String,
@@ -88,7 +88,7 @@ pub enum Command {
 pub struct Awaited {
     pub id: RecordingId,
     pub app: Arc<App>,
-    /// This is the store of its domain.
+    /// The store of its domain.
     pub place: String,
     pub(super) call: CallId,
     pub(super) program: u64,
@@ -110,7 +110,7 @@ pub struct Request {
     pub is_post: bool,
     pub path: String,
     pub params: Vec<(String, String)>,
-    /// This is random. It names the call if one is placed.
+    /// A random id, used for the call if the request places one.
     pub fresh: CallId,
 }
 
@@ -138,19 +138,19 @@ pub struct Summary {
     pub call: CallId,
     pub app: String,
     pub verb: String,
-    /// This is `None` while the POP of the call is lost.
+    /// `None` while the POP of the call is lost.
     pub owner: Option<PopId>,
 }
 
 #[derive(Debug, Clone, Default)]
 pub struct Counters {
     pub started: u64,
-    /// This counts the programs that went on here after the loss of a node or a POP.
+    /// Programs that resumed here after the loss of a node or a POP.
     pub resumed: u64,
-    /// This counts the calls, taps and messages that were not taken, by reason.
+    /// Calls, taps and messages that were refused, by reason.
     pub refused: BTreeMap<&'static str, u64>,
     pub faults: BTreeMap<Reason, u64>,
     pub ignored_attributes: u64,
-    /// This counts the frames of sound that were left out because the node was behind.
+    /// Audio frames skipped because the node was behind.
     pub skipped_frames: u64,
 }

@@ -8,7 +8,7 @@ use crate::document::Gather;
 use crate::job::{Fault, Job, JobId, Reason, Utterance};
 use crate::sound::{Frame, RATE, SILENCE, VoiceDetector};
 
-/// This much is kept from before speech is noticed, since words begin softly.
+/// Samples kept from before speech is detected, since words begin softly.
 const LEAD_IN: usize = RATE * 2 / 5;
 
 #[derive(Debug)]
@@ -16,7 +16,7 @@ pub(super) struct Gathering {
     verb: Gather,
     player: Player,
     digits: String,
-    /// This counts since the prompts ended, the last key, or the request for a transcript.
+    /// Frames since the prompts ended, the last key, or the request for a transcript.
     waited: u32,
     voice: VoiceDetector,
     speech: Vec<i16>,

@@ -36,7 +36,7 @@ pub use crate::job::{Fault, Job, JobId, Method, Reason, Report};
 pub use crate::sound::{FRAME, Frame, Track, Tracks};
 use crate::sound::{FRAMES_A_SECOND, SILENCE, Timeline};
 
-/// This fits a document of 16 KiB with its URLs, streams and recordings. A usual state has 500 bytes.
+/// Fits a document of 16 KiB with its URLs, streams and recordings. A typical state has 500 bytes.
 pub const STATE_BYTES_MAX: usize = 24 << 10;
 pub const TICK: Duration = Duration::from_millis(20);
 /// A job may take this long. The shell gives up sooner, and knows better why.
@@ -53,22 +53,22 @@ pub struct Program {
     unsaved: bool,
     document: Document,
     stage: Stage,
-    /// This counts since the stage began.
+    /// Frames since the stage began.
     frames: u32,
     outbox: Outbox,
     prompts: Prompts,
     sessions: BTreeMap<JobId, Session>,
-    /// This exists only while somebody listens.
+    /// Present only while something consumes the caller's audio.
     inbound: Option<Timeline>,
     outbound: Option<Timeline>,
-    /// These keys were pressed while the next document was on its way.
+    /// Keys pressed while the next document was being fetched.
     typed_ahead: VecDeque<char>,
-    /// This counts the documents since the caller last heard or did something.
+    /// Documents run since the caller last heard or did something.
     idle_documents: u32,
     suspended: bool,
     /// The calls API has paused them.
     recordings_paused: bool,
-    /// This is the last [`Effect::Listen`].
+    /// The last [`Effect::Listen`].
     listening: bool,
     began: Instant,
     now: Instant,
@@ -210,8 +210,9 @@ impl Program {
         }
     }
 
-    /// This is the only clock, due each [`TICK`], also before the answer and after the end. Returns what the
-    /// caller hears; nothing while unanswered, talking with a callee, suspended or ended.
+    /// Advances the program's only clock. Due each [`TICK`], also before the answer and after the
+    /// end. Returns what the caller hears; nothing while unanswered, talking with a callee,
+    /// suspended or ended.
     pub fn tick(&mut self, now: Instant) -> Option<Frame> {
         self.now = now;
         let frame = if self.suspended { SILENCE } else { self.play() };

@@ -5,7 +5,7 @@ use crate::document::Output;
 use crate::job::{Fault, Job, JobId, Prompt, Reason};
 use crate::sound::{FRAME, FRAMES_A_SECOND, Frame, SILENCE, Sound};
 
-/// This counts the prompt that plays, and those after it.
+/// Includes the prompt that is playing and those after it.
 const READY_MAX: usize = 3;
 const KEY_FRAMES: u32 = 10;
 

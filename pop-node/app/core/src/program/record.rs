@@ -8,18 +8,18 @@ use crate::job::{Fault, Job, Reason};
 use crate::sound::{FRAMES_A_SECOND, Frame, SILENCE, VoiceDetector, tone};
 
 const RUNNING_MAX: usize = 3;
-/// This includes those that have stopped and are not stored yet.
+/// Includes recordings that have stopped and are not stored yet.
 const KNOWN_MAX: usize = 6;
 const BEEP_FRAMES: u32 = 15;
 
-/// This is what a caller says in a Record.
+/// A voice message captured by a Record verb.
 #[derive(Debug)]
 pub(super) struct Message {
     verb: Record,
     beep_left: u32,
     frames: u32,
     voice: VoiceDetector,
-    /// This is kept only for `sendTo`: a node cannot read what recorders have sealed.
+    /// Kept only for `sendTo`: a node cannot read what recorders have sealed.
     sound: Vec<i16>,
 }
 

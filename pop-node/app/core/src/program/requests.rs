@@ -15,7 +15,7 @@ const SLOW_FRAMES: u32 = 3 * FRAMES_A_SECOND;
 const APOLOGY: &str = "<Response><Say language=\"en\">Sorry, we cannot take your call at the \
     moment. Please call again later.</Say></Response>";
 
-/// These are names and values of a request, beside those that all have.
+/// The parameters of a request, in addition to those common to all requests.
 pub(super) type Params<'a> = [(&'a str, &'a str)];
 
 fn post(url: &str) -> Option<Hook> {

@@ -31,7 +31,7 @@ pub(super) struct Session {
     pub(super) closed: bool,
     /// Only the first unreadable message is told of.
     pub(super) complained: bool,
-    /// These are for the socket; the program drains them after each event.
+    /// Jobs for the socket; the program drains them after each event.
     pub(super) jobs: Vec<Job>,
     call: Value,
     sequence: u64,

@@ -10,7 +10,7 @@ use crate::document::{Hook, Recording, Stream};
 use crate::job::{Fault, Reason};
 
 const VERSION: u32 = 1;
-/// This leaves room for what a running verb adds: digits, the names of recordings, a fault.
+/// Room for what a running verb adds: digits, the names of recordings, a fault.
 const RESERVE: usize = 4 << 10;
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -25,16 +25,16 @@ pub(super) struct State {
     pub(super) outbound: bool,
     #[prost(uint64, optional, tag = "5")]
     pub(super) answered_unix_ms: Option<u64>,
-    /// This is the final `CallStatus`. It is empty while the call lasts.
+    /// The final `CallStatus`. It is empty while the call lasts.
     #[prost(string, tag = "6")]
     pub(super) ended_as: String,
     #[prost(bytes = "bytes", tag = "7")]
     pub(super) menu: Bytes,
-    /// This counts verbs and requests: idempotency keys are made of it.
+    /// The number of verbs and requests so far, from which idempotency keys are derived.
     #[prost(uint32, tag = "8")]
     pub(super) step: u32,
 
-    /// This is the request that is under way, with its own parameters. There is no document then.
+    /// The request in flight, with its own parameters. There is no document meanwhile.
     #[prost(message, optional, tag = "9")]
     pub(super) request: Option<Hook>,
     #[prost(btree_map = "string, string", tag = "10")]
@@ -44,7 +44,7 @@ pub(super) struct State {
     #[prost(string, tag = "12")]
     pub(super) url: String,
 
-    /// These say which verb runs, and how far it has come.
+    /// Which verb is running; the next field has its progress.
     #[prost(uint32, tag = "13")]
     pub(super) position: u32,
     #[prost(uint32, tag = "14")]
@@ -62,7 +62,7 @@ pub(super) struct State {
     pub(super) attempts: u32,
     #[prost(bool, tag = "20")]
     pub(super) callee_busy: bool,
-    /// These streams only listen, beside the verbs.
+    /// Listen-only streams that run alongside the verbs.
     #[prost(message, repeated, tag = "21")]
     pub(super) forks: Vec<Stream>,
     #[prost(message, repeated, tag = "22")]
@@ -72,10 +72,11 @@ pub(super) struct State {
     /// Secrets are being typed.
     #[prost(bool, tag = "24")]
     pub(super) private: bool,
-    /// This counts since the caller last chose something. At 1 the fallback runs, and at 2 the apology.
+    /// Failures since the caller last chose something. At 1 the fallback runs, and at 2 the
+    /// apology.
     #[prost(uint32, tag = "25")]
     pub(super) failures: u32,
-    /// This is the latest fault, as parameters of a request.
+    /// The latest fault, as parameters of a request.
     #[prost(btree_map = "string, string", tag = "26")]
     pub(super) error: BTreeMap<String, String>,
 }

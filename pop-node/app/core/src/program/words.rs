@@ -7,11 +7,11 @@ use crate::document::Target;
 use crate::job::{Fault, Job, JobId, Method, Report};
 use crate::sound::Tracks;
 
-/// This is what the node knows of the call and its app.
+/// What the node knows of the call and its app.
 #[derive(Debug, Clone)]
 pub struct Context {
     pub call: CallId,
-    /// This is the `AccountSid` of requests and streams.
+    /// The `AccountSid` of requests and streams.
     pub account: String,
     /// `from`, `to` and `outbound` are kept in the state; a resumed program ignores these.
     pub from: String,
@@ -20,13 +20,13 @@ pub struct Context {
     pub outbound: bool,
     /// The call is answered already: it is outbound, or an earlier node answered it.
     pub answered: bool,
-    /// This URL, unless it is empty, is asked for a document when another one fails.
+    /// Where to fetch a document when another URL fails. Empty for none.
     pub fallback_url: String,
-    /// This URL, unless it is empty, is told when the call has ended.
+    /// The URL notified when the call has ended. Empty for none.
     pub status_url: String,
     /// What is typed in a Gather reaches no recording, stream or state.
     pub sensitive: bool,
-    /// This is the wall clock at the moment the program is made, for opening hours.
+    /// The wall clock at the moment the program is made, for opening hours.
     pub unix_ms: u64,
 }
 
@@ -45,7 +45,7 @@ pub enum Source {
 pub enum Input {
     /// Each key comes once, and is one of `0`-`9`, `*`, `#`, `A`-`D`.
     Digit(char),
-    /// This comes from the shell's jobs.
+    /// A report from one of the shell's jobs.
     Report(JobId, Report),
     /// A target of [`Effect::Dial`] answered and talks with the caller.
     DialAnswered {
@@ -61,7 +61,7 @@ pub enum Input {
         attempt: u32,
         why: String,
     },
-    /// This answers [`Effect::StartRecording`] with `RecordingSid` and `RecordingUrl`.
+    /// The response to [`Effect::StartRecording`], with `RecordingSid` and `RecordingUrl`.
     RecordingStarted {
         number: u32,
         sid: String,
@@ -95,13 +95,13 @@ pub enum Effect {
         state: Bytes,
         verb: &'static str,
     },
-    /// This comes at most once, before the first sound.
+    /// Emitted at most once, before the first audio.
     Answer,
     /// Refuses a call that was not answered: 486 if busy, else 603. It implies [`Input::Ended`].
     Reject {
         busy: bool,
     },
-    /// This implies [`Input::Ended`].
+    /// Implies [`Input::Ended`].
     Hangup,
     /// Sends a key to the caller. The program leaves 200 ms for each.
     SendDigit(char),
@@ -112,7 +112,7 @@ pub enum Effect {
     CancelDial {
         attempt: u32,
     },
-    /// This says whether streams need both tracks from a tap, because the caller talks with somebody else.
+    /// Whether streams need both tracks from a tap, because the caller talks with somebody else.
     Listen(bool),
     /// A resumed program repeats it with the same number for each recording that runs.
     StartRecording {
@@ -134,7 +134,7 @@ pub enum Effect {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dial {
-    /// This grows with each Dial of the call, from 1.
+    /// The number of this Dial within the call, from 1.
     pub attempt: u32,
     /// All ring at once; the first answer wins.
     pub targets: Vec<Target>,

@@ -12,10 +12,10 @@ use super::Decoding;
 
 /// The time of a packet is counted in ticks.
 pub(super) const TICKS_PER_MS: u32 = 8;
-/// This holds ten seconds of short packets. One that finds no room is marked as lost like any other.
+/// Ten seconds of short packets. A packet that does not fit is marked as lost like any other.
 const WAITING_MAX: usize = 1_024;
 
-/// This is time without sound that should have had some.
+/// An interval whose audio is missing.
 #[derive(Debug)]
 pub(super) struct Hole {
     pub(super) ms: Range<u32>,
@@ -26,7 +26,7 @@ pub(super) struct Hole {
 pub(super) struct Channel {
     pub(super) track: Track,
     waiting: BTreeMap<u32, Tapped>,
-    /// This is what the last packets hold beyond the time that was taken.
+    /// Audio of the last packets that extends beyond the time already taken.
     rest: Vec<u8>,
     decoding: Option<Decoding>,
     run: Option<u16>,

@@ -27,7 +27,7 @@ use recorder::Recorder;
 
 /// One node makes at most this many recordings at once.
 const RECORDERS_MAX: usize = 2_000;
-/// This much time lies between two pieces of a recording.
+/// The interval between two pieces of a recording.
 const PIECE: Duration = Duration::from_secs(1);
 /// All recordings are looked at so often.
 const ROUND: Duration = Duration::from_millis(50);
@@ -36,7 +36,7 @@ const LINGER: Duration = Duration::from_millis(100);
 /// Another POP may take this long to go on with a call.
 const TAKEOVER: Duration = Duration::from_secs(60);
 
-/// This is the purpose of a tap that is to be recorded.
+/// The purpose of a tap that is to be recorded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Order {
     pub id: RecordingId,
@@ -57,13 +57,13 @@ impl Order {
     }
 }
 
-/// This says what is recorded, and where it goes.
+/// What is recorded, and where it is stored.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Subject {
     pub id: RecordingId,
     pub call: CallId,
     pub tenant: String,
-    /// These are the domain's, as this node knew them at the beginning. No POP can name others.
+    /// The domain's store and keys, as this node knew them at the start. No POP can name others.
     pub store: String,
     pub public_key: String,
 }
@@ -96,7 +96,7 @@ struct Running {
     due: Instant,
 }
 
-/// This holds all recordings of a node. Each tap is known by the name that the node gave its media.
+/// All recordings of a node. Each tap is identified by the name that the node gave its media.
 #[derive(Debug, Default)]
 pub struct Recorders {
     running: BTreeMap<RecordingId, Running>,

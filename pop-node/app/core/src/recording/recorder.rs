@@ -21,7 +21,7 @@ const SILENCE_LAG_MS: u32 = 10_000;
 const LEAP_MS_MAX: u32 = 30_000;
 /// Less than this without packets beside a pause, or before the end, is no gap.
 const EDGE_MS: u32 = 200;
-/// This many pauses are remembered, to keep them out of the holes around them.
+/// How many pauses are remembered, to exclude them from the holes around them.
 const PAUSES_MAX: usize = 32;
 
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub(super) struct Recorder {
     /// The first packet decides.
     encoding: Option<Encoding>,
     age: Age,
-    /// This is the latest time that a packet or the POP has named.
+    /// The latest time that a packet or the POP has named.
     newest_ms: u32,
     written_ms: u32,
     paused_ms: Option<u32>,

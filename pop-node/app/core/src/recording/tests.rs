@@ -80,7 +80,7 @@ struct Node {
     media: Media,
     recorders: Recorders,
     parts: BTreeMap<RecordingId, Part>,
-    /// This percentage of its datagrams is lost.
+    /// The percentage of its datagrams that is lost.
     loss: u32,
 }
 
@@ -93,7 +93,7 @@ struct World {
     calls: u32,
     ms: u32,
     random: u32,
-    /// This holds all bytes that left the POP for a node.
+    /// All bytes that left the POP for a node.
     wire: Vec<u8>,
 }
 

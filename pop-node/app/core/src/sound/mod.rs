@@ -61,16 +61,17 @@ pub(crate) fn ringback(number: u32) -> Frame {
 /// Tells speech from the noise of the line by its level.
 #[derive(Debug, Default)]
 pub(crate) struct VoiceDetector {
-    /// This is the mean amplitude between words: it falls at once and rises slowly.
+    /// The mean amplitude between words: it falls at once and rises slowly.
     noise: u32,
     loud_frames: u32,
     pub(crate) has_spoken: bool,
-    /// This counts since the last speech, or since the beginning.
+    /// Frames since the last speech, or since the beginning.
     pub(crate) quiet_frames: u32,
 }
 
 impl VoiceDetector {
-    /// These are about -43 and -30 dBFS: below the first nothing is speech, and above the second all is.
+    /// About -43 and -30 dBFS: nothing below the minimum is speech, and everything above the
+    /// maximum is.
     const THRESHOLD_MIN: u32 = 200;
     const THRESHOLD_MAX: u32 = 900;
     /// Anything shorter is a click.

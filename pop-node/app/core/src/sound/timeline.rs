@@ -16,10 +16,10 @@ const JUMP: usize = RATE / 2;
 
 #[derive(Debug)]
 pub(crate) struct Timeline {
-    /// This timestamp follows the last packet.
+    /// The timestamp that follows the last packet.
     expected: Option<u32>,
     last_packet: Instant,
-    /// This counts the samples of silence since then.
+    /// Samples of silence inserted since the last packet.
     filled: usize,
     samples: VecDeque<i16>,
 }

@@ -42,9 +42,9 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 const RESUME: Duration = Duration::from_secs(10);
 /// It waits so long while there is no path at all.
 const ALONE: Duration = Duration::from_secs(2);
-/// This is the code of resets and stops; the reason is in the messages.
+/// The code of resets and stops; the reason is in the messages.
 const ABANDONED: VarInt = VarInt::from_u32(1);
-/// This is the code of resets and stops of a QUIC stream whose call stream goes on elsewhere.
+/// The code of resets and stops of a QUIC stream whose call stream resumes elsewhere.
 const MOVED: VarInt = VarInt::from_u32(2);
 
 type Pair = (SendStream, RecvStream);
@@ -130,7 +130,7 @@ fn give_up((send, receive): &mut Pair, code: VarInt) {
     let _ = receive.stop(code);
 }
 
-/// This says how the call stream ended, to be closed in peace.
+/// How the call stream ended, so that it can be closed gracefully.
 struct Over(Option<Pair>, bool);
 
 impl Over {
@@ -155,13 +155,13 @@ struct Talk {
     /// The outbox is dropped; what is left is to be sent.
     ending: bool,
     connections: watch::Receiver<Connections>,
-    /// This is the process at the other end.
+    /// The process at the other end.
     instance: Instance,
-    /// These were sent, but for all we know not received.
+    /// Messages sent but not yet acknowledged.
     unacked: VecDeque<CallMessage>,
     acked: u32,
     received: u32,
-    /// This counts the QUIC streams tried so far: of two hellos the one with the higher number counts.
+    /// The number of QUIC streams tried so far: of two hellos, the one with the higher number wins.
     attempt: u32,
 }
 
@@ -535,9 +535,9 @@ impl Talk {
     }
 }
 
-/// This is a QUIC stream that is not yet the call stream's. Given up, also when its time is over, it says
-/// that the call goes on: dropped as it is, it would be finished, and the peer would take that for the end of
-/// the call.
+/// A QUIC stream that the call stream has not adopted yet. When abandoned or timed out, it signals
+/// that the call goes on: simply dropping it would finish it, which the peer would take for the end
+/// of the call.
 struct Attempt(Option<Pair>);
 
 impl Attempt {
@@ -554,7 +554,7 @@ impl Drop for Attempt {
     }
 }
 
-/// This says what became of our last words.
+/// The outcome of sending our final messages.
 enum Finish {
     /// The peer has them, or nobody needs them.
     Done,

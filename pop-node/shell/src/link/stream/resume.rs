@@ -44,7 +44,7 @@ pub(super) enum Greeted {
 
 struct Slot {
     attempt: u32,
-    /// This is `None` once the task has ended.
+    /// `None` once the task has ended.
     task: Option<mpsc::Sender<Resumed>>,
 }
 

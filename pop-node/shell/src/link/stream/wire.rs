@@ -13,7 +13,7 @@ use crate::link::peer;
 /// A longer message is refused: the stream fails.
 pub const MESSAGE_BYTES_MAX: u32 = 64 << 10;
 
-/// This says how a QUIC stream of a call stream ended.
+/// How a QUIC stream of a call stream ended.
 pub(super) enum Step {
     /// We dropped the outbox: everything was sent.
     Ours,

@@ -22,13 +22,13 @@ use super::shared::Shared;
 use super::words::{ACCOUNTS, Command, Reply, Request, Wanted};
 use crate::program::Input;
 
-/// This is a request about one call, as nodes pass it to each other.
+/// A request about one call, as forwarded between nodes.
 #[derive(Debug, Serialize, Deserialize)]
 struct Question {
     tenant: String,
     call: [u8; 16],
     about: About,
-    /// These are the parameters of a change. `None` only reads.
+    /// The parameters of a change. `None` only reads.
     change: Option<Vec<(String, String)>>,
 }
 

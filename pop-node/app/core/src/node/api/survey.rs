@@ -32,7 +32,7 @@ pub(crate) struct Survey {
 #[derive(Debug, Clone, Copy)]
 enum Asker {
     Request(u64),
-    /// This is a half that has waited long enough. Its app is told of the end unless another node has the
+    /// A suspended half that timed out. Its app is notified of the end unless another node has the
     /// call.
     Orphan(u64),
 }

@@ -35,14 +35,14 @@ const RING_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Half {
-    /// This names the half at this node, and its leg and its jobs too.
+    /// Identifies the half at this node, and also its leg and its jobs.
     pub(super) key: u64,
     pub(super) record: Record,
     pub(super) leg: Leg,
-    /// This is `None` until a placed call is answered.
+    /// `None` until a placed call is answered.
     pub(super) program: Option<Program>,
     pub(super) owner: Option<CallStream>,
-    /// This says since when the owner is lost or out of sight.
+    /// When the owning POP was lost or became unreachable.
     pub(super) suspended: Option<Instant>,
     /// The program goes on at another node.
     pub(super) has_moved: bool,

@@ -19,11 +19,11 @@ const FIRST_WORD: Duration = Duration::from_secs(4);
 #[derive(Debug)]
 pub(crate) struct Placing {
     ways: VecDeque<(PopId, TrunkId)>,
-    /// This is the trunk that is being tried.
+    /// The trunk that is being tried.
     trunk: Option<TrunkId>,
     first_word_by: Option<Instant>,
     answer_by: Instant,
-    /// These are the values of `StatusCallbackEvent`.
+    /// The values of `StatusCallbackEvent`.
     events: Vec<String>,
     callbacks: u32,
 }

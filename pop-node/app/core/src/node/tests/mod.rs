@@ -106,7 +106,7 @@ fn setup(kept: Option<CallProgram>) -> CallSetup {
     }
 }
 
-/// This is a stream between a POP and one of the nodes.
+/// A stream between a POP and one of the nodes.
 #[derive(Clone)]
 struct Line {
     node: usize,
@@ -116,7 +116,7 @@ struct Line {
 struct World {
     nodes: Vec<Node>,
     now: Instant,
-    /// This holds what each node asked of its shell.
+    /// The commands that each node gave its shell.
     done: Vec<(usize, Command)>,
 }
 

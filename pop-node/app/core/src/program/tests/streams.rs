@@ -7,7 +7,7 @@ use crate::stream::FromBot;
 
 const CONNECT: &str = "<Connect><Stream url='/ws' statusCallback='/s'><Parameter name='a' value='\"b'/></Stream></Connect>";
 const FORK: &str = "<Start><Stream url='/ws' name='n' track='both_tracks'/></Start>";
-/// This is what the mu-law byte 0x80 means.
+/// The sample that the mu-law byte 0x80 decodes to.
 const LOUD: i16 = 32_124;
 
 impl Call {
