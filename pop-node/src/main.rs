@@ -142,14 +142,14 @@ fn main() -> ExitCode {
 }
 
 /// One sentence per line on standard error.
-fn say(text: impl std::fmt::Display) {
+fn print_lines(text: impl std::fmt::Display) {
     // A closed standard error changes nothing about the outcome.
     let _ = writeln!(std::io::stderr(), "pop-node: {text}");
 }
 
 fn check_file(file: &File, peer: Option<&str>) -> ExitCode {
     let (config, mistakes) = Config::examine(&file.config);
-    mistakes.iter().for_each(say);
+    mistakes.iter().for_each(print_lines);
     let Some(config) = config else { return ExitCode::FAILURE };
     let mut findings = check::check(&config, SystemTime::now());
     if !mistakes.is_empty() {
@@ -160,14 +160,14 @@ fn check_file(file: &File, peer: Option<&str>) -> ExitCode {
     let key = &config.tls.key;
     let paths = Paths { config: &file.config, cert, key, data_dir: &config.data_dir };
     findings.notes.extend(paths.advice(Service::Pop));
-    findings.notes.iter().for_each(|note| say(format_args!("note: {note}")));
-    findings.problems.iter().for_each(say);
+    findings.notes.iter().for_each(|note| print_lines(format_args!("note: {note}")));
+    findings.problems.iter().for_each(print_lines);
     let seen = peer.filter(|_| mistakes.is_empty()).map(|peer| check::peer::compare(&config, peer));
     if let Some(Ok(text) | Err(text)) = &seen {
-        text.lines().for_each(say);
+        text.lines().for_each(print_lines);
     }
     if findings.problems.is_empty() && mistakes.is_empty() && !matches!(seen, Some(Err(_))) {
-        say(format_args!("{} can start as {}", file.config.display(), config.id));
+        print_lines(format_args!("{} can start as {}", file.config.display(), config.id));
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
@@ -182,11 +182,11 @@ fn join(token: &str, dir: Option<PathBuf>, address: Option<IpAddr>, start: bool)
     });
     match joined {
         Ok(text) => {
-            text.lines().for_each(say);
+            text.lines().for_each(print_lines);
             ExitCode::SUCCESS
         }
         Err(error) => {
-            say(error);
+            print_lines(error);
             ExitCode::FAILURE
         }
     }
@@ -208,7 +208,7 @@ fn announce(options: Announce) -> ExitCode {
     match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            say(format_args!("{error:#}"));
+            print_lines(format_args!("{error:#}"));
             ExitCode::FAILURE
         }
     }
@@ -254,7 +254,7 @@ fn run_file(file: &File, programs_only: bool) -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            say(error);
+            print_lines(error);
             ExitCode::FAILURE
         }
     }

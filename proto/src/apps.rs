@@ -1,4 +1,4 @@
-//! What both planes must read alike in the words about programs.
+//! Definitions about programs that the control plane and the nodes must interpret alike.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! What POPs and control nodes both compute of caps, destination rules and habits.
+//! Calculations on caps, destination rules and calling habits that POPs and control nodes share.
 //!
 //! The replicated state is made with these functions, so they change only behind a feature level.
 
@@ -10,7 +10,7 @@ pub const CALLS: usize = 0;
 pub const SETUPS: usize = 1;
 pub const SECONDS: usize = 2;
 
-/// The mesh has at most so many caps, and no list of a report is longer.
+/// The mesh has at most this many caps, and no list of a report is longer.
 pub const CAPS_MAX: usize = 500;
 
 pub const DAY_MS: u64 = 24 * HOUR_MS;

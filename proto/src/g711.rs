@@ -1,4 +1,4 @@
-//! What the bytes of G.711 stand for. POPs need it for calls, and `meshctl` for recordings.
+//! G.711 decoding. POPs need it for calls, and `meshctl` for recordings.
 
 /// A µ-law byte to linear (G.711 table 2).
 #[inline]

@@ -1,4 +1,4 @@
-//! Names of things. An id is used once, ever.
+//! Identifiers. An id is never reused.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,4 +1,4 @@
-//! Who a certificate speaks for: SPIFFE-style URIs in the subject alternative name.
+//! The identity in a certificate: a SPIFFE-style URI in the subject alternative name.
 //!
 //! `spiffe://<mesh>/<region>/<pop|control|operator|service>/<name>`. Reading certificates is the shells'
 //! work; this is only the name.

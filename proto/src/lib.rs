@@ -1,4 +1,4 @@
-//! Every word that crosses a Voxmesh process boundary: schemas, ids, numbers, time, datagrams.
+//! Everything that crosses a Voxmesh process boundary: schemas, ids, numbers, time, datagrams.
 //!
 //! Pure: no clock, socket, disk or RNG. The gRPC clients and servers are behind the feature
 //! `grpc`, which only shells switch on.

@@ -261,7 +261,7 @@ mod tests {
         let length = u8::try_from(national.len()).unwrap();
         let lengths = country.lengths(kind);
         let free = country.toll_free.iter().any(|prefix| national.starts_with(prefix));
-        let said = lengths.iter().any(|lengths| lengths.contains(&length))
+        let is_listed = lengths.iter().any(|lengths| lengths.contains(&length))
             && (kind != Kind::TollFree || free);
         // What is longer than E.164 allows is not ours.
         let class = E164::parse(&e164).ok().map(|e164| classify(&e164));
@@ -274,7 +274,8 @@ mod tests {
                 && (class.kind == Some(kind)
                     || (kind == Kind::Mobile && class.kind == Some(Kind::Local)))
         });
-        (!said || !alike).then(|| format!("{} {kind:?} {e164}: {lengths:?} {class:?}", country.iso))
+        (!is_listed || !alike)
+            .then(|| format!("{} {kind:?} {e164}: {lengths:?} {class:?}", country.iso))
     }
 
     /// Some number behind every listed prefix is toll-free.

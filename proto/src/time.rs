@@ -7,9 +7,10 @@ use std::fmt;
 use std::ops::{Add, AddAssign, Sub};
 pub use std::time::Duration;
 
-/// A POP whose heartbeat was answered is found lost by no control node that answered within this, counted
-/// from when the beat was sent; so long it may take over from others. A beat comes every 500 ms: what is
-/// much shorter would lapse between two of them, what is longer delays the verdict on a dead process.
+/// A POP whose heartbeat was answered is found lost by no control node that answered within this,
+/// counted from when the beat was sent; this long it may take over from others. A beat comes every
+/// 500 ms: what is much shorter would lapse between two of them, what is longer delays the verdict
+/// on a dead process.
 pub const HEARTBEAT_LEASE: Duration = Duration::from_millis(700);
 
 /// A point on the shell's monotonic clock, in nanoseconds since its origin.

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use metrics_exporter_prometheus::PrometheusHandle;
 use pop_shell::admin::ask::on_paths;
 use pop_shell::clock::Clock;
-use pop_shell::control::{self, Asked};
+use pop_shell::control::{self, OperatorQuery};
 use pop_shell::drops::{Drops, Reason};
 use pop_shell::erase::Eraser;
 use pop_shell::link::Links;
@@ -20,21 +20,21 @@ use proto::id::PopId;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
-use super::driver::{Errand, Status};
+use super::driver::{DriverInput, Status};
 use super::http::{self, Handler, Request, Response};
 
 /// The loop answers within this, or the node is not healthy.
 const ANSWER: Duration = Duration::from_secs(2);
 const QUESTIONS_MAX: usize = 32;
 /// Samples of a histogram pile up until a scrape or the upkeep counts them.
-const UPKEEP: Duration = Duration::from_secs(10);
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct Page {
     pub(super) id: PopId,
     pub(super) region: String,
     pub(super) clock: Clock,
     pub(super) prometheus: PrometheusHandle,
-    pub(super) errands: mpsc::Sender<Errand>,
+    pub(super) driver_inputs: mpsc::Sender<DriverInput>,
     pub(super) control: Arc<control::Shared>,
     pub(super) drops: Drops,
 }
@@ -43,7 +43,7 @@ impl Handler for Page {
     fn answer(&self, request: Request) -> BoxFuture<'_, Response> {
         Box::pin(async move {
             let (answer, status) = oneshot::channel();
-            let _ = self.errands.try_send(Errand::Status(answer));
+            let _ = self.driver_inputs.try_send(DriverInput::Status(answer));
             match tokio::time::timeout(ANSWER, status).await {
                 Ok(Ok(status)) => self.show(request.uri().path(), &status),
                 Ok(Err(_)) | Err(_) => plain(503, "the loop of the programs does not answer\n"),
@@ -61,7 +61,7 @@ impl Page {
         let prometheus = self.prometheus.clone();
         tokio::spawn(async move {
             loop {
-                tokio::time::sleep(UPKEEP).await;
+                tokio::time::sleep(UPKEEP_INTERVAL).await;
                 prometheus.run_upkeep();
             }
         });
@@ -138,17 +138,18 @@ pub(super) fn answer_operators(
     links: Links,
     mut eraser: Eraser,
     clock: Clock,
-) -> mpsc::Sender<Asked> {
+) -> mpsc::Sender<OperatorQuery> {
     let (asked, mut questions) = mpsc::channel(QUESTIONS_MAX);
     tokio::spawn(async move {
-        while let Some(Asked { question, answer }) = questions.recv().await {
-            let said = match question.about {
+        while let Some(OperatorQuery { question, answer }) = questions.recv().await {
+            let response = match question.about {
                 Some(About::Paths(about)) => on_paths(&about, &links, clock).await,
                 Some(About::Erasure(wanted)) => eraser.answer(&wanted),
                 _ => Err("this node only runs programs: ask a POP".to_owned()),
             };
-            let _ = answer
-                .send(said.unwrap_or_else(|refused| PopAnswer { refused, ..PopAnswer::default() }));
+            let _ = answer.send(
+                response.unwrap_or_else(|refused| PopAnswer { refused, ..PopAnswer::default() }),
+            );
         }
     });
     asked

@@ -1,4 +1,5 @@
-//! The calls API as HTTP: credentials and forms in, JSON out. What a request means, the core decides.
+//! The HTTP side of the calls API: credentials and forms in, JSON out. The core decides what a
+//! request means.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_rustls::TlsAcceptor;
 
 use super::check;
-use super::driver::Errand;
+use super::driver::DriverInput;
 use super::http::{self, Handler, Request, Response};
 
 /// A document of 16 KiB fits, also if each byte is escaped.
@@ -28,18 +29,22 @@ const BODY_BYTES_MAX: usize = 64 << 10;
 struct Api {
     /// The ids of calls are drawn from these.
     credentials: Credentials,
-    errands: mpsc::Sender<Errand>,
+    driver_inputs: mpsc::Sender<DriverInput>,
 }
 
 /// Listens at `[apps] api`, if that is given.
 pub(super) fn start(
     apps: &Apps,
     credentials: Credentials,
-    errands: mpsc::Sender<Errand>,
+    driver_inputs: mpsc::Sender<DriverInput>,
 ) -> Result<()> {
     let Some(address) = apps.api else { return Ok(()) };
     let tls = (!apps.certificates.is_empty()).then(|| accept_tls(apps)).transpose()?;
-    Ok(http::serve(check::bind("api", address)?, tls, Arc::new(Api { credentials, errands }))?)
+    Ok(http::serve(
+        check::bind("api", address)?,
+        tls,
+        Arc::new(Api { credentials, driver_inputs }),
+    )?)
 }
 
 fn accept_tls(apps: &Apps) -> Result<TlsAcceptor> {
@@ -71,7 +76,7 @@ impl Api {
         }
         let no_token = || Reply::error(401, "give a token, as Bearer or as the password of Basic");
         let token = read_token(&head.headers).ok_or_else(no_token)?;
-        let body = tokio::time::timeout(http::TIMEOUT, read_body(body)).await;
+        let body = tokio::time::timeout(http::REQUEST_TIMEOUT, read_body(body)).await;
         let body = body.map_err(|_| Reply::error(408, "the body did not arrive"))??;
         let kind = head.headers.get(CONTENT_TYPE).map(|kind| kind.as_bytes().to_ascii_lowercase());
         if !body.is_empty()
@@ -87,7 +92,7 @@ impl Api {
             fresh: CallId(self.credentials.random()),
         };
         let (answer, response) = oneshot::channel();
-        let _ = self.errands.send(Errand::Request(request, answer)).await;
+        let _ = self.driver_inputs.send(DriverInput::Request(request, answer)).await;
         response.await.map_err(|_| Reply::error(503, "this node is stopping; try another"))
     }
 }

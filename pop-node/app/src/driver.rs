@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use app_core::job::Job;
-use app_core::node::{Awaited, Command, Counters, Node, Request, Summary};
+use app_core::node::{Command, Counters, Node, PendingRecording, Request, Summary};
 use pop_core::pop::{CallStream, LinkState, StreamEvent};
 use pop_shell::clock::{Clock, unix_ms};
 use pop_shell::control;
@@ -28,10 +28,10 @@ use super::recording::Spool;
 use super::stores::Stores;
 
 /// What other tasks send to the driver loop.
-pub(super) enum Errand {
+pub(super) enum DriverInput {
     Request(Request, oneshot::Sender<Response>),
     Status(oneshot::Sender<Status>),
-    Stored(Box<Awaited>, Result<u32, String>),
+    Stored(Box<PendingRecording>, Result<u32, String>),
 }
 
 pub(super) struct Status {
@@ -48,7 +48,7 @@ pub(super) struct Inputs {
     pub(super) link: mpsc::Receiver<link::Event>,
     pub(super) unseen: watch::Receiver<BTreeSet<PopId>>,
     pub(super) reports: mpsc::Receiver<Reported>,
-    pub(super) errands: mpsc::Receiver<Errand>,
+    pub(super) driver_inputs: mpsc::Receiver<DriverInput>,
 }
 
 pub(super) struct Outputs {
@@ -132,7 +132,7 @@ impl Driver {
                 Some(Reported { program, job, report }) = self.inputs.reports.recv() => {
                     self.node.handle_report(program, job, report, self.clock.now());
                 }
-                Some(errand) = self.inputs.errands.recv() => self.run_errand(errand, self.clock.now()),
+                Some(driver_input) = self.inputs.driver_inputs.recv() => self.handle_input(driver_input, self.clock.now()),
             }
         }
         self.node.stop();
@@ -144,9 +144,9 @@ impl Driver {
         if self.node.poll_timeout() <= now {
             self.node.set_wall_clock(unix_ms(), now);
             self.node.handle_timeout(now);
-            let told = &self.outputs.control;
-            told.calls.store(self.node.count_calls() as u32, Ordering::Relaxed);
-            told.revision.store(self.node.view().revision().0, Ordering::Relaxed);
+            let control_state = &self.outputs.control;
+            control_state.calls.store(self.node.count_calls() as u32, Ordering::Relaxed);
+            control_state.revision.store(self.node.view().revision().0, Ordering::Relaxed);
         }
         while let Some(command) = self.node.poll_command() {
             self.execute(command, now);
@@ -188,8 +188,10 @@ impl Driver {
                 let known = self.peers.entry(peer.clone()).or_default();
                 known.instance = instance;
                 known.paths.insert(path, connection.stable_id());
-                self.media
-                    .obey(Order::LinkUp(peer.clone(), path, connection), self.node.media_mut());
+                self.media.apply_order(
+                    Order::LinkUp(peer.clone(), path, connection),
+                    self.node.media_mut(),
+                );
                 self.node.handle_link(peer, LinkState::Up, now);
             }
             link::Event::Down { peer, path, connection } => {
@@ -200,7 +202,7 @@ impl Driver {
                     .filter(|known| known.paths.get(&path) == Some(&connection));
                 let Some(known) = known else { return };
                 known.paths.remove(&path);
-                self.media.obey(Order::LinkDown(peer.clone(), path), self.node.media_mut());
+                self.media.apply_order(Order::LinkDown(peer.clone(), path), self.node.media_mut());
                 if known.paths.is_empty() {
                     self.node.handle_link(peer, LinkState::Down, now);
                 }
@@ -217,21 +219,21 @@ impl Driver {
 
     fn forget_process(&mut self, peer: &PopId, now: Instant) {
         for path in self.peers.remove(peer).unwrap_or_default().paths.into_keys() {
-            self.media.obey(Order::LinkDown(peer.clone(), path), self.node.media_mut());
+            self.media.apply_order(Order::LinkDown(peer.clone(), path), self.node.media_mut());
         }
-        self.media.obey(Order::Restarted(peer.clone()), self.node.media_mut());
+        self.media.apply_order(Order::Restarted(peer.clone()), self.node.media_mut());
         self.node.handle_link(peer.clone(), LinkState::Down, now);
     }
 
-    fn run_errand(&mut self, errand: Errand, now: Instant) {
-        match errand {
-            Errand::Request(request, answer) => {
+    fn handle_input(&mut self, driver_input: DriverInput, now: Instant) {
+        match driver_input {
+            DriverInput::Request(request, answer) => {
                 self.last_request += 1;
                 self.requests.insert(self.last_request, answer);
                 self.node.handle_request(self.last_request, &request, now);
             }
-            Errand::Stored(awaited, stored) => self.node.handle_stored(&awaited, stored, now),
-            Errand::Status(answer) => {
+            DriverInput::Stored(awaited, stored) => self.node.handle_stored(&awaited, stored, now),
+            DriverInput::Status(answer) => {
                 let view = self.node.view();
                 let linked = self.peers.iter().filter(|(_, known)| !known.paths.is_empty());
                 let _ = answer.send(Status {

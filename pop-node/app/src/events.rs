@@ -10,9 +10,9 @@ use pop_shell::drops::{Drops, Reason};
 use pop_shell::outbox::{Event, Outbox};
 use serde_json::Value;
 
-/// So many events may wait for the disk.
+/// Up to this many events may wait for the disk.
 const QUEUE_MAX: usize = 4_096;
-/// So many events are written at once.
+/// Up to this many events are written at once.
 const BATCH_MAX: usize = 256;
 
 pub(super) struct Events {

@@ -19,10 +19,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 
-/// So many connections are served at once; more wait in the backlog.
+/// Up to this many connections are served at once; more wait in the backlog.
 const CONNECTIONS_MAX: usize = 256;
-/// A handshake, the head of a request, and its body may take so long.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
+/// A handshake, the head of a request, and its body may take this long.
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection is asked to end after this, and is closed after as long again.
 const LIFETIME: Duration = Duration::from_secs(300);
 
@@ -48,9 +48,9 @@ pub(super) fn serve(
         while let Ok(permit) = connections.clone().acquire_owned().await {
             match listener.accept().await {
                 Ok((socket, _)) => {
-                    let talk = talk(socket, tls.clone(), handler.clone());
+                    let serve_connection = serve_connection(socket, tls.clone(), handler.clone());
                     tokio::spawn(async move {
-                        talk.await;
+                        serve_connection.await;
                         drop(permit);
                     });
                 }
@@ -64,10 +64,10 @@ pub(super) fn serve(
     Ok(())
 }
 
-async fn talk(socket: TcpStream, tls: Option<TlsAcceptor>, handler: Arc<dyn Handler>) {
+async fn serve_connection(socket: TcpStream, tls: Option<TlsAcceptor>, handler: Arc<dyn Handler>) {
     let socket: Box<dyn Socket> = match tls {
         None => Box::new(socket),
-        Some(tls) => match tokio::time::timeout(TIMEOUT, tls.accept(socket)).await {
+        Some(tls) => match tokio::time::timeout(REQUEST_TIMEOUT, tls.accept(socket)).await {
             Ok(Ok(socket)) => Box::new(socket),
             Ok(Err(_)) | Err(_) => return,
         },
@@ -77,7 +77,7 @@ async fn talk(socket: TcpStream, tls: Option<TlsAcceptor>, handler: Arc<dyn Hand
         Box::pin(async move { Ok(handler.answer(request).await) })
     });
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(TIMEOUT);
+    http.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIMEOUT);
     let mut connection = Box::pin(http.serve_connection(TokioIo::new(socket), service));
     if tokio::time::timeout(LIFETIME, connection.as_mut()).await.is_err() {
         connection.as_mut().graceful_shutdown();

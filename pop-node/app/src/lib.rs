@@ -90,8 +90,8 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
     let shared = control.shared.clone();
     reload::start(file, shared.clone())?;
 
-    let (errands, errands_in) = mpsc::channel(EVENTS_MAX);
-    api::start(&apps, credentials.clone(), errands.clone())?;
+    let (driver_inputs, errands_in) = mpsc::channel(EVENTS_MAX);
+    api::start(&apps, credentials.clone(), driver_inputs.clone())?;
     tokio::spawn(rotation::run(own, credentials, links.clone(), shared.clone()));
     let id = config.id.clone();
     let region = config.region.clone();
@@ -100,19 +100,20 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
         region,
         clock,
         prometheus,
-        errands: errands.clone(),
+        driver_inputs: driver_inputs.clone(),
         control: shared.clone(),
         drops: drops.clone(),
     };
     page.start(admin_listener)?;
 
-    let stores = Stores::new(check::read_keys(&apps)?, errands);
+    let stores = Stores::new(check::read_keys(&apps)?, driver_inputs);
     let cache = config.data_dir.join("speech");
     let (jobs, reports) =
         Jobs::new(jobs::Settings { speech: apps.speech, prompts: apps.prompts, cache });
     let stop = stop_signal(0)?;
     let unseen = links.unseen();
-    let inputs = Inputs { stop, control: control_in, link, unseen, reports, errands: errands_in };
+    let inputs =
+        Inputs { stop, control: control_in, link, unseen, reports, driver_inputs: errands_in };
     let spool = Spool::start(config.data_dir.join("recordings"), config.id.clone())?;
     let events = Events::start(outbox, drops.clone())?;
     let outputs = Outputs { links, jobs, spool, stores, events, control: shared, drops };
@@ -127,7 +128,7 @@ fn make_node(config: &Config, apps: &Apps, credentials: &Credentials, clock: Clo
         api_url: apps.api_url.clone(),
         media: media_config(config, credentials),
     };
-    let view = control::Copy::new(&config.data_dir).load();
+    let view = control::ViewFile::new(&config.data_dir).load();
     let mut node = Node::new(settings, clock.now());
     node.set_epoch(proto::id::Epoch(view.app_node(&config.id).map_or(0, |own| own.epoch)));
     *node.view_mut() = view;

@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::Result;
-use app_core::node::{Awaited, Reply, Wanted, describe_recording};
+use app_core::node::{PendingRecording, RecordingQuery, Reply, describe_recording};
 use mesh_storage::recordings::Store;
 use mesh_storage::seal::PrivateKey;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use super::driver::Errand;
+use super::driver::DriverInput;
 use super::http::{self, Response};
 
 pub(super) struct Stores {
     /// The stores are keyed by the place of a domain.
     open: BTreeMap<String, Store>,
     reader: Arc<Reader>,
-    errands: mpsc::Sender<Errand>,
+    driver_inputs: mpsc::Sender<DriverInput>,
 }
 
 struct Reader {
@@ -26,11 +26,11 @@ struct Reader {
 }
 
 impl Stores {
-    pub(super) fn new(keys: Vec<PrivateKey>, errands: mpsc::Sender<Errand>) -> Self {
+    pub(super) fn new(keys: Vec<PrivateKey>, driver_inputs: mpsc::Sender<DriverInput>) -> Self {
         Self {
             open: BTreeMap::new(),
             reader: Arc::new(Reader { keys, turn: Semaphore::new(1) }),
-            errands,
+            driver_inputs,
         }
     }
 
@@ -43,18 +43,18 @@ impl Stores {
         Ok(store)
     }
 
-    pub(super) fn wait_for(&mut self, awaited: Box<Awaited>) {
+    pub(super) fn wait_for(&mut self, awaited: Box<PendingRecording>) {
         let store = self.open(&awaited.place);
-        let errands = self.errands.clone();
+        let driver_inputs = self.driver_inputs.clone();
         tokio::spawn(async move {
             let stored = async { store?.wait_for(&awaited.app.tenant, awaited.id).await }.await;
-            let _ = errands
-                .send(Errand::Stored(awaited, stored.map_err(|error| error.to_string())))
+            let _ = driver_inputs
+                .send(DriverInput::Stored(awaited, stored.map_err(|error| error.to_string())))
                 .await;
         });
     }
 
-    pub(super) fn fetch(&mut self, wanted: Wanted, answer: oneshot::Sender<Response>) {
+    pub(super) fn fetch(&mut self, wanted: RecordingQuery, answer: oneshot::Sender<Response>) {
         let store = self.open(&wanted.place);
         let reader = self.reader.clone();
         tokio::spawn(async move {
@@ -72,7 +72,7 @@ impl Stores {
 }
 
 impl Reader {
-    async fn read(self: Arc<Self>, store: Store, wanted: &Wanted) -> Result<Response> {
+    async fn read(self: Arc<Self>, store: Store, wanted: &RecordingQuery) -> Result<Response> {
         let Some(listed) = store.find(&wanted.tenant, wanted.id).await? else {
             return Ok(http::reply(&Reply::error(
                 404,

@@ -30,7 +30,8 @@ fuzz_target!(|bytes: &[u8]| {
     let mut bgp = Bgp::new(config, now);
     bgp.set_interest(&BTreeSet::from([ADDRESS]), now);
     let Ok(session) = bgp.connect(ROUTER, now) else { return };
-    let (mut stream, mut decoder) = (Reassembly::default(), Decoder::default());
+    let mut stream = Reassembly::default();
+    let mut decoder = Decoder::default();
     let mut told = BTreeMap::<u8, Hint>::new();
     stream.buffer().extend_from_slice(bytes);
     while let Ok(Some(frame)) = stream.next_frame() {

@@ -22,7 +22,8 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         sensitive: bytes.len() % 2 == 0,
         unix_ms: 0,
     };
-    let (xml, mut now) = (String::from_utf8_lossy(bytes).into_owned(), Instant::ZERO);
+    let xml = String::from_utf8_lossy(bytes).into_owned();
+    let mut now = Instant::ZERO;
     let mut program = Program::start(context.clone(), Source::Xml(xml.clone()), now);
     for key in "12#3*#45#6".chars() {
         while let Some(effect) = program.poll_effect() {

@@ -15,9 +15,9 @@ use tokio::task::JoinHandle;
 use crate::backoff::Backoff;
 use crate::telemetry;
 
-/// A child that ran for so long is started again at once.
-const SETTLED: Duration = Duration::from_secs(10);
-/// A child gets so long to store its recordings and events.
+/// A child that ran for this long is started again at once.
+const STABLE_UPTIME: Duration = Duration::from_secs(10);
+/// A child gets this long to store its recordings and events.
 const GRACE: Duration = Duration::from_secs(6);
 
 pub struct Supervisor {
@@ -69,7 +69,7 @@ async fn supervise(program: PathBuf, file: PathBuf, mut stopped: oneshot::Receiv
         };
         let why = ended.map_or_else(|error| error.to_string(), |status| status.to_string());
         tracing::error!(why, "the child that runs programs has ended: starting another");
-        if started.elapsed() > SETTLED {
+        if started.elapsed() > STABLE_UPTIME {
             backoff.reset();
         }
         if tokio::time::timeout(backoff.delay(), &mut stopped).await.is_ok() {

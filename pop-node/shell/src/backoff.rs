@@ -28,7 +28,7 @@ impl Backoff {
         whole.saturating_mul(per_mille) / 1000
     }
 
-    /// It worked: begin anew next time.
+    /// It worked: begin again next time.
     pub fn reset(&mut self) {
         self.next = self.first;
     }

@@ -4,11 +4,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use proto::time::Instant;
 
-/// The cores' origin lies so long before the process began: calls that it takes over from another
+/// The cores' origin lies this long before the process began: calls that it takes over from another
 /// POP are older than it is. Longer calls count as that long.
-const BEFORE: Duration = Duration::from_secs(7 * 86_400);
+const ORIGIN_OFFSET: Duration = Duration::from_secs(7 * 86_400);
 
-/// Turns the system's monotonic clock into the cores' `Instant`, counted from [`BEFORE`] it began.
+/// Turns the system's monotonic clock into the cores' `Instant`, counted from [`ORIGIN_OFFSET`] it began.
 #[derive(Debug, Clone, Copy)]
 pub struct Clock {
     origin: std::time::Instant,
@@ -20,7 +20,7 @@ impl Clock {
     }
 
     pub fn now(&self) -> Instant {
-        Instant::ZERO + (BEFORE + self.origin.elapsed())
+        Instant::ZERO + (ORIGIN_OFFSET + self.origin.elapsed())
     }
 
     pub fn uptime(&self) -> Duration {
@@ -30,14 +30,14 @@ impl Clock {
     /// Converts a moment of the system's clock, for a core.
     pub fn instant(&self, at: std::time::Instant) -> Instant {
         let lives = at.saturating_duration_since(self.origin);
-        Instant::ZERO + (BEFORE + lives)
+        Instant::ZERO + (ORIGIN_OFFSET + lives)
     }
 
     /// Converts a core's deadline for a timer of the system. Far deadlines come early, never late: the core
     /// is asked again.
     pub fn deadline(&self, at: Instant) -> std::time::Instant {
         let day = Duration::from_secs(86_400);
-        let lives = at.since(Instant::ZERO).saturating_sub(BEFORE);
+        let lives = at.since(Instant::ZERO).saturating_sub(ORIGIN_OFFSET);
         self.origin + lives.min(self.origin.elapsed() + day)
     }
 

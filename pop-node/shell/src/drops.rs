@@ -1,4 +1,4 @@
-//! What the shell drops between socket and core: every bound has a reason and a counter.
+//! Counters for what the shell drops between socket and core. Every bound has its own reason.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -60,7 +60,8 @@ reasons! {
     OverlaySocketFull = "overlay_socket_full",
     /// A name was to be resolved while too many others were being resolved.
     ResolverBusy = "resolver_busy",
-    /// A stranger's datagram came while SIP messages were waiting, or among many of its kind.
+    /// A datagram from an unknown source came while SIP messages were waiting, or among many of its
+    /// kind.
     UdpUnknownSource = "udp_unknown_source",
     /// SIP over TCP had more connections than `[limits] max_tcp_connections`.
     TcpConnectionRefused = "tcp_connection_refused",

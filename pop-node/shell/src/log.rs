@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use tracing_appender::non_blocking::{ErrorCounter, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::EnvFilter;
 
-/// So many lines may wait, which is about 2 MB.
+/// Up to this many lines may wait, which is about 2 MB.
 const LINES_MAX: usize = 8_192;
-/// A process that ends at once waits so long for its last line to be taken.
-const LAST_WORD: Duration = Duration::from_millis(100);
+/// A process that ends at once waits this long for its last line to be taken.
+const FINAL_FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 
 static LOST: OnceLock<ErrorCounter> = OnceLock::new();
 
@@ -51,13 +51,13 @@ pub fn exit(why: &str, code: i32) -> ! {
     std::process::exit(code)
 }
 
-/// Nor does it wait for whoever reads it for longer than [`LAST_WORD`].
+/// Nor does it wait for whoever reads it for longer than [`FINAL_FLUSH_TIMEOUT`].
 fn say(why: &str) {
     let line = format!("pop-node: {why}\n");
     // A closed standard error changes nothing about the outcome.
     let writer = std::thread::spawn(move || drop(stderr().write_all(line.as_bytes())));
     let begun = Instant::now();
-    while !writer.is_finished() && begun.elapsed() < LAST_WORD {
+    while !writer.is_finished() && begun.elapsed() < FINAL_FLUSH_TIMEOUT {
         std::thread::sleep(Duration::from_millis(1));
     }
 }

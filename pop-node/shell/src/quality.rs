@@ -1,4 +1,4 @@
-//! How calls sound, in JSON: for records and for the page of a call.
+//! Call quality as JSON, for call records and for the admin page of a call.
 //!
 //! What had no packet has no rating: nothing was lost or late there, so it would look perfect.
 

@@ -1,4 +1,4 @@
-//! Putting a POP together, running it, taking it apart.
+//! Starts a POP, runs it, and shuts it down.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -17,7 +17,7 @@ use crate::check::{self, Problem};
 use crate::clock::Clock;
 use crate::config::{Config, Liveness};
 use crate::drops::Drops;
-use crate::facts::Gatherer;
+use crate::facts::FactCollector;
 use crate::outbox::{self, Outbox};
 use crate::signaling::{self, Inputs, Outputs, Signaling, Tcp, Udp};
 use crate::sip_tls::{Certificates, SipTls};
@@ -33,7 +33,7 @@ const FLUSH: Duration = Duration::from_millis(2);
 /// QUIC promises 1,200 bytes a packet (RFC 9000 §14); this is what is left for a datagram, until it
 /// finds that the path takes more. The tag of a datagram that is passed on fits behind it.
 const DATAGRAM_BYTES: usize = 1_150;
-/// A media thread relays about so many calls on a core of its own.
+/// A media thread relays about this many calls on a core of its own.
 const COST_PER_THREAD: u32 = 1_500;
 
 #[derive(Debug, thiserror::Error)]
@@ -60,7 +60,7 @@ impl From<sockets::BindError> for RunError {
     }
 }
 
-struct Bound {
+struct BoundSockets {
     udp: Vec<std::net::UdpSocket>,
     tcp: Vec<(Transport, std::net::TcpListener)>,
     overlay: Vec<std::net::UdpSocket>,
@@ -68,7 +68,7 @@ struct Bound {
     bmp: Option<std::net::TcpListener>,
 }
 
-fn bind(config: &Config) -> Result<Bound, sockets::BindError> {
+fn bind(config: &Config) -> Result<BoundSockets, sockets::BindError> {
     let mut udp = Vec::new();
     let mut tcp = Vec::new();
     for listen in &config.sip {
@@ -81,11 +81,11 @@ fn bind(config: &Config) -> Result<Bound, sockets::BindError> {
     let overlay = overlay.collect::<Result<_, _>>()?;
     let admin = sockets::admin(config.admin)?;
     let bmp = config.bgp.as_ref().map(|bgp| sockets::bmp(bgp.bmp_listen)).transpose()?;
-    Ok(Bound { udp, tcp, overlay, admin, bmp })
+    Ok(BoundSockets { udp, tcp, overlay, admin, bmp })
 }
 
 /// Does what comes before any task is started.
-fn prepare(config: &Config) -> Result<(Credentials, Bound), Problem> {
+fn prepare(config: &Config) -> Result<(Credentials, BoundSockets), Problem> {
     proto::e164::E164::warm_up();
     let credentials = Credentials::load(config, SystemTime::now()).map_err(Problem::Tls)?;
     check::data_dir(config)?;
@@ -102,7 +102,7 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
     let certificates = Certificates::start(&config.sip_certificates).map_err(Problem::from)?;
 
     // The view, as it was last seen, must be known before the first packet.
-    let view = control::Copy::new(&config.data_dir).load();
+    let view = control::ViewFile::new(&config.data_dir).load();
     let pop = pop(&config, &credentials, view.clone(), clock);
 
     let (media, media_threads, media_in) = start_media(&config, &credentials, clock, &drops)?;
@@ -115,9 +115,7 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
     let (status, status_in) = mpsc::channel(EVENTS_MAX);
     let (control_events, control_in) = mpsc::channel(EVENTS_MAX);
     let settings = control_settings(&config, &links);
-    let eraser = crate::erase::Eraser::new(&config.data_dir, &outbox);
-    let (facts, facts_in) = mpsc::channel(1);
-    let ask = admin::ask::start(links.clone(), status.clone(), eraser, facts, clock);
+    let (ask, facts_in) = start_queries(&config, &outbox, &links, &status, clock);
     let control = control::Client::start(settings, &credentials, view, control_events, ask, peers)?;
 
     let child = start_housekeeping(&config, file, credentials, &links, &control)?;
@@ -156,7 +154,7 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
         socket_drops,
     };
     let page = serve(bound.admin, page)?;
-    tokio::spawn(Gatherer::new(page, config.clone(), certificates).run(facts_in));
+    tokio::spawn(FactCollector::new(page, config.clone(), certificates).run(facts_in));
 
     let inputs = Inputs {
         stop: stop_signal(config.drain_seconds)?,
@@ -171,8 +169,22 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
     };
     // Everything a call needs ends with the loop; call records are on disk when it is dropped.
     Signaling::new(pop, clock, inputs, outputs).shedding(config.shed).run().await;
-    take_apart(&links, control, &media, media_threads, &outbox, child).await;
+    shut_down(&links, control, &media, media_threads, &outbox, child).await;
     Ok(())
+}
+
+/// Starts the task that answers operator queries. Returns its queue, and the requests for facts
+/// that it passes on.
+fn start_queries(
+    config: &Config,
+    outbox: &Outbox,
+    links: &link::Links,
+    status: &mpsc::Sender<signaling::StatusRequest>,
+    clock: Clock,
+) -> (mpsc::Sender<control::OperatorQuery>, mpsc::Receiver<crate::facts::Request>) {
+    let eraser = crate::erase::Eraser::new(&config.data_dir, outbox);
+    let (facts, facts_in) = mpsc::channel(1);
+    (admin::ask::start(links.clone(), status.clone(), eraser, facts, clock), facts_in)
 }
 
 /// Follows the certificate and the configuration file, and returns what keeps the node for programs running.
@@ -189,7 +201,7 @@ fn start_housekeeping(
     Ok(child)
 }
 
-async fn take_apart(
+async fn shut_down(
     links: &link::Links,
     control: control::Client,
     media: &media::Handle,
@@ -303,15 +315,16 @@ fn start_media(
     drops: &Drops,
 ) -> std::io::Result<(media::Handle, media::Threads, mpsc::Receiver<MediaEvent>)> {
     let (events, events_in) = mpsc::channel(EVENTS_MAX);
-    let faces = faces(config);
+    let thread_settings = thread_settings(config);
     let config = media_config(config, credentials);
-    let (media, threads) = media::start_facing(faces, config, clock, drops.clone(), events)?;
+    let (media, threads) =
+        media::start_configured(thread_settings, config, clock, drops.clone(), events)?;
     Ok((media, threads, events_in))
 }
 
-fn faces(config: &Config) -> media::Faces {
+fn thread_settings(config: &Config) -> media::ThreadSettings {
     let shared = (config.media_addresses, *config.media_ports.start());
-    media::Faces {
+    media::ThreadSettings {
         shared: config.media_shared.then_some(shared),
         dscp: config.media_dscp,
         threads: config.media_threads,

@@ -16,7 +16,7 @@ use crate::drops::{Drops, Reason};
 use crate::media::SocketDrops;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A write that failed counts as one that took so long.
+/// A write that failed counts as one that took this long.
 const FAILED: Duration = Duration::from_secs(60);
 /// Drop reasons that show that this process fell behind with media.
 const BEHIND: [Reason; 3] =

@@ -1,4 +1,4 @@
-//! Binding sockets, with refusals in one sentence.
+//! Binds sockets, with a one-sentence error for each failure.
 
 use std::io;
 use std::net::SocketAddr;

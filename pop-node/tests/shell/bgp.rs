@@ -64,7 +64,7 @@ impl Station {
     }
 
     /// Every message with `between` after the one before; what became of the way is the story.
-    fn hear(&mut self, bytes: &[u8], between: Duration) -> Result<(), Hangup> {
+    fn receive(&mut self, bytes: &[u8], between: Duration) -> Result<(), Hangup> {
         self.stream.buffer().extend_from_slice(bytes);
         let wanted = ip(ADDRESS);
         while let Some(frame) = self.stream.next_frame()? {
@@ -73,18 +73,18 @@ impl Station {
             let message = self.decoder.decode(frame, wants);
             self.malformed += u64::from(matches!(message, Message::Malformed { .. }));
             self.bgp.handle_message(self.session, message, self.now)?;
-            self.tell(&format!("{kind:?}"));
+            self.record_hint(&format!("{kind:?}"));
             let until = self.now + between;
             while self.now < until {
                 self.now += Duration::from_millis(500).min(between);
                 self.bgp.handle_timeout(self.now);
-                self.tell("later");
+                self.record_hint("later");
             }
         }
         Ok(())
     }
 
-    fn tell(&mut self, after: &str) {
+    fn record_hint(&mut self, after: &str) {
         while let Some(event) = self.bgp.poll_event() {
             let Event::Hint { upstream, hint, .. } = event else { continue };
             let reasons: Vec<&str> = hint.reasons.iter().map(Reason::name).collect();
@@ -101,7 +101,7 @@ impl Station {
 #[test]
 fn frr_with_its_quirks_is_understood() {
     let mut station = Station::new("127.0.9.2");
-    station.hear(FRR, Duration::from_secs(7)).unwrap();
+    station.receive(FRR, Duration::from_secs(7)).unwrap();
     assert_eq!(station.malformed, 0, "also statistics with a TLV of type 65531");
     let expected = [
         // The AS path came as 65001 65002 64500 64999: FRR prepends its own AS.
@@ -130,7 +130,7 @@ fn frr_with_its_quirks_is_understood() {
 #[test]
 fn a_neighbor_that_never_came_up_is_no_flap_in_what_frr_says() {
     let mut station = Station::new("127.0.9.3");
-    station.hear(FRR, Duration::from_secs(2)).unwrap();
+    station.receive(FRR, Duration::from_secs(2)).unwrap();
     assert!(station.story.is_empty(), "{:#?}", station.story);
     let report = station.bgp.report(station.now);
     let neighbor = &report.routers[0].neighbors[0];
@@ -142,7 +142,7 @@ fn a_neighbor_that_never_came_up_is_no_flap_in_what_frr_says() {
 #[test]
 fn gobgp_is_understood() {
     let mut station = Station::new("127.0.9.1");
-    station.hear(GOBGP, Duration::from_secs(7)).unwrap();
+    station.receive(GOBGP, Duration::from_secs(7)).unwrap();
     let expected = [
         "RouteMonitoring 0  by [64500, 65001, 65002]",
         "RouteMonitoring 0 changed by [64501, 65001, 65002]",
@@ -176,8 +176,8 @@ fn attributes_of_no_use_are_not_read_and_others_must_be_right() {
     let up: Vec<u8> = up.flatten().copied().collect();
     let heard = |attributes: &[u8]| {
         let mut station = Station::new("127.0.9.2");
-        station.hear(&up, Duration::ZERO).unwrap();
-        station.hear(&with_attributes(attributes), Duration::ZERO).unwrap();
+        station.receive(&up, Duration::ZERO).unwrap();
+        station.receive(&with_attributes(attributes), Duration::ZERO).unwrap();
         let ways = station.bgp.report(station.now).ways;
         (station.malformed, ways.first().map(|way| way.as_path.clone()).unwrap_or_default())
     };
@@ -217,8 +217,8 @@ fn only_an_open_opens() {
         let mut bytes = up.to_vec();
         bytes[48 + 20 + 18] = kind;
         let mut station = Station::new("127.0.9.2");
-        station.hear(messages(FRR)[0], Duration::ZERO).unwrap();
-        station.hear(&bytes, Duration::ZERO).unwrap();
+        station.receive(messages(FRR)[0], Duration::ZERO).unwrap();
+        station.receive(&bytes, Duration::ZERO).unwrap();
         assert_eq!(station.malformed, u64::from(kind != 1), "{kind}");
     }
 }
@@ -242,7 +242,8 @@ fn mutated_messages_never_end_the_process() {
     let all = [messages(FRR), messages(GOBGP)].concat();
     let introduction = all[0];
     let mut random = Random(0x9e37_79b9_7f4a_7c15);
-    let (mut understood, mut malformed) = (0_u64, 0_u64);
+    let mut understood = 0_u64;
+    let mut malformed = 0_u64;
     let mut hangups = std::collections::BTreeMap::<&str, u64>::new();
     let mut station = Station::new("127.0.9.2");
     for _ in 0..300_000 {
@@ -255,7 +256,7 @@ fn mutated_messages_never_end_the_process() {
             bytes[1..5].copy_from_slice(&length);
         }
         let before = station.malformed;
-        let heard = station.hear(&bytes, Duration::ZERO);
+        let heard = station.receive(&bytes, Duration::ZERO);
         malformed += station.malformed - before;
         match heard {
             Ok(()) => understood += 1,
@@ -267,7 +268,7 @@ fn mutated_messages_never_end_the_process() {
             station.session = session;
             station.stream = Reassembly::default();
             station.decoder = Decoder::default();
-            station.hear(introduction, Duration::ZERO).unwrap();
+            station.receive(introduction, Duration::ZERO).unwrap();
             station.now += Duration::from_millis(1);
         }
         station.story.clear();

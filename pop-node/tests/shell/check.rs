@@ -64,16 +64,16 @@ fn certificates_are_explained() {
     std::fs::copy(mesh.path("fra1.pem"), mesh.path("unpaired.pem")).unwrap();
     std::fs::copy(mesh.path("early.key"), mesh.path("unpaired.key")).unwrap();
 
-    let said = |file: &str, pop: &str| problems(&mesh.toml(file, pop, IP));
-    assert_one(&said("nobody", "fra1"), &["[tls] cert", "nobody.pem", "cannot be read"]);
-    assert_one(&said("empty", "fra1"), &["[tls] cert", "empty.pem", "no certificate"]);
-    assert_one(&said("unpaired", "fra1"), &["[tls] key", "unpaired.key", "does not belong"]);
-    assert_one(&said("early", "fra1"), &["[tls] cert", "early.pem", "clock says", "(NTP)"]);
-    assert_one(&said("late", "fra1"), &["[tls] cert", "late.pem", "expired at"]);
-    assert_one(&said("foreign", "fra1"), &["[pop] mesh is \"demo\"", "mesh \"other\""]);
-    assert_one(&said("impostor", "fra1"), &["[tls] cert", "not issued by ca"]);
-    assert_one(&said("fra1", "fra2"), &["[pop] id is \"fra2\"", "pop/fra1"]);
-    assert_one(&said("operator", "fra1"), &["[pop] id is \"fra1\"", "operator/anna"]);
+    let reported = |file: &str, pop: &str| problems(&mesh.toml(file, pop, IP));
+    assert_one(&reported("nobody", "fra1"), &["[tls] cert", "nobody.pem", "cannot be read"]);
+    assert_one(&reported("empty", "fra1"), &["[tls] cert", "empty.pem", "no certificate"]);
+    assert_one(&reported("unpaired", "fra1"), &["[tls] key", "unpaired.key", "does not belong"]);
+    assert_one(&reported("early", "fra1"), &["[tls] cert", "early.pem", "clock says", "(NTP)"]);
+    assert_one(&reported("late", "fra1"), &["[tls] cert", "late.pem", "expired at"]);
+    assert_one(&reported("foreign", "fra1"), &["[pop] mesh is \"demo\"", "mesh \"other\""]);
+    assert_one(&reported("impostor", "fra1"), &["[tls] cert", "not issued by ca"]);
+    assert_one(&reported("fra1", "fra2"), &["[pop] id is \"fra2\"", "pop/fra1"]);
+    assert_one(&reported("operator", "fra1"), &["[pop] id is \"fra1\"", "operator/anna"]);
 }
 
 #[test]
@@ -116,12 +116,12 @@ fn sip_of_a_family_without_a_media_address_is_named() {
         let config = Config::parse(toml, Path::new("pop.toml")).unwrap();
         check(&config, SystemTime::now()).notes.join("\n")
     };
-    let said = notes(&toml);
+    let reported = notes(&toml);
     for part in ["[media] address has no IPv6 address", "[sip] listen udp:[::1]:5060"] {
-        assert!(said.contains(part), "{said}");
+        assert!(reported.contains(part), "{reported}");
     }
     let fix = "address = [\"127.0.40.5\", \"::1\"]";
-    assert!(said.contains(fix), "{said}");
+    assert!(reported.contains(fix), "{reported}");
     let fixed = notes(&toml.replace("address = \"127.0.40.5\"", fix));
     assert!(!fixed.contains("[media]"), "{fixed}");
 }

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use pop_core::view::{View, ViewUpdate};
-use pop_shell::control::{Client, Copy, Event, Settings};
+use pop_shell::control::{Client, Event, Settings, ViewFile};
 use pop_shell::link::Peer;
 use proto::control::pops_server::{Pops, PopsServer};
 use proto::control::watch_response::Kind;
@@ -26,7 +26,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::common::Authority;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What a node says to one watch after the other.
 type Script = VecDeque<Result<Vec<wire::WatchResponse>, Status>>;
@@ -263,7 +263,7 @@ impl Follower {
     async fn until(&mut self, revision: u64) -> Vec<Epoch> {
         let mut epochs = Vec::new();
         while self.view.revision() != Revision(revision) {
-            let event = tokio::time::timeout(TIMEOUT, self.events.recv()).await;
+            let event = tokio::time::timeout(WAIT_TIMEOUT, self.events.recv()).await;
             match event.expect("an event").unwrap() {
                 Event::Registered(epoch) => epochs.push(epoch),
                 // The scripted nodes fence the first registration.
@@ -308,7 +308,7 @@ async fn a_gap_leads_to_a_snapshot_and_the_copy_is_written() {
         ["iad1", "sin1", "syd1"]
     );
     follower.client.shutdown().await;
-    assert_eq!(Copy::new(mesh.directory.path()).load(), follower.view);
+    assert_eq!(ViewFile::new(mesh.directory.path()).load(), follower.view);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -348,7 +348,7 @@ async fn registers_once_and_beats_at_every_node() {
     first.registered.lock().unwrap().push(wire::RegisterPopRequest::default());
     let follower = Follower::start(&mesh, &[one, two], View::default());
     follower.client.shared.calls.store(3, Ordering::Relaxed);
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     let good = |node: &Node| {
         node.beats.lock().unwrap().iter().any(|beat| (beat.epoch, beat.calls) == (42, 3))
     };
@@ -375,7 +375,7 @@ async fn who_is_out_of_sight_is_told_to_every_node() {
         let ids = unseen.iter().map(|id| id.parse().unwrap()).collect();
         follower.out_of_sight.send_replace(ids);
         let last = |node: &Node| node.beats.lock().unwrap().last().map(|beat| beat.unseen.clone());
-        let deadline = tokio::time::Instant::now() + TIMEOUT;
+        let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
         while [&first, &second].iter().any(|node| last(node).as_deref() != Some(&*texts(unseen))) {
             assert!(tokio::time::Instant::now() < deadline, "{:?}", last(&second));
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -396,7 +396,7 @@ async fn an_older_process_keeps_away_once_it_is_fenced() {
     let mut follower = Follower::start(&mesh, &[address], View::default());
     let mut seen = Vec::new();
     while seen.len() < 2 {
-        let event = tokio::time::timeout(TIMEOUT, follower.events.recv()).await;
+        let event = tokio::time::timeout(WAIT_TIMEOUT, follower.events.recv()).await;
         match event.expect("an event").unwrap() {
             Event::Registered(epoch) => seen.push(epoch.0),
             Event::Fenced => seen.push(0),

@@ -13,7 +13,7 @@ use proto::id::Revision;
 
 use crate::common::{self, Authority};
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Between two tries.
 const STEP: Duration = Duration::from_millis(200);
 
@@ -53,7 +53,7 @@ impl Phone {
     }
 
     /// The next message, if it comes soon, and where it is from.
-    fn hear(&self) -> Option<(Message, SocketAddr)> {
+    fn receive(&self) -> Option<(Message, SocketAddr)> {
         let mut buffer = [0; 4_096];
         let (length, source) = self.sip.recv_from(&mut buffer).ok()?;
         let bytes = Bytes::copy_from_slice(&buffer[..length]);
@@ -139,11 +139,11 @@ fn call(anna: &Phone, ben: &Phone) -> [SocketAddr; 2] {
          Content-Length: {}\r\n\r\n{body}",
         body.len()
     );
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let (invited, pop) = loop {
         // Until the POP has started.
         anna.sip.send_to(invite.as_bytes(), (POP, 5060)).unwrap();
-        if let Some(heard) = ben.hear() {
+        if let Some(heard) = ben.receive() {
             break heard;
         }
         assert!(Instant::now() < deadline, "Ben was not called");
@@ -156,7 +156,7 @@ fn call(anna: &Phone, ben: &Phone) -> [SocketAddr; 2] {
     ben.sip.send_to(&answer.serialize(), pop).unwrap();
     loop {
         assert!(Instant::now() < deadline, "Anna heard of no answer");
-        let Some((heard, _)) = anna.hear() else { continue };
+        let Some((heard, _)) = anna.receive() else { continue };
         let Message::Response(response) = &heard else { panic!("{heard:?}") };
         assert!(response.status < 300, "{response:?}");
         if response.is_success() {
@@ -167,7 +167,7 @@ fn call(anna: &Phone, ben: &Phone) -> [SocketAddr; 2] {
 }
 
 /// One says a word to the POP until the other has heard it, from where that was told the POP is.
-fn say(word: u8, one: &Phone, to: SocketAddr, other: &Phone, from: SocketAddr) {
+fn send_audio(word: u8, one: &Phone, to: SocketAddr, other: &Phone, from: SocketAddr) {
     for sequence in 0..100_u16 {
         let mut packet = vec![0x80, 0];
         packet.extend_from_slice(&sequence.to_be_bytes());
@@ -193,7 +193,7 @@ fn a_call_from_ipv4_to_ipv6_is_heard_on_both_sides() {
         let _pop = start(&view(anna.address(), ben.address()), sip, ports);
         let [to_anna, to_ben] = call(&anna, &ben);
         assert_eq!([to_anna.ip(), to_ben.ip()], [POP.parse().unwrap(), BEN]);
-        say(7, &anna, to_anna, &ben, to_ben);
-        say(9, &ben, to_ben, &anna, to_anna);
+        send_audio(7, &anna, to_anna, &ben, to_ben);
+        send_audio(9, &ben, to_ben, &anna, to_anna);
     }
 }

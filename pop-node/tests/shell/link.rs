@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::common::Authority;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Pop {
     id: PopId,
@@ -70,7 +70,7 @@ impl Pop {
     }
 
     async fn event(&mut self) -> Event {
-        tokio::time::timeout(TIMEOUT, self.events.recv()).await.expect("an event").unwrap()
+        tokio::time::timeout(WAIT_TIMEOUT, self.events.recv()).await.expect("an event").unwrap()
     }
 
     async fn up(&mut self, other: &PopId) -> quinn::Connection {
@@ -160,7 +160,7 @@ async fn datagrams_reach_the_media_thread_of_the_peer() {
         relayed: None,
     };
     connection.send_datagram(builder.finish(&header)).unwrap();
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     while sin.media.status().await.unwrap().counters.datagrams_received == 0 {
         assert!(tokio::time::Instant::now() < deadline, "no datagram arrived");
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -175,7 +175,8 @@ async fn when_a_pop_stops_its_streams_fail_and_the_link_comes_back_with_it() {
     let outbox = fra.links.open(ours.clone());
     assert_eq!(fra.call().await, (ours.clone(), StreamEvent::Opened));
     sin.links.shutdown().await;
-    let (mut failed, mut down) = (false, false);
+    let mut failed = false;
+    let mut down = false;
     while !(failed && down) {
         match fra.event().await {
             Event::Call { stream, event } => {
@@ -223,7 +224,7 @@ async fn strangers_and_wrong_names_are_refused() {
     fra.knows("sin2", &sin);
     // Another mesh's POP dials.
     stranger.knows("sin1", &sin);
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     while sin.drops.get(Reason::LinkRefused) < 4 {
         assert!(tokio::time::Instant::now() < deadline, "nobody was refused");
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -250,7 +251,7 @@ async fn garbage_on_a_call_stream_fails_it_alone() {
     let (mut send, _receive) = connection.open_bi().await.unwrap();
     send.write_all(&[0xff; 64]).await.unwrap();
     // It is counted before it is stopped, by a task that the next stream does not wait for.
-    tokio::time::timeout(TIMEOUT, send.stopped()).await.unwrap().unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, send.stopped()).await.unwrap().unwrap();
     let (mut send, _receive) = hello(&connection, 1, 0).await;
     let Event::Accepted { stream, outbox: _outbox } = sin.event().await else { panic!() };
     assert_eq!(sin.call().await, (stream.clone(), StreamEvent::Opened));
@@ -343,7 +344,7 @@ async fn a_call_stream_goes_on_when_its_path_is_cut() {
         }
         // The path that was cut must be good again before the other one goes.
         wire.cut.store(false, Ordering::Relaxed);
-        let deadline = tokio::time::Instant::now() + TIMEOUT * 2;
+        let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT * 2;
         while !all_good(&fra).await || !all_good(&sin).await {
             pause(&fra, deadline).await;
         }
@@ -437,7 +438,7 @@ async fn a_call_stream_goes_on_when_its_upstream_is_taken_out_of_the_view() {
     let (fra, mut sin, wires) = two_ways(&mesh).await;
     let second = proto::overlay::PathId::direct(0, 1);
     wires[0].cut.store(true, Ordering::Relaxed);
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     while primary(&fra).await != second || primary(&sin).await != second {
         pause(&fra, deadline).await;
     }
@@ -495,7 +496,7 @@ async fn what_a_third_pop_passes_on_must_be_signed_by_its_sender() {
         pop.peers.send_replace(others.map(peer).into());
     }
     let path = PathId::via(&iad.id);
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     let is_heard = |one: &pop_media::overlay::PathReport| {
         one.sending.hop.path == path && one.receiving.received > 0
     };
@@ -559,7 +560,7 @@ async fn records_are_copied_to_another_pop_but_not_out_of_a_region_of_residency(
             files.map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap()).collect();
         text.lines().map(str::to_owned).collect::<std::collections::BTreeSet<_>>().len()
     };
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     for (residency, due) in [(true, 0), (false, 250)] {
         let (copies, mut copied) = start(&sin, residency);
         // These need more batches than a connection has streams at once.
@@ -568,7 +569,8 @@ async fn records_are_copied_to_another_pop_but_not_out_of_a_region_of_residency(
         }
         let mut named = 0;
         while named < 250 {
-            named += tokio::time::timeout(TIMEOUT, copied.recv()).await.unwrap().unwrap().len();
+            named +=
+                tokio::time::timeout(WAIT_TIMEOUT, copied.recv()).await.unwrap().unwrap().len();
         }
         while stored() < due {
             pause(&sin, deadline).await;

@@ -9,23 +9,25 @@ use pop_media::media::{
 };
 use pop_shell::clock::Clock;
 use pop_shell::drops::{Drops, Reason};
-use pop_shell::media::{self, Faces, Handle, Order, ThreadFigures};
+use pop_shell::media::{self, Handle, Order, ThreadFigures, ThreadSettings};
 use proto::id::LegId;
 use tokio::sync::mpsc;
 
 use crate::common;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn ip(last: u8) -> IpAddr {
     IpAddr::from([127, 0, 42, last])
 }
 
 fn start() -> (Handle, mpsc::Receiver<MediaEvent>, Drops) {
-    start_facing(Faces::default())
+    start_configured(ThreadSettings::default())
 }
 
-fn start_facing(faces: Faces) -> (Handle, mpsc::Receiver<MediaEvent>, Drops) {
+fn start_configured(
+    thread_settings: ThreadSettings,
+) -> (Handle, mpsc::Receiver<MediaEvent>, Drops) {
     let config = MediaConfig {
         own: proto::overlay::PopTag(1),
         seed: 1,
@@ -37,13 +39,14 @@ fn start_facing(faces: Faces) -> (Handle, mpsc::Receiver<MediaEvent>, Drops) {
     let (events, events_in) = mpsc::channel(64);
     let drops = Drops::default();
     let (handle, _thread) =
-        media::start_facing(faces, config, Clock::start(), drops.clone(), events).unwrap();
+        media::start_configured(thread_settings, config, Clock::start(), drops.clone(), events)
+            .unwrap();
     (handle, events_in, drops)
 }
 
 /// All legs share this port and the next one.
-fn on_one_port(at: SocketAddr) -> Faces {
-    Faces { shared: Some((at.ip().into(), at.port())), ..Faces::default() }
+fn on_one_port(at: SocketAddr) -> ThreadSettings {
+    ThreadSettings { shared: Some((at.ip().into(), at.port())), ..ThreadSettings::default() }
 }
 
 fn order(media: &Handle, command: MediaCommand) {
@@ -90,7 +93,7 @@ impl Phone {
     /// The leg has these ports.
     async fn at(media: &Handle, leg: u64, pop: SocketAddr) -> Self {
         let socket = UdpSocket::bind((pop.ip(), 0)).unwrap();
-        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
         let leg = LegId(leg);
         order(media, MediaCommand::OpenLeg { leg, local: pop });
         let params = params(socket.local_addr().unwrap());
@@ -99,7 +102,7 @@ impl Phone {
         Self { socket, leg, pop }
     }
 
-    fn say(&self, sequence: u16) {
+    fn send_audio(&self, sequence: u16) {
         let timestamp = u32::from(sequence) * 160;
         let mut packet = vec![0x80, 0];
         packet.extend_from_slice(&sequence.to_be_bytes());
@@ -110,7 +113,7 @@ impl Phone {
     }
 
     /// The payload of the next packet that comes from our leg.
-    fn hear(&self) -> Vec<u8> {
+    fn receive(&self) -> Vec<u8> {
         let mut buffer = [0; 2048];
         let (length, source) = self.socket.recv_from(&mut buffer).expect("a packet");
         assert_eq!(source, self.pop);
@@ -126,10 +129,10 @@ async fn two_legs_hear_each_other_and_ports_are_closed_after() {
     order(&media, MediaCommand::Connect { leg: anna.leg, to: Far::Leg(ben.leg) });
     assert_eq!(media.status().await.unwrap().legs, 2);
     for sequence in 0..200 {
-        anna.say(sequence);
-        ben.say(sequence + 1_000);
-        assert_eq!(ben.hear(), [u8::try_from(sequence % 256).unwrap(); 160]);
-        assert_eq!(anna.hear(), [u8::try_from((sequence + 1_000) % 256).unwrap(); 160]);
+        anna.send_audio(sequence);
+        ben.send_audio(sequence + 1_000);
+        assert_eq!(ben.receive(), [u8::try_from(sequence % 256).unwrap(); 160]);
+        assert_eq!(anna.receive(), [u8::try_from((sequence + 1_000) % 256).unwrap(); 160]);
     }
     order(&media, MediaCommand::CloseLeg { leg: anna.leg });
     order(&media, MediaCommand::CloseLeg { leg: ben.leg });
@@ -141,7 +144,7 @@ async fn two_legs_hear_each_other_and_ports_are_closed_after() {
     }
     let mut last = 0;
     while last < 2 {
-        let event = tokio::time::timeout(TIMEOUT, events.recv()).await.unwrap().unwrap();
+        let event = tokio::time::timeout(WAIT_TIMEOUT, events.recv()).await.unwrap().unwrap();
         last += usize::from(matches!(event, MediaEvent::LegQuality { last: true, .. }));
     }
 }
@@ -149,7 +152,7 @@ async fn two_legs_hear_each_other_and_ports_are_closed_after() {
 /// Four phones, two calls, one port: each hears its own call.
 async fn two_calls_on_one_port(at: IpAddr) {
     let pop = common::free_pair(at);
-    let (media, _events, drops) = start_facing(on_one_port(pop));
+    let (media, _events, drops) = start_configured(on_one_port(pop));
     let mut phones = Vec::new();
     for leg in 1..=4 {
         phones.push(Phone::at(&media, leg, pop).await);
@@ -161,11 +164,11 @@ async fn two_calls_on_one_port(at: IpAddr) {
     // More than a batch at once, then each hears all of its call, in order.
     let word = |phone: usize, n: u16| 40 * u16::try_from(phone).unwrap() + n;
     for n in 0..40 {
-        phones.iter().enumerate().for_each(|(phone, p)| p.say(word(phone, n)));
+        phones.iter().enumerate().for_each(|(phone, p)| p.send_audio(word(phone, n)));
     }
     for (phone, far) in [(0, 1), (1, 0), (2, 3), (3, 2)] {
         for n in 0..40 {
-            assert_eq!(phones[phone].hear(), [word(far, n).to_le_bytes()[0]; 160]);
+            assert_eq!(phones[phone].receive(), [word(far, n).to_le_bytes()[0]; 160]);
         }
     }
     let stranger = UdpSocket::bind((at, 0)).unwrap();
@@ -178,9 +181,9 @@ async fn two_calls_on_one_port(at: IpAddr) {
     let gone = phones.remove(3);
     drop(gone.socket);
     for n in 0..40 {
-        phones[2].say(1_000 + n);
-        phones[0].say(1_000 + n);
-        assert_eq!(phones[1].hear(), [(1_000 + n).to_le_bytes()[0]; 160]);
+        phones[2].send_audio(1_000 + n);
+        phones[0].send_audio(1_000 + n);
+        assert_eq!(phones[1].receive(), [(1_000 + n).to_le_bytes()[0]; 160]);
     }
     (1..=4).for_each(|leg| order(&media, MediaCommand::CloseLeg { leg: LegId(leg) }));
     assert_eq!(media.status().await.unwrap().legs, 0);
@@ -191,8 +194,8 @@ async fn two_calls_on_one_port(at: IpAddr) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_lives_on_one_thread() {
     let first = common::free_pairs(ip(9), 2);
-    let faces = Faces { threads: 2, ..on_one_port(first) };
-    let (media, _events, _drops) = start_facing(faces);
+    let thread_settings = ThreadSettings { threads: 2, ..on_one_port(first) };
+    let (media, _events, _drops) = start_configured(thread_settings);
     for lane in [Lane(0), Lane(1), Lane(3)] {
         let port = first.port() + 2 * u16::from(lane.0 % 2);
         let at = SocketAddr::new(first.ip(), port);
@@ -201,8 +204,8 @@ async fn a_call_lives_on_one_thread() {
         order(&media, MediaCommand::Connect { leg: anna.leg, to: Far::Leg(ben.leg) });
         media.status().await.unwrap();
         for sequence in 0..50 {
-            anna.say(sequence);
-            assert_eq!(ben.hear(), [sequence.to_le_bytes()[0]; 160]);
+            anna.send_audio(sequence);
+            assert_eq!(ben.receive(), [sequence.to_le_bytes()[0]; 160]);
         }
     }
     let status = media.status().await.unwrap();
@@ -227,8 +230,8 @@ async fn calls_over_ipv6_are_relayed_on_one_port_or_on_many() {
     order(&media, MediaCommand::Connect { leg: anna.leg, to: Far::Leg(ben.leg) });
     media.status().await.unwrap();
     for sequence in 0..20 {
-        anna.say(sequence);
-        assert_eq!(ben.hear(), [sequence.to_le_bytes()[0]; 160]);
+        anna.send_audio(sequence);
+        assert_eq!(ben.receive(), [sequence.to_le_bytes()[0]; 160]);
     }
 }
 
@@ -245,8 +248,9 @@ async fn a_taken_shared_port_is_named_before_anything_runs() {
         cname: "test".to_owned(),
         opus_complexity: None,
     };
-    let faces = on_one_port(pop);
-    let refused = media::start_facing(faces, config, Clock::start(), Drops::default(), events);
+    let thread_settings = on_one_port(pop);
+    let refused =
+        media::start_configured(thread_settings, config, Clock::start(), Drops::default(), events);
     let text = refused.map(|_| ()).unwrap_err().to_string();
     assert!(text.contains("shared media port") && text.contains(&pop.to_string()), "{text}");
 }
@@ -259,9 +263,9 @@ async fn a_burst_is_not_lost_between_socket_and_core() {
     order(&media, MediaCommand::Connect { leg: anna.leg, to: Far::Leg(ben.leg) });
     media.status().await.unwrap();
     // More than one turn reads from a socket; epoll tells of it only once.
-    (0..100).for_each(|sequence| anna.say(sequence));
+    (0..100).for_each(|sequence| anna.send_audio(sequence));
     for _ in 0..100 {
-        ben.hear();
+        ben.receive();
     }
 }
 
@@ -275,7 +279,7 @@ async fn garbage_is_counted_and_a_taken_port_is_too() {
     let rtcp = SocketAddr::new(anna.pop.ip(), anna.pop.port() + 1);
     anna.socket.send_to(&[0xff; 40], rtcp).unwrap();
     order(&media, MediaCommand::OpenLeg { leg: LegId(9), local: anna.pop });
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     loop {
         let counters = media.status().await.unwrap().counters;
         let dropped: u64 =
@@ -290,7 +294,7 @@ async fn garbage_is_counted_and_a_taken_port_is_too() {
     // The calls are told which ports are theirs and which are not.
     let mut told = Vec::new();
     while told.len() < 2 {
-        let event = tokio::time::timeout(TIMEOUT, events.recv()).await.unwrap().unwrap();
+        let event = tokio::time::timeout(WAIT_TIMEOUT, events.recv()).await.unwrap().unwrap();
         if matches!(event, MediaEvent::Opened { .. } | MediaEvent::PortTaken { .. }) {
             told.push(event);
         }

@@ -90,8 +90,11 @@ impl Site {
     #[track_caller]
     fn check_says(&self, words: &str) {
         let output = self.pop_node().args(["check", "--config", "pop.toml"]).output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert!(said.contains(words) && said.contains("[[outbox]]") != words.is_empty(), "{said}");
+        let error_text = String::from_utf8(output.stderr).unwrap();
+        assert!(
+            error_text.contains(words) && error_text.contains("[[outbox]]") != words.is_empty(),
+            "{error_text}"
+        );
     }
 
     fn http(&self, port: u16, request: &str) -> String {
@@ -336,7 +339,7 @@ fn mistakes_in_an_outbox_are_named() {
         ("url = 's3://a'\n[[outbox]]\nname = '../a'\nurl = 's3://b'", "cannot name a directory"),
     ] {
         let toml = format!("{toml}[[outbox]]\nname = 'a'\n{table}");
-        let said = Config::parse(&toml, Path::new("pop.toml")).unwrap_err().to_string();
-        assert!(said.contains(words) && !said.contains("hunter2"), "{said}");
+        let error_text = Config::parse(&toml, Path::new("pop.toml")).unwrap_err().to_string();
+        assert!(error_text.contains(words) && !error_text.contains("hunter2"), "{error_text}");
     }
 }

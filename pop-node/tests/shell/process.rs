@@ -15,7 +15,7 @@ use proto::id::Revision;
 
 use crate::common::Authority;
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 struct Pop {
     child: Child,
@@ -61,7 +61,7 @@ impl Pop {
 
     /// Status line and body of an admin page; retried until the page is there.
     fn page(&self, path: &str) -> (String, String) {
-        let deadline = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             if let Ok(mut connection) = TcpStream::connect((self.ip, 9090)) {
                 let request =
@@ -81,7 +81,7 @@ impl Pop {
     fn terminate(&mut self) -> std::process::ExitStatus {
         let pid = self.child.id().to_string();
         assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
-        let deadline = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return status;
@@ -120,7 +120,7 @@ fn options(transport: &str, from: SocketAddr, to: SocketAddr, branch: &str) -> S
 
 /// Reads until the text ends with `end`.
 fn read_until(connection: &mut TcpStream, end: &str) -> String {
-    connection.set_read_timeout(Some(TIMEOUT)).unwrap();
+    connection.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let mut text = String::new();
     let mut byte = [0];
     while !text.ends_with(end) {
@@ -136,7 +136,7 @@ fn serves_from_the_copy_without_a_control_plane_and_ends_on_sigterm() {
     let (status, body) = pop.page("/healthz");
     assert_eq!((status.as_str(), body.as_str()), ("HTTP/1.1 200 OK", "ok\n"));
     let socket = UdpSocket::bind((pop.ip, 0)).unwrap();
-    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let text = options("UDP", socket.local_addr().unwrap(), pop.sip(), "u1");
     socket.send_to(text.as_bytes(), pop.sip()).unwrap();
     let mut buffer = [0; 4096];
@@ -163,7 +163,7 @@ fn serves_from_the_copy_without_a_control_plane_and_ends_on_sigterm() {
 fn a_log_that_nobody_takes_keeps_no_call_waiting() {
     let mut pop = Pop::start_with("127.0.43.5", true, &[("POP_LOG", "trace")]);
     pop.page("/healthz");
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let stranger = UdpSocket::bind((pop.ip, 0)).unwrap();
     loop {
         // QUIC of a version nobody knows, too short for an answer: one line each.
@@ -179,7 +179,7 @@ fn a_log_that_nobody_takes_keeps_no_call_waiting() {
         assert!(Instant::now() < deadline, "no line was lost");
     }
     let socket = UdpSocket::bind((pop.ip, 0)).unwrap();
-    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let text = options("UDP", socket.local_addr().unwrap(), pop.sip(), "u2");
     socket.send_to(text.as_bytes(), pop.sip()).unwrap();
     let mut buffer = [0; 4096];
@@ -203,7 +203,7 @@ fn a_media_thread_that_hangs_ends_the_process() {
     let stopped = waitpid(thread, Some(WaitPidFlag::__WALL)).unwrap();
     assert!(matches!(stopped, WaitStatus::Stopped(..)), "{stopped:?}");
     // Who stops a thread has to bury it.
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let looks = WaitPidFlag::__WALL | WaitPidFlag::WNOHANG;
     while waitpid(thread, Some(looks)).unwrap() == WaitStatus::StillAlive {
         assert!(Instant::now() < deadline, "still running without media");
@@ -244,7 +244,7 @@ fn tcp_is_framed_whatever_the_cut_and_garbage_ends_only_its_connection() {
     assert_eq!(read_until(&mut connection, "\r\n"), "\r\n");
 
     let mut stranger = TcpStream::connect(pop.sip()).unwrap();
-    stranger.set_read_timeout(Some(TIMEOUT)).unwrap();
+    stranger.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     stranger.write_all(&[b'x'; 100_000]).unwrap();
     let mut rest = Vec::new();
     // Closed, perhaps with a reset because not all of it was read.
@@ -266,9 +266,12 @@ fn a_mistake_is_one_sentence_and_no_success() {
             .arg(&path)
             .output()
             .unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
+        let error_text = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(1));
-        let last = said.lines().last().unwrap();
-        assert!(last.starts_with("pop-node: [tls] cert ") && last.contains("nobody.pem"), "{said}");
+        let last = error_text.lines().last().unwrap();
+        assert!(
+            last.starts_with("pop-node: [tls] cert ") && last.contains("nobody.pem"),
+            "{error_text}"
+        );
     }
 }

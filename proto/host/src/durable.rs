@@ -1,4 +1,4 @@
-//! What `fsync` of a file leaves undone: its name is part of its directory.
+//! Syncs a file's directory entry, which `fsync` of the file alone does not do.
 
 use std::fs::{DirBuilder, File};
 use std::io;

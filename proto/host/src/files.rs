@@ -91,7 +91,8 @@ mod tests {
     #[test]
     fn a_key_is_not_written_into_a_file_that_lies_there() {
         let dir = tempfile::tempdir().unwrap();
-        let (path, elsewhere) = (dir.path().join("a.key"), dir.path().join("elsewhere"));
+        let path = dir.path().join("a.key");
+        let elsewhere = dir.path().join("elsewhere");
         std::os::unix::fs::symlink(&elsewhere, dir.path().join("a.new")).unwrap();
         write(&path, b"key", 0o600).unwrap();
         assert!(!elsewhere.exists());

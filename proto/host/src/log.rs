@@ -1,4 +1,4 @@
-//! What the environment says about the log, the same for both programs.
+//! Log settings from the environment, the same for both programs.
 
 use std::io::IsTerminal as _;
 

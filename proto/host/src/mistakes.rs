@@ -1,4 +1,4 @@
-//! Reads a TOML file and goes on after a mistake, so that all of them can be said at once.
+//! Reads a TOML file and continues after an error, so that all errors can be reported at once.
 //!
 //! serde stops at the first key that it does not know or cannot use. That key is taken out, and
 //! the rest is read again.

@@ -12,14 +12,14 @@ use std::time::{Duration, Instant};
 pub const SOCKET: &str = "NOTIFY_SOCKET";
 const PAUSE: Duration = Duration::from_secs(1);
 
-thread_local!(static TOLD: Cell<Option<Instant>> = const { Cell::new(None) });
+thread_local!(static LAST_NOTIFIED: Cell<Option<Instant>> = const { Cell::new(None) });
 
 /// May be called at every turn of a loop. Without systemd it does nothing.
 pub fn report_alive() {
-    if TOLD.get().is_some_and(|told| told.elapsed() < PAUSE) {
+    if LAST_NOTIFIED.get().is_some_and(|notified| notified.elapsed() < PAUSE) {
         return;
     }
-    TOLD.set(Some(Instant::now()));
+    LAST_NOTIFIED.set(Some(Instant::now()));
     if let Ok(Err(error)) = std::env::var(SOCKET).as_deref().map(send) {
         tracing::warn!(%error, "systemd could not be told that this node runs");
     }

@@ -1,4 +1,5 @@
-//! A panic ends the process, on whatever thread: of one that went on in part nobody would take the calls over.
+//! Makes a panic on any thread end the process: nobody would take over the calls of a process that
+//! is only partly dead.
 //!
 //! Not by `panic = "abort"` in the release profile: test programs need to unwind, and all dependencies would be
 //! compiled twice.

@@ -1,5 +1,5 @@
-//! Which ports a node holds that runs already, so that `check` can test a change beside it: these
-//! ports will be free when it restarts.
+//! Finds the ports held by a node that is already running, so that `check` can test a change beside
+//! it: these ports will be free when it restarts.
 //!
 //! It is read from `/proc`, as `ss -p` does, and so it works for a node of any version. Sockets of
 //! a service are shown to root only; to anybody else its ports are simply taken.

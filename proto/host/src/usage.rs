@@ -1,4 +1,4 @@
-//! What this process takes of its host, for the metrics of both programs.
+//! The resource usage of this process, for the metrics of both programs.
 
 use std::fs;
 use std::time::Duration;

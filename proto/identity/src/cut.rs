@@ -1,4 +1,4 @@
-//! A stream that can be ended from outside, whatever a library has built upon it.
+//! A stream that can be closed from outside, even after a library has wrapped it.
 
 use std::io;
 use std::pin::Pin;

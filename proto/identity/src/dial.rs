@@ -34,7 +34,7 @@ pub struct Tls {
 }
 
 /// A handshake takes two round trips; longer than this and another node is tried.
-const HANDSHAKE: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One that never changes.
 pub fn fixed(config: ClientConfig) -> Tls {
@@ -79,7 +79,7 @@ impl Service<Uri> for Dialer {
             let stream = TcpStream::connect(authority).await?;
             let _ = stream.set_nodelay(true); // Only latency is lost.
             let connecting = TlsConnector::from(Arc::new(config)).connect(name, stream);
-            let stream = tokio::time::timeout(HANDSHAKE, connecting).await??;
+            let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, connecting).await??;
             let leaf = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
             let Some(holder) = leaf.and_then(|leaf| Holder::of(leaf)) else {
                 return Err(io::Error::other("its certificate names no node of a mesh"));

@@ -16,7 +16,8 @@ pub const JOIN_PORT: u16 = 7001;
 /// Of a POP at `ip`.
 pub fn pop(layout: &Layout, identity: &Identity, ip: IpAddr, members: &[Member]) -> String {
     let Identity { name, region, mesh, .. } = identity;
-    let (sip, overlay) = (SocketAddr::new(ip, 5060), SocketAddr::new(ip, 4433));
+    let sip = SocketAddr::new(ip, 5060);
+    let overlay = SocketAddr::new(ip, 4433);
     let endpoints: Vec<&str> = members.iter().map(|member| member.address.as_str()).collect();
     format!(
         "# First configuration of this POP; deploy/pop-node.toml explains each key.\n\

@@ -1,6 +1,6 @@
-//! Joining: a key made here, a certificate for it from the mesh.
+//! Joining a mesh: generates a key locally and obtains a certificate for it.
 //!
-//! Before anything is said, the server must show the authority that the token names (its
+//! Before anything is sent, the server must show the authority that the token names (its
 //! fingerprint) and a control node's certificate from it: the secret goes to nobody else. The
 //! secret is good once; asked again with the same key, the mesh answers again.
 
@@ -26,7 +26,7 @@ use crate::dial;
 use crate::token::Token;
 
 /// One try at one node.
-const ATTEMPT: Duration = Duration::from_secs(15);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Why a machine was not let in.
 #[derive(Debug, thiserror::Error)]
@@ -93,13 +93,13 @@ async fn ask(
     request: JoinRequest,
 ) -> Result<CertificateResponse, Status> {
     let unusable = |error: tonic::transport::Error| Status::unavailable(error.to_string());
-    let endpoint = dial::endpoint(address).map_err(unusable)?.connect_timeout(ATTEMPT);
+    let endpoint = dial::endpoint(address).map_err(unusable)?.connect_timeout(ATTEMPT_TIMEOUT);
     let name = ServerName::try_from(CONTROL_DNS_NAME);
     let name = name.map_err(|error| Status::internal(error.to_string()))?;
     let config = pinned(token.ca_sha256()).map_err(|error| Status::internal(error.to_string()))?;
     let channel = dial::channel(&endpoint, name, dial::fixed(config));
     let mut client = EnrollmentClient::new(channel);
-    match tokio::time::timeout(ATTEMPT, client.join(request)).await {
+    match tokio::time::timeout(ATTEMPT_TIMEOUT, client.join(request)).await {
         Ok(answer) => Ok(answer?.into_inner()),
         Err(_) => Err(Status::unavailable("no answer in time")),
     }
@@ -113,13 +113,13 @@ fn is_final(status: &Status) -> bool {
 
 /// The innermost cause says it: "Connection refused", "invalid peer certificate".
 fn cause(status: &Status) -> String {
-    let mut said = status.message().to_owned();
+    let mut error_text = status.message().to_owned();
     let mut cause = std::error::Error::source(status);
     while let Some(error) = cause {
-        said = error.to_string();
+        error_text = error.to_string();
         cause = error.source();
     }
-    said
+    error_text
 }
 
 /// Checks an answer to a request with this key.

@@ -59,27 +59,27 @@ pub async fn renew(channel: Channel) -> Result<Joined, RenewError> {
 }
 
 /// How often the age is looked at.
-const AGE: Duration = Duration::from_secs(10);
+const AGE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest wait after a renewal that did not come about. The first waits are short, because
 /// just after a start no node may be known or ready yet.
-const RENEW_AGAIN: Duration = Duration::from_secs(600);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(600);
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 
 /// What [`keep_fresh`] last saw. A process has one certificate.
 #[derive(Clone)]
-struct Kept {
+struct CurrentCertificate {
     validity: Validity,
     file: Option<PathBuf>,
 }
 
-fn kept() -> MutexGuard<'static, Option<Kept>> {
-    static KEPT: Mutex<Option<Kept>> = Mutex::new(None);
-    KEPT.lock().unwrap_or_else(PoisonError::into_inner)
+fn current_certificate() -> MutexGuard<'static, Option<CurrentCertificate>> {
+    static CURRENT: Mutex<Option<CurrentCertificate>> = Mutex::new(None);
+    CURRENT.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Says how the certificate of this process stands.
 pub fn facts() -> Option<Certificate> {
-    let Kept { validity, file } = kept().clone()?;
+    let CurrentCertificate { validity, file } = current_certificate().clone()?;
     Some(Certificate {
         left_seconds: validity.left(SystemTime::now()),
         lifetime_seconds: validity.not_after.saturating_sub(validity.not_before),
@@ -108,13 +108,14 @@ pub async fn keep_fresh(
         let now = SystemTime::now();
         let current = *validity.borrow();
         show(current.left(now));
-        *kept() = Some(Kept { validity: current, file: file.map(Path::to_owned) });
-        let mut pause = AGE;
+        *current_certificate() =
+            Some(CurrentCertificate { validity: current, file: file.map(Path::to_owned) });
+        let mut pause = AGE_CHECK_INTERVAL;
         if let (true, Some(file)) = (current.is_due(now), file)
             && !renewed(file, &nodes()).await
         {
             pause = retry;
-            retry = RENEW_AGAIN.min(retry * 2);
+            retry = RETRY_DELAY_MAX.min(retry * 2);
         } else {
             retry = RETRY_FIRST;
         }

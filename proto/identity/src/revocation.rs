@@ -1,4 +1,4 @@
-//! The revocations that a process knows, and the certificates that they are held against.
+//! The revocations that a process knows, and the check of certificates against them.
 
 use std::sync::Arc;
 

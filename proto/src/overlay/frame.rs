@@ -1,6 +1,8 @@
-//! Frames: RTP packets without what their stream already knows, gathered and read.
+//! Frames: RTP packets without the fields that are constant for their stream, and how they are
+//! packed and parsed.
 //!
-//! That includes the codec: when a peer changes to another one without a word, its own POP transcodes.
+//! That includes the codec: when a peer changes to another one without signaling it, its own POP
+//! transcodes.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 

@@ -18,7 +18,7 @@ use super::{DecodeError, Header, PathId};
 pub const REPORTS_MAX: usize = 32;
 const REPORT_BYTES: usize = 21;
 const HEAD_BYTES: usize = 9;
-const NOTHING_HEARD: u32 = u32::MAX;
+const NOTHING_RECEIVED: u32 = u32::MAX;
 const SILENT: u8 = 1;
 const USED: u8 = 2;
 
@@ -58,7 +58,7 @@ impl Probe {
         let reports = self.heard.len().min(REPORTS_MAX);
         let mut content = BytesMut::with_capacity(HEAD_BYTES + reports * REPORT_BYTES);
         content.put_u16(self.interval_ms);
-        let (sequence, ago) = self.echo.unwrap_or((0, NOTHING_HEARD));
+        let (sequence, ago) = self.echo.unwrap_or((0, NOTHING_RECEIVED));
         content.put_u16(sequence);
         content.put_u32(ago);
         content.put_u8(u8::try_from(reports).unwrap_or(u8::MAX));
@@ -93,7 +93,7 @@ impl Probe {
             return Err(DecodeError::Trailing(rest.len()));
         }
         let ago = u32::from_be_bytes([a0, a1, a2, a3]);
-        let echo = (ago != NOTHING_HEARD).then(|| (u16::from_be_bytes([s0, s1]), ago));
+        let echo = (ago != NOTHING_RECEIVED).then(|| (u16::from_be_bytes([s0, s1]), ago));
         Ok(Self { interval_ms: u16::from_be_bytes([i0, i1]), echo, heard })
     }
 }

@@ -1,4 +1,4 @@
-//! The addresses that a peer is told in place of those that a POP listens on.
+//! The addresses advertised to a peer in place of those that a POP listens on.
 
 use std::net::IpAddr;
 

@@ -268,8 +268,8 @@ mod tests {
             ("out set X-A: {from}", "placeholders"),
             ("in set X-A: {caller}", "placeholders"),
         ] {
-            let said = check(&options(&[rule])).unwrap_err().to_string();
-            assert!(said.contains(fix), "{rule}: {said}");
+            let error_text = check(&options(&[rule])).unwrap_err().to_string();
+            assert!(error_text.contains(fix), "{rule}: {error_text}");
         }
         assert!(check(&options(&["in drop X-A"; RULES_MAX + 1])).is_err());
         let good = ["in set Privacy: id", "out set X-A: {\"to\":\"{called}\"}", "in  pass X-*"];

@@ -1,4 +1,4 @@
-//! Checks of the options that say who calls.
+//! Checks of the caller identity options.
 
 use super::Invalid;
 use crate::control::IdentityOptions;

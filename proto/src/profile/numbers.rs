@@ -5,7 +5,7 @@ use crate::control::{NumberFormat, NumberOptions, NumberUri};
 use crate::e164::E164;
 
 /// Headers that make a dialog or name the caller, in whose place no number may be put.
-const TAKEN: &str = "via from to contact call-id cseq route record-route max-forwards content-type \
+const RESERVED_HEADERS: &str = "via from to contact call-id cseq route record-route max-forwards content-type \
                      content-length p-asserted-identity v f t m i c l";
 
 /// Checks them for a trunk of this `default_region`.
@@ -33,7 +33,8 @@ pub fn check(options: &NumberOptions, region: &str) -> Result<(), Invalid> {
             return Err(Invalid::new(key, fix));
         }
     }
-    if TAKEN.split(' ').any(|name| name.eq_ignore_ascii_case(&options.called_header_out)) {
+    if RESERVED_HEADERS.split(' ').any(|name| name.eq_ignore_ascii_case(&options.called_header_out))
+    {
         let fix = "is a header that the POP writes itself: name another; To always has the number";
         return Err(Invalid::new("numbers.called_header_out", fix));
     }

@@ -1,4 +1,4 @@
-//! Accounts: trunks whose address REGISTER teaches.
+//! Phone accounts: trunks whose address is learnt from REGISTER.
 
 use super::Invalid;
 use crate::control::{DigestCredentials, PhoneKind, PhoneOptions, Trunk, TrunkProfile};

@@ -54,8 +54,8 @@ fn mistakes_name_the_key_and_the_fix() {
         ("numbers.extension_base=+1202 numbers.extension_digits=2", "length"),
         (&large, "at most"),
     ] {
-        let said = trunk(assignments).unwrap_err().to_string();
-        assert!(said.contains(words), "{said}");
+        let error_text = trunk(assignments).unwrap_err().to_string();
+        assert!(error_text.contains(words), "{error_text}");
     }
     let mut newer = trunk("numbers.uri=tel").unwrap();
     newer.profile.as_mut().unwrap().numbers.as_mut().unwrap().uri = 9;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{Cause, Encoding, Format, Gap, LENGTH_MS_MAX, Mark};
 use crate::g711::{alaw_decode, ulaw_decode};
 
-/// The POP needs a round trip to the recorders before sound flows. Up to so long, that is no gap.
+/// The POP needs a round trip to the recorders before sound flows. Up to this long, that is no gap.
 const SETTING_UP_MS: u32 = 100;
 
 /// A part, opened.
@@ -70,7 +70,7 @@ pub fn merge(parts: &[Part]) -> Result<Merged, Unreadable> {
     let samples = vec![0; length_ms as usize * format.bytes_per_ms() / 2];
     let has_end = end_ms.is_some_and(|end| end.saturating_add(1_000) >= length_ms);
     let mut merged = Merged { format, samples, length_ms, gaps, has_end };
-    sounds.iter().for_each(|sound| merged.lay_over(sound));
+    sounds.iter().for_each(|sound| merged.overlay(sound));
     Ok(merged)
 }
 
@@ -116,7 +116,7 @@ fn find_gaps(sounds: &[Sound<'_>], channel: u8, length_ms: u32) -> Vec<Gap> {
 
 impl Merged {
     /// Silence replaces no sound, so this is right even if a recorder died before it marked a gap.
-    fn lay_over(&mut self, sound: &Sound<'_>) {
+    fn overlay(&mut self, sound: &Sound<'_>) {
         let encoding = sound.format.encoding;
         let channels = usize::from(self.format.channels);
         let start = sound.part.from_ms as usize * self.format.bytes_per_ms() / 2;

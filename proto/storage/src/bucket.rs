@@ -9,8 +9,8 @@ use object_store::aws::{AmazonS3, AmazonS3Builder};
 
 use crate::http::Connector;
 
-/// A connection on which no byte moves for so long is given up.
-const TIMEOUT: Duration = Duration::from_secs(30);
+/// A connection on which no byte moves for this long is given up.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// One of these says who asks.
 const CREDENTIALS: [&str; 4] = [
     "AWS_ACCESS_KEY_ID",
@@ -36,5 +36,5 @@ pub fn open(bucket: &str, retry: RetryConfig) -> Result<AmazonS3> {
         ensure!(allowed, "{name} is without TLS: use https://, or set AWS_ALLOW_HTTP=true");
     }
     let builder = AmazonS3Builder::from_env().with_bucket_name(bucket).with_retry(retry);
-    Ok(builder.with_http_connector(Connector { timeout: TIMEOUT }).build()?)
+    Ok(builder.with_http_connector(Connector { timeout: STALL_TIMEOUT }).build()?)
 }

@@ -1,4 +1,4 @@
-//! Work that a program hands to the shell, what comes of it, and why it may fail.
+//! Jobs that a program hands to the shell, their results, and their faults.
 
 use std::fmt;
 
@@ -26,7 +26,7 @@ pub enum Job {
     /// Opens a WebSocket. The three below belong to the job that opened it.
     Open(Url),
     Send(String),
-    /// So much of [`FromBot::cost`] is no longer held, and more may be read.
+    /// The amount of [`FromBot::cost`] that is no longer held, so that more may be read.
     Release(usize),
     /// Closes the socket when all is sent.
     Close,

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::sound::RATE;
 
-/// The shell stops reading a socket while so much [`FromBot::cost`] is held: 60 s of sound.
+/// The shell stops reading a socket while this much [`FromBot::cost`] is held: 60 s of sound.
 pub const HELD_MAX: usize = 60 * RATE;
 /// No message costs more, and what was played is released in such pieces.
 pub(crate) const PIECE: usize = RATE;

@@ -20,7 +20,7 @@ use url::{Origin, Position, Url};
 
 use super::{Access, sha256_hex};
 
-/// One address gets so long; then the next is tried.
+/// One address gets this long; then the next is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const IDLE_MAX: usize = 256;
 /// Less than the five seconds after which Node and Uvicorn close a connection.
@@ -51,7 +51,7 @@ pub(super) struct Exchange<'a> {
     pub(super) headers: Vec<(&'static str, String)>,
     /// With one it is a POST.
     pub(super) body: Option<Body>,
-    /// Reading stops soon after so many bytes of the answer.
+    /// Reading stops soon after this many bytes of the answer.
     pub(super) limit: usize,
 }
 
@@ -92,7 +92,7 @@ impl Body {
 }
 
 /// Puts the URL before a fault's detail, without password and query: both may be secret.
-pub(super) fn blame(url: &Url, fault: &Fault) -> Fault {
+pub(super) fn prefix_url(url: &Url, fault: &Fault) -> Fault {
     let place = &url[Position::BeforeHost..Position::AfterPath];
     fault.reason.because(format_args!("{}://{place:.120}: {}", url.scheme(), fault.detail))
 }

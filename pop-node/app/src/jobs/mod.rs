@@ -24,10 +24,10 @@ pub use self::reach::Access;
 use self::socket::Socket;
 use self::speech::Speech;
 
-/// So many reports may wait for the loop. Tasks wait when the queue is full.
+/// Up to this many reports may wait for the loop. Tasks wait when the queue is full.
 const REPORTS_MAX: usize = 1024;
-/// One tenant may have so many jobs that a caller waits for, and as many that nobody waits for. A voice
-/// message counts once for each two seconds, which makes 128 MiB.
+/// One tenant may have this many jobs that a caller waits for, and as many that nobody waits for. A
+/// voice message counts once for each two seconds, which makes 128 MiB.
 const JOBS_MAX: usize = 4096;
 
 #[derive(Debug, Clone)]

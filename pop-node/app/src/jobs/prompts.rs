@@ -1,7 +1,7 @@
 //! Prompts from files, URLs and the speech engine, and their cache.
 //!
 //! Callers who want the same prompt share one load and one copy. A phrase goes to the disk only
-//! when a second call says it: menus outlast a restart, and one caller's balance is not stored.
+//! when a second call uses it: menus outlast a restart, and one caller's balance is not stored.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -14,19 +14,19 @@ use app_core::sound::{self, Sound};
 use tokio::sync::Semaphore;
 use url::Url;
 
-use super::http::blame;
-use super::webhook::Errand;
+use super::http::prefix_url;
+use super::webhook::RetriedRequest;
 use super::{Task, sha256_hex};
 
 pub(super) const FILE_BYTES_MAX: usize = 32 << 20;
-/// Memory and the disk each hold so much, which is two hours of sound.
+/// Memory and the disk each hold this much, which is two hours of sound.
 const BYTES_MAX: usize = 128 << 20;
 const ENTRIES_MAX: usize = 4096;
 /// Limits on the files held before decoding, and on those decoded at once.
 const DOWNLOADS_MAX: usize = 32;
 const DECODERS_MAX: usize = 2;
-/// A prompt stays fresh so long without `Cache-Control`, and after a failure of the server.
-const FRESH: Duration = Duration::from_secs(60);
+/// A prompt stays fresh this long without `Cache-Control`, and after a failure of the server.
+const DEFAULT_MAX_AGE: Duration = Duration::from_secs(60);
 
 pub(super) struct Prompts {
     directory: Option<PathBuf>,
@@ -53,7 +53,7 @@ struct Slot {
     version: Option<String>,
     fresh_until: Option<Instant>,
     /// The only program that has used this phrase, while it is not cached on disk.
-    said_by: Option<u64>,
+    used_by: Option<u64>,
 }
 
 impl Prompts {
@@ -80,10 +80,10 @@ impl Prompts {
             }
             .as_bytes(),
         );
-        let asked = Instant::now();
+        let requested_at = Instant::now();
         let mut slot = self.find_slot(&key).lock_owned().await;
         if let Some((ended, outcome)) = &slot.latest
-            && *ended > asked
+            && *ended > requested_at
         {
             return outcome.clone();
         }
@@ -99,7 +99,7 @@ impl Prompts {
         };
         slot.sound = outcome.clone().ok();
         slot.latest = Some((Instant::now(), outcome.clone()));
-        self.weigh(&key, slot.sound.as_ref().map_or(0, |sound| 2 * sound.len()));
+        self.set_size_and_evict(&key, slot.sound.as_ref().map_or(0, |sound| 2 * sound.len()));
         outcome
     }
 
@@ -116,7 +116,7 @@ impl Prompts {
     }
 
     /// Notes the size of an entry, and forgets those that were not used for longest.
-    fn weigh(&self, key: &str, bytes: usize) {
+    fn set_size_and_evict(&self, key: &str, bytes: usize) {
         let bytes = bytes.max(BYTES_MAX / ENTRIES_MAX);
         let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
         if entries
@@ -139,7 +139,7 @@ impl Prompts {
         slot: &mut Slot,
     ) -> Result<Sound, Fault> {
         if let Some(sound) = slot.sound.clone() {
-            if slot.said_by.take_if(|program| *program != task.program).is_some() {
+            if slot.used_by.take_if(|program| *program != task.program).is_some() {
                 let sound = sound.clone();
                 tokio::task::spawn_blocking(move || {
                     if let Err(error) = store(&file, &sound) {
@@ -154,9 +154,10 @@ impl Prompts {
         {
             return Ok(sound);
         }
-        slot.said_by = Some(task.program);
-        let said = self.decode(task.tools.speech.say(&task.tools.client, phrase).await?).await;
-        said.map_err(|fault| {
+        slot.used_by = Some(task.program);
+        let synthesized =
+            self.decode(task.tools.speech.say(&task.tools.client, phrase).await?).await;
+        synthesized.map_err(|fault| {
             Reason::Speech
                 .because(format_args!("the output of [apps.speech] say: {}", fault.detail))
         })
@@ -180,22 +181,22 @@ impl Prompts {
     }
 
     async fn download(&self, task: &Task, url: &Url, slot: &mut Slot) -> Result<Sound, Fault> {
-        let mut errand = Errand::get(url.clone(), FILE_BYTES_MAX);
+        let mut retried = RetriedRequest::get(url.clone(), FILE_BYTES_MAX);
         // Without a date the server has forbidden to keep it.
         let kept = slot.fresh_until.and(slot.sound.clone());
         if let Some(sound) = &kept {
             if slot.fresh_until > Some(Instant::now()) {
                 return Ok(sound.clone());
             }
-            errand.headers.extend(slot.version.clone().map(|etag| ("if-none-match", etag)));
+            retried.headers.extend(slot.version.clone().map(|etag| ("if-none-match", etag)));
         }
         let _turn = self.downloads_of(&task.access.tenant).acquire_owned().await;
-        let answer = match (errand.run(task).await, &kept) {
+        let answer = match (retried.run(task).await, &kept) {
             (Ok(reply), _) => reply.answer,
             (Err(fault), Some(sound))
                 if matches!(fault.reason, Reason::Unreachable | Reason::Timeout) =>
             {
-                slot.fresh_until = Some(Instant::now() + FRESH);
+                slot.fresh_until = Some(Instant::now() + DEFAULT_MAX_AGE);
                 return Ok(sound.clone());
             }
             (Err(fault), _) => return Err(fault),
@@ -206,7 +207,7 @@ impl Prompts {
             return Ok(sound);
         }
         slot.version = answer.header("etag").map(String::from);
-        self.decode(answer.body).await.map_err(|fault| blame(url, &fault))
+        self.decode(answer.body).await.map_err(|fault| prefix_url(url, &fault))
     }
 
     fn downloads_of(&self, tenant: &str) -> Arc<Semaphore> {
@@ -242,7 +243,7 @@ fn lifetime(cache_control: &str) -> Option<Duration> {
         cache_control.split(',').find_map(age)
     };
     (!cache_control.contains("no-store"))
-        .then(|| age.map_or(FRESH, |age| Duration::from_secs(age.into())))
+        .then(|| age.map_or(DEFAULT_MAX_AGE, |age| Duration::from_secs(age.into())))
 }
 
 /// Writes a phrase, and removes the oldest beyond the bounds.

@@ -1,7 +1,7 @@
-//! Where the requests of an app may go.
+//! Egress policy for the requests of an app (protection against SSRF).
 //!
 //! Whoever runs an app also runs its DNS and writes its redirects. So the address that is about to
-//! be dialled is judged, and a name alone never leads into a private network.
+//! be dialled is checked, and a name alone never leads into a private network.
 
 use std::net::IpAddr;
 

@@ -19,14 +19,14 @@ use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 use url::Url;
 
 use super::Task;
-use super::http::{Io, blame};
+use super::http::{Io, prefix_url};
 use super::webhook::authenticate;
 
-/// Opening the socket may take so long, and the bot has so long to take a message.
-const TIMEOUT: Duration = Duration::from_secs(10);
-/// We wait so long for the bot's answer to our close: leaving with unread data would reset what it has not
-/// read.
-const FAREWELL: Duration = Duration::from_secs(2);
+/// Opening the socket may take this long, and the bot has this long to take a message.
+const SOCKET_TIMEOUT: Duration = Duration::from_secs(10);
+/// We wait this long for the bot's answer to our close: leaving with unread data would reset what
+/// it has not read.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A `clear` returns the marks of a whole minute at once.
 const QUEUED_MAX: usize = 8192;
 /// Six minutes of audio.
@@ -76,22 +76,22 @@ fn broken(why: impl std::fmt::Display) -> Fault {
 
 impl Pump {
     pub(super) async fn run(mut self, task: &Task, url: &Url) -> Result<(), Fault> {
-        let opened = timeout(TIMEOUT, Box::pin(open(task, url))).await;
+        let opened = timeout(SOCKET_TIMEOUT, Box::pin(open(task, url))).await;
         let opened =
             opened.unwrap_or_else(|_| Err(Reason::Timeout.because("no WebSocket within 10 s")));
-        let (mut sink, mut stream) = opened.map_err(|fault| blame(url, &fault))?.split();
+        let (mut sink, mut stream) = opened.map_err(|fault| prefix_url(url, &fault))?.split();
         task.report(Report::Opened).await;
         let ended = tokio::select! {
             ended = read(&mut stream, &self.flow, task) => ended,
             ended = write(&mut sink, &mut self.queue) => ended,
             () = self.flow.overflowed.notified() => Err(broken("the bot reads too slowly")),
         };
-        tokio::spawn(timeout(FAREWELL, async move {
+        tokio::spawn(timeout(CLOSE_TIMEOUT, async move {
             let normal = CloseFrame { code: CloseCode::Normal, reason: "".into() };
             let _ = sink.send(Message::Close(Some(normal))).await;
             while let Some(Ok(_)) = stream.next().await {}
         }));
-        ended.map_err(|fault| blame(url, &fault))
+        ended.map_err(|fault| prefix_url(url, &fault))
     }
 }
 
@@ -135,9 +135,9 @@ async fn write(
     queue: &mut mpsc::Receiver<String>,
 ) -> Result<(), Fault> {
     while let Some(text) = queue.recv().await {
-        let sent = timeout(TIMEOUT, sink.send(Message::text(text))).await;
+        let sent = timeout(SOCKET_TIMEOUT, sink.send(Message::text(text))).await;
         if sent.map_err(|_| broken("the bot has read nothing for 10 s"))?.is_err() {
-            // The bot has left. The reader will find out how, after its last words.
+            // The bot has left. The reader will find out how, after its last messages.
             while queue.recv().await.is_some() {}
         }
     }

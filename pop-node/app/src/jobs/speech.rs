@@ -18,8 +18,8 @@ use super::http::{Body, Client, Exchange};
 use super::prompts::FILE_BYTES_MAX;
 
 /// Includes the wait for a free slot.
-const TIMEOUT: Duration = Duration::from_secs(15);
-/// So many commands of each kind run at once.
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(15);
+/// Up to this many commands of each kind run at once.
 const COMMANDS_MAX: usize = 4;
 const TRANSCRIPT_CHARS_MAX: usize = 2000;
 const ESPEAK: [&str; 7] = ["espeak-ng", "--stdin", "--stdout", "-b", "1", "-v", "{voice}"];
@@ -66,7 +66,7 @@ impl Speech {
     pub(super) async fn say(&self, client: &Client, phrase: &Phrase) -> Result<Vec<u8>, Fault> {
         let engine = &self.config.say;
         let voice = self.voice(phrase);
-        let said = async {
+        let synthesized = async {
             let Some(url) = &engine.url else {
                 let _turn = self.saying.acquire().await?;
                 return run(
@@ -80,7 +80,7 @@ impl Speech {
             let body = Body { kind: "application/json".into(), bytes: order.to_string().into() };
             post(client, url, engine.key_file.as_deref(), body).await
         };
-        judge("say", timeout(TIMEOUT, Box::pin(said)).await.ok())
+        check_outcome("say", timeout(ENGINE_TIMEOUT, Box::pin(synthesized)).await.ok())
     }
 
     pub(super) async fn transcribe(
@@ -115,7 +115,8 @@ impl Speech {
                 serde_json::from_slice(&answer).context("the answer is not JSON")?;
             Ok(answer.get("text").and_then(Value::as_str).context("the answer has no text")?.into())
         };
-        let text = judge("transcribe", timeout(TIMEOUT, Box::pin(written)).await.ok())?;
+        let text =
+            check_outcome("transcribe", timeout(ENGINE_TIMEOUT, Box::pin(written)).await.ok())?;
         Ok(String::from_utf8_lossy(&text).trim().chars().take(TRANSCRIPT_CHARS_MAX).collect())
     }
 }
@@ -134,7 +135,7 @@ fn primary(language: &str) -> &str {
     language.split(['-', '_']).next().unwrap_or_default()
 }
 
-fn judge(engine: &str, outcome: Option<Result<Vec<u8>>>) -> Result<Vec<u8>, Fault> {
+fn check_outcome(engine: &str, outcome: Option<Result<Vec<u8>>>) -> Result<Vec<u8>, Fault> {
     let outcome = outcome.context("no result within 15 s").flatten();
     outcome
         .map_err(|error| Reason::Speech.because(format_args!("[apps.speech] {engine}: {error:#}")))

@@ -10,11 +10,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use url::{Position, Url, form_urlencoded};
 
-use super::http::{Answer, Body, Exchange, blame};
+use super::http::{Answer, Body, Exchange, prefix_url};
 use super::{Access, Task, sha256_hex};
 
-/// One try with its redirects may take so long.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// One try with its redirects may take this long.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(60);
 const REDIRECTS_MAX: usize = 5;
 /// The delays before each retry: while a caller waits, of a notification, and of a voice message.
@@ -23,7 +23,7 @@ const NOTICE_PAUSES_S: &[u64] = &[1, 5, 30];
 const MESSAGE_PAUSES_S: &[u64] = &[1, 5, 30, 60, 300, 600, 900, 1800];
 
 /// A request with all its retries.
-pub(super) struct Errand {
+pub(super) struct RetriedRequest {
     url: Url,
     /// Parameters for the body.
     params: Vec<(String, String)>,
@@ -41,7 +41,7 @@ pub(super) struct Reply {
 
 pub(super) async fn fetch(task: &Task, request: &Request) -> Result<Report, Fault> {
     let began = Instant::now();
-    let reply = Errand::of(request).run(task).await;
+    let reply = RetriedRequest::of(request).run(task).await;
     metrics::histogram!("pop_app_webhook_seconds").record(began.elapsed().as_secs_f64());
     let Reply { answer, redirected_to } = reply?;
     let xml = match String::from_utf8(answer.body) {
@@ -71,17 +71,17 @@ pub(super) async fn notify(
     request: Request,
     sound: Option<Sound>,
 ) -> Result<(), Fault> {
-    let mut errand = Errand { pauses_s: NOTICE_PAUSES_S, ..Errand::of(&request) };
+    let mut retried = RetriedRequest { pauses_s: NOTICE_PAUSES_S, ..RetriedRequest::of(&request) };
     if let Some(sound) = sound {
         // Minutes of sound would hold up the frames of other calls.
         let attached =
-            tokio::task::spawn_blocking(move || errand.attach(&encode_wav(&sound))).await;
-        errand = attached.map_err(|error| Reason::Recording.because(error))?;
+            tokio::task::spawn_blocking(move || retried.attach(&encode_wav(&sound))).await;
+        retried = attached.map_err(|error| Reason::Recording.because(error))?;
     }
-    errand.run(task).await.map(drop)
+    retried.run(task).await.map(drop)
 }
 
-impl Errand {
+impl RetriedRequest {
     pub(super) fn get(url: Url, limit: usize) -> Self {
         Self {
             url,
@@ -89,27 +89,27 @@ impl Errand {
             body: None,
             headers: Vec::new(),
             limit,
-            timeout: TIMEOUT,
+            timeout: ATTEMPT_TIMEOUT,
             pauses_s: AWAITED_PAUSES_S,
         }
     }
 
     fn of(request: &Request) -> Self {
-        let mut errand = Self::get(request.url.clone(), document::BYTES_MAX);
-        errand.headers = ["idempotency-key", "i-twilio-idempotency-token"]
+        let mut retried = Self::get(request.url.clone(), document::BYTES_MAX);
+        retried.headers = ["idempotency-key", "i-twilio-idempotency-token"]
             .map(|name| (name, request.key.clone()))
             .into();
         if request.method == Method::Get {
-            errand.url.query_pairs_mut().extend_pairs(&request.params);
+            retried.url.query_pairs_mut().extend_pairs(&request.params);
         } else {
             let form = form_urlencoded::Serializer::new(String::new())
                 .extend_pairs(&request.params)
                 .finish();
-            errand.body =
+            retried.body =
                 Some(Body { kind: "application/x-www-form-urlencoded".into(), bytes: form.into() });
-            errand.params.clone_from(&request.params);
+            retried.params.clone_from(&request.params);
         }
-        errand
+        retried
     }
 
     /// The signature covers the sound by way of its hash.
@@ -142,7 +142,7 @@ impl Errand {
                 Some(seconds) if may_pass => {
                     tokio::time::sleep(Duration::from_secs(*seconds)).await
                 }
-                _ => return Err(blame(&self.url, &fault)),
+                _ => return Err(prefix_url(&self.url, &fault)),
             }
         }
     }

@@ -1,5 +1,5 @@
-//! The way of recordings to their store: sealed as they are heard, kept on this node's disk, and
-//! uploaded when a part is finished.
+//! Delivery of recordings to their store: encrypted as they arrive, spooled on this node's disk,
+//! and uploaded when a part is finished.
 //!
 //! Invariants: no sound reaches the disk unsealed; nothing leaves the disk before the store has it;
 //! no call waits for either. What a node was writing when it died is uploaded at its next start.
@@ -19,10 +19,10 @@ mod writer;
 
 use pop_shell::telemetry::RECORDING_DROPPED;
 
-/// So many pieces may wait for the disk, which is 16 s of 250 recordings.
+/// Up to this many pieces may wait for the disk, which is 16 s of 250 recordings.
 const QUEUE_MAX: usize = 4_096;
-/// A node that stops tries to upload for so long. The rest stays for its next start.
-const STOP: Duration = Duration::from_secs(5);
+/// A node that stops tries to upload for this long. The rest stays for its next start.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub struct Spool {
@@ -51,7 +51,7 @@ impl Spool {
 
     pub async fn stop(mut self) {
         drop(self.pieces);
-        if tokio::time::timeout(STOP, &mut self.uploader).await.is_err() {
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, &mut self.uploader).await.is_err() {
             self.uploader.abort();
         }
     }

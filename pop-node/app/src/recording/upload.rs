@@ -1,4 +1,4 @@
-//! Brings finished parts to their stores, however long that takes.
+//! Uploads finished parts to their stores, retrying indefinitely.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,13 +18,13 @@ use super::part::{ADDRESS, MARKS, SOUND};
 
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(60);
-/// So many parts go to one store side by side. Each is in memory meanwhile.
-const AT_ONCE: usize = 4;
+/// Up to this many parts go to one store side by side. Each is in memory meanwhile.
+const CONCURRENT_UPLOADS: usize = 4;
 /// What a directory is renamed to before removal, so that a partly removed one is not uploaded
 /// again.
 const STORED: &str = "stored";
 
-struct Waiting {
+struct PendingPart {
     dir: PathBuf,
     name: String,
     length_ms: Option<u32>,
@@ -61,11 +61,11 @@ pub(super) async fn run(dir: Arc<Path>, mut finished: Receiver<()>) {
 }
 
 /// Returns the finished parts for each store, the oldest first.
-fn scan(spool: &Path) -> BTreeMap<String, Vec<Waiting>> {
+fn scan(spool: &Path) -> BTreeMap<String, Vec<PendingPart>> {
     let mut dirs: Vec<_> =
         fs::read_dir(spool).into_iter().flatten().flatten().map(|e| e.path()).collect();
     dirs.sort();
-    let mut waiting = BTreeMap::<String, Vec<Waiting>>::new();
+    let mut waiting = BTreeMap::<String, Vec<PendingPart>>::new();
     let mut bytes = 0;
     for dir in dirs {
         if let Some(ending) = dir.extension() {
@@ -83,7 +83,7 @@ fn scan(spool: &Path) -> BTreeMap<String, Vec<Waiting>> {
             continue;
         };
         let length_ms = lines.next().and_then(|length| length.parse().ok());
-        waiting.entry(url).or_default().push(Waiting { dir, name, length_ms });
+        waiting.entry(url).or_default().push(PendingPart { dir, name, length_ms });
     }
     RECORDING_PENDING.set(bytes as f64);
     waiting
@@ -95,7 +95,7 @@ impl Destination {
         Self { store: None, backoff, retry: Instant::now(), refused: 0 }
     }
 
-    async fn attempt(&mut self, url: &str, parts: &mut [Waiting]) {
+    async fn attempt(&mut self, url: &str, parts: &mut [PendingPart]) {
         parts.rotate_left(self.refused % parts.len());
         match self.upload_all(url, parts).await {
             Ok(()) => self.backoff.reset(),
@@ -105,16 +105,16 @@ impl Destination {
                     "recordings stay on this node's disk and are tried again: {error:#}"
                 );
                 self.retry = Instant::now() + self.backoff.delay();
-                self.refused += AT_ONCE;
+                self.refused += CONCURRENT_UPLOADS;
             }
         }
     }
 
-    async fn upload_all(&mut self, url: &str, parts: &[Waiting]) -> Result<()> {
+    async fn upload_all(&mut self, url: &str, parts: &[PendingPart]) -> Result<()> {
         let store = self.store.take().map_or_else(|| Store::open(url), Ok)?;
         let store = &*self.store.insert(store);
         let mut outcome = Ok(());
-        for parts in parts.chunks(AT_ONCE) {
+        for parts in parts.chunks(CONCURRENT_UPLOADS) {
             let uploads: Vec<_> = parts.iter().map(|part| upload(store, part)).collect();
             let results = join_all(uploads).await;
             let is_down = results.iter().all(Result::is_err);
@@ -128,7 +128,7 @@ impl Destination {
 }
 
 /// Readers know a part by its sound and a finished recording by its end, so those come last.
-async fn upload(store: &Store, Waiting { dir, name, length_ms }: &Waiting) -> Result<()> {
+async fn upload(store: &Store, PendingPart { dir, name, length_ms }: &PendingPart) -> Result<()> {
     let marks = tokio::fs::read(dir.join(MARKS)).await?;
     store.put(&format!("{name}{}", recordings::MARKS), marks).await?;
     let sound = tokio::fs::read(dir.join(SOUND)).await?;

@@ -18,12 +18,12 @@ use super::part::{self, OPEN, Part};
 
 /// Recording stops before the disk is full: the call records of a POP may be on it too.
 const FREE_BYTES_MIN: u64 = 256 << 20;
-/// A part that gets no piece for so long is finished. Its last piece was dropped.
-const IDLE: Duration = Duration::from_secs(90);
-/// So much time passes between two looks for such parts, and between two complaints in the log.
-const ROUND: Duration = Duration::from_secs(10);
+/// A part that gets no piece for this long is finished. Its last piece was dropped.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
+/// The interval between two sweeps for such parts, and between two warnings in the log.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
-struct Open {
+struct OpenPart {
     part: Part,
     written: Instant,
 }
@@ -31,7 +31,7 @@ struct Open {
 pub(super) struct Writer {
     dir: Arc<Path>,
     node: PopId,
-    open: BTreeMap<RecordingId, Open>,
+    open: BTreeMap<RecordingId, OpenPart>,
     /// Wakes the uploader.
     finished: Sender<()>,
     gap_ms: BTreeMap<Cause, u64>,
@@ -53,13 +53,13 @@ impl Writer {
         let mut round = Instant::now();
         loop {
             RECORDINGS.set(self.open.len() as f64);
-            match queue.recv_timeout(ROUND) {
+            match queue.recv_timeout(SWEEP_INTERVAL) {
                 Ok(piece) => self.handle(&piece),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return self.finish_idle(Duration::ZERO),
             }
-            if round.elapsed() >= ROUND {
-                self.finish_idle(IDLE);
+            if round.elapsed() >= SWEEP_INTERVAL {
+                self.finish_idle(IDLE_TIMEOUT);
                 round = Instant::now();
                 self.has_complained = false;
             }
@@ -99,7 +99,7 @@ impl Writer {
             None => Part::begin(&self.dir, &self.node, piece)?,
         };
         part.append(piece).inspect_err(|_| self.salvage(&part.dir))?;
-        self.open.insert(id, Open { part, written: Instant::now() });
+        self.open.insert(id, OpenPart { part, written: Instant::now() });
         Ok(())
     }
 
@@ -111,7 +111,7 @@ impl Writer {
     }
 
     fn finish(&mut self, id: RecordingId) {
-        let Some(Open { part, .. }) = self.open.remove(&id) else { return };
+        let Some(OpenPart { part, .. }) = self.open.remove(&id) else { return };
         let dir = part.dir.clone();
         if let Err(error) = part.finish() {
             tracing::error!("the end of {} is not written: {error}", dir.display());

@@ -1,4 +1,5 @@
-//! Questions of operators that come through the control plane: the same figures as on the page.
+//! Operator queries that arrive through the control plane. They return the same figures as the
+//! admin page.
 //!
 //! They come with the answers to heartbeats, which every control node has: any of them can ask, also without a leader,
 //! and operators need not reach the POP.
@@ -13,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{bans, history, paths, route, takeovers, trunk_test};
 use crate::clock::Clock;
-use crate::control::Asked;
+use crate::control::OperatorQuery;
 use crate::erase::Eraser;
 use crate::link::Links;
 use crate::quality;
@@ -22,7 +23,7 @@ use crate::signaling::StatusRequest;
 /// A longer answer is refused: it has to pass as one message.
 pub(crate) const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 
-/// A page has at most so many calls; they fit also with the longest names.
+/// A page has at most this many calls; they fit also with the longest names.
 const PAGE_MAX: usize = 500;
 
 const QUESTIONS_MAX: usize = 32;
@@ -34,22 +35,22 @@ pub fn start(
     eraser: Eraser,
     gatherer: mpsc::Sender<crate::facts::Request>,
     clock: Clock,
-) -> mpsc::Sender<Asked> {
+) -> mpsc::Sender<OperatorQuery> {
     let (asked, questions) = mpsc::channel(QUESTIONS_MAX);
     tokio::spawn(answer(questions, links, signaling, eraser, gatherer, clock));
     asked
 }
 
 async fn answer(
-    mut asked: mpsc::Receiver<Asked>,
+    mut asked: mpsc::Receiver<OperatorQuery>,
     links: Links,
     signaling: mpsc::Sender<StatusRequest>,
     mut eraser: Eraser,
     gatherer: mpsc::Sender<crate::facts::Request>,
     clock: Clock,
 ) {
-    while let Some(Asked { question, answer }) = asked.recv().await {
-        let said = match question.about {
+    while let Some(OperatorQuery { question, answer }) = asked.recv().await {
+        let response = match question.about {
             Some(About::Paths(about)) => on_paths(&about, &links, clock).await,
             Some(About::Calls(about)) => on_calls(&about, &signaling, &clock).await,
             Some(About::Phones(about)) => super::phones::list(&about, &signaling).await,
@@ -69,13 +70,16 @@ async fn answer(
             Some(About::TestCall(wanted)) => trunk_test::run(wanted, &signaling, &clock).await,
             None => Err("this POP is of a version that does not know the question".to_owned()),
         };
-        let said = said.and_then(|said| match said.document.len() > DOCUMENT_BYTES_MAX {
-            true => Err("the answer is longer than 1 MiB: ask about one peer or call".to_owned()),
-            false => Ok(said),
-        });
+        let response =
+            response.and_then(|response| match response.document.len() > DOCUMENT_BYTES_MAX {
+                true => {
+                    Err("the answer is longer than 1 MiB: ask about one peer or call".to_owned())
+                }
+                false => Ok(response),
+            });
         let refused = |refused| PopAnswer { refused, ..PopAnswer::default() };
         // It is fine if nobody waits any more.
-        let _ = answer.send(said.unwrap_or_else(refused));
+        let _ = answer.send(response.unwrap_or_else(refused));
     }
 }
 
@@ -84,10 +88,10 @@ pub(super) async fn ask<T>(
     signaling: &mpsc::Sender<StatusRequest>,
     question: impl FnOnce(oneshot::Sender<T>) -> StatusRequest,
 ) -> Result<T, String> {
-    let (answer, said) = oneshot::channel();
+    let (answer, response) = oneshot::channel();
     let ending = || "the process is ending".to_owned();
     signaling.send(question(answer)).await.map_err(|_| ending())?;
-    said.await.map_err(|_| ending())
+    response.await.map_err(|_| ending())
 }
 
 /// Runs a function in the signaling loop.
@@ -166,7 +170,7 @@ pub async fn on_paths(
             format!("nothing is known of {:?} from {} s ago", about.peer, about.seconds_ago)
         })?;
         let document = paths::moment(&about.peer, &moment, now).to_string();
-        let words = paths::moment_words(&about.peer, &moment, now);
+        let words = paths::describe_moment(&about.peer, &moment, now);
         return Ok(PopAnswer { document, words, ..PopAnswer::default() });
     }
     let mut reports = links.paths().await.ok_or_else(ending)?;

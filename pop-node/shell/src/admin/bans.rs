@@ -1,4 +1,4 @@
-//! Bans, for operators: which there are, and an end to them.
+//! Lists and lifts bans for operators.
 
 use std::net::IpAddr;
 
@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use super::ask::ask;
 use crate::signaling::StatusRequest;
 
-/// So many fit into an answer, also with the longest names.
+/// Up to this many fit into an answer, also with the longest names.
 const LISTED_MAX: usize = 1_000;
 
 fn address(text: &str) -> Result<IpAddr, String> {

@@ -1,4 +1,4 @@
-//! `/bgp`: routers, their neighbors, and the way to each address of interest.
+//! `/bgp`: routers, their neighbors, and the route to each address of interest.
 
 use pop_media::bgp::{Drain, FeedState, Report, RouterReport, Validity, WayReport};
 use proto::time::Instant;

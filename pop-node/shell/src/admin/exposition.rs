@@ -1,5 +1,6 @@
-//! Prometheus's text format, for what does not pass through the recorder. That never forgets a series,
-//! takes no finished histogram and no fraction of a counter, and is slow with many labels.
+//! Prometheus's text format, for metrics that bypass the `metrics` recorder. The recorder never
+//! drops a series, accepts neither prebuilt histograms nor fractional counters, and is slow with
+//! many labels.
 
 use std::fmt::{Arguments, Display, Write as _};
 

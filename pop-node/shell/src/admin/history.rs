@@ -18,11 +18,11 @@ use crate::erase::Eraser;
 use crate::signaling::StatusRequest;
 
 const CALLS_MAX: u32 = 100;
-/// So many legs fit into an answer, without their steps and with them.
+/// Up to this many legs fit into an answer, without their steps and with them.
 const LEGS_MAX: usize = 400;
 const LADDERS_MAX: usize = 64;
 
-type Loop = mpsc::Sender<StatusRequest>;
+type StatusSender = mpsc::Sender<StatusRequest>;
 type Answer = Result<PopAnswer, String>;
 
 fn to_answer(document: &Value) -> PopAnswer {
@@ -33,7 +33,11 @@ fn parse_trunk(id: &str) -> Result<TrunkId, String> {
     TrunkId::new(id).map_err(|error| format!("trunk_id {error}"))
 }
 
-pub(super) async fn erase(wanted: &Erasure, eraser: &mut Eraser, signaling: &Loop) -> Answer {
+pub(super) async fn erase(
+    wanted: &Erasure,
+    eraser: &mut Eraser,
+    signaling: &StatusSender,
+) -> Answer {
     if wanted.begin
         && !wanted.validate_only
         && let Ok(number) = E164::parse(&wanted.e164)
@@ -43,7 +47,11 @@ pub(super) async fn erase(wanted: &Erasure, eraser: &mut Eraser, signaling: &Loo
     eraser.answer(wanted)
 }
 
-pub(super) async fn on_trunk(about: TrunkQuestion, signaling: &Loop, clock: Clock) -> Answer {
+pub(super) async fn on_trunk(
+    about: TrunkQuestion,
+    signaling: &StatusSender,
+    clock: Clock,
+) -> Answer {
     let trunk = parse_trunk(&about.trunk_id)?;
     let window = Duration::from_secs(about.seconds.into()).min(clock.uptime());
     inspect(signaling, move |pop, now| to_answer(&describe_trunk(pop, &trunk, window, now))).await
@@ -53,7 +61,7 @@ fn describe_trunk(pop: &Pop, trunk: &TrunkId, window: Duration, now: Instant) ->
     let history = pop.history();
     let since = now.before(window).max(history.horizon().unwrap_or(Instant::ZERO));
     let legs = history.begun_after(trunk, since);
-    let ways = [Direction::In, Direction::Out].map(|direction| {
+    let directions = [Direction::In, Direction::Out].map(|direction| {
         let mut tally = Tally::default();
         let mut delays = Vec::new();
         for leg in legs.iter().filter(|leg| leg.direction == direction) {
@@ -84,11 +92,11 @@ fn describe_trunk(pop: &Pop, trunk: &TrunkId, window: Duration, now: Instant) ->
         "seconds": now.since(since).as_secs(),
         "health": { "state": health.state.name(), "finding": health.to_string() },
         "registration": registration.map(|it| json!({ "state": it.state.name(), "finding": it.finding })),
-        "directions": ways,
+        "directions": directions,
     })
 }
 
-pub(super) async fn on_sources(signaling: &Loop, clock: Clock) -> Answer {
+pub(super) async fn on_sources(signaling: &StatusSender, clock: Clock) -> Answer {
     let sources = inspect(signaling, |pop, _| pop.unknown_sources(Instant::ZERO)).await?;
     let wall = clock.read_wall();
     let sources = sources.iter().map(|source| {
@@ -108,7 +116,7 @@ pub(super) async fn on_sources(signaling: &Loop, clock: Clock) -> Answer {
 pub(super) async fn on_legs(
     about: LegsQuestion,
     data_dir: PathBuf,
-    signaling: &Loop,
+    signaling: &StatusSender,
     clock: Clock,
 ) -> Answer {
     if !(1..=CALLS_MAX).contains(&about.limit) {
@@ -175,7 +183,11 @@ fn describe_step(step: &Step, peer: Option<std::net::SocketAddr>, wall: Wall) ->
     })
 }
 
-pub(super) async fn on_trace(about: TraceQuestion, signaling: &Loop, clock: Clock) -> Answer {
+pub(super) async fn on_trace(
+    about: TraceQuestion,
+    signaling: &StatusSender,
+    clock: Clock,
+) -> Answer {
     let TraceQuestion { trace_id: id, trunk_id, whole: is_whole, cursor } = about;
     if !(1..=64).contains(&id.len()) {
         return Err("trace_id needs 1 to 64 random characters".into());

@@ -51,7 +51,7 @@ use crate::quality;
 use crate::signaling::{Status, StatusRequest};
 use crate::{control, media, telemetry as t};
 
-/// So many connections are served at once; more wait in the backlog.
+/// Up to this many connections are served at once; more wait in the backlog.
 const CONNECTIONS_MAX: usize = 32;
 /// A client sends its request within this.
 const REQUEST: Duration = Duration::from_secs(5);

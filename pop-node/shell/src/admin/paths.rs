@@ -1,4 +1,4 @@
-//! `/paths`: the paths to other POPs, for programs; `/paths/POP`: one of them, in words.
+//! `/paths`: the paths to other POPs as JSON; `/paths/POP`: the paths to one POP as text.
 
 use pop_media::bgp::Drain;
 use pop_media::overlay::{Change, Hop, Moment, PathReport, PeerReport, Route, Seen};
@@ -61,7 +61,7 @@ fn seen(path: &Seen) -> Value {
 }
 
 /// Says the same in sentences.
-pub(super) fn moment_words(peer: &str, moment: &Moment, now: Instant) -> String {
+pub(super) fn describe_moment(peer: &str, moment: &Moment, now: Instant) -> String {
     let ago = seconds(now - moment.at);
     let mut text = match &moment.route {
         Some(used) => format!("{ago:.0} s ago media for {peer} went by {}.\n", route(used)),

@@ -1,4 +1,4 @@
-//! Which way a call would go, in words and JSON.
+//! Explains how a call would be routed, as text and JSON.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -25,10 +25,10 @@ pub(super) async fn explain(
     let trunk = TrunkId::new(&trunk_id).ok();
     let unix_ms = (at_ms > 0).then_some(at_ms);
     let question = RouteQuestion { trunk, dialled, caller, unix_ms };
-    Ok(tell(&ask(signaling, |answer| StatusRequest::Route(question, answer)).await?))
+    Ok(render_answer(&ask(signaling, |answer| StatusRequest::Route(question, answer)).await?))
 }
 
-fn tell(answer: &RouteAnswer) -> PopAnswer {
+fn render_answer(answer: &RouteAnswer) -> PopAnswer {
     let RouteAnswer { pop, to, plan, prospects, .. } = answer;
     let at = rfc3339(UNIX_EPOCH + Duration::from_millis(answer.unix_ms));
     let policy = answer.route.as_ref().and_then(|route| route.policy.clone()).unwrap_or_default();
@@ -43,7 +43,7 @@ fn tell(answer: &RouteAnswer) -> PopAnswer {
         let pop = &prospect.candidate.pop;
         let sent = &prospect.sent;
         let Some(way) = plan.ways.iter().find(|way| way.target == *trunk) else { continue };
-        let why = [of_way(way, &policy, plan.compared), of_prospect(prospect)].concat();
+        let why = [describe_option(way, &policy, plan.compared), of_prospect(prospect)].concat();
         lines.push(format!("  {place}. {trunk} at {pop}, as {sent}: {}", why.join("; ")));
         let length = plan.compared.unwrap_or(MINUTE);
         tried.push(json!({
@@ -109,7 +109,7 @@ fn rule(answer: &RouteAnswer, policy: &RoutePolicy) -> Option<String> {
     Some(format!("route {} {found}; by priority, then by {order}", route.route_id))
 }
 
-fn of_way(way: &Way, policy: &RoutePolicy, compared: Option<Duration>) -> Vec<String> {
+fn describe_option(way: &Way, policy: &RoutePolicy, compared: Option<Duration>) -> Vec<String> {
     let mut all = vec![format!("priority {}, weight {}", way.priority, way.weight)];
     if let Some(rate) = &way.rate {
         let currency = &rate.currency;

@@ -1,4 +1,4 @@
-//! Takeovers under way, for operators: what is left, and an end to it.
+//! Lists and aborts takeovers in progress for operators.
 
 use proto::control::{AbortTakeover, PopAnswer};
 use proto::id::TrunkId;

@@ -1,4 +1,4 @@
-//! Test calls, for operators: the order on its way in; the verdict in words and JSON on its way out.
+//! Test calls for operators: parses the request, and renders the verdict as text and JSON.
 
 use pop_core::pop::{ResolveError, TestOrder, TestReport, TestState, TestVerdict};
 use pop_media::codec::Codec;
@@ -114,7 +114,7 @@ fn audio(report: &TestReport) -> Option<String> {
 fn explain(report: &TestReport) -> (String, Option<&'static str>) {
     let peer = report.flow.map(|flow| flow.remote.to_string()).unwrap_or_default();
     let (status, phrase) = report.response.clone().unwrap_or_default();
-    let said = format!("{peer} said {status} {phrase}");
+    let reported = format!("{peer} said {status} {phrase}");
     let (finding, fix) = match report.verdict() {
         TestVerdict::Works => {
             let heard = match report.heard.and_then(|heard| heard.echo) {
@@ -123,7 +123,7 @@ fn explain(report: &TestReport) -> (String, Option<&'static str>) {
             };
             return (format!("{peer} answered, and {heard}"), None);
         }
-        TestVerdict::NotTested => hindered(report),
+        TestVerdict::NotTested => explain_obstacle(report),
         TestVerdict::Unresolved | TestVerdict::Unreachable | TestVerdict::NoResponse => {
             not_reached(report)
         }
@@ -132,22 +132,22 @@ fn explain(report: &TestReport) -> (String, Option<&'static str>) {
             "see the tls check; the trunk's tls options say which certificates are trusted",
         ),
         TestVerdict::NotAnswered => (
-            format!("{said}, but nobody picked up"),
+            format!("{reported}, but nobody picked up"),
             "pick up, or give --to a number that answers by itself",
         ),
         TestVerdict::Credentials if report.order.trunk.outbound_auth.is_none() => (
-            format!("{said}, and the trunk has no credentials"),
+            format!("{reported}, and the trunk has no credentials"),
             "put the trunk with --outbound-auth USER:PASSWORD",
         ),
         TestVerdict::Credentials => (
-            format!("{said} to the trunk's credentials"),
+            format!("{reported} to the trunk's credentials"),
             "correct --outbound-auth; if it is right, test with --from a number of that account",
         ),
-        TestVerdict::Refused => (said, fix_of_status(status)),
+        TestVerdict::Refused => (reported, fix_of_status(status)),
         TestVerdict::NoCommonMedia => (
             match report.bad_answer {
                 Some(why) => format!("{peer} answered, but {why}"),
-                None => format!("{said} to the codecs and encryption we offered"),
+                None => format!("{reported} to the codecs and encryption we offered"),
             },
             "set the trunk's --codec and --srtp to what the carrier wants",
         ),
@@ -168,7 +168,7 @@ fn explain(report: &TestReport) -> (String, Option<&'static str>) {
     (finding, Some(fix))
 }
 
-fn hindered(report: &TestReport) -> (String, &'static str) {
+fn explain_obstacle(report: &TestReport) -> (String, &'static str) {
     let why = report.hindrance.as_deref().unwrap_or("no word of its media thread");
     let fix = match why {
         "trunk_full" => "wait until the trunk has fewer calls, or raise its --max-calls",

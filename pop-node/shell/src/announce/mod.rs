@@ -1,4 +1,5 @@
-//! `pop-node announce`: has routers announce the POP's own prefixes by how the POP is.
+//! `pop-node announce`: makes routers announce or withdraw the POP's prefixes according to its
+//! health.
 //!
 //! It is a process of its own, for it must outlive the POP: what it watches is the POP's `/standing`. It
 //! speaks to ExaBGP, whose process it is, by standard output, or to FRR by `vtysh`, which is then asked
@@ -27,22 +28,22 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use crate::clock::Clock;
 
-/// The POP is looked at so often, and has so long to answer.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// It is looked at so often if it may have the addresses of a lost one: peers hear nothing until they are
-/// announced.
-const HEIR_LOOKS_EVERY: Duration = Duration::from_millis(250);
+/// The POP is polled this often, and has this long to answer.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// It is polled this often if it may have the addresses of a lost one: peers hear nothing until
+/// they are announced.
+const HEIR_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const ANSWER_BYTES_MAX: usize = 4 << 10;
-/// FRR may have begun anew and lost what it was told: it is told again after so long.
-const TOLD_AGAIN: Duration = Duration::from_secs(30);
-/// So often it is told to withdraw at the end.
-const LAST_TRIES: u32 = 3;
-/// vtysh has so long to do what it is told.
-const VTYSH: Duration = Duration::from_secs(10);
+/// How often the announcements are applied again, in case FRR restarted and lost them.
+const REAPPLY_INTERVAL: Duration = Duration::from_secs(30);
+/// How many times a withdrawal is attempted at shutdown.
+const WITHDRAW_ATTEMPTS: u32 = 3;
+/// vtysh has this long to do what it is told.
+const VTYSH_TIMEOUT: Duration = Duration::from_secs(10);
 /// We define this route map in FRR for routes that go away.
 const LEAVING: &str = "voxmesh-leaving";
 /// vtysh says this when it is to withdraw what is not announced: then there is nothing to do.
-const NOT_THERE: &str = "Can't find static route";
+const ROUTE_NOT_FOUND: &str = "Can't find static route";
 /// vtysh says this about a file of its own that it does not need.
 const NO_FILE: &str = "Can't open configuration file";
 
@@ -82,7 +83,7 @@ pub async fn run(options: Options) -> Result<()> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let clock = Clock::start();
     let mut announcer = Announcer::default();
-    let (told, to_verify) = watch::channel(verify::Told::new());
+    let (applied, to_verify) = watch::channel(verify::Announcements::new());
     let mut ended = match &options.router {
         Router::ExaBgp(_) => Some(input_ended()),
         Router::Frr { vtysh, .. } => {
@@ -91,7 +92,7 @@ pub async fn run(options: Options) -> Result<()> {
         }
     };
     let mut tick =
-        interval(if options.inherited.is_empty() { LOOK_EVERY } else { HEIR_LOOKS_EVERY });
+        interval(if options.inherited.is_empty() { POLL_INTERVAL } else { HEIR_POLL_INTERVAL });
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut groups = options.groups(clock.now());
     let mut inherited = Vec::new();
@@ -105,7 +106,7 @@ pub async fn run(options: Options) -> Result<()> {
                 return Ok(());
             }
         }
-        let said = match timeout(LOOK_EVERY, standing(options.admin)).await {
+        let reported = match timeout(POLL_INTERVAL, standing(options.admin)).await {
             Ok(Ok((standing, page))) => {
                 inherited = page.inherited;
                 Some((standing, page.calls))
@@ -116,26 +117,27 @@ pub async fn run(options: Options) -> Result<()> {
             }
             Err(_) => None,
         };
-        let Some(wanted) = announcer.look(said, clock.now()) else { continue };
+        let Some(wanted) = announcer.look(reported, clock.now()) else { continue };
         for group in &mut groups {
             group.announce(group.wanted(wanted, &inherited), &options.router, clock).await?;
         }
-        let now: verify::Told = groups.iter().flat_map(Group::told).collect();
-        if *told.borrow() != now {
-            told.send_replace(now);
+        let now: verify::Announcements = groups.iter().flat_map(Group::applied).collect();
+        if *applied.borrow() != now {
+            applied.send_replace(now);
         }
     }
-    told.send_replace(verify::Told::new());
+    applied.send_replace(verify::Announcements::new());
     tracing::info!("asked to end: the POP's prefixes are withdrawn");
-    for _ in 0..LAST_TRIES {
+    for _ in 0..WITHDRAW_ATTEMPTS {
         let mut all = true;
         for group in &groups {
-            all &= tell(&options.router, &group.prefixes, Announcement::Withdrawn).await?;
+            all &= apply_announcement(&options.router, &group.prefixes, Announcement::Withdrawn)
+                .await?;
         }
         if all {
             return Ok(());
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     bail!("the POP's prefixes could not be withdrawn: see above")
 }
@@ -162,7 +164,7 @@ impl Options {
 
 impl Group {
     /// Returns what the router has taken.
-    fn told(&self) -> impl Iterator<Item = (Prefix, Announcement)> {
+    fn applied(&self) -> impl Iterator<Item = (Prefix, Announcement)> {
         self.prefixes.iter().filter_map(|prefix| Some((*prefix, self.done?)))
     }
 
@@ -188,8 +190,8 @@ impl Group {
         } else if clock.now() < self.again || matches!(router, Router::ExaBgp(_)) {
             return Ok(());
         }
-        self.again = clock.now() + TOLD_AGAIN;
-        self.done = tell(router, &self.prefixes, wanted).await?.then_some(wanted);
+        self.again = clock.now() + REAPPLY_INTERVAL;
+        self.done = apply_announcement(router, &self.prefixes, wanted).await?.then_some(wanted);
         Ok(())
     }
 }
@@ -204,14 +206,14 @@ pub fn inherited(text: &str) -> Result<(PopId, Prefix), String> {
 
 /// ExaBGP answers on our standard input, which ends with it: nothing that it says is needed.
 fn input_ended() -> oneshot::Receiver<()> {
-    let (ended, told) = oneshot::channel();
+    let (ended, receiver) = oneshot::channel();
     std::thread::spawn(move || {
         let mut answers = [0; 4_096];
         while matches!(std::io::stdin().read(&mut answers), Ok(1..)) {}
         // It is fine if nobody waits any more.
         _ = ended.send(());
     });
-    told
+    receiver
 }
 
 async fn when(ended: &mut Option<oneshot::Receiver<()>>) {
@@ -240,7 +242,11 @@ async fn standing(admin: SocketAddr) -> Result<(Standing, Page)> {
 }
 
 /// Returns false if the router did not do it: it is told again. An error means that it never will be done.
-async fn tell(router: &Router, prefixes: &[Prefix], wanted: Announcement) -> Result<bool> {
+async fn apply_announcement(
+    router: &Router,
+    prefixes: &[Prefix],
+    wanted: Announcement,
+) -> Result<bool> {
     match router {
         Router::ExaBgp(next_hop) => {
             let text = exabgp(prefixes, *next_hop, wanted);
@@ -304,18 +310,18 @@ async fn run_vtysh(vtysh: &[String], commands: &[String]) -> Result<String> {
     let mut command = tokio::process::Command::new(program);
     command.args(first).kill_on_drop(true).stdin(std::process::Stdio::null());
     commands.iter().for_each(|text| _ = command.args(["-c", text]));
-    let output = timeout(VTYSH, command.output()).await.context("vtysh does not end")?;
+    let output = timeout(VTYSH_TIMEOUT, command.output()).await.context("vtysh does not end")?;
     let output = output.with_context(|| format!("{program} does not start"))?;
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-    let said = [output.stdout, output.stderr].concat();
-    let said = String::from_utf8_lossy(&said);
+    let reported = [output.stdout, output.stderr].concat();
+    let reported = String::from_utf8_lossy(&reported);
     // It says what it does not take, also with success: "% Unknown command…".
     let is_complaint = |line: &&str| line.starts_with('%') && !line.contains(NO_FILE);
-    match said.lines().find(is_complaint) {
-        Some(line) if line.contains(NOT_THERE) => Ok(printed),
+    match reported.lines().find(is_complaint) {
+        Some(line) if line.contains(ROUTE_NOT_FOUND) => Ok(printed),
         Some(line) => bail!("vtysh says: {line}"),
         None if !output.status.success() => {
-            bail!("vtysh: {}: {}", output.status, said.lines().next().unwrap_or("no word"))
+            bail!("vtysh: {}: {}", output.status, reported.lines().next().unwrap_or("no word"))
         }
         None => Ok(printed),
     }
@@ -331,14 +337,14 @@ mod tests {
 
     #[test]
     fn exabgp_is_told_in_its_words() {
-        let told = |wanted| exabgp(&prefixes(), None, wanted);
+        let applied = |wanted| exabgp(&prefixes(), None, wanted);
         assert_eq!(
-            told(Announcement::Leaving),
+            applied(Announcement::Leaving),
             "announce route 192.0.2.0/24 next-hop self community [65535:0]\n\
              announce route 2001:db8::/48 next-hop self community [65535:0]\n"
         );
-        assert!(told(Announcement::Announced).ends_with("2001:db8::/48 next-hop self\n"));
-        assert!(told(Announcement::Withdrawn).starts_with("withdraw route 192.0.2.0/24 "));
+        assert!(applied(Announcement::Announced).ends_with("2001:db8::/48 next-hop self\n"));
+        assert!(applied(Announcement::Withdrawn).starts_with("withdraw route 192.0.2.0/24 "));
         let elsewhere = exabgp(&prefixes(), "192.0.2.1".parse().ok(), Announcement::Announced);
         assert!(elsewhere.starts_with("announce route 192.0.2.0/24 next-hop 192.0.2.1\n"));
     }

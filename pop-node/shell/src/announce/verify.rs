@@ -1,8 +1,8 @@
-//! Asks FRR what has become of the prefixes, and says what is missing.
+//! Verifies that FRR announces the prefixes, and logs what is missing.
 //!
-//! FRR takes `network` without a word and may still announce nothing: by default it wants the very
-//! prefix in its routing table, and an outbound policy for each eBGP neighbor (RFC 8212). Both are
-//! the operator's to give. This is a task of its own, so no withdrawal waits for a question.
+//! FRR accepts `network` without an error and may still announce nothing: by default it wants the
+//! very prefix in its routing table, and an outbound policy for each eBGP neighbor (RFC 8212). Both
+//! are the operator's to give. This is a task of its own, so no withdrawal waits for a query.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -14,37 +14,37 @@ use tokio::sync::watch;
 
 use super::{family, run_vtysh};
 
-/// FRR gets so long to act before it is asked; while something is wrong it is asked so often.
-const SETTLE: Duration = Duration::from_secs(2);
-/// FRR is asked so often while all is well.
-const ASKED_AGAIN: Duration = Duration::from_secs(30);
-/// What stays wrong is said again after so long.
-const SAID_AGAIN: Duration = Duration::from_secs(60);
+/// FRR gets this long to act before it is asked; while something is wrong it is asked this often.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
+/// FRR is asked this often while all is well.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(30);
+/// A lasting problem is logged again after this long.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The announcement configured in FRR for each prefix.
-pub(super) type Told = BTreeMap<Prefix, Announcement>;
+pub(super) type Announcements = BTreeMap<Prefix, Announcement>;
 
 /// A sentence about a prefix: an error if its state differs from what was configured.
 type Finding = Result<String, String>;
 
-/// Runs until the sender of `told` is gone.
-pub(super) async fn run(vtysh: Vec<String>, mut told: watch::Receiver<Told>) {
+/// Runs until the sender of `applied` is gone.
+pub(super) async fn run(vtysh: Vec<String>, mut applied: watch::Receiver<Announcements>) {
     let mut said: BTreeMap<Prefix, (Finding, Instant)> = BTreeMap::new();
     loop {
-        let prefixes = told.borrow_and_update().clone();
-        tokio::time::sleep(SETTLE).await;
+        let prefixes = applied.borrow_and_update().clone();
+        tokio::time::sleep(SETTLE_TIME).await;
         let mut is_well = true;
         for (prefix, wanted) in prefixes {
             let finding = match ask(&vtysh, prefix).await {
-                Ok(route) => judge(prefix, wanted, &route),
+                Ok(route) => check_route(prefix, wanted, &route),
                 Err(error) => Err(format!("may be announced or not, FRR does not say: {error:#}")),
             };
             is_well &= finding.is_ok();
-            let is_outdated = told.borrow().get(&prefix) != Some(&wanted);
-            let is_said = said.get(&prefix).is_some_and(|(last, at)| {
-                *last == finding && (finding.is_ok() || at.elapsed() < SAID_AGAIN)
+            let is_outdated = applied.borrow().get(&prefix) != Some(&wanted);
+            let is_logged = said.get(&prefix).is_some_and(|(last, at)| {
+                *last == finding && (finding.is_ok() || at.elapsed() < LOG_INTERVAL)
             });
-            if is_outdated || is_said {
+            if is_outdated || is_logged {
                 continue;
             }
             match &finding {
@@ -53,8 +53,8 @@ pub(super) async fn run(vtysh: Vec<String>, mut told: watch::Receiver<Told>) {
             }
             said.insert(prefix, (finding, Instant::now()));
         }
-        let pause = if is_well { ASKED_AGAIN } else { Duration::ZERO };
-        if let Ok(Err(_)) = tokio::time::timeout(pause, told.changed()).await {
+        let pause = if is_well { VERIFY_INTERVAL } else { Duration::ZERO };
+        if let Ok(Err(_)) = tokio::time::timeout(pause, applied.changed()).await {
             return;
         }
     }
@@ -68,7 +68,7 @@ async fn ask(vtysh: &[String], prefix: Prefix) -> Result<Value> {
     serde_json::from_str(json).context("its answer is no JSON")
 }
 
-fn judge(prefix: Prefix, wanted: Announcement, route: &Value) -> Finding {
+fn check_route(prefix: Prefix, wanted: Announcement, route: &Value) -> Finding {
     let is = |path: &Value, what: &str| path.get(what) == Some(&Value::Bool(true));
     let paths = route.get("paths").and_then(Value::as_array).into_iter().flatten();
     let own: Vec<&Value> = paths.filter(|path| is(path, "sourced")).collect();
@@ -109,15 +109,17 @@ mod tests {
         let prefix = "2001:db8::/48".parse().unwrap();
         let learnt =
             json!({ "advertisedTo": { "2001:db8:1::1": {} }, "paths": [{ "valid": true }] });
-        assert!(judge(prefix, Announcement::Withdrawn, &learnt).is_ok());
-        assert!(judge(prefix, Announcement::Announced, &learnt).is_err());
+        assert!(check_route(prefix, Announcement::Withdrawn, &learnt).is_ok());
+        assert!(check_route(prefix, Announcement::Announced, &learnt).is_err());
         let mut both = learnt;
         both["paths"].as_array_mut().unwrap().push(json!({ "valid": false, "sourced": true }));
-        let why = judge(prefix, Announcement::Leaving, &both).unwrap_err();
+        let why = check_route(prefix, Announcement::Leaving, &both).unwrap_err();
         assert!(why.contains("`ipv6 route 2001:db8::/48 blackhole 254`"), "{why}");
         both["paths"][1]["valid"] = true.into();
         assert!(
-            judge(prefix, Announcement::Withdrawn, &both).unwrap_err().contains("redistribute")
+            check_route(prefix, Announcement::Withdrawn, &both)
+                .unwrap_err()
+                .contains("redistribute")
         );
     }
 }

@@ -8,9 +8,9 @@ use serde::Deserialize;
 
 use crate::config::ConfigError;
 
-/// One POP has at most so many routers.
+/// One POP has at most this many routers.
 const ROUTERS_MAX: usize = 16;
-/// One POP has at most so many RPKI caches.
+/// One POP has at most this many RPKI caches.
 const CACHES_MAX: usize = 4;
 
 #[derive(Debug, Deserialize)]

@@ -3,8 +3,8 @@
 //! What ADD-PATH (RFC 7911) and the width of AS numbers mean in an UPDATE was agreed on in the OPEN
 //! messages that Peer-Up carries, so a decoder belongs to one session.
 //!
-//! This lives in the shell, because the library links a clock. Only its BGP part is used: its BMP part
-//! refuses unknown types and knows no ADD-PATH.
+//! The decoder lives in the shell, because the library links a clock. Only its BGP part is used:
+//! its BMP part refuses unknown types and knows no ADD-PATH.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -22,7 +22,7 @@ use pop_media::bgp::{
 
 use super::nlri::{HEADER_BYTES, OPEN, Sections, message};
 
-/// ADD-PATH is remembered for so many neighbors of a router.
+/// ADD-PATH is remembered for this many neighbors of a router.
 const NEIGHBORS_MAX: usize = 1_024;
 /// Limits on the ASes of a path, and on the marks of a route.
 const ASES_MAX: usize = 256;
@@ -31,7 +31,7 @@ const COMMUNITIES_MAX: usize = 256;
 const PEER_UP_BYTES: usize = 20;
 /// RFC 7854 §4.4 defines this type.
 const SYS_NAME: u16 = 2;
-/// A router's name has at most so many characters.
+/// A router's name has at most this many characters.
 const NAME_MAX: usize = 64;
 
 /// Per family, whether the neighbor sends several routes to a prefix, with path ids (ADD-PATH).

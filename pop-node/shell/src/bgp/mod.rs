@@ -1,10 +1,11 @@
 //! The BMP station: TCP connections of the POP's own routers around [`pop_media::bgp::Bgp`], and
 //! connections to RPKI caches ([`rpki`]).
 //!
-//! A task for each connection reads, frames and decodes; one task owns the machine and passes hints on to the
-//! paths. There are bounds on connections (one for each router of the configuration), bytes of a message, and
-//! batches under way; a router that is too fast is read more slowly. The station deliberately has no TLS (BMP
-//! has none; routers and POP share a network), and says no word to a router.
+//! A task for each connection reads, frames and decodes; one task owns the machine and passes hints
+//! on to the paths. There are bounds on connections (one for each router of the configuration),
+//! bytes of a message, and batches under way; a router that is too fast is read more slowly. The
+//! station deliberately has no TLS (BMP has none; routers and POP share a network), and never sends
+//! anything to a router.
 
 mod config;
 mod decode;
@@ -33,15 +34,15 @@ use tokio::task::AbortHandle;
 use crate::clock::Clock;
 use crate::link::{Links, Peer};
 
-/// So much time passes between two lines of the log about refused connections.
-const REFUSED_EVERY: Duration = Duration::from_secs(60);
-/// So many batches of messages may wait.
+/// The interval between two lines of the log about refused connections.
+const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// Up to this many batches of messages may wait.
 const INPUTS_MAX: usize = 64;
-/// Who died without a word is noticed after three of these: BMP and RTR have no keep-alives.
+/// A peer that died silently is noticed after three of these: BMP and RTR have no keep-alives.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 enum Input {
-    Heard { session: Session, messages: Vec<Message> },
+    Received { session: Session, messages: Vec<Message> },
     Ended(Session, Hangup),
     Vrps(Arc<Vrps>),
     Report(oneshot::Sender<Report>),
@@ -114,7 +115,7 @@ pub fn start(
         readers: BTreeMap::new(),
         sender,
         counters: handle.counters.clone(),
-        told_refused: None,
+        refusal_logged_at: None,
     };
     tokio::spawn(station.run(listener, inputs));
     Ok(handle)
@@ -132,12 +133,12 @@ struct Station {
     sender: mpsc::Sender<Input>,
     counters: Arc<Counters>,
     /// When a refused connection was last logged.
-    told_refused: Option<proto::time::Instant>,
+    refusal_logged_at: Option<proto::time::Instant>,
 }
 
 impl Station {
     async fn run(mut self, listener: TcpListener, mut inputs: mpsc::Receiver<Input>) {
-        self.look();
+        self.update_addresses();
         loop {
             let wake = self.clock.deadline(self.bgp.poll_timeout());
             tokio::select! {
@@ -152,8 +153,8 @@ impl Station {
                         tokio::time::sleep(Duration::from_millis(100)).await;
                     }
                 },
-                Ok(()) = self.remotes.changed() => self.look(),
-                Ok(()) = self.peers.changed() => self.look(),
+                Ok(()) = self.remotes.changed() => self.update_addresses(),
+                Ok(()) = self.peers.changed() => self.update_addresses(),
                 () = tokio::time::sleep_until(wake.into()) => {}
             }
             self.bgp.handle_timeout(self.clock.now());
@@ -181,7 +182,7 @@ impl Station {
     }
 
     /// Finds out which addresses matter now.
-    fn look(&mut self) {
+    fn update_addresses(&mut self) {
         let mut addresses = self.remotes.borrow_and_update().clone();
         for peer in self.peers.borrow_and_update().iter() {
             // Names are known when they were dialed.
@@ -210,8 +211,8 @@ impl Station {
                 self.counters.hung_up(why);
                 let now = self.clock.now();
                 // Whoever scans must not fill the log: the counter has all of them.
-                if self.told_refused.is_none_or(|told| now - told >= REFUSED_EVERY) {
-                    self.told_refused = Some(now);
+                if self.refusal_logged_at.is_none_or(|told| now - told >= REFUSAL_LOG_INTERVAL) {
+                    self.refusal_logged_at = Some(now);
                     tracing::warn!(%router, %why, "a connection for BMP was refused");
                 }
             }
@@ -221,7 +222,7 @@ impl Station {
     fn take(&mut self, input: Input) {
         let now = self.clock.now();
         match input {
-            Input::Heard { session, messages } => {
+            Input::Received { session, messages } => {
                 if let Err(why) = self.bgp.handle_messages(session, messages, now) {
                     self.close(session, why);
                 }

@@ -1,6 +1,7 @@
-//! Which routes an UPDATE names. Read here and not by the library: that takes a default route
-//! (whose first byte is 0) for one with a path id, and knows one ADD-PATH for all families. And most
-//! UPDATEs of a full table are about nothing of interest: of them nothing else is read.
+//! Reads the routes (NLRI) that an UPDATE names. The library is not used here: it mistakes a
+//! default route (whose first byte is 0) for one with a path id, and has one ADD-PATH setting for
+//! all families. Also, most UPDATEs of a full table name no prefix of interest, and need no further
+//! parsing.
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -14,7 +15,7 @@ pub(super) const HEADER_BYTES: usize = 19;
 pub(super) const OPEN: u8 = 1;
 const UPDATE: u8 = 2;
 /// The attributes we use: AS_PATH, NEXT_HOP, COMMUNITIES, AS4_PATH, LARGE_COMMUNITIES.
-const OF_USE: [u8; 5] = [2, 3, 8, 17, 32];
+const USED_ATTRIBUTES: [u8; 5] = [2, 3, 8, 17, 32];
 /// RFC 4760 §3 and §4 define these attributes.
 const MP_REACH: u8 = 14;
 const MP_UNREACH: u8 = 15;
@@ -34,7 +35,7 @@ pub(super) struct Sections<'a> {
     pub(super) all: Vec<Section<'a>>,
     /// The next hop is that of MP_REACH_NLRI (RFC 4760 §3), and of IPv6 the global one (RFC 2545 §3).
     pub(super) next_hop: Option<IpAddr>,
-    /// The attributes in [`OF_USE`], each with its header.
+    /// The attributes in [`USED_ATTRIBUTES`], each with its header.
     of_use: Vec<&'a [u8]>,
 }
 
@@ -57,7 +58,7 @@ impl<'a> Sections<'a> {
                 _ => length_16(&mut attributes)?,
             };
             sections.attribute(code, value)?;
-            if OF_USE.contains(&code) {
+            if USED_ATTRIBUTES.contains(&code) {
                 sections.of_use.extend(all.get(..all.len() - attributes.len()));
             }
         }
@@ -175,7 +176,7 @@ mod tests {
     }
 
     /// `+` marks an announced route, `-` a withdrawn one, and `#` a path id.
-    fn told(message: &[u8], [ipv4, ipv6]: [bool; 2]) -> Result<Vec<String>, Malformed> {
+    fn listed_routes(message: &[u8], [ipv4, ipv6]: [bool; 2]) -> Result<Vec<String>, Malformed> {
         let mut all = Vec::new();
         for section in Sections::of(message)?.all {
             let sign = if section.announced { '+' } else { '-' };
@@ -193,7 +194,7 @@ mod tests {
         let packed = [0, 24, 192, 0, 2, 8, 10];
         let message = update(&[0], &[], &packed);
         let all = ["-0.0.0.0/0", "+0.0.0.0/0", "+192.0.2.0/24", "+10.0.0.0/8"];
-        assert_eq!(told(&message, [false; 2]).unwrap(), all);
+        assert_eq!(listed_routes(&message, [false; 2]).unwrap(), all);
     }
 
     #[test]
@@ -203,7 +204,7 @@ mod tests {
         let attribute = [&[0x80, MP_REACH, reach.len().try_into().unwrap()][..], &reach].concat();
         let message = update(&[], &attribute, &[0, 0, 0, 7, 24, 192, 0, 2]);
         let all = ["+2001:db8::/32", "+::/0", "+192.0.2.0/24#7"];
-        assert_eq!(told(&message, [true, false]).unwrap(), all);
+        assert_eq!(listed_routes(&message, [true, false]).unwrap(), all);
         let hop = Sections::of(&message).unwrap().next_hop;
         assert_eq!(hop, Some("2001:db8::1".parse().unwrap()));
     }
@@ -211,22 +212,22 @@ mod tests {
     #[test]
     fn what_is_cut_or_too_long_is_malformed() {
         for announced in [&[33, 1, 2, 3, 4, 5][..], &[24, 192], &[32, 1, 2, 3]] {
-            assert_eq!(told(&update(&[], &[], announced), [false; 2]), Err(Malformed));
+            assert_eq!(listed_routes(&update(&[], &[], announced), [false; 2]), Err(Malformed));
         }
         let message = update(&[8, 10], &[0x40, 1, 1, 0], &[8, 10]);
-        assert_eq!(told(&message, [false; 2]).unwrap(), ["-10.0.0.0/8", "+10.0.0.0/8"]);
+        assert_eq!(listed_routes(&message, [false; 2]).unwrap(), ["-10.0.0.0/8", "+10.0.0.0/8"]);
         for length in 0..message.len() {
             let mut cut = message.get(..length).unwrap().to_vec();
-            assert_eq!(told(&cut, [false; 2]), Err(Malformed), "shorter than it says");
+            assert_eq!(listed_routes(&cut, [false; 2]), Err(Malformed), "shorter than it says");
             // A message that is cut anywhere, and says so, is read or refused.
             if let Some(says) = cut.get_mut(16..18) {
                 says.copy_from_slice(&u16::try_from(length).unwrap().to_be_bytes());
             }
-            let read = told(&cut, [false; 2]);
+            let read = listed_routes(&cut, [false; 2]);
             assert!(read.is_err() || length == message.len() - 2, "{length}: {read:?}");
         }
         let other = [&message[..18], &[OPEN], &message[19..]].concat();
-        assert_eq!(told(&other, [false; 2]), Err(Malformed));
+        assert_eq!(listed_routes(&other, [false; 2]), Err(Malformed));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::{Counters, Decoder, Input};
 
-/// So many bytes are read at once: some 600 messages, a millisecond or two of parsing.
+/// Up to this many bytes are read at once: some 600 messages, a millisecond or two of parsing.
 const READ_BYTES: usize = 64 << 10;
 
 pub(super) struct Reader {
@@ -57,7 +57,7 @@ impl Reader {
             }
             let mut batch = Batch::default();
             let framed = self.drain(&mut batch);
-            let heard = Input::Heard { session: self.session, messages: batch.0 };
+            let heard = Input::Received { session: self.session, messages: batch.0 };
             if self.inputs.send(heard).await.is_err() {
                 return Hangup::Closed;
             }

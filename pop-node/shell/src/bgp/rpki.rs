@@ -20,13 +20,13 @@ use super::{Input, keep_alive, rtr};
 use crate::backoff::Backoff;
 use crate::clock::Clock;
 
-/// A connection has so long to come about, and a query to leave.
-const CONNECT: Duration = Duration::from_secs(5);
+/// A connection has this long to be established, and a query to be sent.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_secs(1);
-/// So much time passes between two rounds of all caches.
-const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
-/// A connection that lasted so long was a good one: the next is not waited for.
-const GOOD: Duration = Duration::from_secs(60);
+/// The interval between two rounds of all caches.
+const RETRY_INTERVAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// A connection that lasted this long was a good one: the next is not waited for.
+const STABLE_UPTIME: Duration = Duration::from_secs(60);
 const READ_BYTES: usize = 64 << 10;
 
 #[derive(Clone)]
@@ -86,12 +86,12 @@ struct Client {
 impl Client {
     async fn run(mut self) {
         let seed = u64::from(std::process::id());
-        let mut backoff = Backoff::new(RETRY.0, RETRY.1, seed);
+        let mut backoff = Backoff::new(RETRY_INTERVAL.0, RETRY_INTERVAL.1, seed);
         while !self.inputs.is_closed() {
             for (cache, address) in (0..).zip(self.caches.addresses.clone().iter()) {
                 let began = self.clock.now();
-                self.talk(cache, *address).await;
-                if self.clock.now() - began >= GOOD {
+                self.run_session(cache, *address).await;
+                if self.clock.now() - began >= STABLE_UPTIME {
                     backoff.reset();
                 }
             }
@@ -104,7 +104,7 @@ impl Client {
     }
 
     /// Talks as long as there is something to say.
-    async fn talk(&mut self, cache: usize, address: SocketAddr) {
+    async fn run_session(&mut self, cache: usize, address: SocketAddr) {
         loop {
             let before = self.rtr.report().told.map(|(_, at)| at);
             let why = self.session(cache, address).await;
@@ -134,7 +134,7 @@ impl Client {
 
     async fn session(&mut self, cache: usize, address: SocketAddr) -> Leave {
         self.expire().await;
-        let Ok(Ok(mut socket)) = timeout(CONNECT, TcpStream::connect(address)).await else {
+        let Ok(Ok(mut socket)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await else {
             return Leave::Unreachable;
         };
         keep_alive(&socket);
@@ -152,7 +152,7 @@ impl Client {
             let heard = tokio::select! {
                 read = socket.read_buf(&mut buffer) => match read {
                     Ok(0) | Err(_) => Err(Leave::Closed),
-                    Ok(_) => self.hear(&mut buffer),
+                    Ok(_) => self.handle_pdus(&mut buffer),
                 },
                 Ok(()) = self.interest.changed() => {
                     let interest = self.interest.borrow_and_update().clone();
@@ -177,11 +177,11 @@ impl Client {
     async fn ask(&mut self, socket: &mut TcpStream) -> Result<(), Leave> {
         let Some(query) = self.rtr.poll_query() else { return Ok(()) };
         let bytes = rtr::encode(query, self.rtr.version());
-        let sent = timeout(CONNECT, socket.write_all(&bytes)).await;
+        let sent = timeout(CONNECT_TIMEOUT, socket.write_all(&bytes)).await;
         sent.map_err(|_| Leave::Silent)?.map_err(|_| Leave::Closed)
     }
 
-    fn hear(&mut self, buffer: &mut BytesMut) -> Result<(), Leave> {
+    fn handle_pdus(&mut self, buffer: &mut BytesMut) -> Result<(), Leave> {
         let now = self.clock.now();
         while let Some((version, pdu)) = rtr::next_pdu(buffer)? {
             self.rtr.handle(version, pdu, now)?;

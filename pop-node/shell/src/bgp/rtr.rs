@@ -35,11 +35,11 @@ pub fn next_pdu(buffer: &mut BytesMut) -> Result<Option<(u8, Pdu)>, Leave> {
         return Err(Leave::Malformed);
     }
     let Some(bytes) = buffer.get(..length) else { return Ok(None) };
-    let (version, pdu) = match told_anyway(bytes) {
+    let (version, pdu) = match decode_fallback(bytes) {
         Some(found) => found,
         None => {
             let (pdu, _) = parse_rtr_pdu(bytes).map_err(|_| Leave::Malformed)?;
-            (pdu.version().to_u8(), understood(pdu)?)
+            (pdu.version().to_u8(), convert_pdu(pdu)?)
         }
     };
     buffer.advance(length);
@@ -48,7 +48,7 @@ pub fn next_pdu(buffer: &mut BytesMut) -> Result<Option<(u8, Pdu)>, Leave> {
 
 /// Reads what the library refuses and must be understood: that there is news in a newer version than ours,
 /// before it is agreed on (RFC 8210 §7); and any error report, whatever its code and its text.
-fn told_anyway(bytes: &[u8]) -> Option<(u8, Pdu)> {
+fn decode_fallback(bytes: &[u8]) -> Option<(u8, Pdu)> {
     let [version, kind, high, low, ..] = bytes else { return None };
     let number = u16::from_be_bytes([*high, *low]);
     match (*kind, bytes.get(HEADER_BYTES..).unwrap_or_default()) {
@@ -61,7 +61,7 @@ fn told_anyway(bytes: &[u8]) -> Option<(u8, Pdu)> {
     }
 }
 
-fn understood(pdu: RtrPdu) -> Result<Pdu, Leave> {
+fn convert_pdu(pdu: RtrPdu) -> Result<Pdu, Leave> {
     let vrp = |prefix: IpAddr, length: u8, max_length: u8, asn: u32| {
         let prefix = Prefix::new(prefix, length).ok_or(Leave::Malformed)?;
         Ok::<_, Leave>(Vrp { prefix, max_length, asn })

@@ -22,20 +22,20 @@ use crate::link::Links;
 const STORED: VarInt = VarInt::from_u32(1);
 /// A batch fits into the window of a stream, so it takes one round trip.
 const BATCH_BYTES_MAX: usize = 120 << 10;
-/// So many records may be queued, and as many may wait for a POP to take them.
+/// Up to this many records may be queued, and as many may wait for a POP to take them.
 const WAITING_MAX: usize = 4_096;
 /// A record is given up after this, because erasure does not reach into memory.
 const AGE_MAX: Duration = Duration::from_secs(60);
-/// Records gather so long between two batches, which saves the receiver most syncs.
-const GATHER: Duration = Duration::from_millis(50);
-const TIMEOUT: Duration = Duration::from_secs(2);
-/// A POP that failed to take a batch is not asked for so long.
-const SHUN: Duration = Duration::from_secs(5);
+/// Records gather this long between two batches, which saves the receiver most syncs.
+const BATCH_DELAY: Duration = Duration::from_millis(50);
+const BATCH_TIMEOUT: Duration = Duration::from_secs(2);
+/// A POP that failed to take a batch is not asked for this long.
+const FAILURE_BACKOFF: Duration = Duration::from_secs(5);
 
 /// The other POPs, and whether each is in our region.
 type Pops = BTreeMap<PopId, bool>;
 
-struct Waiting {
+struct PendingCopy {
     call: CallId,
     line: String,
     since: Instant,
@@ -43,7 +43,7 @@ struct Waiting {
 
 /// Sends copies of our records to other POPs, and stores theirs.
 pub struct Copies {
-    queue: mpsc::Sender<Waiting>,
+    queue: mpsc::Sender<PendingCopy>,
     pops: watch::Sender<Pops>,
     store: Store,
     drops: Drops,
@@ -85,7 +85,7 @@ impl Copies {
 
     pub fn send(&self, call: CallId, line: String) {
         if line.len() > BATCH_BYTES_MAX
-            || self.queue.try_send(Waiting { call, line, since: Instant::now() }).is_err()
+            || self.queue.try_send(PendingCopy { call, line, since: Instant::now() }).is_err()
         {
             self.drops.count(Reason::CdrNotCopied);
         }
@@ -131,12 +131,16 @@ struct Sender {
     pops: watch::Receiver<Pops>,
     residency: bool,
     shunned: BTreeMap<PopId, Instant>,
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<PendingCopy>,
     drops: Drops,
 }
 
 impl Sender {
-    async fn run(mut self, mut records: mpsc::Receiver<Waiting>, done: mpsc::Sender<Vec<CallId>>) {
+    async fn run(
+        mut self,
+        mut records: mpsc::Receiver<PendingCopy>,
+        done: mpsc::Sender<Vec<CallId>>,
+    ) {
         while !done.is_closed() {
             let mut new = Vec::new();
             if self.waiting.is_empty() || !records.is_empty() {
@@ -154,7 +158,7 @@ impl Sender {
                 drop(done.send(calls).await);
             }
             if taker.is_none() || self.waiting.is_empty() {
-                sleep(GATHER).await;
+                sleep(BATCH_DELAY).await;
             }
         }
     }
@@ -174,7 +178,7 @@ impl Sender {
 
     /// Picks the nearest POP in sight, one of our region if there is any.
     fn choose(&mut self) -> Option<(PopId, Connection)> {
-        self.shunned.retain(|_, since| since.elapsed() < SHUN);
+        self.shunned.retain(|_, since| since.elapsed() < FAILURE_BACKOFF);
         let pops = self.pops.borrow();
         let allowed = pops.iter().filter(|(pop, is_home)| {
             (**is_home || !self.residency) && !self.shunned.contains_key(*pop)
@@ -198,7 +202,7 @@ impl Sender {
             lines.push_str(&record.line);
             count += 1;
         }
-        let sent = timeout(TIMEOUT, send_batch(connection, &lines)).await;
+        let sent = timeout(BATCH_TIMEOUT, send_batch(connection, &lines)).await;
         if let Err(error) = sent.unwrap_or_else(|late| Err(late.into())) {
             tracing::info!(%pop, %error, "a POP took no copies of call records");
             self.shunned.insert(pop.clone(), Instant::now());

@@ -33,12 +33,12 @@ use crate::drops::{Drops, Reason};
 use crate::outbox::{CALL_EGRESS_ENDED, CALL_ENDED, Event, FRAUD_ALARM, Outbox};
 use crate::quality;
 
-/// So many records may wait for the disk: ten seconds of the busiest POP.
+/// Up to this many records may wait for the disk: ten seconds of the busiest POP.
 const QUEUE_MAX: usize = 4_096;
-/// So many records are written at once.
+/// Up to this many records are written at once.
 const BATCH_MAX: usize = 1_024;
-/// Records gather so long after a sync, so that a busy POP does not sync for each call.
-const GATHER: Duration = Duration::from_millis(20);
+/// Records gather this long after a sync, so that a busy POP does not sync for each call.
+const BATCH_DELAY: Duration = Duration::from_millis(20);
 
 struct Entry {
     line: String,
@@ -136,8 +136,8 @@ fn lost(record: &str, drops: &Drops) {
     tracing::error!(cdr = record.trim_end(), "a call record was not written");
 }
 
-/// Takes what waits, writes and syncs it at once, and looks at the path anew each time: a
-/// renamed file (logrotate) is followed by a new one.
+/// Takes what waits, writes and syncs it at once, and looks at the path again each time: a renamed
+/// file (logrotate) is followed by a new one.
 fn write_all(path: &Path, records: &Receiver<Entry>, drops: &Drops, outbox: &Outbox) {
     while let Ok(first) = records.recv() {
         let mut batch = Vec::new();
@@ -154,7 +154,7 @@ fn write_all(path: &Path, records: &Receiver<Entry>, drops: &Drops, outbox: &Out
             batch.iter().for_each(|record| lost(record, drops));
         }
         if batch.len() < BATCH_MAX {
-            std::thread::sleep(GATHER);
+            std::thread::sleep(BATCH_DELAY);
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::clock::rfc3339;
 const BUDGET: Duration = Duration::from_millis(700);
 const BLOCK_BYTES: u64 = 256 << 10;
 
-pub(crate) struct Found {
+pub(crate) struct SearchResult {
     pub(crate) legs: Vec<Value>,
     /// The time ran out, and calls that ended before this may be missing.
     pub(crate) unread_before: Option<String>,
@@ -84,14 +84,14 @@ fn to_text(unix_ms: u64) -> String {
 }
 
 /// The part of a file, from its start, that is yet to be read.
-struct Unread {
+struct UnreadRange {
     path: PathBuf,
     bytes: u64,
     /// No call in it ended later.
     newest: String,
 }
 
-impl Unread {
+impl UnreadRange {
     /// Takes the last block of whole lines.
     fn read_back(&mut self) -> Option<String> {
         let end = std::mem::take(&mut self.bytes);
@@ -111,14 +111,14 @@ impl Unread {
     }
 }
 
-fn list_files(data_dir: &Path) -> Vec<Unread> {
+fn list_files(data_dir: &Path) -> Vec<UnreadRange> {
     let list = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten();
     let own =
         list(data_dir.into()).filter(|file| file.file_name().to_string_lossy().starts_with("cdr"));
     let files = own.chain(list(data_dir.join("copies")).flat_map(|pop| list(pop.path())));
     let unread = files.filter_map(|file| {
         let about = fs::metadata(file.path()).ok().filter(fs::Metadata::is_file)?;
-        Some(Unread {
+        Some(UnreadRange {
             path: file.path(),
             bytes: about.len(),
             newest: rfc3339(about.modified().ok()?),
@@ -128,7 +128,7 @@ fn list_files(data_dir: &Path) -> Vec<Unread> {
 }
 
 /// Reads all files backwards, side by side in time, until nothing newer can come.
-pub(crate) fn find(data_dir: &Path, about: &LegsQuestion) -> Found {
+pub(crate) fn find(data_dir: &Path, about: &LegsQuestion) -> SearchResult {
     let began = Instant::now();
     let search = Search::of(&about.text);
     let limit = about.limit as usize;
@@ -154,7 +154,7 @@ pub(crate) fn find(data_dir: &Path, about: &LegsQuestion) -> Found {
             floor.clone_from(&last.ended);
         }
     };
-    Found { legs: records.iter().flat_map(Record::to_legs).collect(), unread_before }
+    SearchResult { legs: records.iter().flat_map(Record::to_legs).collect(), unread_before }
 }
 
 #[cfg(test)]

@@ -13,8 +13,8 @@ use proto::id::PopId;
 use crate::clock::date;
 
 /// Copies outlast a month of billing.
-const KEPT: Duration = Duration::from_secs(35 * 86_400);
-/// Each POP has so much room; its oldest days go first.
+const RETENTION: Duration = Duration::from_secs(35 * 86_400);
+/// Each POP has this much room; its oldest days go first.
 const POP_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Clone)]
@@ -72,7 +72,7 @@ impl Store {
         let all = self.directory.lock().unwrap_or_else(PoisonError::into_inner);
         for pop in fs::read_dir(&*all)? {
             let directory = pop?.path();
-            let oldest = file_of(&directory, now - KEPT);
+            let oldest = file_of(&directory, now - RETENTION);
             for (path, _) in list_days(&directory)? {
                 if path < oldest {
                     fs::remove_file(path)?;

@@ -1,4 +1,4 @@
-//! What `pop-node check` finds of `[apps]`.
+//! The checks of `pop-node check` for `[apps]`.
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};

@@ -74,7 +74,7 @@ pub fn check(config: &Config, wall: SystemTime) -> Findings {
     }
     apps::examine(config, &mut findings);
     findings.notes.extend(half_advertised(config));
-    findings.notes.extend(deaf(config));
+    findings.notes.extend(missing_media_family(config));
     findings.notes.extend(forgeable_trunks(config));
     findings.notes.extend(control(config));
     findings.notes.extend(heir(config));
@@ -139,7 +139,7 @@ pub fn data_dir(config: &Config) -> Result<(), Problem> {
 fn forgeable_trunks(config: &Config) -> Option<String> {
     const NAMED_MAX: usize = 10;
     config.sip.iter().find(|listen| listen.transport == Transport::Udp)?;
-    let view = crate::control::Copy::new(&config.data_dir).load();
+    let view = crate::control::ViewFile::new(&config.data_dir).load();
     let open = view.trunks().filter(|(_, trunk)| proto::profile::trusts_address_alone(trunk));
     let open: Vec<&str> = open.map(|(id, _)| id.as_str()).collect();
     let mut names = open.chunks(NAMED_MAX).next()?.join(", ");
@@ -186,7 +186,7 @@ fn half_advertised(config: &Config) -> Option<String> {
 }
 
 /// Warns of SIP over a family that has no media address.
-fn deaf(config: &Config) -> Option<String> {
+fn missing_media_family(config: &Config) -> Option<String> {
     let media = config.media_addresses;
     let is_deaf = |listen: &&SipListen| media.of_family(listen.address.ip()).is_none();
     let listen = config.sip.iter().find(is_deaf)?;

@@ -1,4 +1,5 @@
-//! `pop-node check --peer`: asks a SIP server from which address it hears us (RFC 3581), and compares.
+//! `pop-node check --peer`: asks a SIP server which source address it sees (RFC 3581), and compares
+//! it with the advertised one.
 //!
 //! The question leaves from a port of the system's choice, so it can be asked beside the running POP.
 
@@ -42,9 +43,9 @@ pub fn compare(config: &Config, peer: &str) -> Result<String, String> {
         wrong.push(format!("{peer} sees {seen}, to which {name} of [sip] advertise does not lead; correct its DNS record"));
     }
     let mut judge = |table, hosts, local, seen| {
-        let told = advertised_address(hosts, local).unwrap_or(local);
-        if told != seen {
-            wrong.push(format!("{peer} sees {seen}, but [{table}] tells {told}; put \"{seen}\" into [{table}] advertise"));
+        let advertised = advertised_address(hosts, local).unwrap_or(local);
+        if advertised != seen {
+            wrong.push(format!("{peer} sees {seen}, but [{table}] tells {advertised}; put \"{seen}\" into [{table}] advertise"));
         }
     };
     judge("sip", &config.advertise.sip, sip, seen);

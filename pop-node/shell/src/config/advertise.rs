@@ -1,4 +1,4 @@
-//! What `advertise` of `[sip]` and `[media]` may say.
+//! Validation of `advertise` in `[sip]` and `[media]`.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -7,9 +7,9 @@ use pop_core::pop::Advertise;
 use proto::profile::advertise::Host;
 
 use super::file::{Media, OneOrMore, Sip};
-use super::{Config, ConfigError, Found, SipListen};
+use super::{Config, ConfigError, ConfigErrors, SipListen};
 
-pub(super) fn read(sip: &Sip, media: &Media, found: &mut Found) -> Advertise {
+pub(super) fn read(sip: &Sip, media: &Media, found: &mut ConfigErrors) -> Advertise {
     let mut read = |table, values: &Option<OneOrMore>, takes_name, fix| {
         let values = values.as_ref().map(OneOrMore::all).unwrap_or_default();
         let refused =

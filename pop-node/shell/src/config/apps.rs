@@ -1,4 +1,4 @@
-//! What `[apps]` may say. In the file of a POP it describes the POP's child; a file with `[apps]` and
+//! The `[apps]` table. In the file of a POP it describes the POP's child; a file with `[apps]` and
 //! without `[sip]` is that of a node on a host of its own.
 
 use std::net::SocketAddr;
@@ -11,10 +11,10 @@ use serde::Deserialize;
 use super::SpeechConfig;
 use super::file::{OneOrMore, Overlay};
 use super::mesh::{advertise, upstreams};
-use super::{CertificateFiles, Config, ConfigError, Found, socket_address};
+use super::{CertificateFiles, Config, ConfigError, ConfigErrors, socket_address};
 
 /// Unless the file says otherwise, the ports of a child are so far above those of its POP.
-const ABOVE: u16 = 100;
+const CHILD_PORT_OFFSET: u16 = 100;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -68,7 +68,7 @@ fn mistake(key: &'static str, problem: String, fix: &'static str) -> ConfigError
 }
 
 impl AppsFile {
-    pub(super) fn read(self, config: &Config, found: &mut Found) -> Apps {
+    pub(super) fn read(self, config: &Config, found: &mut ConfigErrors) -> Apps {
         let given = [
             ("listen", self.listen.is_some()),
             ("advertise", self.advertise.is_some()),
@@ -145,7 +145,7 @@ impl AppsFile {
 /// Returns `host:port` with the port of a child.
 fn raise(address: &str) -> String {
     let (host, port) = address.rsplit_once(':').unwrap_or_default();
-    format!("{host}:{}", port.parse::<u32>().unwrap_or_default() + u32::from(ABOVE))
+    format!("{host}:{}", port.parse::<u32>().unwrap_or_default() + u32::from(CHILD_PORT_OFFSET))
 }
 
 impl Config {
@@ -214,8 +214,8 @@ mod tests {
             (format!("{POP}\n[apps]\napi_url = 'calls:1'"), "[apps] api_url is"),
             (NODE.replace("\n[apps]", "\n[apps]\nadmin = 'x'\n"), "is for the child"),
         ] {
-            let said = parse(&file).unwrap_err().to_string();
-            assert!(said.contains(expected), "{said}");
+            let error_text = parse(&file).unwrap_err().to_string();
+            assert!(error_text.contains(expected), "{error_text}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What `[media]` may say.
+//! Validation of `[media]`.
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -57,8 +57,7 @@ pub(super) fn media_dscp(value: u8) -> Result<u8, ConfigError> {
 /// More would only be in each other's way.
 const THREADS_MAX: u8 = 64;
 
-/// Without a word of the operator there are as many as leave half of the cores to signaling, QUIC and the
-/// kernel.
+/// By default there are as many as leave half of the cores to signaling, QUIC and the kernel.
 pub(super) fn media_threads(value: Option<u8>) -> Result<u8, ConfigError> {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let default = u8::try_from(cores / 2).unwrap_or(THREADS_MAX).clamp(1, THREADS_MAX);

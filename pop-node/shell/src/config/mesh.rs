@@ -1,4 +1,5 @@
-//! What `[pop]`, `[[inherit]]`, `[overlay]` and `[control]` may say: who is who in the mesh, and where.
+//! Validation of `[pop]`, `[[inherit]]`, `[overlay]` and `[control]`: identities and addresses in
+//! the mesh.
 
 use std::net::SocketAddr;
 
@@ -54,7 +55,7 @@ pub(super) fn label(key: &'static str, value: &str) -> Result<String, ConfigErro
     })
 }
 
-/// A POP can have so many upstreams.
+/// A POP can have this many upstreams.
 const UPSTREAMS_MAX: usize = proto::overlay::PathId::UPSTREAMS_MAX as usize;
 
 pub(super) fn upstreams(overlay: &Overlay) -> Result<Vec<SocketAddr>, ConfigError> {

@@ -35,7 +35,7 @@ pub use speech::{Engine, SpeechConfig};
 
 /// A leg has one RTP and one RTCP port.
 const PORTS_PER_LEG: u32 = 2;
-/// A call may have so many legs at one POP.
+/// A call may have this many legs at one POP.
 const LEGS_PER_CALL: u32 = 2;
 
 /// Each refusal is one sentence that names the field and the fix.
@@ -64,9 +64,9 @@ fn lines(errors: &[ConfigError]) -> String {
     errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
 }
 
-struct Found(Vec<ConfigError>);
+struct ConfigErrors(Vec<ConfigError>);
 
-impl Found {
+impl ConfigErrors {
     /// Notes a mistake once, also when several values depend on it.
     fn add(&mut self, error: ConfigError) {
         if self.0.iter().all(|known| known.to_string() != error.to_string()) {
@@ -219,7 +219,7 @@ impl Config {
     fn examine_text(text: &str, path: &Path) -> (Option<Self>, Vec<ConfigError>) {
         let is_pop = !apps::is_node_file(text);
         let (file, mistakes) = read_file(text, is_pop);
-        let mut found = Found(mistakes.iter().map(|e| toml_error(text, path, e)).collect());
+        let mut found = ConfigErrors(mistakes.iter().map(|e| toml_error(text, path, e)).collect());
         let Some(file) = file else { return (None, found.0) };
         let loopback = IpAddr::from([127, 0, 0, 1]);
         let id = found.ok(pop_id(&file.pop.id));
@@ -289,7 +289,7 @@ impl Config {
     }
 
     /// No two sockets have one address.
-    fn check_inherited(&self, found: &mut Found) {
+    fn check_inherited(&self, found: &mut ConfigErrors) {
         let mut seen: BTreeSet<SipListen> = self.sip.iter().copied().collect();
         for &(transport, address) in self.inherit.iter().flat_map(|heritage| &heritage.sip) {
             let listen = SipListen { transport, address };
@@ -301,7 +301,7 @@ impl Config {
         }
     }
 
-    fn check_limits(&self, found: &mut Found) {
+    fn check_limits(&self, found: &mut ConfigErrors) {
         if self.max_calls == 0 {
             let problem = "is 0, so no call could ever be taken".into();
             let fix = "give the number of calls this machine may carry at once";

@@ -1,4 +1,4 @@
-//! What `[phones]` may say.
+//! The `[phones]` table.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -7,7 +7,7 @@ use pop_sip::sip::Transport;
 use serde::Deserialize;
 
 use super::sip::sip_listen;
-use super::{Config, ConfigError, Found, SipListen, advertised_address};
+use super::{Config, ConfigError, ConfigErrors, SipListen, advertised_address};
 
 /// With two sockets for each leg of 1,000 calls, this stays within the files that the systemd unit allows.
 const CONNECTIONS: usize = 20_000;
@@ -27,7 +27,7 @@ pub struct Phones {
 }
 
 impl PhonesFile {
-    pub(super) fn read(&self, config: &Config, found: &mut Found) -> Phones {
+    pub(super) fn read(&self, config: &Config, found: &mut ConfigErrors) -> Phones {
         let listen = found.ok(sip_listen("phones", "listen", &self.listen)).unwrap_or_default();
         let mut refuse = |key, problem, fix| {
             found.add(ConfigError::Value { table: "phones", key, problem, fix })
@@ -59,8 +59,8 @@ impl Config {
             let local = listen.address.ip();
             let port = listen.address.port();
             let is_shared = self.sip.iter().any(|sip| sip.address.ip() == local);
-            let told = advertised_address(&self.advertise.sip, local).filter(|_| is_shared);
-            SipListen { address: SocketAddr::new(told.unwrap_or(local), port), ..*listen }
+            let advertised = advertised_address(&self.advertise.sip, local).filter(|_| is_shared);
+            SipListen { address: SocketAddr::new(advertised.unwrap_or(local), port), ..*listen }
                 .to_string()
         };
         self.phones.listen.iter().map(public).collect()

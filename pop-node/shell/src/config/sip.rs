@@ -1,4 +1,4 @@
-//! What `[sip]` may say.
+//! Validation of `[sip]`.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use pop_sip::sip::Transport;
 
 use super::file::Sip;
-use super::{Config, ConfigError, Found, Liveness, SipListen};
+use super::{Config, ConfigError, ConfigErrors, Liveness, SipListen};
 
 pub(super) fn sip_listen(
     table: &'static str,
@@ -47,7 +47,7 @@ pub(super) fn sip_listen(
 
 impl Config {
     /// TLS needs a certificate, and a port of its own.
-    pub(super) fn check_sip_tls(&self, found: &mut Found) {
+    pub(super) fn check_sip_tls(&self, found: &mut ConfigErrors) {
         for listen in self.sip.iter().filter(|listen| listen.transport == Transport::Tls) {
             let mut refuse = |problem, fix| {
                 found.add(ConfigError::Value { table: "sip", key: "listen", problem, fix })
@@ -79,7 +79,7 @@ fn values_in_order(values: &[String], seen: &BTreeSet<SipListen>) -> Vec<SipList
     ordered
 }
 
-pub(super) fn liveness(sip: &Sip, found: &mut Found) -> Liveness {
+pub(super) fn liveness(sip: &Sip, found: &mut ConfigErrors) -> Liveness {
     let Sip { session_expires, min_session_expires, probe_interval, .. } = *sip;
     let mut refuse = |key, value: u32, fix| {
         let problem = format!("is {value}");

@@ -179,17 +179,17 @@ fn what_is_advertised_is_checked_and_told_to_the_mesh() {
         ("[sip]", "['203.0.113.5', '203.0.113.6']"),
         ("[media]", "'sbc.example.com'"),
     ] {
-        let said = refusal(&format!("\n{table}"), &format!("\n{table}\nadvertise = {value}"));
-        assert!(said.starts_with(&format!("{table} advertise is")), "{said}");
+        let error_text = refusal(&format!("\n{table}"), &format!("\n{table}\nadvertise = {value}"));
+        assert!(error_text.starts_with(&format!("{table} advertise is")), "{error_text}");
     }
 }
 
 #[test]
 fn tls_needs_a_certificate_and_a_port_of_its_own() {
-    let said = refusal("udp:192.0.2.1:5060", "tls:192.0.2.1:5060");
+    let error_text = refusal("udp:192.0.2.1:5060", "tls:192.0.2.1:5060");
     assert!(
-        said.contains("add [[sip.certificate]]") && said.contains("both TCP and TLS"),
-        "{said}"
+        error_text.contains("add [[sip.certificate]]") && error_text.contains("both TCP and TLS"),
+        "{error_text}"
     );
 }
 

@@ -8,11 +8,11 @@ use pop_core::view::View;
 
 /// The file `view` in the data directory.
 #[derive(Debug, Clone)]
-pub struct Copy {
+pub struct ViewFile {
     path: PathBuf,
 }
 
-impl Copy {
+impl ViewFile {
     pub fn new(data_dir: &Path) -> Self {
         Self { path: data_dir.join("view") }
     }
@@ -54,7 +54,7 @@ mod tests {
     #[test]
     fn a_copy_comes_back_and_damage_means_no_copy() {
         let directory = tempfile::tempdir().unwrap();
-        let copy = Copy::new(directory.path());
+        let copy = ViewFile::new(directory.path());
         assert_eq!(copy.load(), View::default());
         let mut view = View::default();
         let snapshot = pop_core::view::ViewUpdate::Snapshot {

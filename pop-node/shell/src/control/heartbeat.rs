@@ -12,16 +12,17 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
-use super::{Asked, Event, Node, Shared};
+use super::{Event, Node, OperatorQuery, Shared};
 use crate::backoff::Backoff;
 
-/// Heartbeats leave so often. A POP expires after four that a majority of the control nodes misses.
+/// Heartbeats leave this often. A POP expires after four that a majority of the control nodes
+/// misses.
 pub(super) const INTERVAL: Duration = Duration::from_millis(500);
-/// A node that answers nothing for so long is left, and tried again.
-const SILENCE: Duration = Duration::from_secs(5);
-/// One heartbeat names at most so many POPs; whoever misses more is cut off itself.
+/// A node that answers nothing for this long is left, and tried again.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
+/// One heartbeat names at most this many POPs; whoever misses more is cut off itself.
 const UNSEEN_MAX: usize = 256;
-/// So many questions are taken from one message; a node sends one in each.
+/// Up to this many questions are taken from one message; a node sends one in each.
 const QUESTIONS_MAX: usize = 8;
 /// Later nobody waits for the answer.
 const ANSWER: Duration = Duration::from_secs(3);
@@ -55,12 +56,13 @@ pub(super) async fn run(
         if shared.is_fenced() {
             return;
         }
-        tracing::info!(node = node.endpoint, why = super::said(&status), "no heartbeats");
+        tracing::info!(node = node.endpoint, why = super::status_message(&status), "no heartbeats");
         tokio::time::sleep(backoff.delay()).await;
     }
 }
 
-/// There is no newer process: the cluster gave up on this epoch, and its process may register anew.
+/// There is no newer process: the cluster gave up on this epoch, and its process may register
+/// again.
 pub(super) fn is_verdict(status: &Status) -> bool {
     status.metadata().get("voxmesh-verdict").is_some_and(|verdict| verdict == "fenced")
 }
@@ -81,7 +83,7 @@ async fn beat(
     let (replies, mut replied) = mpsc::channel(QUESTIONS_MAX);
     let mut client = PopsClient::new(node.channel.clone());
     let opened = client.heartbeat(ReceiverStream::new(stream));
-    let mut answers = match tokio::time::timeout(SILENCE, opened).await {
+    let mut answers = match tokio::time::timeout(SILENCE_TIMEOUT, opened).await {
         Ok(Ok(response)) => response.into_inner(),
         Ok(Err(status)) => return status,
         Err(_) => return Status::deadline_exceeded("no answer"),
@@ -119,7 +121,7 @@ async fn beat(
                 if shared.epoch.load(Ordering::Relaxed) != epoch {
                     return Status::cancelled("registered again");
                 }
-                if last.elapsed() > SILENCE {
+                if last.elapsed() > SILENCE_TIMEOUT {
                     return Status::deadline_exceeded("no answer");
                 }
                 due = true;
@@ -172,14 +174,14 @@ fn skew_ms(theirs: u64, sent: Instant) -> u64 {
 
 /// The answer to a question goes with the next heartbeat.
 async fn reply(
-    asked: mpsc::Sender<Asked>,
+    asked: mpsc::Sender<OperatorQuery>,
     question: PopQuestion,
     replies: mpsc::Sender<PopAnswer>,
 ) {
-    let (answer, said) = oneshot::channel();
+    let (answer, status_message) = oneshot::channel();
     let number = question.number;
-    if asked.try_send(Asked { question, answer }).is_ok()
-        && let Ok(Ok(answer)) = tokio::time::timeout(ANSWER, said).await
+    if asked.try_send(OperatorQuery { question, answer }).is_ok()
+        && let Ok(Ok(answer)) = tokio::time::timeout(ANSWER, status_message).await
     {
         // The stream is over: so is the question.
         let _ = replies.send(PopAnswer { number, ..answer }).await;

@@ -1,7 +1,7 @@
 //! Follows the members of the control plane, and keeps one heartbeat task for each of them.
 //!
-//! Every node is asked who it is and whom it knows. Other members than ours are believed only
-//! after a linearizable read, so a node that is behind, removed or cut off leads no POP astray.
+//! Every node is queried for its id and member list. A list that differs from ours is accepted only
+//! after a linearizable read, so a node that is behind, removed or cut off cannot mislead a POP.
 //! What was learnt is kept in `members.json`: at the next start all endpoints may be gone.
 
 use std::collections::BTreeMap;
@@ -16,12 +16,12 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tonic::transport::Channel;
 
-use super::roster::{Answered, Member, Roster};
-use super::{Event, Node, Nodes, REQUEST, Settings, Shared, heartbeat};
+use super::roster::{Member, NodeIds, Roster};
+use super::{Event, Node, Nodes, REQUEST_TIMEOUT, Settings, Shared, heartbeat};
 use crate::tls::Credentials;
 
-/// So much time passes between two rounds of questions.
-const ASK_EVERY: Duration = Duration::from_secs(2);
+/// The interval between two rounds of questions.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) struct Members {
     shared: Arc<Shared>,
@@ -54,14 +54,14 @@ impl Members {
             file,
             open: BTreeMap::new(),
         };
-        this.roster.note(&this.endpoints, &Answered::new());
+        this.roster.note(&this.endpoints, &NodeIds::new());
         this.connect();
         tokio::spawn(this.run());
     }
 
     async fn run(mut self) {
         let mut endpoints = self.shared.endpoints.subscribe();
-        let mut answered = Answered::new();
+        let mut answered = NodeIds::new();
         let mut saved = self.roster.clone();
         while !self.shared.is_fenced() {
             self.endpoints = endpoints.borrow_and_update().clone();
@@ -77,7 +77,7 @@ impl Members {
                     }
                 }
             }
-            if tokio::time::timeout(ASK_EVERY, endpoints.changed()).await.is_ok()
+            if tokio::time::timeout(POLL_INTERVAL, endpoints.changed()).await.is_ok()
                 && *endpoints.borrow() != self.endpoints
             {
                 // New endpoints are asked even while all members answer.
@@ -87,13 +87,13 @@ impl Members {
     }
 
     /// Asks all at once, and takes the members from the first in their order that has news.
-    async fn ask_all(&mut self, addresses: Vec<String>) -> Answered {
+    async fn ask_all(&mut self, addresses: Vec<String>) -> NodeIds {
         let begin = |at: String| {
             let channel = self.node(&at)?.channel.clone();
             Some((at, tokio::spawn(ask(channel, self.roster.members.clone()))))
         };
         let asked: Vec<_> = addresses.into_iter().filter_map(begin).collect();
-        let mut answered = Answered::new();
+        let mut answered = NodeIds::new();
         let mut news = None;
         for (at, answer) in asked {
             if let Ok(Some((id, members))) = answer.await {
@@ -168,9 +168,9 @@ async fn ask(channel: Channel, known: Vec<Member>) -> Option<(u64, Option<Vec<Me
 async fn list(channel: Channel, consistency: ReadConsistency) -> Option<(u64, Vec<Member>)> {
     let request = ListMembersRequest { consistency: consistency.into(), read: None };
     let mut client = ClusterClient::new(channel);
-    let answer = tokio::time::timeout(REQUEST, client.list_members(request)).await.ok()?;
+    let answer = tokio::time::timeout(REQUEST_TIMEOUT, client.list_members(request)).await.ok()?;
     let answer = answer.inspect_err(|status| {
-        tracing::debug!(why = super::said(status), "a control node names no members");
+        tracing::debug!(why = super::status_message(status), "a control node names no members");
     });
     let answer = answer.ok()?.into_inner();
     Some((answer.header?.node_id, Member::present(answer.members)))

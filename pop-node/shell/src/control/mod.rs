@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-pub use disk::Copy;
+pub use disk::ViewFile;
 use pop_core::view::{View, ViewUpdate};
 use proto::control::pops_client::PopsClient;
 use proto::control::{Checkup, Pop, PopAnswer, PopQuestion, RegisterPopRequest, WriteOptions};
@@ -34,8 +34,8 @@ use crate::backoff::Backoff;
 use crate::link::Peer;
 use crate::tls::Credentials;
 
-/// A node has so long to answer a TCP connect, and any unary request.
-const REQUEST: Duration = Duration::from_secs(3);
+/// A node has this long to answer a TCP connect, and any unary request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// A connection without life is given up after this and [`KEEP_ALIVE_TIMEOUT`].
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -68,7 +68,7 @@ pub struct Node {
     pub heard: AtomicBool,
     /// When the last heartbeat that the node acknowledged was sent.
     answered: Mutex<Option<std::time::Instant>>,
-    /// Its clock differed from ours by so much at least, in ms. A node that does not tell agrees.
+    /// Its clock differed from ours by this much at least, in ms. A node that does not tell agrees.
     skew_ms: AtomicU64,
     channel: Channel,
 }
@@ -86,13 +86,13 @@ struct Nodes {
     /// They stand in the order in which they are tried.
     all: Vec<Arc<Node>>,
     voters: Vec<Arc<Node>>,
-    /// So many voters decide.
+    /// The number of voters that form a majority.
     majority: usize,
 }
 
 /// An operator's query, forwarded by a control node.
 #[derive(Debug)]
-pub struct Asked {
+pub struct OperatorQuery {
     pub question: PopQuestion,
     /// Its number is filled in.
     pub answer: oneshot::Sender<PopAnswer>,
@@ -120,12 +120,12 @@ pub struct Shared {
     pub cap_report: channel::Sender<proto::control::CapReport>,
     registered: Notify,
     revocations: mesh_identity::revocation::Revocations,
-    asked: mpsc::Sender<Asked>,
+    asked: mpsc::Sender<OperatorQuery>,
     /// The latest epoch of ours that a node calls outdated.
     fenced: AtomicU64,
     /// Our latest epoch that was declared lost, though no newer process has our name.
     lost: AtomicU64,
-    fenced_anew: Notify,
+    fenced_changed: Notify,
 }
 
 impl Shared {
@@ -171,13 +171,13 @@ impl Shared {
     /// A node says that this epoch is not ours any more.
     fn fence(&self, epoch: u64) {
         self.fenced.fetch_max(epoch, Ordering::Relaxed);
-        self.fenced_anew.notify_one();
+        self.fenced_changed.notify_one();
     }
 
     /// A node says that this epoch of ours was found lost.
     fn lose(&self, epoch: u64) {
         self.lost.fetch_max(epoch, Ordering::Relaxed);
-        self.fenced_anew.notify_one();
+        self.fenced_changed.notify_one();
     }
 
     /// Returns when `epoch` is over; that an older one was is no news. True means that it was found lost, and
@@ -190,7 +190,7 @@ impl Shared {
             if self.lost.load(Ordering::Relaxed) >= epoch {
                 return true;
             }
-            self.fenced_anew.notified().await;
+            self.fenced_changed.notified().await;
         }
     }
 }
@@ -220,7 +220,7 @@ impl Client {
         credentials: &Credentials,
         view: View,
         events: mpsc::Sender<Event>,
-        asked: mpsc::Sender<Asked>,
+        asked: mpsc::Sender<OperatorQuery>,
         peers: tokio::sync::watch::Sender<Vec<Peer>>,
     ) -> Result<Self, tonic::transport::Error> {
         for endpoint in &settings.endpoints {
@@ -241,7 +241,7 @@ impl Client {
             asked,
             fenced: AtomicU64::new(0),
             lost: AtomicU64::new(0),
-            fenced_anew: Notify::new(),
+            fenced_changed: Notify::new(),
         });
         let seed = || u64::from_ne_bytes(credentials.random());
         members::Members::start(shared.clone(), &settings, credentials.clone(), events.clone());
@@ -254,7 +254,7 @@ impl Client {
         tokio::spawn(register.run(seed()));
         tokio::spawn(shares::run(shared.clone(), events.clone()));
         let stop = Arc::new(Notify::new());
-        let copy = Copy::new(&settings.data_dir);
+        let copy = ViewFile::new(&settings.data_dir);
         let own = settings.pop.pop_id;
         let watch = watch::Watch::new(shared.clone(), own, view, events, peers, copy);
         let watch = tokio::spawn(watch.run(seed(), stop.clone()));
@@ -264,13 +264,13 @@ impl Client {
     /// Ends the watch after its last view is on disk.
     pub async fn shutdown(self) {
         self.stop.notify_one();
-        let _ = tokio::time::timeout(REQUEST, self.watch).await;
+        let _ = tokio::time::timeout(REQUEST_TIMEOUT, self.watch).await;
     }
 }
 
 fn node(endpoint: &str, credentials: &Credentials) -> Result<Node, tonic::transport::Error> {
     let settings = mesh_identity::dial::endpoint(endpoint)?
-        .connect_timeout(REQUEST)
+        .connect_timeout(REQUEST_TIMEOUT)
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
     let channel = mesh_identity::dial::channel(&settings, control_name(), credentials.dial());
@@ -344,11 +344,13 @@ impl Register {
                 let pop = Some(self.pop.clone());
                 let mut client = PopsClient::new(node.channel.clone());
                 let request = client.register(RegisterPopRequest { options, pop });
-                match tokio::time::timeout(REQUEST, request).await {
+                match tokio::time::timeout(REQUEST_TIMEOUT, request).await {
                     Ok(Ok(response)) => {
                         return response.into_inner().pop.map_or(0, |pop| pop.epoch);
                     }
-                    Ok(Err(status)) => why = format!("{} {}", node.endpoint, said(&status)),
+                    Ok(Err(status)) => {
+                        why = format!("{} {}", node.endpoint, status_message(&status))
+                    }
                     Err(_) => why = format!("{} is silent", node.endpoint),
                 }
             }
@@ -359,7 +361,7 @@ impl Register {
 }
 
 /// Returns what a node answered, without the nested causes.
-fn said(status: &Status) -> String {
+fn status_message(status: &Status) -> String {
     format!("answered {:?}: {}", status.code(), status.message())
 }
 

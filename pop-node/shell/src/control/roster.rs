@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 const MEMBERS_MAX: usize = 64;
 
 /// The id of the node that answered at each address.
-pub(super) type Answered = BTreeMap<String, u64>;
+pub(super) type NodeIds = BTreeMap<String, u64>;
 
 /// A control node, as the cluster knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +45,7 @@ pub(super) struct Roster {
 
 impl Roster {
     /// Takes note of who answered where. A silent member stays where it was.
-    pub(super) fn note(&mut self, endpoints: &[String], answered: &Answered) {
+    pub(super) fn note(&mut self, endpoints: &[String], answered: &NodeIds) {
         let place = |member: &Member| {
             let known = || endpoints.iter().chain([&member.address]);
             let now = known().find(|at| answered.get(*at) == Some(&member.id));
@@ -83,7 +83,7 @@ impl Roster {
     }
 
     /// Returns the addresses to ask next: those in use, and wherever a silent member might be.
-    pub(super) fn to_ask(&self, endpoints: &[String], answered: &Answered) -> Vec<String> {
+    pub(super) fn to_ask(&self, endpoints: &[String], answered: &NodeIds) -> Vec<String> {
         let is_silent = |member: &&Member| !answered.values().any(|id| *id == member.id);
         let silent: Vec<&Member> = self.members.iter().filter(is_silent).collect();
         let mut all = if silent.is_empty() { Vec::new() } else { endpoints.to_vec() };
@@ -107,7 +107,7 @@ mod tests {
         Roster { members: members.iter().map(member).collect(), ..Roster::default() }
     }
 
-    fn answered(nodes: &[(&str, u64)]) -> Answered {
+    fn answered(nodes: &[(&str, u64)]) -> NodeIds {
         nodes.iter().map(|(at, id)| ((*at).to_owned(), *id)).collect()
     }
 
@@ -130,7 +130,7 @@ mod tests {
         assert_eq!(addresses(&roster, &endpoints), ["near", "far", "d"], "silence moves nobody");
         assert_eq!(roster.to_ask(&endpoints, &two), ["near", "far", "gone", "d", "b"]);
 
-        roster.note(&endpoints[1..], &Answered::new());
+        roster.note(&endpoints[1..], &NodeIds::new());
         assert_eq!(addresses(&roster, &endpoints[1..]), ["far", "b", "d"]);
     }
 

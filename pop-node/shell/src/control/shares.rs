@@ -6,7 +6,7 @@ use pop_core::caps::REPORT_TIMEOUT;
 use proto::control::caps_client::CapsClient;
 use tokio::sync::mpsc;
 
-use super::{Event, Shared, said};
+use super::{Event, Shared, status_message};
 
 /// Sends only the latest report, and none twice: the POP makes a new one if it gets no answer.
 pub(super) async fn run(shared: Arc<Shared>, events: mpsc::Sender<Event>) {
@@ -28,7 +28,7 @@ pub(super) async fn run(shared: Arc<Shared>, events: mpsc::Sender<Event>) {
                 }
                 continue;
             }
-            Ok(Err(status)) => said(&status),
+            Ok(Err(status)) => status_message(&status),
             Err(_) => "is silent".to_owned(),
         };
         if !std::mem::replace(&mut is_failing, true) {

@@ -1,4 +1,5 @@
-//! The watch: resume by revision, notice gaps, begin anew when needed, keep the disk copy fresh.
+//! The watch stream: resumes by revision, detects gaps, restarts from a snapshot when needed, and
+//! updates the disk copy.
 
 use std::io;
 use std::sync::Arc;
@@ -14,22 +15,22 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 use tonic::{Code, Status};
 
-use super::{Copy, Event, REQUEST, Shared};
+use super::{Event, REQUEST_TIMEOUT, Shared, ViewFile};
 use crate::backoff::Backoff;
 use crate::link::Peer;
 
-/// Nodes send progress every second; one that is silent for so long is left.
-const SILENCE: Duration = Duration::from_secs(5);
-/// So often the watch looks whether the node answers heartbeats.
-const LOOK: Duration = Duration::from_millis(100);
+/// Nodes send progress every second; one that is silent for this long is left.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often the watch checks whether the node answers heartbeats.
+const LIVENESS_INTERVAL: Duration = Duration::from_millis(100);
 /// The disk copy follows the view at this distance.
 const SAVE_AFTER: Duration = Duration::from_secs(1);
 /// A part of a snapshot is smaller.
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug, thiserror::Error)]
-enum Left {
-    #[error("{}", super::said(.0))]
+enum WatchEnd {
+    #[error("{}", super::status_message(.0))]
     Status(#[from] Status),
     #[error("ended the watch")]
     Ended,
@@ -55,13 +56,13 @@ pub(super) struct Watch {
     view: Arc<View>,
     events: mpsc::Sender<Event>,
     peers: watch::Sender<Vec<Peer>>,
-    copy: Copy,
+    copy: ViewFile,
     /// The copy must be written at this time; `None` means that it is fresh.
     save_at: Option<tokio::time::Instant>,
     /// At most one copy is being written; the next one is of the latest view.
     saving: Option<JoinHandle<io::Result<()>>>,
     /// The watch asks for a snapshot although we hold a view.
-    anew: bool,
+    needs_snapshot: bool,
     /// The parts of a snapshot received so far.
     parts: Vec<Resource>,
 }
@@ -73,12 +74,12 @@ impl Watch {
         view: View,
         events: mpsc::Sender<Event>,
         peers: watch::Sender<Vec<Peer>>,
-        copy: Copy,
+        copy: ViewFile,
     ) -> Self {
         let this = Self {
             shared,
             own,
-            anew: view.is_from_other_release(),
+            needs_snapshot: view.is_from_other_release(),
             view: Arc::new(view),
             events,
             peers,
@@ -123,28 +124,33 @@ impl Watch {
             shared.live.store(false, Ordering::Relaxed);
             self.parts = Vec::new();
             match &left {
-                Left::Closed => return,
-                Left::Gap(_) | Left::Behind { .. } => self.anew = true,
+                WatchEnd::Closed => return,
+                WatchEnd::Gap(_) | WatchEnd::Behind { .. } => self.needs_snapshot = true,
                 // This means REVISION_COMPACTED, or another cluster.
-                Left::Status(status) if status.code() == Code::OutOfRange => self.anew = true,
-                Left::Status(_)
-                | Left::Ended
-                | Left::Silent(_)
-                | Left::CutOff
-                | Left::Older { .. } => {}
+                WatchEnd::Status(status) if status.code() == Code::OutOfRange => {
+                    self.needs_snapshot = true
+                }
+                WatchEnd::Status(_)
+                | WatchEnd::Ended
+                | WatchEnd::Silent(_)
+                | WatchEnd::CutOff
+                | WatchEnd::Older { .. } => {}
             }
             tracing::info!(node = node.endpoint, "control node {left}");
             self.pause(backoff.delay()).await;
         }
     }
 
-    async fn open(&mut self, node: &super::Node) -> Result<tonic::Streaming<WatchResponse>, Left> {
-        let from_revision = if self.anew { 0 } else { self.view.revision().0 };
+    async fn open(
+        &mut self,
+        node: &super::Node,
+    ) -> Result<tonic::Streaming<WatchResponse>, WatchEnd> {
+        let from_revision = if self.needs_snapshot { 0 } else { self.view.revision().0 };
         let cluster_id = self.view.cluster_id().to_owned();
         let mut client =
             WatchClient::new(node.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let request = client.watch(WatchRequest { from_revision, cluster_id, ..<_>::default() });
-        Ok(tokio::time::timeout(REQUEST, request).await??.into_inner())
+        Ok(tokio::time::timeout(REQUEST_TIMEOUT, request).await??.into_inner())
     }
 
     async fn follow(
@@ -152,18 +158,18 @@ impl Watch {
         mut stream: tonic::Streaming<WatchResponse>,
         node: &super::Node,
         backoff: &mut Backoff,
-    ) -> Left {
+    ) -> WatchEnd {
         // The word that a POP is lost must not wait for the silence of a node that is lost with it.
-        let mut looks = tokio::time::interval(LOOK);
-        let mut silent_at = tokio::time::Instant::now() + SILENCE;
+        let mut looks = tokio::time::interval(LIVENESS_INTERVAL);
+        let mut silent_at = tokio::time::Instant::now() + SILENCE_TIMEOUT;
         loop {
-            let save_at = self.save_at.unwrap_or_else(far);
+            let save_at = self.save_at.unwrap_or_else(far_future);
             tokio::select! {
                 message = tokio::time::timeout_at(silent_at, stream.message()) => {
-                    silent_at = tokio::time::Instant::now() + SILENCE;
+                    silent_at = tokio::time::Instant::now() + SILENCE_TIMEOUT;
                     let message = match message {
                         Ok(Ok(Some(message))) => message,
-                        Ok(Ok(None)) => return Left::Ended,
+                        Ok(Ok(None)) => return WatchEnd::Ended,
                         Ok(Err(status)) => return status.into(),
                         Err(elapsed) => return elapsed.into(),
                     };
@@ -174,7 +180,7 @@ impl Watch {
                 }
                 _ = looks.tick() => {
                     if self.shared.is_cut_off(node) {
-                        return Left::CutOff;
+                        return WatchEnd::CutOff;
                     }
                 }
                 () = tokio::time::sleep_until(save_at) => self.save(),
@@ -183,7 +189,7 @@ impl Watch {
         }
     }
 
-    async fn take(&mut self, message: WatchResponse) -> Result<(), Left> {
+    async fn take(&mut self, message: WatchResponse) -> Result<(), WatchEnd> {
         match message.kind {
             Some(Kind::Snapshot(part)) => self.snapshot(message.cluster_id, part).await,
             Some(Kind::Event(event)) => self.apply(ViewUpdate::Event(event)).await,
@@ -191,7 +197,7 @@ impl Watch {
                 let ours = self.view.revision();
                 let theirs = Revision(progress.revision);
                 if theirs > ours {
-                    return Err(Left::Behind { ours, theirs });
+                    return Err(WatchEnd::Behind { ours, theirs });
                 }
                 self.shared.live.store(true, Ordering::Relaxed);
                 Ok(())
@@ -201,7 +207,7 @@ impl Watch {
         }
     }
 
-    async fn snapshot(&mut self, cluster_id: String, part: SnapshotPart) -> Result<(), Left> {
+    async fn snapshot(&mut self, cluster_id: String, part: SnapshotPart) -> Result<(), WatchEnd> {
         self.parts.extend(part.resources);
         if !part.last {
             return Ok(());
@@ -209,10 +215,10 @@ impl Watch {
         let ours = self.view.revision();
         let theirs = Revision(part.revision);
         if cluster_id == self.view.cluster_id() && theirs < ours {
-            return Err(Left::Older { ours, theirs });
+            return Err(WatchEnd::Older { ours, theirs });
         }
         let resources = std::mem::take(&mut self.parts);
-        self.anew = false;
+        self.needs_snapshot = false;
         let mut view = View::default();
         view.apply(ViewUpdate::Snapshot { cluster_id, revision: theirs, resources })?;
         // The view is built here, twice: the calls must not wait for that.
@@ -221,17 +227,17 @@ impl Watch {
         self.pass_on(Event::Snapshot(theirs)).await
     }
 
-    async fn apply(&mut self, update: ViewUpdate) -> Result<(), Left> {
+    async fn apply(&mut self, update: ViewUpdate) -> Result<(), WatchEnd> {
         // The view is copied only while the one before is being written.
         Arc::make_mut(&mut self.view).apply(update.clone())?;
         self.pass_on(Event::View(update)).await
     }
 
-    async fn pass_on(&mut self, event: Event) -> Result<(), Left> {
+    async fn pass_on(&mut self, event: Event) -> Result<(), WatchEnd> {
         self.shared.live.store(true, Ordering::Relaxed);
         self.save_at.get_or_insert_with(|| tokio::time::Instant::now() + SAVE_AFTER);
         self.publish_peers();
-        self.events.send(event).await.map_err(|_| Left::Closed)
+        self.events.send(event).await.map_err(|_| WatchEnd::Closed)
     }
 
     fn publish_peers(&self) {
@@ -284,6 +290,6 @@ async fn written(saving: &mut Option<JoinHandle<io::Result<()>>>) -> io::Result<
     saved.unwrap_or_else(|ended| Err(io::Error::other(ended)))
 }
 
-fn far() -> tokio::time::Instant {
+fn far_future() -> tokio::time::Instant {
     tokio::time::Instant::now() + Duration::from_secs(86_400)
 }

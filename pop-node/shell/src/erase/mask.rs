@@ -6,12 +6,12 @@ use std::ops::Range;
 use proto::e164::E164;
 
 /// A line that contained the number.
-pub(super) struct Found {
+pub(super) struct MaskedLine {
     /// The id of the call, if it is certain that the person took part in it.
     pub(super) call: Option<String>,
 }
 
-pub(super) fn mask(line: &mut [u8], number: &E164) -> Option<Found> {
+pub(super) fn mask(line: &mut [u8], number: &E164) -> Option<MaskedLine> {
     let national = number.digits().strip_prefix(number.country_code())?.trim_start_matches('0');
     if !String::from_utf8_lossy(line).contains(national) {
         return None;
@@ -40,7 +40,7 @@ pub(super) fn mask(line: &mut [u8], number: &E164) -> Option<Found> {
     for at in masked {
         line.get_mut(at)?.fill(b'x');
     }
-    Some(Found { call })
+    Some(MaskedLine { call })
 }
 
 /// Returns where the strings are that this key has, at any depth.

@@ -19,9 +19,9 @@ use serde::Serialize;
 
 use crate::outbox::Outbox;
 
-/// So many erasures may run or have their report kept.
+/// Up to this many erasures may run or have their report kept.
 const JOBS_MAX: usize = 8;
-/// So many ids of calls, and names of files, fit into one answer.
+/// Up to this many ids of calls, and names of files, fit into one answer.
 const CALLS_MAX: usize = 20_000;
 const UNREAD_MAX: usize = 100;
 

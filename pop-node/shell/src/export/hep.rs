@@ -43,7 +43,8 @@ pub(super) async fn run(
         Ok(socket) => socket,
         Err(error) => return tracing::error!(%error, "nothing can be sent to [admin] hep"),
     };
-    let (mut cursor, mut dropped) = (0, 0);
+    let mut cursor = 0;
+    let mut dropped = 0;
     loop {
         let order = TraceOrder { id: String::new(), trunk: None, is_whole: true };
         let read = move |pop: &mut Pop, now| pop.read_trace(&order, cursor, now);

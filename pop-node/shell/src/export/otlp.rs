@@ -17,9 +17,9 @@ use crate::admin::ask::inspect;
 use crate::clock::{Clock, Wall};
 use crate::signaling::StatusRequest;
 
-/// A leg also waits so long for the last messages after its end.
+/// A leg also waits this long for the last messages after its end.
 const INTERVAL: Duration = Duration::from_secs(1);
-const TIMEOUT: Duration = Duration::from_secs(10);
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 const SPANS_MAX: usize = 256;
 const SLOW: Duration = Duration::from_secs(5);
 /// Of the other calls, one in so many is sent. The id decides, so all POPs choose the same.
@@ -39,7 +39,7 @@ pub(super) async fn run(
     signaling: mpsc::Sender<StatusRequest>,
     clock: Clock,
 ) {
-    let client = mesh_storage::http::client(TIMEOUT);
+    let client = mesh_storage::http::client(EXPORT_TIMEOUT);
     let mut since = clock.now();
     let mut works = true;
     loop {
@@ -70,7 +70,7 @@ pub(super) async fn run(
 async fn post(client: &HttpClient, url: &Uri, body: String) -> Result<()> {
     let request =
         Request::post(url).header("content-type", "application/json").body(body.into())?;
-    let status = tokio::time::timeout(TIMEOUT, client.execute(request)).await??.status();
+    let status = tokio::time::timeout(EXPORT_TIMEOUT, client.execute(request)).await??.status();
     ensure!(status.is_success(), "it answers {status}");
     Ok(())
 }
@@ -98,9 +98,9 @@ fn to_span(leg: &LegHistory, wall: Wall) -> Option<Value> {
     let is_root = is_in && leg.moved_from.is_none();
     let own = format!("{:016x}", wall.to_unix_ns(leg.steps.first().map_or(end.at, |step| step.at)));
     let events = leg.steps.iter().map(|step| {
-        let way = if step.is_sent { "sent" } else { "received" };
+        let direction = if step.is_sent { "sent" } else { "received" };
         let status = if step.status == 0 { String::new() } else { format!("{} ", step.status) };
-        json!({ "timeUnixNano": time(step.at), "name": format!("{way} {status}{}", step.method()) })
+        json!({ "timeUnixNano": time(step.at), "name": format!("{direction} {status}{}", step.method()) })
     });
     let trunk = leg.trunk.as_ref().map_or("", TrunkId::as_str);
     Some(json!({

@@ -12,9 +12,9 @@ use proto::id::{CallId, TrunkId};
 use proto::profile::phone::is_phone;
 use proto::time::{Duration, Instant};
 
-/// Callers begin to give up when they hear nothing for so long.
-const SLOW: Duration = Duration::from_secs(8);
-/// Of a trunk so many statuses, and so many bans, are told.
+/// Callers begin to give up when they hear nothing for this long.
+const SLOW_SETUP: Duration = Duration::from_secs(8);
+/// Of a trunk this many statuses, and this many bans, are reported.
 const LISTED_MAX: usize = 10;
 
 /// An account has no address of its own, so only the user ties a ban to it.
@@ -64,7 +64,7 @@ fn count_leg(trunk: &mut TrunkFacts, leg: &LegHistory, from: Instant, now: Insta
     trunk.answered += u64::from(outcome == Outcome::Answered);
     if leg.direction == Direction::Out {
         trunk.sent += 1;
-        trunk.slow += u64::from(leg.post_dial_delay >= Some(SLOW));
+        trunk.slow += u64::from(leg.post_dial_delay >= Some(SLOW_SETUP));
     }
     let Some(end) = leg.end.filter(|_| outcome != Outcome::Answered) else { return };
     if leg.direction == Direction::In {

@@ -1,4 +1,4 @@
-//! What the kernel tells of this machine. A file that is missing, as in many containers, tells nothing.
+//! Host statistics from the kernel. A missing file, as in many containers, yields no figure.
 
 use std::collections::BTreeMap;
 use std::fs::read_to_string;
@@ -47,7 +47,7 @@ pub(crate) fn look(config: &Config, before: &Ticks, now: &Ticks) -> Host {
         conntrack_max: sysctl("net/netfilter/nf_conntrack_max"),
         rmem_max: sysctl("net/core/rmem_max"),
         disk_free_bytes: disk.map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)),
-        ways: super::routes::ways(config),
+        ways: super::routes::egress_routes(config),
     }
 }
 

@@ -31,9 +31,10 @@ use crate::config::Config;
 use crate::drops::Reason;
 use crate::sip_tls::Certificates;
 
-const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// What is amiss for a moment in the normal course of things is told once so many looks have seen it.
-const LOOKS: usize = 3;
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
+/// A condition that can be transient in normal operation is reported only after this many samples
+/// show it.
+const SAMPLES_TO_CONFIRM: usize = 3;
 
 pub struct Request {
     question: FactsQuestion,
@@ -50,25 +51,25 @@ pub(crate) async fn ask(
     said.await.map_err(|_| "the process is ending")?
 }
 
-struct Look {
+struct Sample {
     ticks: Ticks,
     unguarded: usize,
     view_is_live: bool,
     unreached: Vec<String>,
 }
 
-pub(crate) struct Gatherer {
+pub(crate) struct FactCollector {
     page: Arc<Page>,
     config: Config,
     certificates: Arc<Certificates>,
     /// Each counter has its last reading, and when it grew.
     counters: BTreeMap<&'static str, (u64, Tally)>,
-    looks: VecDeque<Look>,
+    samples: VecDeque<Sample>,
     udp_errors: [Option<u64>; 2],
     busy_percent: u32,
 }
 
-impl Gatherer {
+impl FactCollector {
     pub(crate) fn new(page: Arc<Page>, config: Config, certificates: Arc<Certificates>) -> Self {
         // The kernel began to count before this process did.
         let counters =
@@ -78,14 +79,14 @@ impl Gatherer {
             config,
             certificates,
             counters,
-            looks: VecDeque::new(),
+            samples: VecDeque::new(),
             udp_errors: [None; 2],
             busy_percent: 0,
         }
     }
 
     pub(crate) async fn run(mut self, mut requests: mpsc::Receiver<Request>) {
-        let mut turns = tokio::time::interval(LOOK_EVERY);
+        let mut turns = tokio::time::interval(SAMPLE_INTERVAL);
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
@@ -126,8 +127,13 @@ impl Gatherer {
             self.busy_percent = media.busy_percent;
         }
         let view_is_live = self.page.control.live.load(Ordering::Relaxed);
-        self.looks.truncate(LOOKS - 1);
-        self.looks.push_front(Look { ticks: Ticks::read(), unguarded, view_is_live, unreached });
+        self.samples.truncate(SAMPLES_TO_CONFIRM - 1);
+        self.samples.push_front(Sample {
+            ticks: Ticks::read(),
+            unguarded,
+            view_is_live,
+            unreached,
+        });
     }
 
     fn note(&mut self, name: &'static str, total: u64) {
@@ -163,7 +169,7 @@ impl Gatherer {
 
     fn complete(&self, mut facts: PopFacts, from: Instant) -> PopFacts {
         let now = self.page.clock.now();
-        let looks = &self.looks;
+        let samples = &self.samples;
         for (name, (_, tally)) in &self.counters {
             if let Some(last) = tally.last().filter(|last| *last >= from) {
                 let counted = Counted {
@@ -173,13 +179,13 @@ impl Gatherer {
                 facts.counted.insert((*name).to_owned(), counted);
             }
         }
-        if let Some(oldest) = looks.get(LOOKS - 1) {
-            facts.unguarded = looks.iter().map(|look| look.unguarded).min().unwrap_or(0);
-            facts.view_is_stale = !looks.iter().any(|look| look.view_is_live);
+        if let Some(oldest) = samples.get(SAMPLES_TO_CONFIRM - 1) {
+            facts.unguarded = samples.iter().map(|look| look.unguarded).min().unwrap_or(0);
+            facts.view_is_stale = !samples.iter().any(|look| look.view_is_live);
             facts.unreached = oldest.unreached.clone();
-            facts.unreached.retain(|pop| looks.iter().all(|look| look.unreached.contains(pop)));
+            facts.unreached.retain(|pop| samples.iter().all(|look| look.unreached.contains(pop)));
         }
-        if let (Some(oldest), Some(newest)) = (looks.back(), looks.front()) {
+        if let (Some(oldest), Some(newest)) = (samples.back(), samples.front()) {
             facts.host = host::look(&self.config, &oldest.ticks, &newest.ticks);
         }
         let ports = &self.config.media_ports;

@@ -1,11 +1,11 @@
-//! By which interface the kernel would send from each of our addresses, as `ip route get` asks it
-//! (rtnetlink(7)). No packet leaves the machine.
+//! Finds the interface by which the kernel would send from each of our addresses, as `ip route get`
+//! does (rtnetlink(7)). No packet leaves the machine.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::AsRawFd;
 
-use mesh_host::diagnosis::facts::{Way, is_private};
+use mesh_host::diagnosis::facts::{EgressRoute, is_private};
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::libc;
 use nix::net::if_::{InterfaceFlags, if_indextoname};
@@ -24,7 +24,7 @@ const HEAD_BYTES: u8 = 28;
 
 /// Returns the ways of all public addresses that belong to an upstream. A private one may be meant for a LAN or
 /// a tunnel, and one on a loopback or dummy interface may leave by any.
-pub(super) fn ways(config: &Config) -> Vec<Way> {
+pub(super) fn egress_routes(config: &Config) -> Vec<EgressRoute> {
     let listens = config.sip.iter().map(|sip| &sip.address).chain(&config.overlay_listen);
     let ours: BTreeSet<IpAddr> =
         listens.map(|at| at.ip()).chain(config.media_addresses.all()).collect();
@@ -38,7 +38,7 @@ pub(super) fn ways(config: &Config) -> Vec<Way> {
         // An address with a label is listed as eth0:1.
         let interface = held.interface_name.split(':').next()?.to_owned();
         let filter = |of: &str| sysctl(&format!("net/ipv4/conf/{of}/rp_filter"));
-        Some(Way {
+        Some(EgressRoute {
             address: address.to_string(),
             leaves_by: if_indextoname(route_from(address)?).ok()?.into_string().ok()?,
             rp_filter: if address.is_ipv4() { filter("all").max(filter(&interface)) } else { 0 },

@@ -2,13 +2,14 @@
 //! upstreams to each of the peer's, all kept warm. Each is a path: quinn has no multipath, and a handshake is too
 //! late for a call.
 //!
-//! The POP with the lower id dials, both greet; only then the path is up (a client without certificate sees
-//! its handshake succeed first). Who the peer is, its certificate says; it must be the POP dialed, of our
-//! mesh. Call signaling has one bidirectional stream per call, that moves when its path fails ([`stream`]).
-//! Media travels in datagrams, handed to the media thread. Probes go to the [`keeper`], which chooses the
-//! paths. What a message means and which path is best are left to the core.
+//! The POP with the lower id dials, both greet; only then the path is up (a client without
+//! certificate sees its handshake succeed first). The certificate identifies the peer, which must
+//! be the POP dialed, of our mesh. Call signaling has one bidirectional stream per call, that moves
+//! when its path fails ([`stream`]). Media travels in datagrams, handed to the media thread. Probes
+//! go to the [`path_task`], which chooses the paths. What a message means and which path is best
+//! are left to the core.
 
-mod keeper;
+mod path_task;
 mod peer;
 mod quic;
 mod registry;
@@ -85,7 +86,7 @@ pub(crate) struct Context {
     /// There is one for each upstream.
     endpoints: Vec<quinn::Endpoint>,
     registry: Arc<registry::Registry>,
-    keeper: mpsc::Sender<keeper::Input>,
+    path_task: mpsc::Sender<path_task::Input>,
     events: mpsc::Sender<Event>,
     media: media::Handle,
     drops: Drops,
@@ -98,7 +99,7 @@ pub(crate) struct Context {
 #[derive(Clone)]
 pub struct Links {
     context: Arc<Context>,
-    known: keeper::Known,
+    known: path_task::PathWatches,
 }
 
 impl Links {
@@ -115,11 +116,11 @@ impl Links {
         let secret = secret::Secret::keep(&data_dir, credentials.random());
         let endpoint = |socket| quic::endpoint(server.clone(), socket, &own, &secret);
         let endpoints = sockets.into_iter().map(endpoint).collect::<Result<Vec<_>, _>>()?;
-        let (keeper, inputs) = mpsc::channel(keeper::INPUTS_MAX);
+        let (path_task, inputs) = mpsc::channel(path_task::INPUTS_MAX);
         let registry = Arc::new(registry::Registry::default());
         let config =
             PathsConfig { own: own.clone(), seed: u64::from_ne_bytes(credentials.random()) };
-        let (paths, known) = keeper::Keeper::new(
+        let (paths, known) = path_task::PathTask::new(
             config,
             registry.clone(),
             media.clone(),
@@ -137,7 +138,7 @@ impl Links {
             max_calls,
             endpoints,
             registry,
-            keeper,
+            path_task,
             events,
             media,
             drops,
@@ -160,15 +161,15 @@ impl Links {
     /// Returns what is known of all paths, as of now, or `None` while the process ends.
     pub async fn paths(&self) -> Option<Vec<PeerReport>> {
         let (answer, report) = oneshot::channel();
-        self.context.keeper.send(keeper::Input::Report(answer)).await.ok()?;
+        self.context.path_task.send(path_task::Input::Report(answer)).await.ok()?;
         report.await.ok()
     }
 
     /// Returns the paths to a POP as they were at `at`; `None` in it means that nothing is known from then.
     pub async fn past(&self, peer: &str, at: Instant) -> Option<Option<Moment>> {
         let (answer, moment) = oneshot::channel();
-        let input = keeper::Input::Past(peer.to_owned(), at, answer);
-        self.context.keeper.send(input).await.ok()?;
+        let input = path_task::Input::Past(peer.to_owned(), at, answer);
+        self.context.path_task.send(input).await.ok()?;
         moment.await.ok()
     }
 
@@ -199,7 +200,7 @@ impl Links {
     /// What speaks against sending to an address from one of our upstreams is this now.
     pub async fn hint(&self, hints: Vec<(u8, IpAddr, Hint)>) {
         // Only while the process ends nobody listens.
-        drop(self.context.keeper.send(keeper::Input::Hints(hints)).await);
+        drop(self.context.path_task.send(path_task::Input::Hints(hints)).await);
     }
 
     /// A newer process has our name: closes all connections, dials and answers no more.
@@ -282,7 +283,7 @@ async fn dial_all(context: Arc<Context>, mut peers: watch::Receiver<Vec<Peer>>) 
     let mut dialers: BTreeMap<(PopId, peer::Upstreams), watch::Sender<String>> = BTreeMap::new();
     loop {
         let known: Vec<PopId> = peers.borrow_and_update().iter().map(|p| p.id.clone()).collect();
-        if context.keeper.send(keeper::Input::Known(known)).await.is_err() {
+        if context.path_task.send(path_task::Input::Pops(known)).await.is_err() {
             return;
         }
         let wanted = wanted(&context, &peers.borrow());

@@ -16,7 +16,7 @@ use quinn::{Connection, Incoming, VarInt};
 use rustls_pki_types::CertificateDer;
 use tokio::sync::{Semaphore, watch};
 
-use super::keeper::Input;
+use super::path_task::Input;
 use super::registry::Instance;
 use super::{Context, Event, stream};
 use crate::backoff::Backoff;
@@ -27,20 +27,20 @@ use crate::tls::{IdentityError, identity_of};
 const VERSION: u8 = 2;
 /// The child of a POP, which shows that POP's certificate, sends this in place of the version. An older POP
 /// refuses it, and so never takes the child for a new process of its parent.
-const OF_CHILD: u8 = VERSION | 0x80;
+const CHILD_VERSION: u8 = VERSION | 0x80;
 /// The dialer says the version, its upstream, which of ours it dialed (several addresses may lead to one
 /// socket), and its process.
 const HELLO_BYTES: usize = 3 + size_of::<Instance>();
 /// The answer holds the version and the process.
 const WELCOME_BYTES: usize = 1 + size_of::<Instance>();
-/// So many addresses are tried for one name.
+/// Up to this many addresses are tried for one name.
 const ADDRESSES_MAX: usize = 8;
-/// So many handshakes run at once; more are refused before they cost anything.
+/// Up to this many handshakes run at once; more are refused before they cost anything.
 const HANDSHAKES_MAX: usize = 64;
 /// From this many on, a peer must first prove its address (RFC 9000 §8.1).
 const HANDSHAKES_UNPROVEN_MAX: usize = 16;
 /// A handshake, or the welcome after it, takes no longer.
-const HANDSHAKE: Duration = Duration::from_secs(4);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The peer prefers another process with our name: time to hear from the control plane which of us
 /// is the older one, and has to go.
@@ -106,7 +106,7 @@ pub(super) struct Upstreams {
     pub(super) theirs: u8,
 }
 
-struct Linked {
+struct EstablishedLink {
     peer: PopId,
     path: PathId,
     instance: Instance,
@@ -133,7 +133,7 @@ pub(super) async fn dial(
                 tokio::select! {
                     () = serve(&context, linked) => {
                         // An older POP welcomes a child before it refuses it.
-                        if !context.is_child() || since.elapsed() > HANDSHAKE {
+                        if !context.is_child() || since.elapsed() > HANDSHAKE_TIMEOUT {
                             backoff.reset();
                         }
                         if is_replaced(&connection) {
@@ -141,7 +141,7 @@ pub(super) async fn dial(
                             tokio::time::sleep(REPLACED_PAUSE).await;
                         }
                     }
-                    () = gone(&mut address) => {
+                    () = wait_until_removed(&mut address) => {
                         connection.close(Close::Removed.code(), b"removed");
                         down(&context, &peer, path, &connection).await;
                         return;
@@ -174,7 +174,7 @@ fn is_replaced(connection: &Connection) -> bool {
 }
 
 /// Returns when the view no longer names the peer.
-async fn gone(address: &mut watch::Receiver<String>) {
+async fn wait_until_removed(address: &mut watch::Receiver<String>) {
     // A changed address matters only for the next dial: calls stay on this connection.
     while address.changed().await.is_ok() {}
 }
@@ -185,7 +185,7 @@ async fn connect(
     peer: &PopId,
     upstreams: Upstreams,
     target: &str,
-) -> Result<Linked, LinkError> {
+) -> Result<EstablishedLink, LinkError> {
     let endpoint =
         context.endpoints.get(usize::from(upstreams.ours)).ok_or(LinkError::NoAddress)?;
     let is_ipv4 = endpoint.local_addr()?.is_ipv4();
@@ -207,11 +207,11 @@ async fn connect_to(
     upstreams: Upstreams,
     endpoint: &quinn::Endpoint,
     address: SocketAddr,
-) -> Result<Linked, LinkError> {
+) -> Result<EstablishedLink, LinkError> {
     let name = pop_dns_name(certified_name(peer.as_str()));
     let client = context.client.borrow().clone();
     let connecting = endpoint.connect_with(client, address, &name)?;
-    let connection = tokio::time::timeout(HANDSHAKE, connecting).await??;
+    let connection = tokio::time::timeout(HANDSHAKE_TIMEOUT, connecting).await??;
     let welcome = async {
         let shown = identify(context, &connection)?;
         if shown.as_str() != certified_name(peer.as_str()) {
@@ -221,7 +221,7 @@ async fn connect_to(
         let path = PathId::direct(ours, theirs).ok_or(LinkError::Upstream(ours.max(theirs)))?;
         let share = RelayKeys::share(&context.relay_secret, peer);
         let mut hello = connection.open_uni().await?;
-        let version = if context.is_child() { OF_CHILD } else { VERSION };
+        let version = if context.is_child() { CHILD_VERSION } else { VERSION };
         hello
             .write_all(&[&[version, ours, theirs], context.instance.as_slice(), &share].concat())
             .await?;
@@ -235,9 +235,9 @@ async fn connect_to(
         }
         let peer = peer.clone();
         let connection = connection.clone();
-        Ok(Linked { peer, path, instance, keys, connection })
+        Ok(EstablishedLink { peer, path, instance, keys, connection })
     };
-    match tokio::time::timeout(HANDSHAKE, welcome).await {
+    match tokio::time::timeout(HANDSHAKE_TIMEOUT, welcome).await {
         Ok(Ok(linked)) => Ok(linked),
         Ok(Err(error)) => {
             context.drops.count(Reason::LinkRefused);
@@ -267,7 +267,8 @@ pub(super) async fn answer(context: Arc<Context>, upstream: u8) {
         let context = context.clone();
         tokio::spawn(async move {
             let remote = incoming.remote_address();
-            let accepted = tokio::time::timeout(HANDSHAKE, accept(&context, incoming)).await;
+            let accepted =
+                tokio::time::timeout(HANDSHAKE_TIMEOUT, accept(&context, incoming)).await;
             drop(permit);
             match accepted.map_err(LinkError::from).flatten() {
                 Ok(linked) => serve(&context, linked).await,
@@ -280,7 +281,7 @@ pub(super) async fn answer(context: Arc<Context>, upstream: u8) {
     }
 }
 
-async fn accept(context: &Context, incoming: Incoming) -> Result<Linked, LinkError> {
+async fn accept(context: &Context, incoming: Incoming) -> Result<EstablishedLink, LinkError> {
     let connection = incoming.await?;
     let peer = match identify(context, &connection) {
         Ok(peer) => peer,
@@ -303,14 +304,14 @@ async fn accept(context: &Context, incoming: Incoming) -> Result<Linked, LinkErr
     let [version, theirs, ours, instance @ ..] = hello;
     let peer = match version {
         VERSION => peer,
-        OF_CHILD => {
+        CHILD_VERSION => {
             let child = PopId::new(&format!("{peer}{CHILD_SUFFIX}")).ok();
             child.filter(|child| *child < context.own).ok_or(LinkError::Direction)?
         }
         _ => return Err(LinkError::Version(version)),
     };
     let path = PathId::direct(theirs, ours).ok_or(LinkError::Upstream(theirs.max(ours)))?;
-    Ok(Linked { peer, path, instance, keys, connection })
+    Ok(EstablishedLink { peer, path, instance, keys, connection })
 }
 
 /// Reads the peer's greeting, and the key share behind it. A POP of 0.1.0 sends none and ignores ours.
@@ -363,15 +364,15 @@ async fn close_when_revoked(context: Arc<Context>, connection: Connection) {
 }
 
 /// Reports the path up, serves datagrams and call streams until the connection breaks, and reports it down.
-async fn serve(context: &Arc<Context>, linked: Linked) {
-    let Linked { peer, path, instance, keys, connection } = linked;
+async fn serve(context: &Arc<Context>, linked: EstablishedLink) {
+    let EstablishedLink { peer, path, instance, keys, connection } = linked;
     let remote = connection.remote_address();
     tracing::info!(%peer, path = %Hop::direct(path), address = %remote, "path up");
     // Old connections are closed before anybody hears of the new one: what is open is of the newest process.
     context.registry.up(&peer, path, &connection, instance, keys).iter().for_each(super::replace);
     let up = Event::Up { peer: peer.clone(), path, connection: connection.clone(), instance };
     let known = Input::Changed(peer.clone());
-    if context.events.send(up).await.is_err() || context.keeper.send(known).await.is_err() {
+    if context.events.send(up).await.is_err() || context.path_task.send(known).await.is_err() {
         return;
     }
     tokio::spawn(close_when_revoked(context.clone(), connection.clone()));
@@ -392,13 +393,13 @@ impl Context {
         self.own.as_str().ends_with(CHILD_SUFFIX)
     }
 
-    /// Probes for us go to the keeper of the paths, all else to the media thread.
+    /// Probes for us go to the path task, all else to the media thread.
     fn sort(&self, peer: &PopId, datagram: Bytes) {
         match Datagram::decode(&datagram).map(|datagram| datagram.header) {
             Ok(header)
                 if header.probe && header.relayed.is_none_or(|ends| ends.to == self.own_tag) =>
             {
-                if self.keeper.try_send(Input::Probe(peer.clone(), datagram)).is_err() {
+                if self.path_task.try_send(Input::Probe(peer.clone(), datagram)).is_err() {
                     self.drops.count(Reason::ProbeQueueFull);
                 }
             }
@@ -411,7 +412,7 @@ impl Context {
 async fn down(context: &Context, peer: &PopId, path: PathId, connection: &Connection) {
     context.registry.down(peer, path, connection);
     // Nobody listens any more: the process is ending.
-    let _ = context.keeper.send(Input::Changed(peer.clone())).await;
+    let _ = context.path_task.send(Input::Changed(peer.clone())).await;
     let connection = connection.stable_id();
     let event = Event::Down { peer: peer.clone(), path, connection };
     let _ = context.events.send(event).await;

@@ -18,22 +18,22 @@ use super::stream::MESSAGE_BYTES_MAX;
 use crate::tls::Credentials;
 
 /// A silent connection is over after this. Calls go on over another one, or wait for one.
-const IDLE: Duration = Duration::from_secs(4);
-/// Often enough to survive two losses within [`IDLE`].
+const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
+/// Often enough to survive two losses within [`IDLE_TIMEOUT`].
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// Voice older than this queue is worth nothing: QUIC drops the oldest. It holds 75 ms of 200 calls; half of
 /// it was seen to overflow when the machine gave the sending task no core for 40 ms.
 const DATAGRAM_SEND_BYTES: usize = 128 << 10;
 /// Datagrams wait here until the reading task runs.
 const DATAGRAM_RECEIVE_BYTES: usize = 256 << 10;
-/// One call takes so much in one direction, uncompressed with all headers.
+/// One call takes this much in one direction, uncompressed with all headers.
 const CALL_BYTES_PER_SECOND: u64 = 12_000;
 /// The longest round trip between regions that the window must cover, in ms.
 const RTT_MAX_MS: u64 = 500;
-/// Nobody sends voice again, so one acknowledgement for so many packets is enough, or one in 25 ms
-/// (draft-ietf-quic-ack-frequency). By default every second packet has one.
+/// Nobody sends voice again, so one acknowledgement for this many packets is enough, or one in 25
+/// ms (draft-ietf-quic-ack-frequency). By default every second packet has one.
 const ACKNOWLEDGED: u32 = 20;
-/// So many streams beyond one per call are left for calls that just ended.
+/// Streams in addition to one per call, for calls that just ended.
 const SPARE_STREAMS: u32 = 256;
 
 /// The window is as wide as admission lets it be filled. Voice does not slow down when a packet is lost;
@@ -78,7 +78,7 @@ fn transport(max_calls: u32) -> TransportConfig {
     acknowledgements.ack_eliciting_threshold(VarInt::from_u32(ACKNOWLEDGED));
     let mut transport = TransportConfig::default();
     transport
-        .max_idle_timeout(IdleTimeout::try_from(IDLE).ok())
+        .max_idle_timeout(IdleTimeout::try_from(IDLE_TIMEOUT).ok())
         .keep_alive_interval(Some(KEEP_ALIVE))
         .max_concurrent_bidi_streams(VarInt::from_u32(
             max_calls.saturating_mul(2).saturating_add(SPARE_STREAMS),

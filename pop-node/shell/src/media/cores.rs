@@ -1,4 +1,4 @@
-//! Cores for threads that shall not be moved about.
+//! Pins threads to CPU cores.
 
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
@@ -14,7 +14,7 @@ pub(super) fn last(count: usize) -> Vec<usize> {
 }
 
 /// The calling thread runs there only, from now on.
-pub(super) fn stay_on(core: usize) {
+pub(super) fn pin_to_core(core: usize) {
     let mut set = CpuSet::new();
     set.set(core);
     if let Err(error) = sched_setaffinity(None, &set) {
@@ -31,7 +31,7 @@ mod tests {
         std::thread::spawn(|| {
             let cores = last(1);
             assert_eq!(cores.len(), 1);
-            stay_on(cores[0]);
+            pin_to_core(cores[0]);
             assert_eq!((last(1), last(2)), (cores, Vec::new()));
         })
         .join()

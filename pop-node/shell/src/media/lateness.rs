@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 
 use proto::time::{Duration, Instant};
 
-use super::watch::PULSE_BUSY;
+use super::watch::BUSY_TURN_INTERVAL;
 
 /// A jitter buffer hides less than this.
 const AUDIBLE: Duration = Duration::from_millis(40);
@@ -48,7 +48,7 @@ impl Lateness {
     pub(super) fn take_longest(&self, now: Instant) -> Duration {
         let due = self.due.load(Relaxed);
         let ongoing = self.overdue(now);
-        if ongoing > PULSE_BUSY {
+        if ongoing > BUSY_TURN_INTERVAL {
             self.reported.store(due, Relaxed);
         }
         Duration::from_nanos(self.longest.swap(0, Relaxed)).max(ongoing)

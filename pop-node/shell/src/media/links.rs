@@ -1,4 +1,4 @@
-//! The connections with other POPs, as a media thread has them: its datagrams leave by them.
+//! A media thread's connections to other POPs, on which it sends its datagrams.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,9 @@ use quinn::{Connection, SendDatagramError};
 
 use crate::drops::{Drops, Reason};
 
-/// What the paths take is looked at so often. QUIC finds that out in the first round trips of a connection.
-const LOOK: Duration = Duration::from_secs(1);
+/// What the paths take is polled this often. QUIC finds that out in the first round trips of a
+/// connection.
+const MTU_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// There is one connection for each path.
 #[derive(Default)]
@@ -39,7 +40,7 @@ impl Links {
         if now < self.look {
             return;
         }
-        self.look = now + LOOK;
+        self.look = now + MTU_CHECK_INTERVAL;
         let mut room: BTreeMap<&PopId, usize> = BTreeMap::new();
         for ((peer, _), connection) in &self.connections {
             // A peer without datagrams speaks no voxmesh/1.

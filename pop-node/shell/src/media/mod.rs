@@ -31,7 +31,7 @@ use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use newest::Newest;
+use newest::DropOldestQueue;
 use pop_core::pop::MediaAddresses;
 use pop_media::media::{Lane, MediaCommand, MediaConfig, MediaEvent, PathCounts};
 use pop_media::overlay::Route;
@@ -47,9 +47,9 @@ pub use watch::{Finding, Watch};
 use crate::clock::Clock;
 use crate::drops::{Drops, Reason};
 
-/// So many orders may wait for the thread. A call needs about ten in its life.
+/// Up to this many orders may wait for the thread. A call needs about ten in its life.
 const ORDERS_MAX: usize = 16_384;
-/// So many datagrams may wait: 40 ms of 200 calls in one direction without packing.
+/// Up to this many datagrams may wait: 40 ms of 200 calls in one direction without packing.
 const DATAGRAMS_MAX: usize = 4_096;
 
 #[derive(Debug)]
@@ -66,7 +66,7 @@ pub enum Order {
     RelayKeys(PopId, Option<pop_media::overlay::RelayKeys>),
     /// Media for a POP goes this way.
     Route(PopId, Route),
-    /// So long media for a POP and back is under way.
+    /// The round-trip time of media to a POP.
     RoundTrip(PopId, Duration),
     /// A query for the counters of the paths.
     Paths(oneshot::Sender<Vec<PathCounts>>),
@@ -80,18 +80,18 @@ pub struct Busy(pub Box<Order>);
 
 #[derive(Clone)]
 pub struct Handle {
-    inlets: Arc<[Inlet]>,
+    inlets: Arc<[ThreadQueues]>,
     drops: Drops,
 }
 
-struct Inlet {
+struct ThreadQueues {
     /// Orders are boxed: the ring has room for many orders and should not hold megabytes once each was used.
     orders: SyncSender<Box<Order>>,
-    datagrams: Newest<(PopId, Bytes)>,
+    datagrams: DropOldestQueue<(PopId, Bytes)>,
     wake: Arc<Wake>,
 }
 
-impl Inlet {
+impl ThreadQueues {
     fn order(&self, order: Order) -> Result<(), Busy> {
         match self.orders.try_send(Box::new(order)) {
             Ok(()) => {
@@ -158,7 +158,7 @@ impl Handle {
     }
 
     /// Returns the thread of a lane.
-    fn inlet(&self, lane: Lane) -> Option<&Inlet> {
+    fn inlet(&self, lane: Lane) -> Option<&ThreadQueues> {
         self.inlets.get(lane.thread(self.inlets.len()))
     }
 
@@ -216,7 +216,7 @@ impl Handle {
         &self,
         order: impl Fn(oneshot::Sender<T>) -> Order,
     ) -> Option<Vec<oneshot::Receiver<T>>> {
-        let ask = |inlet: &Inlet| {
+        let ask = |inlet: &ThreadQueues| {
             let (answer, answered) = oneshot::channel();
             inlet.order(order(answer)).ok().map(|()| answered)
         };
@@ -234,19 +234,19 @@ impl Handle {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Faces {
+pub struct ThreadSettings {
     /// All legs of the first thread use this RTP port (RTCP the next) at these addresses, and those of the
     /// next thread the next pair, instead of a pair for each leg.
     pub shared: Option<(MediaAddresses, u16)>,
     /// The differentiated services code point of RTP and RTCP.
     pub dscp: u8,
-    /// There are so many threads, at least one. A call lives on one of them.
+    /// There are this many threads, at least one. A call lives on one of them.
     pub threads: u8,
     /// Each thread stays on a core of its own.
     pub pinned: bool,
 }
 
-impl Default for Faces {
+impl Default for ThreadSettings {
     /// The default is one thread and a port pair for each leg, with expedited forwarding (RFC 3246), as RFC
     /// 4594 §4.1 wants for voice.
     fn default() -> Self {
@@ -263,19 +263,19 @@ pub fn start(
     drops: Drops,
     events: mpsc::Sender<MediaEvent>,
 ) -> io::Result<(Handle, Threads)> {
-    start_facing(Faces::default(), config, clock, drops, events)
+    start_configured(ThreadSettings::default(), config, clock, drops, events)
 }
 
-/// Starts the threads as `faces` says. An error names the shared port if it is taken.
-pub fn start_facing(
-    faces: Faces,
+/// Starts the threads as `thread_settings` says. An error names the shared port if it is taken.
+pub fn start_configured(
+    thread_settings: ThreadSettings,
     config: MediaConfig,
     clock: Clock,
     drops: Drops,
     events: mpsc::Sender<MediaEvent>,
 ) -> io::Result<(Handle, Threads)> {
-    let numbers = 0..faces.threads.max(1);
-    let cores = if faces.pinned { cores::last(numbers.len()) } else { Vec::new() };
+    let numbers = 0..thread_settings.threads.max(1);
+    let cores = if thread_settings.pinned { cores::last(numbers.len()) } else { Vec::new() };
     let mut inlets = Vec::new();
     let mut threads = Vec::new();
     for number in numbers {
@@ -284,7 +284,7 @@ pub fn start_facing(
         // SSRCs of two threads shall not be the same.
         let seed = config.seed.wrapping_add(u64::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let config = MediaConfig { seed, ..config.clone() };
-        let (inlet, thread) = start_one(number, core, faces, clock, config, output)?;
+        let (inlet, thread) = start_one(number, core, thread_settings, clock, config, output)?;
         inlets.push(inlet);
         threads.push(thread);
     }
@@ -294,15 +294,15 @@ pub fn start_facing(
 fn start_one(
     number: u8,
     core: Option<usize>,
-    faces: Faces,
+    thread_settings: ThreadSettings,
     clock: Clock,
     config: MediaConfig,
     output: thread::Output,
-) -> io::Result<(Inlet, JoinHandle<()>)> {
+) -> io::Result<(ThreadQueues, JoinHandle<()>)> {
     let (poll, waker) = poll::Poll::new()?;
-    let shared = faces.shared.map(|(addresses, first)| {
+    let shared = thread_settings.shared.map(|(addresses, first)| {
         let port = first.saturating_add(2 * u16::from(number));
-        shared::Shared::open(addresses, port, faces.dscp, &poll)
+        shared::Shared::open(addresses, port, thread_settings.dscp, &poll)
     });
     let shared = shared.transpose()?;
     let wake = Arc::new(Wake {
@@ -317,11 +317,11 @@ fn start_one(
     // It is made where it runs: the kernel's message headers may not change threads.
     let run = move || {
         if let Some(core) = core {
-            cores::stay_on(core);
+            cores::pin_to_core(core);
         }
-        let network = thread::Network { poll, shared, dscp: faces.dscp };
+        let network = thread::Network { poll, shared, dscp: thread_settings.dscp };
         thread::Thread::new(network, inputs, output, clock, config).run();
     };
     let join = std::thread::Builder::new().name(format!("media{number}")).spawn(run)?;
-    Ok((Inlet { orders, datagrams, wake }, join))
+    Ok((ThreadQueues { orders, datagrams, wake }, join))
 }

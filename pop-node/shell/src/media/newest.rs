@@ -6,19 +6,19 @@
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 
-pub(super) struct Newest<T> {
+pub(super) struct DropOldestQueue<T> {
     sender: Sender<T>,
     /// The receiver, shared with the media thread, which drops the oldest item to make room.
     oldest: Receiver<T>,
 }
 
 /// Returns a queue of at most `most`, and the media thread's end of it.
-pub(super) fn queue<T>(most: usize) -> (Newest<T>, Receiver<T>) {
+pub(super) fn queue<T>(most: usize) -> (DropOldestQueue<T>, Receiver<T>) {
     let (sender, receiver) = bounded(most);
-    (Newest { sender, oldest: receiver.clone() }, receiver)
+    (DropOldestQueue { sender, oldest: receiver.clone() }, receiver)
 }
 
-impl<T> Newest<T> {
+impl<T> DropOldestQueue<T> {
     pub(super) fn waiting(&self) -> usize {
         self.sender.len()
     }
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
     use crate::drops::{Drops, Reason};
     use crate::media::poll::Poll;
-    use crate::media::{Handle, Inlet, Wake};
+    use crate::media::{Handle, ThreadQueues, Wake};
 
     #[test]
     fn a_thread_that_is_behind_loses_the_oldest_datagrams_and_they_are_counted() {
@@ -57,7 +57,7 @@ mod tests {
         let (orders, _orders_in) = sync_channel(1);
         let (datagrams, thread) = queue(3);
         let drops = Drops::default();
-        let inlets = Arc::new([Inlet { orders, datagrams, wake }]);
+        let inlets = Arc::new([ThreadQueues { orders, datagrams, wake }]);
         let media = Handle { inlets, drops: drops.clone() };
         let peer = PopId::new("iad1").unwrap();
         for n in 0..5_u8 {

@@ -13,7 +13,7 @@ use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 use rustix::event::{EventfdFlags, Timespec, eventfd};
 
-/// So many reports are taken at once.
+/// Up to this many reports are taken at once.
 const EVENTS_MAX: usize = 1_024;
 /// The token of the wake-up event.
 const WAKE: u64 = u64::MAX;

@@ -1,5 +1,5 @@
-//! What stands behind a [`Handle`] on a node that runs programs. Its legs have no sockets, so it needs no
-//! media thread: the task that owns the programs reads these queues.
+//! The receiving end of a [`Handle`] on a node that runs programs. Its legs have no sockets, so it
+//! needs no media thread: the task that owns the programs reads these queues.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,10 +14,10 @@ use tokio::sync::Notify;
 
 use super::links::Links;
 use super::thread::Inputs;
-use super::{DATAGRAMS_MAX, Handle, Inlet, ORDERS_MAX, Order, Wake, newest, poll};
+use super::{DATAGRAMS_MAX, Handle, ORDERS_MAX, Order, ThreadQueues, Wake, newest, poll};
 use crate::drops::Drops;
 
-/// One turn takes so many orders, and so many datagrams.
+/// One turn takes this many orders, and this many datagrams.
 const PER_TURN: usize = 64;
 
 /// The queues, and the connections on which datagrams are sent.
@@ -42,8 +42,10 @@ impl Portless {
         let (orders, orders_in) = sync_channel(ORDERS_MAX);
         let (datagrams, datagrams_in) = newest::queue(DATAGRAMS_MAX);
         let inputs = Inputs { orders: orders_in, datagrams: datagrams_in, wake: wake.clone() };
-        let handle =
-            Handle { inlets: Arc::new([Inlet { orders, datagrams, wake }]), drops: drops.clone() };
+        let handle = Handle {
+            inlets: Arc::new([ThreadQueues { orders, datagrams, wake }]),
+            drops: drops.clone(),
+        };
         (Self { inputs, woken, links: Links::default(), drops }, handle)
     }
 
@@ -58,7 +60,7 @@ impl Portless {
         let orders: Vec<_> = self.inputs.orders.try_iter().take(PER_TURN).collect();
         let has_more = orders.len() == PER_TURN;
         for order in orders {
-            self.obey(*order, media);
+            self.apply_order(*order, media);
         }
         self.links.measure(media, now);
         for (peer, datagram) in self.inputs.datagrams.try_iter().take(PER_TURN) {
@@ -70,7 +72,7 @@ impl Portless {
     }
 
     /// Carries out an order about links and paths.
-    pub fn obey(&mut self, order: Order, media: &mut Media) {
+    pub fn apply_order(&mut self, order: Order, media: &mut Media) {
         match order {
             Order::LinkUp(peer, path, connection) => self.links.up(peer, path, connection),
             Order::LinkDown(peer, path) => self.links.down(peer, path),

@@ -1,5 +1,5 @@
-//! One RTP and one RTCP socket for all legs, at each media address: packets are received and sent in
-//! batches, so a call of the kernel serves many.
+//! One RTP and one RTCP socket for all legs, at each media address: packets are received and sent
+//! in batches, so one system call serves many.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::net::{SocketAddr, UdpSocket};
@@ -15,10 +15,10 @@ use super::sockets::{PACKET_BYTES_MAX, Port, bind};
 use crate::drops::{Drops, Reason};
 use crate::sockets;
 
-/// One call of the kernel takes so many packets.
+/// One system call takes this many packets.
 const BATCH: usize = 64;
-/// The kernel may hold so much for us: 100 ms of 2,000 calls. Less is granted where `net.core.rmem_max` says
-/// so.
+/// The kernel may hold this much for us: 100 ms of 2,000 calls. Less is granted where
+/// `net.core.rmem_max` says so.
 const SOCKET_BYTES: usize = 8 << 20;
 /// Tokens above those of legs: for the first address, and for that of the other family.
 const RTP: u64 = u64::MAX - 1;
@@ -27,10 +27,10 @@ const OTHER_RTP: u64 = u64::MAX - 3;
 const OTHER_RTCP: u64 = u64::MAX - 4;
 
 /// The sockets of all addresses, at most one of a family.
-pub(super) struct Shared(Vec<Face>);
+pub(super) struct Shared(Vec<AddressSockets>);
 
 /// The two sockets of an address.
-struct Face {
+struct AddressSockets {
     is_ipv4: bool,
     rtp: UdpSocket,
     rtcp: UdpSocket,
@@ -47,7 +47,7 @@ pub(super) fn port_of(token: u64) -> Option<(usize, Port)> {
     }
 }
 
-impl Face {
+impl AddressSockets {
     /// Opens RTP at `local`, RTCP at the next port.
     fn open(local: SocketAddr, dscp: u8, poll: &Poll, tokens: (u64, u64)) -> io::Result<Self> {
         let (rtp, rtcp) = bind(local, dscp)?;
@@ -74,14 +74,14 @@ impl Shared {
         poll: &Poll,
     ) -> io::Result<Self> {
         let tokens = [(RTP, RTCP), (OTHER_RTP, OTHER_RTCP)];
-        let faces = addresses.all().zip(tokens).map(|(address, tokens)| {
+        let sockets = addresses.all().zip(tokens).map(|(address, tokens)| {
             let at = SocketAddr::new(address, port);
-            Face::open(at, dscp, poll, tokens).map_err(|error| {
+            AddressSockets::open(at, dscp, poll, tokens).map_err(|error| {
                 let to = "the shared media port and the next one";
                 io::Error::new(error.kind(), format!("cannot open {to}, {at}: {error}"))
             })
         });
-        Ok(Self(faces.collect::<io::Result<_>>()?))
+        Ok(Self(sockets.collect::<io::Result<_>>()?))
     }
 
     /// Returns the socket of the address at this place.

@@ -25,14 +25,14 @@ use super::load::Load;
 use super::poll::{Events, Poll};
 use super::shared::{self, Batch, Shared};
 use super::sockets::{PACKET_BYTES_MAX, Port, Sockets, leg_of};
-use super::watch::{PULSE, PULSE_BUSY};
+use super::watch::{BUSY_TURN_INTERVAL, IDLE_TURN_INTERVAL};
 use super::{Order, Status, ThreadFigures, Wake};
 use crate::clock::Clock;
 use crate::drops::{Drops, Reason};
 
 const ORDERS_PER_TURN: usize = 256;
 const DATAGRAMS_PER_TURN: usize = 512;
-/// One turn takes so many batches of the shared port: others get theirs in between.
+/// One turn takes this many batches of the shared port: others get theirs in between.
 const BATCHES_PER_TURN: usize = 8;
 /// When the queue of events to the calls was full, it is tried again after this.
 const EVENTS_RETRY: Duration = Duration::from_millis(5);
@@ -157,7 +157,7 @@ impl Thread {
             self.media.handle_load(load);
         }
         self.transmit();
-        self.tell();
+        self.send_events();
     }
 
     fn sleep(&self) -> Duration {
@@ -166,7 +166,7 @@ impl Thread {
         }
         let timer = self.media.poll_timeout().map(|at| at.since(self.now));
         let retry = self.event.as_ref().map(|_| EVENTS_RETRY);
-        let pulse = if self.media.legs() > 0 { PULSE_BUSY } else { PULSE };
+        let pulse = if self.media.legs() > 0 { BUSY_TURN_INTERVAL } else { IDLE_TURN_INTERVAL };
         timer.into_iter().chain(retry).fold(pulse, Duration::min)
     }
 
@@ -175,7 +175,7 @@ impl Thread {
     fn take_orders(&mut self) {
         for _ in 0..ORDERS_PER_TURN {
             match self.inputs.orders.try_recv() {
-                Ok(order) => self.obey(*order),
+                Ok(order) => self.apply_order(*order),
                 Err(TryRecvError::Empty) => return,
                 Err(TryRecvError::Disconnected) => {
                     self.stopped = true;
@@ -186,7 +186,7 @@ impl Thread {
         self.more = true;
     }
 
-    fn obey(&mut self, order: Order) {
+    fn apply_order(&mut self, order: Order) {
         let now = self.now;
         match order {
             Order::Command(command) => self.command(&command, now),
@@ -371,7 +371,7 @@ impl Thread {
         }
     }
 
-    fn tell(&mut self) {
+    fn send_events(&mut self) {
         loop {
             let fresh = || self.taken.pop_front().or_else(|| self.media.poll_event());
             let Some(event) = self.event.take().or_else(fresh) else { return };

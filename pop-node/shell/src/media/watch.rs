@@ -1,21 +1,21 @@
-//! Whether the media threads turn. One that hangs, or is gone, takes the voices of its calls with it,
-//! while SIP, links and heartbeats go on as if all were well.
+//! Watchdog for the media threads. A thread that hangs or has died silences its calls, while SIP,
+//! links and heartbeats continue normally.
 
 use proto::time::{Duration, Instant};
 
 /// A thread with nothing to do turns as often, so that it is seen to live.
-pub(super) const PULSE: Duration = Duration::from_millis(100);
+pub(super) const IDLE_TURN_INTERVAL: Duration = Duration::from_millis(100);
 /// One that has legs turns as often as they send, so that a delay of their packets is seen as its own.
-pub(super) const PULSE_BUSY: Duration = Duration::from_millis(20);
-/// A thread that stands still so long is worth a count.
+pub(super) const BUSY_TURN_INTERVAL: Duration = Duration::from_millis(20);
+/// A thread that stands still this long is worth a count.
 const STALLED: Duration = Duration::from_secs(1);
 /// It will not turn any more. Its turns are bounded and take milliseconds, and a busy machine gives
 /// each thread a core many times a second, so this is far from both; to end a process whose thread
 /// would have gone on costs every call a second, and those that nobody guards.
-const HUNG: Duration = Duration::from_secs(3);
-/// One look adds so much at most: whoever looks has to run, too. So a process that was stopped, or that
-/// hardly gets a core, does not blame its threads.
-const LOOK_MAX: Duration = Duration::from_millis(100);
+const HANG_TIMEOUT: Duration = Duration::from_secs(3);
+/// One look adds this much at most: whoever looks has to run, too. So a process that was stopped,
+/// or that hardly gets a core, does not blame its threads.
+const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
 /// A change in the state of a thread, with its number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub enum Finding {
     Hung(usize),
 }
 
-/// Tracks the turns of all threads. Poll it at least each [`LOOK_MAX`].
+/// Tracks the turns of all threads. Poll it at least each [`CHECK_INTERVAL_MAX`].
 #[derive(Debug, Default)]
 pub struct Watch {
     looked: Option<Instant>,
@@ -38,7 +38,7 @@ impl Watch {
     /// Looks at the turns of each thread so far; each finding comes once.
     pub fn look(&mut self, turns: impl Iterator<Item = u64>, now: Instant) -> Option<Finding> {
         let before = self.looked.replace(now).unwrap_or(now);
-        let passed = now.since(before).min(LOOK_MAX);
+        let passed = now.since(before).min(CHECK_INTERVAL_MAX);
         let mut found = None;
         for (number, turns) in turns.enumerate() {
             let Some((seen, still)) = self.threads.get_mut(number) else {
@@ -49,7 +49,7 @@ impl Watch {
             *still = if *seen == turns { was + passed } else { Duration::ZERO };
             *seen = turns;
             let is_news = |bound| was < bound && *still >= bound;
-            if is_news(HUNG) {
+            if is_news(HANG_TIMEOUT) {
                 return Some(Finding::Hung(number));
             }
             if is_news(STALLED) {
@@ -64,14 +64,14 @@ impl Watch {
 mod tests {
     use super::*;
 
-    const LOOK: Duration = Duration::from_millis(50);
+    const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
     /// Looks for so long at a thread that turns and one that does not.
     fn watch(watch: &mut Watch, now: &mut Instant, time: Duration) -> Vec<(Finding, Instant)> {
         let end = *now + time;
         let mut found = Vec::new();
         while *now < end {
-            *now += LOOK;
+            *now += CHECK_INTERVAL;
             let finding = watch.look([now.as_nanos(), 7].into_iter(), *now);
             found.extend(finding.map(|finding| (finding, *now)));
         }
@@ -83,8 +83,11 @@ mod tests {
         let mut now = Instant::ZERO;
         let mut threads = Watch::default();
         let found = watch(&mut threads, &mut now, Duration::from_secs(10));
-        let at = |time| Instant::ZERO + LOOK + time;
-        assert_eq!(found, [(Finding::Stalled(1), at(STALLED)), (Finding::Hung(1), at(HUNG))]);
+        let at = |time| Instant::ZERO + CHECK_INTERVAL + time;
+        assert_eq!(
+            found,
+            [(Finding::Stalled(1), at(STALLED)), (Finding::Hung(1), at(HANG_TIMEOUT))]
+        );
     }
 
     #[test]
@@ -92,7 +95,7 @@ mod tests {
         let mut now = Instant::ZERO;
         let mut threads = Watch::default();
         for _ in 0..5 {
-            let found = watch(&mut threads, &mut now, HUNG - LOOK);
+            let found = watch(&mut threads, &mut now, HANG_TIMEOUT - CHECK_INTERVAL);
             assert!(matches!(found.as_slice(), [(Finding::Stalled(1), _)]), "{found:?}");
             assert_eq!(threads.look([0, 8].into_iter(), now), None);
         }
@@ -102,7 +105,7 @@ mod tests {
     fn a_process_that_stood_still_does_not_blame_its_threads() {
         let mut now = Instant::ZERO;
         let mut threads = Watch::default();
-        watch(&mut threads, &mut now, LOOK);
+        watch(&mut threads, &mut now, CHECK_INTERVAL);
         // The process is stopped for an hour, then hardly ever on a core.
         now += Duration::from_secs(3_600);
         for _ in 0..9 {

@@ -15,7 +15,7 @@ pub(super) struct Bucket {
 
 impl Bucket {
     pub(super) fn open(bucket: &str, prefix: &str) -> Result<Self> {
-        // One retry is for a kept connection that was closed. Further attempts are the courier's.
+        // One retry is for a kept connection that was closed. Further attempts are the worker's.
         let retry = RetryConfig { max_retries: 1, ..RetryConfig::default() };
         Ok(Self { store: mesh_storage::bucket::open(bucket, retry)?, prefix: prefix.to_owned() })
     }

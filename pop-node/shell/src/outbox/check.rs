@@ -1,4 +1,4 @@
-//! What `pop-node check` says about outboxes.
+//! The checks of `pop-node check` for outboxes.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Events for systems outside the mesh, delivered at least once: to webhooks, NATS JetStream and buckets.
 //!
-//! Each `[[outbox]]` has a queue on disk (`spool`) and a thread (`courier`), so a destination that is slow or
+//! Each `[[outbox]]` has a queue on disk (`spool`) and a thread (`worker`), so a destination that is slow or
 //! away delays neither calls nor another destination. An event leaves the queue only after it was
 //! acknowledged. Nothing here knows what events mean: a new kind needs a name in [`KINDS`] and a call of
 //! [`Outbox::store`].
@@ -8,12 +8,12 @@
 mod bucket;
 mod check;
 mod config;
-mod courier;
 mod event;
 mod nats;
 mod sink;
 mod spool;
 mod webhook;
+mod worker;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -30,7 +30,7 @@ pub use self::event::{CALL_EGRESS_ENDED, CALL_ENDED, Event, FRAUD_ALARM, KINDS};
 use self::spool::Spool;
 use crate::telemetry as t;
 
-/// A stopping POP waits so long for its last events to leave.
+/// A stopping POP waits this long for its last events to leave.
 const FLUSH_LIMIT: Duration = Duration::from_secs(2);
 
 /// Events are handed in here. The default has no destination.
@@ -45,7 +45,7 @@ struct Queue {
     spool: Mutex<Spool>,
     stored: Notify,
     /// Ends the delivery worker's pause between two batches.
-    hurry: Notify,
+    wake_worker: Notify,
     is_failing: AtomicBool,
     is_dropping: AtomicBool,
 }
@@ -59,7 +59,7 @@ impl Outbox {
                 settings: settings.clone(),
                 spool: Mutex::new(Spool::open(directory(data_dir).join(&settings.name))?),
                 stored: Notify::new(),
-                hurry: Notify::new(),
+                wake_worker: Notify::new(),
                 is_failing: AtomicBool::new(false),
                 is_dropping: AtomicBool::new(false),
             });
@@ -67,7 +67,7 @@ impl Outbox {
             for reason in ["damaged", "full", "not_written"] {
                 queue.count_dropped(reason, 0);
             }
-            courier::start(Arc::clone(&queue))?;
+            worker::start(Arc::clone(&queue))?;
             queues.push(queue);
         }
         Ok(Self { queues })
@@ -86,8 +86,8 @@ impl Outbox {
         }
     }
 
-    /// Shows each file of each queue while its courier waits. Refused events move to newer files
-    /// only, so none slips past.
+    /// Shows each file of each queue while its delivery worker waits. Refused events move to newer
+    /// files only, so none slips past.
     pub(crate) fn visit_segments(&self, visit: &mut dyn FnMut(&Path)) {
         for queue in &self.queues {
             let mut last = 0;
@@ -111,7 +111,7 @@ impl Outbox {
                 && queue.pending_bytes() > 0
                 && Instant::now() < deadline
             {
-                queue.hurry.notify_one();
+                queue.wake_worker.notify_one();
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         }

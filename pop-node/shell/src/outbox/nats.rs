@@ -9,8 +9,8 @@ use async_nats::{ConnectOptions, HeaderMap, jetstream};
 use super::Event;
 use super::config::read_secret;
 
-/// A connection, and a whole batch, may take so long.
-const TIMEOUT: Duration = Duration::from_secs(30);
+/// A connection, and a whole batch, may take this long.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Nats {
     context: jetstream::Context,
@@ -23,7 +23,7 @@ impl Nats {
         subject: &str,
         secret_file: Option<&Path>,
     ) -> Result<Self> {
-        // The courier connects anew after a failure; a client that it dropped must not go on trying.
+        // The worker reconnects after a failure; a client that it dropped must not go on trying.
         let mut options = ConnectOptions::new().name("voxmesh").max_reconnects(1);
         if let Some(path) = secret_file {
             let secret = read_secret(path)?;
@@ -32,7 +32,7 @@ impl Nats {
                 None => options.token(secret),
             };
         }
-        let connected = tokio::time::timeout(TIMEOUT, options.connect(url)).await;
+        let connected = tokio::time::timeout(PUBLISH_TIMEOUT, options.connect(url)).await;
         let client = connected.context("NATS does not answer")??;
         Ok(Self { context: jetstream::new(client), subject: subject.to_owned() })
     }
@@ -57,7 +57,7 @@ impl Nats {
             }
             anyhow::Ok(())
         };
-        tokio::time::timeout(TIMEOUT, publish).await.context("NATS does not answer")?
+        tokio::time::timeout(PUBLISH_TIMEOUT, publish).await.context("NATS does not answer")?
     }
 
     pub(super) async fn probe(&self, kinds: &[String]) -> Result<()> {

@@ -1,4 +1,4 @@
-//! The kinds of destinations behind one set of verbs.
+//! One interface for all kinds of destination.
 
 use std::path::PathBuf;
 use std::time::Duration;

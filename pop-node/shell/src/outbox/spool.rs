@@ -25,7 +25,7 @@ pub(super) struct Position {
 /// The oldest events of the queue.
 pub(super) struct Batch {
     pub(super) events: Vec<Event>,
-    /// So many lines among them cannot be read.
+    /// The number of lines among them that cannot be read.
     pub(super) damaged: usize,
     pub(super) end: Position,
     /// No other event was waiting.

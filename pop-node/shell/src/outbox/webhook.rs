@@ -15,8 +15,8 @@ use tokio::task::JoinSet;
 use super::Event;
 use super::sink::Refused;
 
-/// A whole request may take so long.
-const TIMEOUT: Duration = Duration::from_secs(15);
+/// A whole request may take this long.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 /// The minimum that the specification allows.
 const SECRET_BYTES_MIN: usize = 24;
@@ -32,7 +32,7 @@ impl Webhook {
         Self {
             url: url.clone(),
             secret_file: secret_file.to_owned(),
-            client: mesh_storage::http::client(TIMEOUT),
+            client: mesh_storage::http::client(REQUEST_TIMEOUT),
         }
     }
 
@@ -73,7 +73,7 @@ impl Webhook {
 }
 
 async fn send(client: &HttpClient, request: HttpRequest) -> Result<StatusCode> {
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let deadline = tokio::time::Instant::now() + REQUEST_TIMEOUT;
     let answer = tokio::time::timeout_at(deadline, client.execute(request)).await;
     let (head, body) = answer.context("the webhook does not answer")??.into_parts();
     // The body is read only so that the connection can be used again.

@@ -16,23 +16,24 @@ use tokio::time::Instant;
 use super::Query;
 use super::records::Records;
 
-/// So many servers of one name are looked up.
+/// Up to this many servers of one name are looked up.
 const SERVERS_MAX: usize = 16;
-/// One name gives at most so many addresses of each family: a POP may speak only one.
+/// One name gives at most this many addresses of each family: a POP may speak only one.
 const ADDRESSES_MAX: usize = 16;
-/// All questions together may take so long: a caller hears nothing meanwhile. What was found by then is used.
-const TIMEOUT: Duration = Duration::from_secs(3);
-/// One question may take so long. That leaves the time to go on without its answer.
-const LIMIT: Duration = Duration::from_secs(2);
+/// All questions together may take this long: a caller hears nothing meanwhile. What was found by
+/// then is used.
+const LOCATE_TIMEOUT: Duration = Duration::from_secs(3);
+/// One question may take this long. That leaves the time to go on without its answer.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Few names have NAPTR records, and some name servers drop the question.
 const NAPTR_LIMIT: Duration = Duration::from_secs(1);
 
-type Found = Result<Vec<SocketAddr>, ResolveError>;
+type Located = Result<Vec<SocketAddr>, ResolveError>;
 
 /// Returns the addresses of a name, in the order in which they are to be tried.
-pub(super) async fn locate(dns: &Records, query: &Query) -> Found {
+pub(super) async fn locate(dns: &Records, query: &Query) -> Located {
     let host = absolute(&query.host);
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + LOCATE_TIMEOUT;
     if query.port != 0 {
         return find_addresses(dns, vec![(host, query.port)], deadline).await;
     }
@@ -65,7 +66,7 @@ async fn find_servers(dns: &Records, host: &str, transport: Transport) -> Option
     };
     let (pointers, servers) =
         tokio::join!(dns.get(host, RecordType::NAPTR, NAPTR_LIMIT), get_srv(dns, &usual));
-    for name in pointed_to(&pointers.unwrap_or_default(), service) {
+    for name in srv_names(&pointers.unwrap_or_default(), service) {
         if name.eq_ignore_ascii_case(&usual) {
             break;
         }
@@ -77,7 +78,7 @@ async fn find_servers(dns: &Records, host: &str, transport: Transport) -> Option
 }
 
 /// Returns the names of SRV records that NAPTR records give for a service, best first.
-fn pointed_to(records: &[RData], service: &str) -> Vec<String> {
+fn srv_names(records: &[RData], service: &str) -> Vec<String> {
     let mut names = Vec::new();
     for record in records {
         if let RData::NAPTR(pointer) = record
@@ -92,7 +93,7 @@ fn pointed_to(records: &[RData], service: &str) -> Vec<String> {
 }
 
 async fn get_srv(dns: &Records, name: &str) -> Option<Vec<SRV>> {
-    let records = dns.get(name, RecordType::SRV, LIMIT).await?.into_iter();
+    let records = dns.get(name, RecordType::SRV, QUERY_TIMEOUT).await?.into_iter();
     Some(records.filter_map(|r| if let RData::SRV(srv) = r { Some(srv) } else { None }).collect())
 }
 
@@ -118,13 +119,16 @@ pub(super) fn draw(mut servers: Vec<SRV>, mut random: impl FnMut() -> u64) -> Ve
 }
 
 /// All are asked for at once, so that one whose name servers are away does not use up the time.
-async fn find_addresses(dns: &Records, servers: Vec<(String, u16)>, deadline: Instant) -> Found {
+async fn find_addresses(dns: &Records, servers: Vec<(String, u16)>, deadline: Instant) -> Located {
     let mut asked = Vec::new();
     for (name, port) in servers {
         for kind in [RecordType::AAAA, RecordType::A] {
             let dns = dns.clone();
             let name = name.clone();
-            asked.push((tokio::spawn(async move { dns.get(&name, kind, LIMIT).await }), port));
+            asked.push((
+                tokio::spawn(async move { dns.get(&name, kind, QUERY_TIMEOUT).await }),
+                port,
+            ));
         }
     }
     let mut found = Vec::<SocketAddr>::new();

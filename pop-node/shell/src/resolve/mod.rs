@@ -1,4 +1,5 @@
-//! Names of trunks to addresses (RFC 3263): `locate` says what is asked, `records` asks it.
+//! Names of trunks to addresses (RFC 3263): `locate` decides which queries to make, and `records`
+//! makes them.
 //!
 //! Addresses written as numbers never come here late: they are answered at once. At most [`QUERIES_MAX`]
 //! queries run at a time.

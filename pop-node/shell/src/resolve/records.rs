@@ -1,5 +1,5 @@
-//! Single questions to the name servers, whose last answers are kept for when they are away
-//! (RFC 8767). Caching by time to live is the library's.
+//! Single DNS queries. The last answers are served stale while the name servers are unreachable
+//! (RFC 8767). The library does the caching by time to live.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,20 +9,20 @@ use hickory_resolver::TokioResolver;
 use hickory_resolver::proto::rr::{RData, RecordType};
 use tokio::time::{Instant, timeout};
 
-/// A caller waits so long for a new answer when there is an old one.
-const TIMEOUT: Duration = Duration::from_millis(400);
-/// A question that found no answer is not asked again for so long.
+/// A caller waits this long for a new answer when there is an old one.
+const STALE_ANSWER_TIMEOUT: Duration = Duration::from_millis(400);
+/// A question that found no answer is not asked again for this long.
 const RECHECK: Duration = Duration::from_secs(30);
-/// The pause is so long if there is no old answer either.
+/// The pause is this long if there is no old answer either.
 const RETRY: Duration = Duration::from_secs(2);
-/// Without a new answer an old one serves so long.
-const KEPT: Duration = Duration::from_secs(3 * 86_400);
-/// So many questions are remembered; the half that was answered longest ago makes room.
+/// Without a new answer an old one serves this long.
+const STALE_MAX: Duration = Duration::from_secs(3 * 86_400);
+/// Up to this many questions are remembered; the half that was answered longest ago makes room.
 const QUESTIONS_MAX: usize = 32_768;
 
 type Question = (String, RecordType);
 
-struct Last {
+struct CachedAnswer {
     /// `None` if there never was an answer.
     records: Option<Vec<RData>>,
     at: Instant,
@@ -35,7 +35,7 @@ pub(super) struct Records(Arc<Shared>);
 
 struct Shared {
     system: TokioResolver,
-    last: Mutex<BTreeMap<Question, Last>>,
+    last: Mutex<BTreeMap<Question, CachedAnswer>>,
 }
 
 impl Records {
@@ -43,7 +43,7 @@ impl Records {
         Self(Arc::new(Shared { system, last: Mutex::default() }))
     }
 
-    fn last(&self) -> MutexGuard<'_, BTreeMap<Question, Last>> {
+    fn last(&self) -> MutexGuard<'_, BTreeMap<Question, CachedAnswer>> {
         self.0.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -56,7 +56,7 @@ impl Records {
     ) -> Option<Vec<RData>> {
         let question = (name.to_owned(), kind);
         let now = Instant::now();
-        let known = match self.last().get_mut(&question).filter(|last| now < last.at + KEPT) {
+        let known = match self.last().get_mut(&question).filter(|last| now < last.at + STALE_MAX) {
             Some(last) if now < last.held_until => return last.records.clone(),
             Some(last) => {
                 last.held_until = now + if last.records.is_some() { RECHECK } else { RETRY };
@@ -66,11 +66,13 @@ impl Records {
         };
         // It goes on when we stop waiting: a late answer serves the next call.
         let asking = tokio::spawn(self.clone().ask(question.clone()));
-        if let Ok(Ok(Some(records))) = timeout(if known { TIMEOUT } else { limit }, asking).await {
+        if let Ok(Ok(Some(records))) =
+            timeout(if known { STALE_ANSWER_TIMEOUT } else { limit }, asking).await
+        {
             return Some(records);
         }
         let mut all = self.last();
-        if let Some(last) = all.get(&question).filter(|last| now < last.at + KEPT) {
+        if let Some(last) = all.get(&question).filter(|last| now < last.at + STALE_MAX) {
             return last.records.clone();
         }
         remember(&mut all, question, None);
@@ -98,12 +100,16 @@ impl Records {
     }
 }
 
-fn remember(all: &mut BTreeMap<Question, Last>, question: Question, records: Option<Vec<RData>>) {
+fn remember(
+    all: &mut BTreeMap<Question, CachedAnswer>,
+    question: Question,
+    records: Option<Vec<RData>>,
+) {
     if all.len() >= QUESTIONS_MAX {
         let mut times: Vec<Instant> = all.values().map(|last| last.at).collect();
         let median = *times.select_nth_unstable(QUESTIONS_MAX / 2).1;
         all.retain(|_, last| last.at > median);
     }
     let at = Instant::now();
-    all.insert(question, Last { records, at, held_until: at });
+    all.insert(question, CachedAnswer { records, at, held_until: at });
 }

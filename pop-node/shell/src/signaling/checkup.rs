@@ -1,4 +1,5 @@
-//! Gathers the signs of sickness for the core, and tells heartbeats, metrics and the log what comes of them.
+//! Collects the signs of sickness for the core, and reports its verdict to heartbeats, metrics and
+//! the log.
 
 use pop_core::sickness::{INTERVAL, LIMITS};
 use proto::control::sickness::Stage;
@@ -8,14 +9,14 @@ use proto::time::{Duration, Instant};
 use super::Signaling;
 use crate::telemetry as t;
 
-/// A call brings about so many packets a second.
+/// A call brings about this many packets a second.
 const PACKETS_PER_CALL: u64 = 100;
-/// Fewer calls count as so many, or a handful of drops would make an idle POP sick.
+/// Fewer calls count as this many, or a handful of drops would make an idle POP sick.
 const CALLS_MIN: u64 = 10;
 
 /// What the last checkup found.
 #[derive(Debug, Default)]
-pub(super) struct Examined {
+pub(super) struct LastCheckup {
     at: Instant,
     stalled: Vec<Duration>,
     complaint: Sign,
@@ -24,7 +25,7 @@ pub(super) struct Examined {
 
 impl Signaling {
     pub(super) fn check_up(&mut self, calls: u32, now: Instant) {
-        let passed = now.since(self.examined.at);
+        let passed = now.since(self.last_checkup.at);
         if passed < INTERVAL {
             return;
         }
@@ -32,7 +33,7 @@ impl Signaling {
         let heard = self.outputs.links.heard();
         let stalled: Vec<Duration> = outputs.media.stalled(now).collect();
         let late =
-            stalled.iter().zip(&self.examined.stalled).map(|(is, was)| is.saturating_sub(*was));
+            stalled.iter().zip(&self.last_checkup.stalled).map(|(is, was)| is.saturating_sub(*was));
         let packets = u64::from(calls).max(CALLS_MIN) * PACKETS_PER_CALL;
         let signs = Signs {
             late_percent: narrow(
@@ -46,15 +47,15 @@ impl Signaling {
             clock_ms: narrow(outputs.control.skew_ms()),
         };
         let checkup = self.pop.handle_signs(signs, &heard, now);
-        let found = Examined {
+        let found = LastCheckup {
             at: now,
             stalled,
             complaint: checkup.complaint(),
             sickness: self.pop.sickness(),
         };
-        found.log(&self.examined, &signs, calls);
+        found.log(&self.last_checkup, &signs, calls);
         found.set_metrics(&signs);
-        self.examined = found;
+        self.last_checkup = found;
         outputs.control.checkup.send_if_modified(|told| {
             let is_news = told.as_ref().map(Checkup::complaint) != Some(checkup.complaint());
             *told = Some(checkup);
@@ -67,7 +68,7 @@ fn narrow(value: impl TryInto<u32>) -> u32 {
     value.try_into().unwrap_or(u32::MAX)
 }
 
-impl Examined {
+impl LastCheckup {
     fn log(&self, before: &Self, signs: &Signs, calls: u32) {
         if self.complaint != before.complaint && self.complaint != Sign::Unspecified {
             tracing::warn!(

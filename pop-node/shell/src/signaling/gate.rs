@@ -1,7 +1,8 @@
-//! Tells the readers of UDP who is no stranger, so that a flood cannot fill the carriers' queue.
+//! A source filter for the UDP readers, so that a flood from unknown addresses cannot fill the
+//! carriers' queue.
 //!
-//! The call machine has the last word. This is a copy of what it knows: the addresses of trunks,
-//! and those that it has sent to, which it never does to a stranger.
+//! The call machine makes the final decision. This is a copy of what it knows: the addresses of
+//! trunks, and those that it has sent to, since it never sends to an unknown source.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -9,27 +10,27 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use pop_core::view::Acl;
 
-/// An address is remembered until at least so many others were sent to.
+/// An address is remembered until at least this many others were sent to.
 const PEERS_MAX: usize = 16_384;
-/// So many datagrams of strangers reach the loop between two of its ticks.
-const STRANGERS_PER_TICK: u32 = 16;
+/// Up to this many datagrams from unknown sources reach the loop between two of its ticks.
+const UNKNOWN_PER_TICK: u32 = 16;
 
 #[derive(Clone, Default)]
-pub(super) struct Gate(Arc<Mutex<Known>>);
+pub(super) struct Gate(Arc<Mutex<AllowedSources>>);
 
 #[derive(Default)]
-struct Known {
-    /// Nobody is a stranger until the loop has started and named the trunks.
+struct AllowedSources {
+    /// Every source passes until the loop has started and named the trunks.
     trunks: Option<Acl>,
     recent: BTreeSet<IpAddr>,
     earlier: BTreeSet<IpAddr>,
-    /// So many more datagrams of strangers may pass; `None` means any number.
-    strangers: Option<u32>,
+    /// Up to this many more datagrams from unknown sources may pass; `None` means any number.
+    unknown_budget: Option<u32>,
     is_shedding: bool,
 }
 
 impl Gate {
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, AllowedSources> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -46,7 +47,7 @@ impl Gate {
 
     pub(super) fn tick(&self, is_shedding: bool) {
         let mut known = self.lock();
-        known.strangers = Some(STRANGERS_PER_TICK);
+        known.unknown_budget = Some(UNKNOWN_PER_TICK);
         known.is_shedding = is_shedding;
     }
 
@@ -54,8 +55,9 @@ impl Gate {
         self.lock().is_shedding
     }
 
-    /// A few strangers pass while the loop is not busy: it may know one that the gate does not know yet.
-    pub(super) fn lets_pass(&self, source: IpAddr, is_busy: bool) -> bool {
+    /// A few unknown sources pass while the loop is not busy: it may know one that the gate does
+    /// not know yet.
+    pub(super) fn admits(&self, source: IpAddr, is_busy: bool) -> bool {
         let mut known = self.lock();
         let is_known = known.recent.contains(&source)
             || known.earlier.contains(&source)
@@ -63,8 +65,8 @@ impl Gate {
         if is_known || is_busy {
             return is_known;
         }
-        let left = known.strangers;
-        known.strangers = left.map(|left| left.saturating_sub(1));
+        let left = known.unknown_budget;
+        known.unknown_budget = left.map(|left| left.saturating_sub(1));
         left != Some(0)
     }
 }

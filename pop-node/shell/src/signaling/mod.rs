@@ -42,18 +42,18 @@ use crate::link::stream::Outbox;
 use crate::sip_tls::{Progress, SipTls};
 use crate::{cdr, control, link, log, media, resolve, telemetry};
 
-/// So many commands are executed before other events get their turn.
+/// Up to this many commands are executed before other events get their turn.
 const COMMANDS_PER_TURN: usize = 4_096;
 /// When the media thread was behind, its order is given again after this.
 const MEDIA_RETRY: Duration = Duration::from_millis(2);
 
 /// The loop runs twenty times a second at least; so late, the process stood still.
-const SLEPT: Duration = Duration::from_secs(1);
+const PAUSE_THRESHOLD: Duration = Duration::from_secs(1);
 /// The process ends with this code when a media thread hangs: its guardians take the calls, and a
-/// supervisor starts it anew.
+/// supervisor starts it again.
 const MEDIA_HUNG: i32 = 3;
 /// A control node that hears this POP answers within this.
-const HUSH: Duration = Duration::from_millis(1_500);
+const MUTE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// A SIP socket has something.
 #[derive(Debug)]
@@ -120,7 +120,7 @@ pub struct Status {
     /// The numbers of trunks, routes and phone numbers in the view.
     pub resources: (usize, usize, usize),
     pub calls: Vec<(CallSummary, Duration)>,
-    /// So many calls are not yet over.
+    /// The number of calls that have not ended.
     pub active_calls: usize,
     /// They use this share of `[limits] max_cost`.
     pub cost_ratio: f64,
@@ -209,12 +209,12 @@ pub struct Signaling {
     publish: Option<Instant>,
     /// Set after this process was paused: it sends nothing until it knows whether it still owns its
     /// calls.
-    hushed: Option<Instant>,
+    muted: Option<Instant>,
     media_watch: media::Watch,
     media_stalls: u64,
     refusals: refusals::RefusalLog,
     sheds: bool,
-    examined: checkup::Examined,
+    last_checkup: checkup::LastCheckup,
 }
 
 impl Signaling {
@@ -232,12 +232,12 @@ impl Signaling {
             held: VecDeque::new(),
             more: false,
             publish: None,
-            hushed: None,
+            muted: None,
             media_watch: media::Watch::default(),
             media_stalls: 0,
             refusals: refusals::RefusalLog::default(),
             sheds: false,
-            examined: checkup::Examined::default(),
+            last_checkup: checkup::LastCheckup::default(),
         }
     }
 
@@ -252,9 +252,9 @@ impl Signaling {
         loop {
             let due = self.wake();
             let event = self.next().await;
-            self.notice_sleep(due);
+            self.detect_pause(due);
             self.apply(event);
-            if self.hushed.is_none() {
+            if self.muted.is_none() {
                 self.execute();
             }
             self.publish();
@@ -267,20 +267,21 @@ impl Signaling {
     /// The loop should have run at `due`. If it did not for long, because the process or its machine
     /// stood still, other POPs may have taken its calls over: their peers must not hear of it before
     /// it knows.
-    fn notice_sleep(&mut self, due: Option<std::time::Instant>) {
+    fn detect_pause(&mut self, due: Option<std::time::Instant>) {
         let late = due.map_or(Duration::ZERO, |due| due.elapsed());
-        if late > SLEPT {
+        if late > PAUSE_THRESHOLD {
             tracing::warn!(?late, "this process did not run: silent until it is heard or given up");
-            self.hushed = Some(self.clock.now() + HUSH);
+            self.muted = Some(self.clock.now() + MUTE_TIMEOUT);
         }
     }
 
-    /// Waits for the next event, most urgent first. SIP is last: it is the one source strangers can flood.
+    /// Waits for the next event, most urgent first. SIP is last: it is the one source that anybody
+    /// can flood.
     async fn next(&mut self) -> Event {
         let wake = self.wake();
         let stopping = self.pop.is_stopping();
-        let speaks = self.hushed.is_none();
-        let leisure = self.pop.poll_leisure().map(|at| self.clock.deadline(at));
+        let speaks = self.muted.is_none();
+        let idle_at = self.pop.poll_leisure().map(|at| self.clock.deadline(at));
         let inputs = &mut self.inputs;
         tokio::select! {
             biased;
@@ -304,13 +305,13 @@ impl Signaling {
             // Priority 8 is phones, whose ports are open to all.
             Some(event) = self.outputs.phones.events.recv(), if speaks => Event::Phone(event),
             // New calls that had to wait come last.
-            () = overload::leisure(leisure), if speaks => Event::Leisure,
+            () = overload::wait_for_idle(idle_at), if speaks => Event::Leisure,
         }
     }
 
     fn wake(&self) -> Option<std::time::Instant> {
         let now = self.clock.now();
-        if let Some(until) = self.hushed {
+        if let Some(until) = self.muted {
             return Some(
                 self.clock
                     .deadline(proto::time::earlier(Some(until), self.publish).unwrap_or(until)),
@@ -334,9 +335,9 @@ impl Signaling {
                 self.pop.stop(limit, now);
             }
             Event::Timer => {
-                if self.hushed.is_some_and(|until| until <= now) {
+                if self.muted.is_some_and(|until| until <= now) {
                     // No control node says anything: calls are never to wait for that.
-                    self.hushed = None;
+                    self.muted = None;
                 }
             }
             Event::Control(event) => self.control(event, now),
@@ -365,7 +366,7 @@ impl Signaling {
                 drop(answer.send(self.pop.takeovers()));
             }
             Event::Status(StatusRequest::AbortTakeover(trunk, answer)) => {
-                let speaks = self.hushed.is_none();
+                let speaks = self.muted.is_none();
                 let ended = speaks.then(|| self.pop.abort_takeover(trunk.as_ref(), now));
                 let _ = answer.send(ended);
             }
@@ -384,7 +385,7 @@ impl Signaling {
             Event::Phone(event) => self.phone(event, now),
         }
         // Timers run also after other events: under load the timer alone could come late.
-        let speaks = self.hushed.is_none();
+        let speaks = self.muted.is_none();
         if speaks && self.pop.poll_timeout().is_some_and(|at| at <= now) {
             self.pop.handle_timeout(now);
         }
@@ -398,7 +399,7 @@ impl Signaling {
                 self.outputs.links.fence();
             }
             control::Event::Lost => {
-                self.hushed = None;
+                self.muted = None;
                 let calls = self.pop.active_calls();
                 self.pop.retire(now);
                 tracing::warn!(calls, "calls left to the POPs that took them over");
@@ -407,7 +408,7 @@ impl Signaling {
                 let until = self.clock.instant(until);
                 // A lease that was given before the sleep says nothing of now.
                 if until > now {
-                    self.hushed = None;
+                    self.muted = None;
                 }
                 self.pop.handle_lease(until, now);
             }
@@ -532,7 +533,7 @@ impl Signaling {
         self.publish = Some(now + PUBLISH_DELAY);
         mesh_host::notify::report_alive();
         self.watch_media(now);
-        self.close_strangers(now);
+        self.close_unregistered(now);
         if let Some(report) = self.pop.poll_cap_report(now) {
             self.outputs.control.cap_report.send_replace(report);
         }

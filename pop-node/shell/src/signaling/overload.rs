@@ -1,4 +1,5 @@
-//! What the call machine needs to know to put new calls last: what waits, and how late things are.
+//! The inputs of load shedding: queue lengths and delays, by which the call machine defers new
+//! calls.
 
 use bytes::Bytes;
 use pop_sip::sip::Flow;
@@ -6,7 +7,7 @@ use proto::time::Instant;
 
 use super::{Signaling, SipEvent, sleep_until};
 
-/// In overload so many messages share a turn of the loop, which costs more than a refusal.
+/// In overload this many messages share a turn of the loop, which costs more than a refusal.
 const BATCH: usize = 64;
 
 impl Signaling {
@@ -39,7 +40,7 @@ impl Signaling {
     }
 
     pub(super) fn watch_load(&mut self, now: Instant) {
-        if self.sheds && self.hushed.is_none() {
+        if self.sheds && self.muted.is_none() {
             self.pop.handle_lateness(self.outputs.media.take_lateness(now), now);
             self.outputs.udp.tick(self.pop.is_shedding(now));
         }
@@ -47,7 +48,7 @@ impl Signaling {
 }
 
 /// Returns from `at` on, once the readers of sockets, which may share the thread, have had their turn.
-pub(super) async fn leisure(at: Option<std::time::Instant>) {
+pub(super) async fn wait_for_idle(at: Option<std::time::Instant>) {
     match at {
         Some(at) if at <= std::time::Instant::now() => tokio::task::yield_now().await,
         at => sleep_until(at).await,

@@ -16,7 +16,7 @@ use crate::sip_tls::Progress;
 use crate::sockets::{self, SipSocket};
 
 /// A connection is closed after this, unless its host has registered or is in a call.
-const TRIAL: Duration = Duration::from_secs(30);
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct PhoneSockets {
     udp: Udp,
@@ -61,7 +61,7 @@ impl Signaling {
                 let handshake =
                     (flow.transport == Transport::Tls).then(|| outputs.tls.answer_phone());
                 let taken = outputs.phones.tcp.accept(flow, socket, handshake);
-                outputs.phones.trials.extend(taken.map(|flow| (now + TRIAL, flow)));
+                outputs.phones.trials.extend(taken.map(|flow| (now + REGISTRATION_TIMEOUT, flow)));
             }
             SipEvent::Tls { flow, progress: Progress::Done(_) } => {
                 outputs.phones.tcp.mark_secured(flow)
@@ -78,14 +78,14 @@ impl Signaling {
         }
     }
 
-    pub(super) fn close_strangers(&mut self, now: Instant) {
+    pub(super) fn close_unregistered(&mut self, now: Instant) {
         let PhoneSockets { tcp, trials, .. } = &mut self.outputs.phones;
         while let Some((_, flow)) = trials.pop_front_if(|(at, _)| *at <= now) {
             if !tcp.has(&flow) {
                 continue;
             }
             if self.pop.knows_phone(flow.remote.ip(), now) {
-                trials.push_back((now + TRIAL, flow));
+                trials.push_back((now + REGISTRATION_TIMEOUT, flow));
             } else {
                 self.outputs.drops.count(Reason::TcpIdle);
                 tcp.forget(flow);

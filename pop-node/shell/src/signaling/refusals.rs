@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use pop_core::pop::{Pop, Refusal};
 use proto::time::{Duration, Instant};
 
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_secs(60);
 
 /// Challenges, and requests that cross the end of their call, are left out: they are normal.
@@ -25,13 +25,13 @@ pub(super) struct RefusalLog {
     looked: Instant,
     /// When each reason was last logged, and its total then.
     lines: BTreeMap<Refusal, (Instant, u64)>,
-    sources_told: Instant,
+    sources_logged_at: Instant,
 }
 
 impl RefusalLog {
     /// Returns false if it is too early to look again.
     pub(super) fn look(&mut self, pop: &Pop, now: Instant) -> bool {
-        if now.since(self.looked) < LOOK {
+        if now.since(self.looked) < POLL_INTERVAL {
             return false;
         }
         self.looked = now;
@@ -48,18 +48,18 @@ impl RefusalLog {
                 *told = total;
             }
         }
-        if now.since(self.sources_told) >= INTERVAL {
-            self.tell_sources(pop, now);
+        if now.since(self.sources_logged_at) >= INTERVAL {
+            self.log_sources(pop, now);
         }
         true
     }
 
-    /// Scanners knock all day, so only a neighbour of a trunk is worth a warning.
-    fn tell_sources(&mut self, pop: &Pop, now: Instant) {
-        let sources = pop.unknown_sources(self.sources_told);
+    /// Scanners probe all day, so only a neighbour of a trunk is worth a warning.
+    fn log_sources(&mut self, pop: &Pop, now: Instant) {
+        let sources = pop.unknown_sources(self.sources_logged_at);
         let chosen = sources.iter().max_by_key(|source| (source.nearest.is_some(), source.invites));
         let Some(source) = chosen else { return };
-        self.sources_told = now;
+        self.sources_logged_at = now;
         let address = source.address;
         let others = sources.len() - 1;
         let what = "an address of no trunk gets no answer: see `meshctl trunks unknown`";

@@ -1,4 +1,4 @@
-//! Between the SIP sockets and the call machine.
+//! Passes messages between the SIP sockets and the call machine.
 
 use bytes::Bytes;
 use pop_sip::sip::{Flow, Transport, TrunkTag};
@@ -21,7 +21,7 @@ impl Signaling {
                 }
                 self.take_message(flow, &bytes, now);
             }
-            // Strangers must not hold the connections carriers need, nor cost a handshake.
+            // Unknown peers must not hold the connections carriers need, nor cost a handshake.
             SipEvent::Accepted { flow, .. } if !self.pop.knows(flow.remote.ip(), now) => {
                 outputs.drops.count(Reason::TcpUnknownSource);
                 self.pop.note_unknown_source(&flow, &[], now);

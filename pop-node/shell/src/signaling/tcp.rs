@@ -24,28 +24,29 @@ use super::SipEvent;
 use crate::drops::{Drops, Reason};
 use crate::sip_tls::{Handshake, Progress, explain};
 
-/// So much may wait for a peer to read. The loop can answer its whole queue before the connection's task runs
-/// again, and the re-INVITEs of a takeover come by hundreds a second while we still connect.
+/// The most that may be queued for a peer to read. The loop can answer its whole queue before the
+/// connection's task runs again, and the re-INVITEs of a takeover come by hundreds a second while
+/// we still connect.
 const OUTBOX_MAX: usize = 4_096;
 const OUTBOX_BYTES_MAX: usize = 2 << 20;
 /// Of all connections one address may hold this part: a scanner cannot shut carriers out.
 const SHARE_OF_ONE_SOURCE: usize = 4;
-/// One address may have so many unfinished TLS handshakes.
+/// One address may have this many unfinished TLS handshakes.
 const HANDSHAKES_MAX: usize = 64;
 /// Keeps a NAT mapping open. A connection that acknowledges nothing for twice as long is closed, or
 /// new calls would go into it for a quarter of an hour.
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
-/// So many bytes are read at once.
+/// Up to this many bytes are read at once.
 const READ_BYTES: usize = 8 << 10;
-/// There is so much time to connect, to shake hands, and to write what the peer should read: Timer B is not
-/// much longer.
-const TIMEOUT: Duration = Duration::from_secs(10);
-/// A peer that never sent a whole message is given so long.
-const STRANGER_IDLE: Duration = Duration::from_secs(60);
+/// There is this much time to connect, to shake hands, and to write what the peer should read:
+/// Timer B is not much longer.
+const IO_TIMEOUT: Duration = Duration::from_secs(10);
+/// A peer that never sent a whole message is given this long.
+const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Carriers keep connections for a long time, and may be silent for as long.
-const IDLE: Duration = Duration::from_secs(3600);
-/// After bytes that cannot be framed, the answer has so long to leave.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
+/// After bytes that cannot be framed, the answer has this long to leave.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct Tcp {
     connections: BTreeMap<u64, Connection>,
@@ -62,14 +63,14 @@ pub struct Tcp {
 
 struct Connection {
     flow: Flow,
-    outbox: mpsc::Sender<Waiting>,
+    outbox: mpsc::Sender<QueuedMessage>,
     /// A permit for each byte that the outbox may still take.
     room: Arc<Semaphore>,
     handshake: Option<Handshake>,
     is_shaking_hands: bool,
 }
 
-struct Waiting {
+struct QueuedMessage {
     bytes: Bytes,
     _room: OwnedSemaphorePermit,
 }
@@ -162,8 +163,8 @@ impl Tcp {
             self.drops.count(Reason::TlsHandshakesPending);
             return None;
         }
-        let (talk, flow) = self.enter(flow, handshake)?;
-        tokio::spawn(talk.run(flow, Some(socket)));
+        let (task, flow) = self.enter(flow, handshake)?;
+        tokio::spawn(task.run(flow, Some(socket)));
         Some(flow)
     }
 
@@ -185,7 +186,7 @@ impl Tcp {
         let Some(connection) = self.connections.get(&number) else { return false };
         if let Ok(length) = u32::try_from(bytes.len())
             && let Ok(room) = connection.room.clone().try_acquire_many_owned(length)
-            && connection.outbox.try_send(Waiting { bytes, _room: room }).is_ok()
+            && connection.outbox.try_send(QueuedMessage { bytes, _room: room }).is_ok()
         {
             return true;
         }
@@ -225,12 +226,16 @@ impl Tcp {
     }
 
     fn open(&mut self, flow: Flow, handshake: Option<Handshake>) -> Option<u64> {
-        let (talk, flow) = self.enter(reuse_key(flow), handshake)?;
-        tokio::spawn(talk.run(flow, None));
+        let (task, flow) = self.enter(reuse_key(flow), handshake)?;
+        tokio::spawn(task.run(flow, None));
         Some(flow.connection)
     }
 
-    fn enter(&mut self, flow: Flow, handshake: Option<Handshake>) -> Option<(Talk, Flow)> {
+    fn enter(
+        &mut self,
+        flow: Flow,
+        handshake: Option<Handshake>,
+    ) -> Option<(ConnectionTask, Flow)> {
         let is_shaking_hands = handshake.is_some();
         if flow.transport == Transport::Tls && !is_shaking_hands {
             self.drops.count(Reason::TlsHandshakeFailed);
@@ -250,7 +255,12 @@ impl Tcp {
         self.by_host.insert((flow.remote.ip(), flow.connection));
         self.by_remote.insert(reuse_key(flow), flow.connection);
         Some((
-            Talk { events: self.events.clone(), drops: self.drops.clone(), messages, handshake },
+            ConnectionTask {
+                events: self.events.clone(),
+                drops: self.drops.clone(),
+                messages,
+                handshake,
+            },
             flow,
         ))
     }
@@ -292,7 +302,8 @@ fn tune(socket: &TcpStream) -> io::Result<()> {
     // Messages are written whole: waiting for more would only delay them.
     socket.set_nodelay(true)?;
     let socket = SockRef::from(socket);
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEP_ALIVE).with_interval(TIMEOUT))?;
+    socket
+        .set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEP_ALIVE).with_interval(IO_TIMEOUT))?;
     socket.set_tcp_user_timeout(Some(2 * KEEP_ALIVE))
 }
 
@@ -302,14 +313,14 @@ trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}
 
 async fn write(wire: &mut Box<dyn Wire>, bytes: &[u8]) -> io::Result<()> {
-    timeout(TIMEOUT, wire.write_all(bytes)).await??;
-    timeout(TIMEOUT, wire.flush()).await?
+    timeout(IO_TIMEOUT, wire.write_all(bytes)).await??;
+    timeout(IO_TIMEOUT, wire.flush()).await?
 }
 
-struct Talk {
+struct ConnectionTask {
     events: mpsc::Sender<SipEvent>,
     drops: Drops,
-    messages: mpsc::Receiver<Waiting>,
+    messages: mpsc::Receiver<QueuedMessage>,
     handshake: Option<Handshake>,
 }
 
@@ -321,19 +332,19 @@ enum End {
     Unframed,
 }
 
-impl Talk {
+impl ConnectionTask {
     /// Without a socket, it connects.
     async fn run(mut self, flow: Flow, accepted: Option<TcpStream>) {
-        let idle = if accepted.is_some() { STRANGER_IDLE } else { IDLE };
+        let idle = if accepted.is_some() { FIRST_MESSAGE_TIMEOUT } else { IDLE_TIMEOUT };
         if let Some(mut wire) = self.establish(flow, accepted).await {
-            match self.talk(flow, &mut wire, idle).await {
-                End::Unframed => drop(timeout(LAST_WORDS, self.write_rest(&mut wire)).await),
+            match self.exchange_messages(flow, &mut wire, idle).await {
+                End::Unframed => drop(timeout(LINGER_TIMEOUT, self.write_rest(&mut wire)).await),
                 End::Broken(error) if error.kind() == io::ErrorKind::InvalidData => {
                     self.report(flow, Progress::Failed(explain(&error))).await;
                 }
                 End::Broken(_) | End::Closed => {}
             }
-            let _ = timeout(LAST_WORDS, wire.shutdown()).await;
+            let _ = timeout(LINGER_TIMEOUT, wire.shutdown()).await;
         }
         // Nobody listens any more: the process is ending.
         let _ = self.events.send(SipEvent::Closed { flow }).await;
@@ -348,7 +359,7 @@ impl Talk {
             Some(socket) => socket,
             None => {
                 self.report(flow, Progress::Connecting).await;
-                timeout(TIMEOUT, connect(flow.local, flow.remote)).await.ok()?.ok()?
+                timeout(IO_TIMEOUT, connect(flow.local, flow.remote)).await.ok()?.ok()?
             }
         };
         // The connection works without it.
@@ -356,7 +367,7 @@ impl Talk {
         let Some(handshake) = self.handshake.take() else { return Some(Box::new(socket)) };
         self.report(flow, Progress::Begun).await;
         // The future is boxed, or the task of each plain connection would be as large as a handshake.
-        let done = timeout(TIMEOUT, Box::pin(handshake.perform(socket))).await;
+        let done = timeout(IO_TIMEOUT, Box::pin(handshake.perform(socket))).await;
         match done
             .unwrap_or_else(|late| Err(late.into()))
             .map(|(stream, session)| (Box::new(stream), session))
@@ -378,7 +389,12 @@ impl Talk {
         }
     }
 
-    async fn talk(&mut self, flow: Flow, wire: &mut Box<dyn Wire>, mut idle: Duration) -> End {
+    async fn exchange_messages(
+        &mut self,
+        flow: Flow,
+        wire: &mut Box<dyn Wire>,
+        mut idle: Duration,
+    ) -> End {
         let mut framing = Stream::new();
         let mut buffer = vec![0; READ_BYTES];
         loop {
@@ -389,7 +405,7 @@ impl Talk {
                     let Some(message) = message else { return End::Closed };
                     if write(wire, &message.bytes).await.is_err() {
                         // The peer may have said why before it closed.
-                        if let Ok(Err(error)) = timeout(LAST_WORDS, wire.read(&mut buffer)).await {
+                        if let Ok(Err(error)) = timeout(LINGER_TIMEOUT, wire.read(&mut buffer)).await {
                             return End::Broken(error);
                         }
                         return End::Closed;
@@ -407,7 +423,7 @@ impl Talk {
                     };
                     framing.push(buffer.get(..length).unwrap_or_default());
                     match self.take_messages(flow, &mut framing, wire).await {
-                        Ok(true) => idle = IDLE,
+                        Ok(true) => idle = IDLE_TIMEOUT,
                         Ok(false) => {}
                         Err(end) => return end,
                     }
@@ -457,7 +473,7 @@ impl Talk {
 mod tests {
     use super::*;
 
-    const TIMEOUT: Duration = Duration::from_secs(30);
+    const IO_TIMEOUT: Duration = Duration::from_secs(30);
 
     fn start(max: usize) -> (Tcp, SocketAddr, mpsc::Receiver<SipEvent>, Drops) {
         let listener = crate::sockets::tcp("127.0.45.1:0".parse().unwrap()).unwrap();
@@ -469,7 +485,7 @@ mod tests {
     }
 
     async fn next(events: &mut mpsc::Receiver<SipEvent>) -> SipEvent {
-        timeout(TIMEOUT, events.recv()).await.unwrap().unwrap()
+        timeout(IO_TIMEOUT, events.recv()).await.unwrap().unwrap()
     }
 
     #[tokio::test]
@@ -506,7 +522,7 @@ mod tests {
         let flow = Flow::tcp(local, peer.local_addr().unwrap());
         assert!(tcp.send(flow, Bytes::from_static(b"one "), None));
         assert!(tcp.send(flow, Bytes::from_static(b"two"), None));
-        let (mut socket, source) = timeout(TIMEOUT, peer.accept()).await.unwrap().unwrap();
+        let (mut socket, source) = timeout(IO_TIMEOUT, peer.accept()).await.unwrap().unwrap();
         assert_eq!(source.ip(), local.ip(), "not from the address carriers know");
         let mut read = [0; 7];
         socket.read_exact(&mut read).await.unwrap();
@@ -528,8 +544,8 @@ mod tests {
         let mut burst =
             |messages| (0..messages).all(|_| tcp.send(flow, Bytes::from_static(&[0; 1_000]), None));
         assert!(burst(2_000));
-        let (mut socket, _) = timeout(TIMEOUT, peer.accept()).await.unwrap().unwrap();
-        timeout(TIMEOUT, socket.read_exact(&mut vec![0; 2_000_000])).await.unwrap().unwrap();
+        let (mut socket, _) = timeout(IO_TIMEOUT, peer.accept()).await.unwrap().unwrap();
+        timeout(IO_TIMEOUT, socket.read_exact(&mut vec![0; 2_000_000])).await.unwrap().unwrap();
         assert!(burst(2_000), "what was read makes room");
         assert!(!burst(100));
         assert_eq!(drops.get(Reason::TcpOutboxFull), 1);
@@ -573,8 +589,8 @@ mod tests {
         let (mut tcp, local, _events, drops) = start(4);
         let certificates = crate::sip_tls::Certificates::load(&[]).unwrap();
         let handshake = Some(Handshake::Server { certificates, asks: false });
-        let (talk, flow) = tcp.enter(Flow::new(Transport::Tls, local, local), handshake).unwrap();
-        drop(talk);
+        let (task, flow) = tcp.enter(Flow::new(Transport::Tls, local, local), handshake).unwrap();
+        drop(task);
         assert!(tcp.send(flow, Bytes::from_static(b"x"), None));
         assert_eq!((tcp.connections(), drops.get(Reason::TcpOutboxFull)), (1, 0));
     }

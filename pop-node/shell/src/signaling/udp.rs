@@ -23,9 +23,9 @@ const BLOCK_BYTES: usize = 4 * MAX_MESSAGE_BYTES;
 const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 /// While fewer messages wait, the call machine judges each source: it may know one that the gate
 /// does not know yet.
-const STRANGERS_MAX: usize = 16;
-/// An overloaded POP lets datagrams gather for so long: handling them together costs far less.
-const NAP: std::time::Duration = std::time::Duration::from_millis(10);
+const UNFILTERED_MAX: usize = 16;
+/// An overloaded POP lets datagrams gather for this long: handling them together costs far less.
+const BATCH_DELAY: std::time::Duration = std::time::Duration::from_millis(10);
 
 /// All UDP sockets, by local address.
 pub struct Udp {
@@ -100,7 +100,7 @@ async fn read(
     gate: Gate,
     drops: Drops,
 ) {
-    let is_busy = || events.max_capacity() - events.capacity() >= STRANGERS_MAX;
+    let is_busy = || events.max_capacity() - events.capacity() >= UNFILTERED_MAX;
     let mut block = BytesMut::new();
     loop {
         if block.capacity() < MAX_MESSAGE_BYTES {
@@ -108,7 +108,7 @@ async fn read(
         }
         let received = match gate.is_shedding().then(|| socket.try_recv_buf_from(&mut block)) {
             Some(Err(error)) if error.kind() == io::ErrorKind::WouldBlock => {
-                tokio::time::sleep(NAP).await;
+                tokio::time::sleep(BATCH_DELAY).await;
                 continue;
             }
             Some(received) => {
@@ -118,7 +118,7 @@ async fn read(
             None => socket.recv_buf_from(&mut block).await,
         };
         match received {
-            Ok((_, remote)) if !gate.lets_pass(remote.ip(), is_busy()) => {
+            Ok((_, remote)) if !gate.admits(remote.ip(), is_busy()) => {
                 block.clear();
                 drops.count(Reason::UdpUnknownSource);
             }
@@ -148,11 +148,11 @@ mod tests {
         own.set_nonblocking(true).unwrap();
         let local = own.local_addr().unwrap();
         let drops = Drops::default();
-        let (events, mut queue) = mpsc::channel(STRANGERS_MAX + 1);
+        let (events, mut queue) = mpsc::channel(UNFILTERED_MAX + 1);
         let udp = Udp::start(vec![own], &events, drops.clone()).unwrap();
         udp.follow_trunks(&View::default());
         udp.send(Flow::udp(local, carrier.local_addr().unwrap()), b"OPTIONS");
-        for _ in 0..STRANGERS_MAX + 40 {
+        for _ in 0..UNFILTERED_MAX + 40 {
             stranger.send_to(b"junk", local).unwrap();
         }
         carrier.send_to(b"INVITE", local).unwrap();

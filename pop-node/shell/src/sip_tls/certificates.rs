@@ -20,7 +20,7 @@ use crate::config::CertificateFiles;
 use crate::telemetry;
 
 /// `check` speaks of a certificate with fewer seconds left.
-const SOON: i64 = 14 * 86_400;
+const EXPIRY_WARNING_SECONDS: i64 = 14 * 86_400;
 const METRIC_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, thiserror::Error)]
@@ -42,12 +42,12 @@ pub struct Certificates {
 #[derive(Debug)]
 struct Loaded {
     /// They stand in the order of their files.
-    own: Vec<Own>,
+    own: Vec<OwnCertificate>,
     system_roots: Arc<RootCertStore>,
 }
 
 #[derive(Debug)]
-struct Own {
+struct OwnCertificate {
     key: Arc<CertifiedKey>,
     subject: Subject,
 }
@@ -102,9 +102,10 @@ impl Certificates {
     pub fn describe_expiring(&self) -> Vec<String> {
         let loaded = self.loaded();
         let all = self.files.iter().zip(&loaded.own);
-        let expiring =
-            all.filter(|(_, own)| !own.subject.is_valid() || own.subject.seconds_left() < SOON);
-        let describe = |(files, own): (&CertificateFiles, &Own)| {
+        let expiring = all.filter(|(_, own)| {
+            !own.subject.is_valid() || own.subject.seconds_left() < EXPIRY_WARNING_SECONDS
+        });
+        let describe = |(files, own): (&CertificateFiles, &OwnCertificate)| {
             let path = files.cert.display();
             let state = own.subject.describe_validity();
             format!(
@@ -151,7 +152,10 @@ fn read_all(
     Ok(Arc::new(Loaded { own, system_roots: Arc::new(roots) }))
 }
 
-fn read(files: &CertificateFiles, provider: &CryptoProvider) -> Result<Own, CertificateError> {
+fn read(
+    files: &CertificateFiles,
+    provider: &CryptoProvider,
+) -> Result<OwnCertificate, CertificateError> {
     let bad = |key, path: &Path, problem: &str| CertificateError {
         key,
         path: path.into(),
@@ -176,5 +180,5 @@ fn read(files: &CertificateFiles, provider: &CryptoProvider) -> Result<Own, Cert
             "give the key of the first certificate there: RSA from 2048 bits, ECDSA or Ed25519";
         bad("key", &files.key, &format!("does not go with cert ({error}); {fix}"))
     })?;
-    Ok(Own { key: Arc::new(key), subject })
+    Ok(OwnCertificate { key: Arc::new(key), subject })
 }

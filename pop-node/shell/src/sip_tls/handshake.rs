@@ -1,4 +1,4 @@
-//! One handshake, and why it failed in words.
+//! Performs one TLS handshake, and explains why it failed.
 
 use std::io;
 use std::net::IpAddr;

@@ -27,7 +27,7 @@ use proto::id::{Revision, TrunkId};
 use proto::profile::tls;
 use proto::time::{Duration, Instant};
 
-/// The log has one line for each peer in this time, and lines for so many peers.
+/// The log has one line for each peer in this time, and lines for this many peers.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const LOGGED_MAX: usize = 100;
 

@@ -52,7 +52,7 @@ impl Policy {
         rest: &[CertificateDer<'_>],
         peer: IpAddr,
     ) -> Result<(), String> {
-        self.judge(leaf, self.verify_chain(leaf, rest), peer)
+        self.check_certificate(leaf, self.verify_chain(leaf, rest), peer)
     }
 
     /// Checks a peer that dialed us. A server's certificate will do, since SIP peers use one for both roles.
@@ -73,7 +73,7 @@ impl Policy {
                 .verify_client_cert(leaf, rest, UnixTime::now())
                 .map(|_| ())
         });
-        self.judge(leaf, signed, peer)
+        self.check_certificate(leaf, signed, peer)
     }
 
     /// Roots of the trunk that cannot be read trust nobody: the system's never stand in for them.
@@ -105,7 +105,12 @@ impl Policy {
         )
     }
 
-    fn judge(&self, leaf: &[u8], signed: Result<(), Error>, peer: IpAddr) -> Result<(), String> {
+    fn check_certificate(
+        &self,
+        leaf: &[u8],
+        signed: Result<(), Error>,
+        peer: IpAddr,
+    ) -> Result<(), String> {
         let subject =
             Subject::read(leaf).ok_or("its certificate cannot be read; it needs a new one")?;
         if !subject.is_valid() {

@@ -59,10 +59,10 @@ fn rfc5922_a_certificate_must_name_the_domain_of_its_trunk() {
     ] {
         let leaf = params("sip.a.example", names).signed_by(&key, &issuer).unwrap();
         let policy = policy(&root.pem(), settings);
-        let said = policy.verify_server(leaf.der(), &[], PEER);
-        assert_eq!(policy.verify_client(std::slice::from_ref(leaf.der()), PEER), said);
-        let said = said.err().unwrap_or("good".into());
-        assert!(said.contains(verdict), "{names} with {settings}: {said}");
+        let response = policy.verify_server(leaf.der(), &[], PEER);
+        assert_eq!(policy.verify_client(std::slice::from_ref(leaf.der()), PEER), response);
+        let response = response.err().unwrap_or("good".into());
+        assert!(response.contains(verdict), "{names} with {settings}: {response}");
     }
 }
 
@@ -88,9 +88,9 @@ fn a_certificate_must_be_valid_and_lead_to_the_roots() {
         (&old, old.pem(), "expired"),
         (&client, root.pem(), "is refused"),
     ] {
-        let said =
+        let response =
             policy(&roots, "").verify_server(leaf.der(), &[], PEER).err().unwrap_or("good".into());
-        assert!(said.contains(verdict), "{verdict}: {said}");
+        assert!(response.contains(verdict), "{verdict}: {response}");
     }
     let chain = [client.der().clone()];
     assert_eq!(policy(&root.pem(), "").verify_client(&chain, PEER), Ok(()));
@@ -119,8 +119,8 @@ fn our_own_files_are_explained() {
         ("cert", "key", "expired"),
     ] {
         let files = CertificateFiles { cert: dir.path().join(cert), key: dir.path().join(key) };
-        let said = Certificates::load(&[files])
+        let response = Certificates::load(&[files])
             .map_or_else(|e| e.to_string(), |c| c.describe_expiring().concat());
-        assert!(said.contains(words), "{said}");
+        assert!(response.contains(words), "{response}");
     }
 }

@@ -1,8 +1,8 @@
 //! Certificates: loading, the identity in them, and the TLS settings made of them.
 //!
-//! Everything inside the mesh is mutual TLS 1.3; who a peer is, its certificate says in a
-//! SPIFFE-style URI. Each refusal is one sentence that names the file and the fix.
-//! `rotation` follows files that change.
+//! Everything inside the mesh is mutual TLS 1.3; a SPIFFE-style URI in its certificate identifies
+//! each peer. Each refusal is one sentence that names the file and the fix. `rotation` follows
+//! files that change.
 
 pub mod rotation;
 

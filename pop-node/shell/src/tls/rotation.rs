@@ -1,5 +1,5 @@
 //! Certificates that change while the POP runs: files are read again when they changed, and on
-//! SIGHUP; a certificate of two thirds of its age is renewed.
+//! SIGHUP; a certificate is renewed after two thirds of its lifetime.
 //!
 //! New links and connections use what was read last, open ones stay: no call notices. What cannot
 //! be used is refused with the reason and the old stays. Renewal writes one file with key and

@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use url::Url;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Node {
     jobs: Jobs,
@@ -48,7 +48,7 @@ impl Node {
     }
 
     async fn next(&mut self) -> Report {
-        tokio::time::timeout(TIMEOUT, self.reports.recv()).await.unwrap().unwrap().report
+        tokio::time::timeout(WAIT_TIMEOUT, self.reports.recv()).await.unwrap().unwrap().report
     }
 
     /// Each time for another call.
@@ -83,7 +83,7 @@ async fn listen(scheme: &str) -> (TcpListener, Url) {
 async fn until(what: &str, holds: impl Fn() -> bool) {
     let began = std::time::Instant::now();
     while !holds() {
-        assert!(began.elapsed() < TIMEOUT, "never: {what}");
+        assert!(began.elapsed() < WAIT_TIMEOUT, "never: {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

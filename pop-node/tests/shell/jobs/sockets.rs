@@ -117,8 +117,9 @@ async fn openais_layer_pads_nothing_in_ten_minutes() {
         .spawn()
         .expect("tests/run heavy installs it");
     let mut lines = BufReader::new(bot.stdout.take().unwrap()).lines();
-    let mut line =
-        async || tokio::time::timeout(TIMEOUT, lines.next_line()).await.unwrap().unwrap().unwrap();
+    let mut line = async || {
+        tokio::time::timeout(WAIT_TIMEOUT, lines.next_line()).await.unwrap().unwrap().unwrap()
+    };
     let mut call = Call::connect(&line().await.parse().unwrap());
     let mut heard = 0;
     for n in 0..FRAMES {

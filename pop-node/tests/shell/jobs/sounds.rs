@@ -76,9 +76,9 @@ async fn a_menu_speaks_after_a_restart_while_the_engine_is_down() {
 async fn espeak_speaks_at_once_and_a_command_or_a_server_transcribes() {
     let engine = Server::start(vec![answer("200 OK", r#"{"text":" Vertrieb"}"#)]).await;
     let node = |config: &str| Node::new(&engine.url, Path::new("unused"), config);
-    let said = node("").work(say("--help Grüß Gott")).await;
+    let synthesized = node("").work(say("--help Grüß Gott")).await;
     assert!(
-        matches!(said.unwrap(), Report::Sound(sound) if sound.len() > 8000 && sound.iter().any(|s| *s > 5000))
+        matches!(synthesized.unwrap(), Report::Sound(sound) if sound.len() > 8000 && sound.iter().any(|s| *s > 5000))
     );
 
     let job = Job::Transcribe(Utterance {

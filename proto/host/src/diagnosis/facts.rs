@@ -1,4 +1,5 @@
-//! What nodes tell of themselves, as JSON. Every field has a default, so that versions may differ.
+//! What nodes report about themselves, as JSON. Every field has a default, so that versions may
+//! differ.
 //!
 //! Facts go into tickets as they are: they hold no telephone number, user name, password or key.
 
@@ -24,13 +25,13 @@ pub struct PopFacts {
     pub media_ports: String,
     /// The load of the busiest media thread.
     pub busy_percent: u32,
-    /// At least so many halves have had no guardian at each of the last looks.
+    /// At least this many halves have had no guardian in each of the last samples.
     pub unguarded: usize,
     pub view_is_stale: bool,
     /// The counters that grew in the requested period.
     pub counted: BTreeMap<String, Counted>,
     pub trunks: BTreeMap<String, TrunkFacts>,
-    /// So many trunks found no room in the answer.
+    /// The number of trunks that did not fit into the answer.
     pub trunks_left_out: usize,
     /// POPs that are in service but have no working path.
     pub unreached: Vec<String>,
@@ -61,7 +62,7 @@ pub struct TrunkFacts {
     pub limit: u32,
     pub attempts: u64,
     pub answered: u64,
-    /// Of the attempts so many were ours; so many of these failed, or took long to ring.
+    /// How many of the attempts were ours, and how many of those failed or took long to ring.
     pub sent: u64,
     pub failed: u64,
     pub slow: u64,
@@ -86,7 +87,7 @@ pub struct TrunkFacts {
 #[serde(default)]
 pub struct Seen {
     pub count: u64,
-    /// So many calls have ended without the symptom since the last case.
+    /// The number of calls that ended without the symptom since the last case.
     pub calls_since: u64,
     /// The most recent cases, newest first.
     pub cases: Vec<Case>,
@@ -124,13 +125,13 @@ pub struct Host {
     pub conntrack_max: u64,
     pub rmem_max: u64,
     pub disk_free_bytes: Option<u64>,
-    pub ways: Vec<Way>,
+    pub ways: Vec<EgressRoute>,
 }
 
 /// How packets from one of our addresses are routed to the internet.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Way {
+pub struct EgressRoute {
     pub address: String,
     pub interface: String,
     pub leaves_by: String,

@@ -23,7 +23,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::codegen::{BoxFuture, Service};
 
-use self::progress::{Io, Watched};
+use self::progress::{Io, StallGuard};
 
 /// Idle connections that are kept: as many as a webhook is sent requests at once.
 const IDLE_MAX: usize = 64;
@@ -56,7 +56,7 @@ pub fn client(timeout: Duration) -> HttpClient {
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<Watched>;
+    type Response = TokioIo<StallGuard>;
     type Error = std::io::Error;
     type Future = BoxFuture<Self::Response, Self::Error>;
 
@@ -68,7 +68,7 @@ impl Service<Uri> for Connector {
         let timeout = self.timeout;
         Box::pin(async move {
             let io = tokio::time::timeout(timeout, connect(&uri)).await??;
-            Ok(TokioIo::new(Watched::new(io, timeout)))
+            Ok(TokioIo::new(StallGuard::new(io, timeout)))
         })
     }
 }
@@ -166,8 +166,8 @@ mod tests {
             put(1, timeout, async |stream| stream.write_all(HEAD).await.unwrap()),
         );
         for ended in [sending, waiting, receiving] {
-            let said = format!("{:#}", ended.unwrap_err());
-            assert!(said.contains("no byte moved for 1s"), "{said}");
+            let error_text = format!("{:#}", ended.unwrap_err());
+            assert!(error_text.contains("no byte moved for 1s"), "{error_text}");
         }
     }
 

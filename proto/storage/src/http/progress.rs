@@ -15,13 +15,13 @@ pub(super) trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
 
 /// See the module. One task reads and writes it.
-pub(crate) struct Watched {
+pub(crate) struct StallGuard {
     io: Box<dyn Io>,
     timeout: Duration,
     deadline: Pin<Box<Sleep>>,
 }
 
-impl Watched {
+impl StallGuard {
     pub(super) fn new(io: Box<dyn Io>, timeout: Duration) -> Self {
         Self { io, timeout, deadline: Box::pin(tokio::time::sleep(timeout)) }
     }
@@ -52,7 +52,7 @@ impl Watched {
     }
 }
 
-impl AsyncRead for Watched {
+impl AsyncRead for StallGuard {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -63,7 +63,7 @@ impl AsyncRead for Watched {
     }
 }
 
-impl AsyncWrite for Watched {
+impl AsyncWrite for StallGuard {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -84,7 +84,7 @@ impl AsyncWrite for Watched {
     }
 }
 
-impl Connection for Watched {
+impl Connection for StallGuard {
     fn connected(&self) -> Connected {
         Connected::new()
     }

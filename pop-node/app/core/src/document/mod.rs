@@ -1,4 +1,5 @@
-//! A program's document: the verbs that its XML says, checked whole before the first one runs.
+//! A program's document: the verbs parsed from its XML, validated in full before the first one
+//! runs.
 //!
 //! What outlives its document (hooks, streams, recordings) is a protobuf message, for the state.
 

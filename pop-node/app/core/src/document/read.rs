@@ -1,4 +1,4 @@
-//! From elements to verbs: defaults, ranges, and what is refused.
+//! Converts XML elements to verbs, applying defaults and rejecting invalid values.
 
 use std::mem::take;
 
@@ -98,7 +98,7 @@ impl Reader<'_> {
             }
             "Hangup" => Verb::Hangup,
             "Reject" => {
-                Verb::Reject { busy: verb.take_word("reason", &["rejected", "busy"])? == "busy" }
+                Verb::Reject { busy: verb.take_keyword("reason", &["rejected", "busy"])? == "busy" }
             }
             "Dial" => Verb::Dial(self.read_dial(verb)?),
             "Record" => Verb::Record(self.read_record(verb)?),
@@ -216,7 +216,7 @@ impl Reader<'_> {
         if !(1..=TARGETS_MAX).contains(&targets.len()) {
             return Err(verb.refuse("needs from 1 to 10 numbers"));
         }
-        let record = verb.take_word(
+        let record = verb.take_keyword(
             "record",
             &[
                 "do-not-record",
@@ -261,7 +261,8 @@ impl Reader<'_> {
     fn take_recording(&self, element: &mut Element, track: &str) -> Result<Recording, Fault> {
         let events = element.take("recordingStatusCallbackEvent").unwrap_or_default();
         Ok(Recording {
-            tracks: tracks_of(element.take_word(track, &["both", "inbound", "outbound"])?).into(),
+            tracks: tracks_of(element.take_keyword(track, &["both", "inbound", "outbound"])?)
+                .into(),
             callback: self.take_hook(
                 element,
                 "recordingStatusCallback",
@@ -288,7 +289,8 @@ impl Reader<'_> {
             let name = name.ok_or_else(|| parameter.refuse("must be a <Parameter> with a name"))?;
             Ok((name, parameter.take_even_empty("value").unwrap_or_default()))
         })?;
-        let track = noun.take_word("track", &["inbound_track", "outbound_track", "both_tracks"])?;
+        let track =
+            noun.take_keyword("track", &["inbound_track", "outbound_track", "both_tracks"])?;
         Ok(Stream {
             url,
             name: noun.take("name").unwrap_or_default(),
@@ -374,7 +376,7 @@ fn tracks_of(word: &str) -> Tracks {
 }
 
 fn takes_get(element: &mut Element, name: &str) -> Result<bool, Fault> {
-    Ok(element.take_word(name, &["POST", "GET"])? == "GET")
+    Ok(element.take_keyword(name, &["POST", "GET"])? == "GET")
 }
 
 fn take_frames(element: &mut Element, name: &str, default: u32) -> Result<u32, Fault> {

@@ -81,8 +81,8 @@ fn a_mistake_is_named_with_its_place() {
         (&" ".repeat(17 << 10), "too_large: the document has more than 16 KiB"),
         (&"<Say>".repeat(3000), "nest too deeply"),
     ] {
-        let said = verbs(xml).unwrap_err().to_string();
-        assert!(said.contains(expected), "{expected}: {said}");
+        let error_text = verbs(xml).unwrap_err().to_string();
+        assert!(error_text.contains(expected), "{expected}: {error_text}");
     }
     for xml in [
         "",

@@ -19,28 +19,28 @@ pub(super) struct Element {
     pub(super) text: String,
     /// The text between this element's end and its next sibling.
     pub(super) tail: String,
-    place: Place,
+    place: Position,
 }
 
 #[derive(Debug, Default, Clone, Copy)]
-struct Place {
+struct Position {
     offset: usize,
     lines_before: usize,
     line_start: usize,
 }
 
-impl Place {
+impl Position {
     fn advance(&mut self, xml: &str, offset: usize) {
         for (at, byte) in xml.bytes().enumerate().take(offset).skip(self.offset) {
             if byte == b'\n' {
-                self.lines_before = self.lines_before + 1;
+                self.lines_before += 1;
                 self.line_start = at + 1;
             }
         }
         self.offset = self.offset.max(offset);
     }
 
-    fn blame(self, reason: Reason, what: &str) -> Fault {
+    fn fault_here(self, reason: Reason, what: &str) -> Fault {
         let line = self.lines_before + 1;
         let column = self.offset - self.line_start + 1;
         reason.because(format_args!("line {line}, column {column}: {what}"))
@@ -50,11 +50,11 @@ impl Place {
 /// Returns the root element.
 pub(super) fn parse(xml: &str) -> Result<Element, Fault> {
     let xml = xml.trim_start_matches('\u{feff}');
-    let mut place = Place::default();
-    read(xml, &mut place).map_err(|what| place.blame(Reason::BadXml, &what))
+    let mut place = Position::default();
+    read(xml, &mut place).map_err(|what| place.fault_here(Reason::BadXml, &what))
 }
 
-fn read(xml: &str, place: &mut Place) -> Result<Element, String> {
+fn read(xml: &str, place: &mut Position) -> Result<Element, String> {
     let mut reader = Reader::from_str(xml);
     reader.config_mut().expand_empty_elements = true;
     let mut current = Element::default();
@@ -91,7 +91,7 @@ fn read(xml: &str, place: &mut Place) -> Result<Element, String> {
         .ok_or_else(|| "one <Response> was expected, and nothing else".into())
 }
 
-fn open(start: &BytesStart<'_>, place: Place) -> Result<Element, String> {
+fn open(start: &BytesStart<'_>, place: Position) -> Result<Element, String> {
     let name = String::from_utf8_lossy(start.local_name().as_ref()).into_owned();
     let mut attributes = Vec::new();
     for attribute in start.attributes() {
@@ -126,7 +126,7 @@ impl Element {
     }
 
     pub(super) fn refuse(&self, what: &str) -> Fault {
-        self.place.blame(Reason::BadDocument, &format!("<{}> {what}", self.name))
+        self.place.fault_here(Reason::BadDocument, &format!("<{}> {what}", self.name))
     }
 
     pub(super) fn take_even_empty(&mut self, name: &str) -> Option<String> {
@@ -154,7 +154,7 @@ impl Element {
     }
 
     /// Takes one of these words, written in any case. The first is the default.
-    pub(super) fn take_word(
+    pub(super) fn take_keyword(
         &mut self,
         name: &str,
         words: &[&'static str],
@@ -167,6 +167,6 @@ impl Element {
 
     pub(super) fn take_flag(&mut self, name: &str, default: bool) -> Result<bool, Fault> {
         let words = if default { ["true", "false"] } else { ["false", "true"] };
-        Ok(self.take_word(name, &words)? == "true")
+        Ok(self.take_keyword(name, &words)? == "true")
     }
 }

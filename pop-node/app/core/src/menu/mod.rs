@@ -1,7 +1,7 @@
 //! Turns a menu into documents, as a web server would.
 //!
-//! Where a caller stands is all in the URL, `menu:/STEP?language=de&tried=1&typed=20`, so a menu has
-//! no state beside the program's. Menus were checked when they were stored.
+//! The caller's position is entirely in the URL, `menu:/STEP?language=de&tried=1&typed=20`, so a
+//! menu has no state beside the program's. Menus were checked when they were stored.
 
 #[cfg(test)]
 mod tests;

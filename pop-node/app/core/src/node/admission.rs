@@ -1,4 +1,5 @@
-//! A setup: a program begins here, goes on here, or is refused so that the owner tries another node.
+//! Admission of a call setup: a program starts here, resumes here, or is refused so that the owner
+//! tries another node.
 
 use pop_core::pop::CallStream;
 use prost::Message as _;
@@ -10,8 +11,8 @@ use proto::time::Instant;
 
 use super::Node;
 use super::half::Half;
-use super::kept::Kept;
 use super::leg::choose_codec;
+use super::saved::SavedCall;
 
 const NO_CODEC: &str = "no_codec";
 
@@ -45,11 +46,12 @@ impl Node {
         if setup.epoch < owner.epoch || (setup.epoch == owner.epoch && owner.fenced) {
             return Err("stale_epoch");
         }
-        let kept = program.kept.as_ref().map(|kept| Kept::decode(kept.state.as_slice()));
-        let kept = kept.transpose().map_err(|_| "bad_message")?;
+        let saved = program.kept.as_ref().map(|saved| SavedCall::decode(saved.state.as_slice()));
+        let saved = saved.transpose().map_err(|_| "bad_message")?;
         if let Some(half) = self.calls.get(&call).and_then(|key| self.halves.get(key)) {
             // What runs here is at least as new as what this process told the owner.
-            let is_ours = kept.as_ref().is_none_or(|kept| kept.writer == half.record.kept.writer);
+            let is_ours =
+                saved.as_ref().is_none_or(|saved| saved.writer == half.record.saved.writer);
             let key = half.key;
             if is_ours
                 && half.is_answered()
@@ -66,26 +68,26 @@ impl Node {
         let app = match self.shared.view.app(&program.app_id) {
             Some(app) if app.tenant == program.tenant_id => app.clone(),
             // Its app was deleted. A menu and a Dial need nothing of it.
-            _ if kept.is_some() => App {
+            _ if saved.is_some() => App {
                 app_id: program.app_id.clone(),
                 tenant: program.tenant_id.clone(),
-                sensitive: kept.as_ref().is_some_and(|kept| kept.is_secret),
+                sensitive: saved.as_ref().is_some_and(|saved| saved.is_secret),
                 ..App::default()
             },
             _ => return Err("unknown_app"),
         };
-        let kept = kept.unwrap_or_else(|| {
+        let saved = saved.unwrap_or_else(|| {
             let is_hidden = setup.from.is_empty()
                 || setup.caller.as_ref().is_some_and(|caller| caller.withheld);
             let from = if is_hidden { "anonymous" } else { &setup.from }.to_owned();
-            Kept {
+            SavedCall {
                 from,
                 to: setup.to.clone(),
                 created_unix_ms: self.shared.unix_ms(now),
-                ..Kept::default()
+                ..SavedCall::default()
             }
         });
-        let half = Half::new(call, app, kept, &mut self.shared);
+        let half = Half::new(call, app, saved, &mut self.shared);
         Ok(self.add(half, now))
     }
 

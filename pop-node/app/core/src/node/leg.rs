@@ -21,10 +21,10 @@ const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2);
 const PTIME_MS: u32 = 20;
 const PCMA: u8 = 8;
 /// The INFO and the telephone event of one key are no further apart.
-const DOUBLE_WITHIN: Duration = Duration::from_secs(1);
+const DUPLICATE_WINDOW: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum DtmfSource {
     Info,
     Event,
 }
@@ -40,7 +40,7 @@ pub(super) struct Leg {
     /// The next packet gets this header.
     header: Header,
     /// How and when each DTMF key last arrived, by event code.
-    keys: [Option<(Way, Instant)>; 16],
+    keys: [Option<(DtmfSource, Instant)>; 16],
 }
 
 /// Chooses G.711 where it is offered, because nothing has to be transcoded or buffered then.
@@ -146,15 +146,18 @@ impl Leg {
     }
 
     /// Returns the digit of a key, unless it has just come in the other way: some phones use both.
-    pub(super) fn admit(&mut self, key: Key, way: Way, now: Instant) -> Option<char> {
+    pub(super) fn admit(&mut self, key: Key, source: DtmfSource, now: Instant) -> Option<char> {
         // An INFO may be sent when the key goes down, but an event is told when it is over.
-        let held =
-            Duration::from_millis(if way == Way::Event { key.duration_ms.into() } else { 0 });
+        let held = Duration::from_millis(if source == DtmfSource::Event {
+            key.duration_ms.into()
+        } else {
+            0
+        });
         let last = self.keys.get_mut(usize::from(key.code))?;
-        if last.is_some_and(|(other, at)| other != way && now < at + held + DOUBLE_WITHIN) {
+        if last.is_some_and(|(other, at)| other != source && now < at + held + DUPLICATE_WINDOW) {
             return None;
         }
-        *last = Some((way, now));
+        *last = Some((source, now));
         Event { code: key.code, end: true, volume: 0, duration: 0 }.digit()
     }
 }

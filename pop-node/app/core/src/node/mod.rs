@@ -1,22 +1,23 @@
 //! [`Node`], the root machine of a node that runs programs: application halves, recorders and the calls API.
 //!
-//! A node holds nothing that a call needs to survive. The half at the caller's POP owns the program and sets
-//! it up anew, here or elsewhere, after any loss; `call.proto` has the protocol. This module deliberately
-//! leaves out what verbs mean (`program`), and what a recording looks like (`recording`).
+//! A node holds nothing that a call needs to survive. The half at the caller's POP owns the program
+//! and sets it up again, here or elsewhere, after any loss; `call.proto` has the protocol. This
+//! module deliberately leaves out what verbs mean (`program`), and what a recording looks like
+//! (`recording`).
 
 mod admission;
 mod api;
+mod ended_calls;
 mod half;
-mod kept;
 mod leg;
-mod past;
 mod record;
 mod rights;
+mod saved;
 mod shared;
 mod taps;
 #[cfg(test)]
 mod tests;
-mod words;
+mod types;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -25,18 +26,18 @@ use pop_core::view::View;
 use pop_media::media::{Media, MediaEvent, MediaTransmit};
 use pop_media::rtp::Packet;
 use proto::call::call_message::Kind;
-use proto::call::program_message::Kind as Word;
+use proto::call::program_message::Kind as ProgramKind;
 use proto::id::{CallId, Epoch, PopId, StreamId};
 use proto::time::{Duration, Instant};
 
-use self::api::Survey;
+use self::api::FanOut;
+use self::ended_calls::EndedCalls;
 use self::half::Half;
-use self::leg::Way;
-use self::past::Past;
+use self::leg::DtmfSource;
 pub use self::record::describe_recording;
 use self::shared::{Shared, User};
 use self::taps::Listener;
-pub use self::words::*;
+pub use self::types::*;
 use crate::job::{JobId, Report};
 use crate::program::{Input, Program, TICK};
 use crate::recording::Recorders;
@@ -47,7 +48,7 @@ const GRID_MS: u64 = 5;
 /// A half that is further behind skips its frames, because the caller could not play them any more.
 const BEHIND_MAX: Duration = Duration::from_millis(200);
 /// What is not urgent is looked at this often.
-const LOOK: Duration = Duration::from_millis(250);
+const HOUSEKEEPING_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
 pub struct Node {
@@ -60,8 +61,8 @@ pub struct Node {
     listeners: BTreeMap<StreamId, Listener>,
     ended_taps: VecDeque<(Instant, StreamId)>,
     /// There is at most one for each half and each connection of the calls API.
-    surveys: BTreeMap<u64, Survey>,
-    past: Past,
+    fan_outs: BTreeMap<u64, FanOut>,
+    ended_calls: EndedCalls,
     look: Instant,
 }
 
@@ -75,8 +76,8 @@ impl Node {
             recorders: Recorders::default(),
             listeners: BTreeMap::new(),
             ended_taps: VecDeque::new(),
-            surveys: BTreeMap::new(),
-            past: Past::default(),
+            fan_outs: BTreeMap::new(),
+            ended_calls: EndedCalls::default(),
             look: now,
         }
     }
@@ -119,7 +120,7 @@ impl Node {
     pub fn handle_unseen(&mut self, unseen: BTreeSet<PopId>, now: Instant) {
         self.shared.unseen = unseen;
         for half in self.halves.values_mut() {
-            half.look_for_owner(&self.shared, now);
+            half.check_owner(&self.shared, now);
             half.settle(&mut self.shared, now);
         }
     }
@@ -141,7 +142,9 @@ impl Node {
                 });
             }
             (Some(User::Tap(id)), kind) => self.follow_tap(stream, id, kind, now),
-            (Some(User::Survey(number)), kind) => self.follow_survey(stream, number, kind, now),
+            (Some(User::FanOut(number)), kind) => {
+                self.handle_fan_out_reply(stream, number, kind, now)
+            }
             (None, Some(kind)) if stream.initiator == Initiator::Remote => {
                 self.accept(stream, kind, now)
             }
@@ -154,8 +157,8 @@ impl Node {
         match kind {
             Kind::Setup(setup) => self.admit(stream, *setup, now),
             Kind::Program(message) => match message.kind {
-                Some(Word::TapOpen(open)) => self.open_tap(stream, &open, now),
-                Some(Word::Question(question)) => self.answer_node(stream, &question, now),
+                Some(ProgramKind::TapOpen(open)) => self.open_tap(stream, &open, now),
+                Some(ProgramKind::Question(question)) => self.answer_node(stream, &question, now),
                 _ => self.shared.close(stream),
             },
             _ => self.shared.close(stream),
@@ -171,7 +174,7 @@ impl Node {
     pub fn handle_media(&mut self, now: Instant) {
         while let Some(event) = self.shared.media.poll_event() {
             if let MediaEvent::Key { leg, key } = event {
-                self.change(leg.0, now, |half, _| half.press(key, Way::Event, now));
+                self.change(leg.0, now, |half, _| half.press(key, DtmfSource::Event, now));
             }
         }
         while let Some(tapped) = self.shared.media.poll_tapped() {
@@ -179,7 +182,7 @@ impl Node {
         }
         while let Some(transmit) = self.shared.media.poll_transmit() {
             match transmit {
-                MediaTransmit::Rtp { leg, bytes, .. } => self.hear(leg.0, &bytes, now),
+                MediaTransmit::Rtp { leg, bytes, .. } => self.handle_leg_packet(leg.0, &bytes, now),
                 MediaTransmit::Rtcp { .. } => {}
                 MediaTransmit::Datagram { peer, path, bytes } => {
                     self.shared.commands.push_back(Command::Datagram { peer, path, bytes });
@@ -188,7 +191,7 @@ impl Node {
         }
     }
 
-    fn hear(&mut self, key: u64, packet: &[u8], now: Instant) {
+    fn handle_leg_packet(&mut self, key: u64, packet: &[u8], now: Instant) {
         if let Some(half) = self.halves.get_mut(&key)
             && let Some(program) = half.program.as_mut().filter(|program| program.wants_audio())
             && let Ok(Packet { header, payload }) = Packet::parse(packet)
@@ -222,10 +225,10 @@ impl Node {
             self.recorders.handle_timeout(now);
         }
         if self.look <= now {
-            self.look = now + LOOK;
-            self.watch_surveys(now);
+            self.look = now + HOUSEKEEPING_INTERVAL;
+            self.poll_fan_outs(now);
             self.forget_taps(now);
-            self.past.forget(now);
+            self.ended_calls.forget(now);
             self.halves.values_mut().for_each(|half| half.replace_recorders(&self.shared));
         }
     }
@@ -304,7 +307,7 @@ impl Node {
         self.calls.remove(&half.record.call);
         self.shared.commands.push_back(Command::Forget { program: key });
         if !half.has_moved {
-            self.past.add(half.record, now);
+            self.ended_calls.add(half.record, now);
         }
     }
 }

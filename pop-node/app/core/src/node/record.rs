@@ -4,8 +4,8 @@ use proto::id::CallId;
 use proto::recording::RecordingId;
 use serde_json::{Value, json};
 
-use super::kept::{Kept, Recording};
-use super::words::ACCOUNTS;
+use super::saved::{Recording, SavedCall};
+use super::types::ACCOUNTS;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Status {
@@ -57,7 +57,7 @@ pub(super) struct Record {
     pub(super) status: Status,
     pub(super) answered_unix_ms: Option<u64>,
     pub(super) ended_unix_ms: Option<u64>,
-    pub(super) kept: Kept,
+    pub(super) saved: SavedCall,
 }
 
 /// Returns the `AccountSid`. Client libraries insist on the two letters.
@@ -104,7 +104,7 @@ impl Record {
 
     pub(super) fn describe(&self) -> Value {
         let account = account(&self.tenant);
-        let kept = &self.kept;
+        let saved = &self.saved;
         let seconds =
             |end: u64| end.saturating_sub(self.answered_unix_ms.unwrap_or(end)).div_ceil(1_000);
         json!({
@@ -112,15 +112,15 @@ impl Record {
             "account_sid": account,
             "call_id": self.call.to_string(),
             "app": self.app,
-            "from": kept.from,
-            "to": kept.to,
+            "from": saved.from,
+            "to": saved.to,
             "status": self.status.label(),
-            "direction": if kept.placed.is_some() { "outbound-api" } else { "inbound" },
-            "date_created": date(kept.created_unix_ms),
+            "direction": if saved.placed.is_some() { "outbound-api" } else { "inbound" },
+            "date_created": date(saved.created_unix_ms),
             "start_time": self.answered_unix_ms.map(date),
             "end_time": self.ended_unix_ms.map(date),
             "duration": self.ended_unix_ms.map(|end| seconds(end).to_string()),
-            "last_error": (kept.faults > 0).then_some(&kept.last_fault),
+            "last_error": (saved.faults > 0).then_some(&saved.last_fault),
             "uri": format!("{ACCOUNTS}{account}/Calls/{}.json", self.sid()),
         })
     }

@@ -1,4 +1,5 @@
-//! A program rings only where its tenant may, and shows only its tenant's numbers.
+//! Permission checks: a program may dial only what its tenant may, and present only its tenant's
+//! numbers.
 //!
 //! The refusals go to the log too, so they print numbers redacted.
 

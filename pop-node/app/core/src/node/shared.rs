@@ -1,4 +1,5 @@
-//! What all calls of a node share: the view, the media plane, the streams, and the way out.
+//! State shared by all calls of a node: the view, the media plane, the streams, and the command
+//! queue.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -7,20 +8,20 @@ use pop_core::pop::{CallStream, Initiator};
 use pop_core::view::View;
 use pop_media::media::Media;
 use proto::call::call_message::Kind;
-use proto::call::program_message::Kind as Word;
+use proto::call::program_message::Kind as ProgramKind;
 use proto::call::{CallMessage, ProgramMessage};
 use proto::control::App;
 use proto::id::{Epoch, PopId, StreamId};
 use proto::time::Instant;
 
-use super::words::{Command, Counters, NodeConfig};
+use super::types::{Command, Counters, NodeConfig};
 use crate::job::{self, Job, JobId, Method};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum User {
     Half(u64),
     Tap(StreamId),
-    Survey(u64),
+    FanOut(u64),
 }
 
 #[derive(Debug)]
@@ -72,7 +73,7 @@ impl Shared {
         self.origin_ms.saturating_add(at.as_millis())
     }
 
-    pub(super) fn sees(&self, peer: &PopId) -> bool {
+    pub(super) fn is_reachable(&self, peer: &PopId) -> bool {
         *peer == self.config.id || (self.linked.contains(peer) && !self.unseen.contains(peer))
     }
 
@@ -87,7 +88,7 @@ impl Shared {
         self.commands.push_back(Command::Send(stream.clone(), CallMessage { kind: Some(kind) }));
     }
 
-    pub(super) fn say(&mut self, stream: &CallStream, word: Word) {
+    pub(super) fn send_program_message(&mut self, stream: &CallStream, word: ProgramKind) {
         self.send(stream, Kind::Program(Box::new(ProgramMessage { kind: Some(word) })));
     }
 

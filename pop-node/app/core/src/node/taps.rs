@@ -3,7 +3,7 @@
 use pop_core::pop::CallStream;
 use pop_media::media::{self, Tapped};
 use proto::call::call_message::Kind;
-use proto::call::program_message::Kind as Word;
+use proto::call::program_message::Kind as ProgramKind;
 use proto::call::{TapOpen, TapReady};
 use proto::id::{CallId, StreamId};
 use proto::time::{Duration, Instant};
@@ -11,13 +11,13 @@ use proto::time::{Duration, Instant};
 use super::Node;
 use super::record::{account, describe_recording, recording_path};
 use super::shared::User;
-use super::words::{Awaited, Command, RECORDING_FAILED, RECORDING_STORED};
+use super::types::{Command, PendingRecording, RECORDING_FAILED, RECORDING_STORED};
 use crate::job::Reason;
 use crate::program::Input;
 use crate::recording::Decoding;
 use crate::sound::Track;
 
-/// The last packets of a tap may come so long after the word of its end.
+/// The last packets of a tap may come this long after the message that ends it.
 const LINGER: Duration = Duration::from_millis(300);
 
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl Node {
             return self.shared.close(stream);
         }
         self.shared.media.listen(stream.peer.clone(), id);
-        self.shared.say(&stream, Word::TapReady(TapReady { stream: id.0 }));
+        self.shared.send_program_message(&stream, ProgramKind::TapReady(TapReady { stream: id.0 }));
         self.shared.streams.insert(stream, User::Tap(id));
     }
 
@@ -65,7 +65,7 @@ impl Node {
             Some(Kind::Bye(_)) => self.recorders.end(id, now),
             None => self.recorders.lose(id),
             Some(Kind::Program(message)) => {
-                if let Some(Word::TapState(state)) = &message.kind {
+                if let Some(ProgramKind::TapState(state)) = &message.kind {
                     self.recorders.handle_state(id, state, now);
                 }
                 return;
@@ -102,8 +102,13 @@ impl Node {
     }
 
     /// A recording of so many milliseconds is in its store, or did not get there in time.
-    pub fn handle_stored(&mut self, awaited: &Awaited, stored: Result<u32, String>, now: Instant) {
-        let &Awaited { id, call, ref app, .. } = awaited;
+    pub fn handle_stored(
+        &mut self,
+        awaited: &PendingRecording,
+        stored: Result<u32, String>,
+        now: Instant,
+    ) {
+        let &PendingRecording { id, call, ref app, .. } = awaited;
         let number = id.number();
         let length_ms = stored.as_ref().ok().copied();
         let seconds = length_ms.unwrap_or_default().div_ceil(1_000);

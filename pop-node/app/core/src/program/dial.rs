@@ -1,4 +1,5 @@
-//! Dial: the owner rings and joins the two; the program plays the ringing tone and waits.
+//! The Dial verb: the owning POP calls the target and bridges the two, while the program plays
+//! ringback and waits.
 
 use std::mem::replace;
 
@@ -15,7 +16,7 @@ impl Program {
         matches!(self.stage, Stage::Dialling(_)) && self.state.attempts == attempt
     }
 
-    pub(super) fn talks(&self) -> bool {
+    pub(super) fn is_bridged(&self) -> bool {
         self.state.bridged_unix_ms.is_some()
     }
 
@@ -67,13 +68,13 @@ impl Program {
         if over {
             self.abandon_dial(DialStatus::NoAnswer);
         }
-        if over || self.talks() { SILENCE } else { ringback(self.frames) }
+        if over || self.is_bridged() { SILENCE } else { ringback(self.frames) }
     }
 
     /// `unanswered` is the status unless the two have talked.
     pub(super) fn abandon_dial(&mut self, unanswered: DialStatus) {
         self.outbox.push(Effect::CancelDial { attempt: self.state.attempts });
-        let status = if self.talks() { DialStatus::Completed } else { unanswered };
+        let status = if self.is_bridged() { DialStatus::Completed } else { unanswered };
         self.finish_dial(status, self.seconds_since(self.state.bridged_unix_ms));
     }
 

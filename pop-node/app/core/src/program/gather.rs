@@ -1,4 +1,4 @@
-//! Gather: prompts that a key or a word interrupts.
+//! The Gather verb: prompts that a key or speech interrupts.
 
 use std::mem::{replace, take};
 
@@ -41,11 +41,11 @@ impl Gathering {
         }
     }
 
-    pub(super) fn hear(&mut self, frame: &Frame, outbox: &mut Outbox) {
+    pub(super) fn process_audio(&mut self, frame: &Frame, outbox: &mut Outbox) {
         if !self.listens() || !(self.verb.barge_in || self.player.has_stopped()) {
             return;
         }
-        self.voice.hear(frame);
+        self.voice.process_audio(frame);
         self.speech.extend(frame);
         if !self.voice.has_spoken {
             self.speech.drain(..self.speech.len().saturating_sub(LEAD_IN));

@@ -1,10 +1,10 @@
-//! The interpreter: one call's way through its documents, and all that the caller hears of it.
+//! The interpreter: runs the documents of one call and produces the audio that the caller hears.
 //!
-//! Another node can go on from any saved state: it begins that verb, or that request, again, with
-//! the same idempotency key, attempt and recording. Time is counted in ticks, so it stands still
-//! while the caller is away, and every wait for somebody else has a limit.
+//! Another node can resume from any saved state: it restarts the current verb or request with the
+//! same idempotency key, attempt and recording. Time is counted in ticks, so it stands still while
+//! the caller is away, and every wait for somebody else has a limit.
 //!
-//! This module deliberately leaves out packets, routes, sockets and what a tenant may do.
+//! Deliberately left out: packets, routes, sockets and what a tenant may do.
 
 mod dial;
 mod gather;
@@ -16,7 +16,7 @@ mod state;
 mod streams;
 #[cfg(test)]
 mod tests;
-mod words;
+mod types;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::{replace, take};
@@ -29,7 +29,7 @@ use self::player::{Player, Prompts};
 use self::record::Message;
 use self::session::Session;
 use self::state::State;
-pub use self::words::{Context, Dial, DialStatus, Effect, Input, Source};
+pub use self::types::{Context, Dial, DialStatus, Effect, Input, Source};
 pub use crate::document::Target;
 use crate::document::{Document, Verb};
 pub use crate::job::{Fault, Job, JobId, Method, Reason, Report};
@@ -196,7 +196,7 @@ impl Program {
         self.now = now;
         if let Some(timeline) = self.timeline(track) {
             timeline.push(timestamp, samples, now);
-            self.hear(track);
+            self.process_audio(track);
             self.settle();
         }
     }
@@ -222,11 +222,11 @@ impl Program {
         for track in [Track::Inbound, Track::Outbound] {
             if let Some(timeline) = self.timeline(track) {
                 timeline.tick(now);
-                self.hear(track);
+                self.process_audio(track);
             }
         }
         self.settle();
-        let away = self.suspended || self.talks() || self.has_ended();
+        let away = self.suspended || self.is_bridged() || self.has_ended();
         (self.context.answered && !away).then_some(frame)
     }
 
@@ -283,7 +283,7 @@ impl Program {
             }
         }
         self.flush_streams();
-        let listening = self.talks() && !self.sessions.is_empty();
+        let listening = self.is_bridged() && !self.sessions.is_empty();
         if replace(&mut self.listening, listening) != listening {
             self.outbox.push(Effect::Listen(listening));
             self.outbound = listening.then(|| Timeline::new(self.now));
@@ -396,14 +396,14 @@ impl Program {
         }
     }
 
-    fn hear(&mut self, track: Track) {
+    fn process_audio(&mut self, track: Track) {
         while let Some(frame) = self.timeline(track).and_then(Timeline::pop) {
             self.stream_frame(track, &frame);
             match &mut self.stage {
                 _ if self.suspended || track == Track::Outbound => {}
-                Stage::Gathering(gathering) => gathering.hear(&frame, &mut self.outbox),
+                Stage::Gathering(gathering) => gathering.process_audio(&frame, &mut self.outbox),
                 Stage::Recording(message) => {
-                    message.hear(if self.recordings_paused { &SILENCE } else { &frame })
+                    message.process_audio(if self.recordings_paused { &SILENCE } else { &frame })
                 }
                 _ => {}
             }
@@ -494,7 +494,7 @@ impl Program {
         }
         self.stop_forks("");
         self.stop_recordings(|_| true);
-        self.tell_end();
+        self.notify_end();
         self.prompts = Prompts::default();
         self.stage = Stage::Ended;
         self.frames = 0;

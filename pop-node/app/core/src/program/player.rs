@@ -105,7 +105,7 @@ impl Player {
                 self.frames += 1;
                 return Ok(frame);
             } else if self.at as usize + 1 < self.outputs.len() {
-                self.at = self.at + 1;
+                self.at += 1;
                 self.frames = 0;
                 self.waited = 0;
             } else {

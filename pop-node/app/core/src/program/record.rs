@@ -9,7 +9,7 @@ use crate::sound::{FRAMES_A_SECOND, Frame, SILENCE, VoiceDetector, tone};
 
 const RUNNING_MAX: usize = 3;
 /// Includes recordings that have stopped and are not stored yet.
-const KNOWN_MAX: usize = 6;
+const TRACKED_MAX: usize = 6;
 const BEEP_FRAMES: u32 = 15;
 
 /// A voice message captured by a Record verb.
@@ -28,10 +28,10 @@ impl Message {
         self.verb.finish_keys.contains(key)
     }
 
-    pub(super) fn hear(&mut self, frame: &Frame) {
+    pub(super) fn process_audio(&mut self, frame: &Frame) {
         if self.beep_left == 0 && !self.is_over() {
             self.frames += 1;
-            self.voice.hear(frame);
+            self.voice.process_audio(frame);
             if self.verb.send_to.is_some() {
                 self.sound.extend(frame);
             }
@@ -55,7 +55,7 @@ pub(super) fn name(recording: &Recording) -> [(&str, &str); 2] {
 }
 
 impl Program {
-    /// A node that goes on with it beeps again, since the sound for `sendTo` begins anew.
+    /// A node that goes on with it beeps again, since the sound for `sendTo` begins again.
     pub(super) fn begin_record(&mut self, verb: Record) -> Result<(), Fault> {
         self.start_recording_of_verb(Some(verb.recording.clone()))?;
         self.stage = Stage::Recording(Box::new(Message {
@@ -111,7 +111,7 @@ impl Program {
                 Reason::Recording.because("a call may have 3 recordings at once: stop one first")
             );
         }
-        if known.len() >= KNOWN_MAX
+        if known.len() >= TRACKED_MAX
             && let Some(oldest) = known.iter().position(|known| known.stopped)
         {
             known.remove(oldest);
@@ -175,7 +175,7 @@ impl Program {
         self.unsaved = true;
         if recording.tells_start {
             let recording = recording.clone();
-            self.tell_recording(&recording, "in-progress", 0);
+            self.notify_recording(&recording, "in-progress", 0);
         }
     }
 
@@ -186,10 +186,10 @@ impl Program {
         let recording = self.state.recordings.remove(at);
         self.unsaved = true;
         let fault = match seconds {
-            Ok(seconds) => return self.tell_recording(&recording, "completed", seconds),
+            Ok(seconds) => return self.notify_recording(&recording, "completed", seconds),
             Err(why) => Reason::Recording.because(why),
         };
-        self.tell_recording(&recording, "failed", 0);
+        self.notify_recording(&recording, "failed", 0);
         match &self.stage {
             // Calls go on without their recording, but nobody is left to speak a message to nothing.
             Stage::Recording(message) if self.state.recording_of_verb == Some(number) => {
@@ -201,7 +201,7 @@ impl Program {
         }
     }
 
-    fn tell_recording(&mut self, recording: &Recording, status: &str, seconds: u32) {
+    fn notify_recording(&mut self, recording: &Recording, status: &str, seconds: u32) {
         let seconds = seconds.to_string();
         let key = format!("recording-{}-{status}", recording.number);
         let params =

@@ -1,4 +1,5 @@
-//! Asking the app for documents, telling it what happened, and the fallback when that fails.
+//! Webhook requests: fetching documents, sending status callbacks, and the fallback when a request
+//! fails.
 
 use url::Url;
 
@@ -9,7 +10,7 @@ use crate::sound::{FRAMES_A_SECOND, Frame, SILENCE, ringback, tone};
 
 /// The caller may notice nothing of this many documents in a row.
 const IDLE_DOCUMENTS_MAX: u32 = 20;
-/// A caller who has waited so long for a document is answered and hears ringing: carriers and
+/// A caller who has waited this long for a document is answered and hears ringing: carriers and
 /// people give up on silence before the fallback's turn comes.
 const SLOW_FRAMES: u32 = 3 * FRAMES_A_SECOND;
 const APOLOGY: &str = "<Response><Say language=\"en\">Sorry, we cannot take your call at the \
@@ -116,7 +117,7 @@ impl Program {
         self.note(fault);
         self.interrupt();
         self.state.menu.clear();
-        self.state.failures = self.state.failures + 1;
+        self.state.failures += 1;
         self.idle_documents = 0;
         match (self.state.failures, post(&self.context.fallback_url)) {
             (1, fallback @ Some(_)) => {
@@ -164,7 +165,7 @@ impl Program {
         self.outbox.push(Effect::Fault(fault));
     }
 
-    pub(super) fn tell_end(&mut self) {
+    pub(super) fn notify_end(&mut self) {
         let seconds = self.seconds_since(self.state.answered_unix_ms).to_string();
         let error = std::mem::take(&mut self.state.error);
         let mut params = vec![("CallDuration", seconds.as_str())];

@@ -18,7 +18,7 @@ use crate::stream::{FromBot, PIECE, mark_cost};
 #[derive(Debug)]
 struct Mark {
     name: String,
-    /// The mark is due when so many samples are played.
+    /// The mark is due when this many samples are played.
     after: usize,
 }
 

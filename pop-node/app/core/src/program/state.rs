@@ -1,4 +1,5 @@
-//! What another node needs to go on. The document is kept as its XML, which every version reads.
+//! The state that another node needs to resume a program. The document is kept as its XML, which
+//! every version reads.
 
 use std::collections::BTreeMap;
 
@@ -103,7 +104,7 @@ impl State {
     }
 
     pub(super) fn step_to(&mut self, position: u32) {
-        self.step = self.step + 1;
+        self.step += 1;
         self.position = position;
         self.output = 0;
         self.dialled = false;

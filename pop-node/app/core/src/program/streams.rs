@@ -60,7 +60,7 @@ impl Program {
         self.state.forks.retain(|fork| fork.sid != session.stream.sid);
         self.unsaved = true;
         let event = if fault.is_some() { "stream-error" } else { "stream-stopped" };
-        self.tell_stream(&session.stream, event, fault);
+        self.notify_stream(&session.stream, event, fault);
     }
 
     pub(super) fn take_stream_report(&mut self, job: JobId, report: Report) {
@@ -69,7 +69,7 @@ impl Program {
         match report {
             Report::Opened => {
                 let stream = session.stream.clone();
-                self.tell_stream(&stream, "stream-started", None);
+                self.notify_stream(&stream, "stream-started", None);
             }
             Report::Message(FromBot::Unreadable(why)) if !session.complained => {
                 session.complained = true;
@@ -126,7 +126,7 @@ impl Program {
         }
     }
 
-    fn tell_stream(&mut self, stream: &Stream, event: &str, fault: Option<&Fault>) {
+    fn notify_stream(&mut self, stream: &Stream, event: &str, fault: Option<&Fault>) {
         let name = if stream.name.is_empty() { &stream.sid } else { &stream.name };
         let mut params = vec![
             ("StreamEvent", event),

@@ -1,4 +1,4 @@
-//! One channel of a recording: packets in any order become sound without a break.
+//! One channel of a recording: turns packets in any order into continuous audio.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -32,7 +32,7 @@ pub(super) struct Channel {
     run: Option<u16>,
     next_number: u32,
     /// The last sound ends here.
-    pub(super) heard_ms: u32,
+    pub(super) received_ms: u32,
     /// Packets came since then that could not be decoded.
     pub(super) is_undecoded: bool,
     pub(super) holes: Vec<Hole>,
@@ -47,7 +47,7 @@ impl Channel {
             decoding: None,
             run: None,
             next_number: 0,
-            heard_ms: from_ms,
+            received_ms: from_ms,
             is_undecoded: false,
             holes: Vec::new(),
         }
@@ -73,12 +73,13 @@ impl Channel {
             };
             self.advance_to(&packet);
             self.next_number = packet.number.wrapping_add(1);
-            self.heard_ms = (packet.at + (bytes.len() / tick_bytes) as u32) / TICKS_PER_MS;
+            self.received_ms = (packet.at + (bytes.len() / tick_bytes) as u32) / TICKS_PER_MS;
             sound.resize(ticks as usize * tick_bytes, encoding.silence());
             sound.extend_from_slice(&bytes);
         }
         // A hole is marked with its first silence, because this node may die before the last.
-        if let Some(next) = self.waiting.values().next().filter(|_| self.heard_ms < ms.end).cloned()
+        if let Some(next) =
+            self.waiting.values().next().filter(|_| self.received_ms < ms.end).cloned()
         {
             self.advance_to(&next);
         }
@@ -97,8 +98,8 @@ impl Channel {
         } else {
             (packet.number != self.next_number).then_some(Cause::Lost)
         };
-        let ms = self.heard_ms..packet.at / TICKS_PER_MS;
-        self.heard_ms = ms.end;
+        let ms = self.received_ms..packet.at / TICKS_PER_MS;
+        self.received_ms = ms.end;
         self.holes.extend(cause.map(|cause| Hole { ms, cause }));
         self.run = Some(packet.run);
         self.next_number = packet.number;

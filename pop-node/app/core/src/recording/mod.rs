@@ -3,7 +3,7 @@
 //! Invariant: the pieces of a recording follow each other without a break. Time without packets is
 //! silence, so a recording is as long as its call whatever was lost.
 //!
-//! This module deliberately leaves out sealing and storing (the shell's), and merging (`proto::recording`).
+//! Deliberately left out: sealing and storing (the shell's), and merging (`proto::recording`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -29,8 +29,8 @@ use recorder::Recorder;
 const RECORDERS_MAX: usize = 2_000;
 /// The interval between two pieces of a recording.
 const PIECE: Duration = Duration::from_secs(1);
-/// All recordings are looked at so often.
-const ROUND: Duration = Duration::from_millis(50);
+/// All recordings are polled this often.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The last packets may come after the word that ends their tap.
 const LINGER: Duration = Duration::from_millis(100);
 /// Another POP may take this long to go on with a call.
@@ -141,7 +141,7 @@ impl Recorders {
             return Err("too_many_recordings");
         }
         self.streams.insert(stream, id);
-        self.round.get_or_insert(now + ROUND);
+        self.round.get_or_insert(now + POLL_INTERVAL);
         Ok(())
     }
 
@@ -173,7 +173,7 @@ impl Recorders {
         }
     }
 
-    /// The stream of a tap has ended without that word.
+    /// The stream of a tap has ended without that message.
     pub fn lose(&mut self, stream: StreamId) {
         if let Some(running) = self.find_fed(stream) {
             running.stage = Stage::Lost;
@@ -201,7 +201,7 @@ impl Recorders {
             }
         }
         self.finish(&ended);
-        self.round = (!self.running.is_empty()).then(|| now + ROUND);
+        self.round = (!self.running.is_empty()).then(|| now + POLL_INTERVAL);
     }
 
     /// The node stops: all that it has heard comes out.

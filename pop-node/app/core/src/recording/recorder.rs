@@ -12,7 +12,7 @@ use proto::time::{Duration, Instant};
 use super::channel::{Channel, Hole, TICKS_PER_MS};
 use super::{Piece, Subject};
 
-/// A packet may come so long after a later one: the POP lets each track be a second off.
+/// A packet may come this long after a later one: the POP lets each track be a second off.
 const DISORDER_MS: u32 = 1_500;
 /// While no packet comes, silence is written so far behind the clock. Packets that wait for a busy
 /// node still find their place then.
@@ -61,7 +61,7 @@ impl Recorder {
     }
 
     /// Sets the clock by a time that the POP names, unless that cannot be right.
-    fn believe(&mut self, ms: u32, now: Instant) -> bool {
+    fn sync_clock(&mut self, ms: u32, now: Instant) -> bool {
         let is_believed = ms <= (self.age_ms(now) + LEAP_MS_MAX).min(LENGTH_MS_MAX);
         if is_believed && ms > self.newest_ms {
             self.age = Age { was: Duration::from_millis(ms.into()), then: now };
@@ -71,7 +71,7 @@ impl Recorder {
     }
 
     pub(super) fn handle_state(&mut self, paused: bool, age_ms: u32, now: Instant) {
-        self.believe(age_ms, now);
+        self.sync_clock(age_ms, now);
         if paused {
             self.paused_ms.get_or_insert(age_ms);
         } else {
@@ -101,7 +101,7 @@ impl Recorder {
     pub(super) fn handle_packet(&mut self, packet: Tapped, now: Instant) {
         let end_ms =
             packet.at / TICKS_PER_MS + packet.codec.packet_ms(&packet.payload).unwrap_or(0);
-        if self.believe(end_ms, now)
+        if self.sync_clock(end_ms, now)
             && let Some(channel) = self.channels.iter_mut().find(|c| c.track == packet.track)
         {
             self.encoding.get_or_insert(match packet.codec {
@@ -130,10 +130,11 @@ impl Recorder {
         self.end_pause(self.newest_ms.max(self.written_ms));
         let mut piece = self.take_all();
         let length_ms = self.written_ms;
-        let is_quiet = self.channels.iter().all(|channel| channel.heard_ms + EDGE_MS < length_ms);
+        let is_quiet =
+            self.channels.iter().all(|channel| channel.received_ms + EDGE_MS < length_ms);
         for channel in self.channels.iter_mut().filter(|c| is_quiet || c.is_undecoded) {
             let cause = if channel.is_undecoded { Cause::Codec } else { Cause::Unheard };
-            channel.holes.push(Hole { ms: channel.heard_ms..length_ms, cause });
+            channel.holes.push(Hole { ms: channel.received_ms..length_ms, cause });
         }
         piece.marks.extend(self.take_marks());
         piece.marks.extend(is_over.then_some(Mark::End { length_ms }));

@@ -77,7 +77,7 @@ impl VoiceDetector {
     /// Anything shorter is a click.
     const SPEECH_FRAMES_MIN: u32 = 4;
 
-    pub(crate) fn hear(&mut self, frame: &Frame) {
+    pub(crate) fn process_audio(&mut self, frame: &Frame) {
         let level = frame.iter().map(|s| u32::from(s.unsigned_abs())).sum::<u32>() / FRAME as u32;
         self.noise = level.min(self.noise + 2);
         let loud = level > (3 * self.noise).clamp(Self::THRESHOLD_MIN, Self::THRESHOLD_MAX);

@@ -1,4 +1,4 @@
-//! From packets as they come to frames without a hole.
+//! Turns packets, in arrival order, into a continuous sequence of frames.
 //!
 //! There is no jitter buffer: a bot must hear at once, and has no clock to keep. What was lost or
 //! never sent becomes silence, so that the number of frames is the media time.
@@ -9,7 +9,7 @@ use proto::time::Instant;
 
 use super::{FRAME, Frame, RATE};
 
-/// A packet may be so many samples late before silence is made up.
+/// A packet may be this many samples late before silence is made up.
 const LATE_SAMPLES_MAX: usize = RATE / 10;
 /// Timestamps that differ from the clock by more are of another source.
 const JUMP: usize = RATE / 2;

@@ -19,29 +19,31 @@ use proto::call::{CallMessage, StreamAck, StreamHello};
 use proto::overlay::PathId;
 use quinn::{Connection, RecvStream, SendStream, VarInt, WriteError};
 pub(super) use resume::Resumable;
-use resume::{Greeted, Key, Resumed};
+use resume::{HelloOutcome, Key, Resumed};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
 pub use wire::MESSAGE_BYTES_MAX;
 use wire::{
-    Malformed, NoHello, Step, is_path, next_message, read_failed, read_hello, write, write_failed,
+    Malformed, NoHello, StreamOutcome, is_path, next_message, read_failed, read_hello, write,
+    write_failed,
 };
 
 use super::registry::{Connections, Instance};
 use super::{Context, Event};
 use crate::drops::Reason;
 
-/// So many messages may wait for the peer's flow control. A call sends about five in its life, and two a
-/// minute or more of how its leg is; a stream to or from a guardian has 256 at once.
+/// Up to this many messages may wait for the peer's flow control. A call sends about five in its
+/// life, and two a minute or more of how its leg is; a stream to or from a guardian has 256 at
+/// once.
 const OUTBOX_MAX: usize = 512;
-/// So many messages may be unconfirmed by the peer: as long as paths fail, all are kept.
+/// Up to this many messages may be unconfirmed by the peer: as long as paths fail, all are kept.
 const UNACKED_MAX: usize = 1_024;
 /// The peer must grant a stream, say hello, or take what was sent before the end, within this.
-const TIMEOUT: Duration = Duration::from_secs(3);
-/// So long a call stream waits for another path.
-const RESUME: Duration = Duration::from_secs(10);
-/// It waits so long while there is no path at all.
-const ALONE: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a call stream waits for another path.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(10);
+/// It waits this long while there is no path at all.
+const NO_PATH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The code of resets and stops; the reason is in the messages.
 const ABANDONED: VarInt = VarInt::from_u32(1);
 /// The code of resets and stops of a QUIC stream whose call stream resumes elsewhere.
@@ -66,7 +68,7 @@ pub(super) fn open(context: Arc<Context>, stream: CallStream) -> Outbox {
     let (outbox, messages) = mpsc::channel(OUTBOX_MAX);
     tokio::spawn(async move {
         let connections = context.registry.watch(&stream.peer);
-        let end = Talk::new(context, stream, messages, connections).initiate().await;
+        let end = StreamTask::new(context, stream, messages, connections).initiate().await;
         end.close().await;
     });
     Outbox(outbox)
@@ -76,7 +78,7 @@ pub(super) fn open(context: Arc<Context>, stream: CallStream) -> Outbox {
 /// that goes on.
 pub(super) async fn accept(context: Arc<Context>, stream: CallStream, mut pair: Pair) {
     let mut buffer = BytesMut::new();
-    let greeting = timeout(TIMEOUT, read_hello(&mut pair.1, &mut buffer)).await;
+    let greeting = timeout(PEER_TIMEOUT, read_hello(&mut pair.1, &mut buffer)).await;
     let session = |hello: &StreamHello| {
         Instance::try_from(hello.session.as_slice()).map_err(|_| NoHello::Other)
     };
@@ -97,19 +99,20 @@ pub(super) async fn accept(context: Arc<Context>, stream: CallStream, mut pair: 
     let key = Key { peer: stream.peer.clone(), session, number: hello.number };
     let greeted = context.resumable().greet(&key, Resumed { pair, rest: buffer, hello });
     match greeted {
-        Greeted::GoesOn => {}
-        Greeted::Late(mut pair) => give_up(&mut pair, MOVED),
-        Greeted::Unknown(mut pair) => abandon(&mut pair),
-        Greeted::New(begun, mut resumptions) => {
+        HelloOutcome::GoesOn => {}
+        HelloOutcome::Late(mut pair) => give_up(&mut pair, MOVED),
+        HelloOutcome::Unknown(mut pair) => abandon(&mut pair),
+        HelloOutcome::New(begun, mut resumptions) => {
             let (outbox, messages) = mpsc::channel(OUTBOX_MAX);
             let accepted = Event::Accepted { stream: stream.clone(), outbox: Outbox(outbox) };
             if context.events.send(accepted).await.is_err() {
                 return;
             }
             let connections = context.registry.watch(&stream.peer);
-            let mut talk = Talk::new(context.clone(), stream, messages, connections);
-            talk.number = key.number;
-            let end = talk.answer(&mut resumptions, *begun).await;
+            let mut exchange_messages =
+                StreamTask::new(context.clone(), stream, messages, connections);
+            exchange_messages.number = key.number;
+            let end = exchange_messages.answer(&mut resumptions, *begun).await;
             // This comes before the QUIC stream ends: the peer may use its number no more.
             context.resumable().end(&key);
             while let Ok(mut late) = resumptions.try_recv() {
@@ -131,14 +134,14 @@ fn give_up((send, receive): &mut Pair, code: VarInt) {
 }
 
 /// How the call stream ended, so that it can be closed gracefully.
-struct Over(Option<Pair>, bool);
+struct StreamEnd(Option<Pair>, bool);
 
-impl Over {
+impl StreamEnd {
     async fn close(self) {
         let Some((mut send, mut receive)) = self.0 else { return };
         if self.1 && send.finish().is_ok() {
             // This waits until the peer has everything, or is gone.
-            let _ = timeout(TIMEOUT, send.stopped()).await;
+            let _ = timeout(PEER_TIMEOUT, send.stopped()).await;
         } else {
             let _ = send.reset(ABANDONED);
         }
@@ -147,7 +150,7 @@ impl Over {
     }
 }
 
-struct Talk {
+struct StreamTask {
     context: Arc<Context>,
     stream: CallStream,
     number: u64,
@@ -165,7 +168,7 @@ struct Talk {
     attempt: u32,
 }
 
-impl Talk {
+impl StreamTask {
     fn new(
         context: Arc<Context>,
         stream: CallStream,
@@ -188,33 +191,37 @@ impl Talk {
         }
     }
 
-    async fn initiate(mut self) -> Over {
+    async fn initiate(mut self) -> StreamEnd {
         let mut first = true;
-        let mut deadline = Instant::now() + TIMEOUT;
+        let mut deadline = Instant::now() + PEER_TIMEOUT;
         loop {
             let Some((path, mut pair, buffer)) = self.connect(first, deadline).await else {
                 return self.failed(None).await;
             };
             if first {
-                self.tell(StreamEvent::Opened).await;
+                self.send_event(StreamEvent::Opened).await;
             }
             first = false;
-            match self.talk(&mut pair, buffer, Some(path), None).await {
-                Step::Lost => give_up(&mut pair, MOVED),
-                Step::Handed(_) => {}
-                Step::Ours => match self.finished(&mut pair.0, Some(path), None).await {
-                    Finish::Done => return Over(Some(pair), true),
+            match self.exchange_messages(&mut pair, buffer, Some(path), None).await {
+                StreamOutcome::Lost => give_up(&mut pair, MOVED),
+                StreamOutcome::Handed(_) => {}
+                StreamOutcome::Ours => match self.finished(&mut pair.0, Some(path), None).await {
+                    Finish::Done => return StreamEnd(Some(pair), true),
                     Finish::Again | Finish::Handed(_) => give_up(&mut pair, MOVED),
                 },
-                Step::Peers => return self.closed(pair).await,
-                Step::Broken => return self.failed(Some(pair)).await,
+                StreamOutcome::Peers => return self.closed(pair).await,
+                StreamOutcome::Broken => return self.failed(Some(pair)).await,
             }
-            deadline = Instant::now() + RESUME;
+            deadline = Instant::now() + RESUME_TIMEOUT;
         }
     }
 
-    async fn answer(mut self, resumptions: &mut mpsc::Receiver<Resumed>, begun: Resumed) -> Over {
-        self.tell(StreamEvent::Opened).await;
+    async fn answer(
+        mut self,
+        resumptions: &mut mpsc::Receiver<Resumed>,
+        begun: Resumed,
+    ) -> StreamEnd {
+        self.send_event(StreamEvent::Opened).await;
         let mut next = Some(begun);
         loop {
             let resumed = match next.take() {
@@ -228,7 +235,7 @@ impl Talk {
             let fits = self.forget_acked(hello.received);
             if !fits
                 || self.greet(&mut pair.0).await.is_err()
-                || self.again(&mut pair.0).await.is_err()
+                || self.retransmit(&mut pair.0).await.is_err()
             {
                 abandon(&mut pair);
                 if fits {
@@ -236,15 +243,15 @@ impl Talk {
                 }
                 return self.failed(None).await;
             }
-            match self.talk(&mut pair, rest, None, Some(&mut *resumptions)).await {
-                Step::Lost => give_up(&mut pair, MOVED),
-                Step::Handed(resumed) => {
+            match self.exchange_messages(&mut pair, rest, None, Some(&mut *resumptions)).await {
+                StreamOutcome::Lost => give_up(&mut pair, MOVED),
+                StreamOutcome::Handed(resumed) => {
                     give_up(&mut pair, MOVED);
                     next = Some(*resumed);
                 }
-                Step::Ours => {
+                StreamOutcome::Ours => {
                     match self.finished(&mut pair.0, None, Some(&mut *resumptions)).await {
-                        Finish::Done => return Over(Some(pair), true),
+                        Finish::Done => return StreamEnd(Some(pair), true),
                         Finish::Again => give_up(&mut pair, MOVED),
                         Finish::Handed(resumed) => {
                             give_up(&mut pair, MOVED);
@@ -252,14 +259,14 @@ impl Talk {
                         }
                     }
                 }
-                Step::Peers => return self.closed(pair).await,
-                Step::Broken => return self.failed(Some(pair)).await,
+                StreamOutcome::Peers => return self.closed(pair).await,
+                StreamOutcome::Broken => return self.failed(Some(pair)).await,
             }
         }
     }
 
     async fn wait_for(&mut self, resumptions: &mut mpsc::Receiver<Resumed>) -> Option<Resumed> {
-        let deadline = Instant::now() + RESUME;
+        let deadline = Instant::now() + RESUME_TIMEOUT;
         let mut alone = None;
         loop {
             if self.is_gone() {
@@ -279,9 +286,9 @@ impl Talk {
         let now = Instant::now();
         if self.connections.borrow().preferred().is_some() {
             *alone = None;
-            now + RESUME
+            now + RESUME_TIMEOUT
         } else {
-            *alone.get_or_insert(now) + ALONE
+            *alone.get_or_insert(now) + NO_PATH_TIMEOUT
         }
     }
 
@@ -305,7 +312,7 @@ impl Talk {
                 return None;
             }
             if let Some((path, connection)) = found
-                && let Ok(reached) = timeout(TIMEOUT, self.reach(first, connection)).await
+                && let Ok(reached) = timeout(PEER_TIMEOUT, self.reach(first, connection)).await
             {
                 match reached {
                     Ok((pair, buffer)) => return Some((path, pair, buffer)),
@@ -340,7 +347,7 @@ impl Talk {
         }
         match read_hello(receive, &mut buffer).await {
             Ok(hello) if self.forget_acked(hello.received) => {
-                self.again(send).await.map_err(|_| true)?;
+                self.retransmit(send).await.map_err(|_| true)?;
                 attempt.succeed().map(|pair| (pair, buffer))
             }
             // Another attempt was before this one, or is under way.
@@ -363,7 +370,7 @@ impl Talk {
     }
 
     /// Sends what the peer does not have.
-    async fn again(&self, send: &mut SendStream) -> Result<(), WriteError> {
+    async fn retransmit(&self, send: &mut SendStream) -> Result<(), WriteError> {
         for message in &self.unacked {
             write(send, message).await?;
         }
@@ -383,20 +390,20 @@ impl Talk {
 
     /// Talks until one side is through or the QUIC stream is of no use. Reading a chunk is cancel-safe;
     /// writing is never cancelled.
-    async fn talk(
+    async fn exchange_messages(
         &mut self,
         (send, receive): &mut Pair,
         mut buffer: BytesMut,
         path: Option<PathId>,
         mut resumptions: Option<&mut mpsc::Receiver<Resumed>>,
-    ) -> Step {
+    ) -> StreamOutcome {
         // This takes what came with the hello.
         if let Err(step) = self.take_messages(&mut buffer, send).await {
             return step;
         }
         loop {
             if self.ending {
-                return Step::Ours;
+                return StreamOutcome::Ours;
             }
             tokio::select! {
                 message = self.messages.recv() => {
@@ -406,7 +413,7 @@ impl Talk {
                     };
                     if self.unacked.len() >= UNACKED_MAX {
                         self.context.drops.count(Reason::CallStreamFull);
-                        return Step::Broken;
+                        return StreamOutcome::Broken;
                     }
                     self.unacked.push_back(message.clone());
                     if let Err(error) = write(send, &message).await {
@@ -420,20 +427,20 @@ impl Talk {
                             return step;
                         }
                     }
-                    Ok(None) if buffer.is_empty() => return Step::Peers,
-                    Ok(None) => return Step::Broken,
+                    Ok(None) if buffer.is_empty() => return StreamOutcome::Peers,
+                    Ok(None) => return StreamOutcome::Broken,
                     Err(error) => return read_failed(&error),
                 },
                 changed = self.connections.changed(), if path.is_some() => {
                     let preferred = self.connections.borrow().preferred().map(|(path, _)| path);
                     if changed.is_err() || self.is_gone() {
-                        return Step::Broken;
+                        return StreamOutcome::Broken;
                     }
                     if preferred.is_some() && preferred != path {
-                        return Step::Lost;
+                        return StreamOutcome::Lost;
                     }
                 }
-                Some(resumed) = next(&mut resumptions) => return Step::Handed(Box::new(resumed)),
+                Some(resumed) = next(&mut resumptions) => return StreamOutcome::Handed(Box::new(resumed)),
             }
         }
     }
@@ -443,7 +450,7 @@ impl Talk {
         &mut self,
         buffer: &mut BytesMut,
         send: &mut SendStream,
-    ) -> Result<(), Step> {
+    ) -> Result<(), StreamOutcome> {
         let before = self.received;
         loop {
             match next_message(buffer) {
@@ -460,13 +467,13 @@ impl Talk {
                 }
                 Ok(Some(message)) => {
                     self.received = self.received.wrapping_add(1);
-                    self.tell(StreamEvent::Message(message)).await;
+                    self.send_event(StreamEvent::Message(message)).await;
                 }
                 Ok(None) if self.received == before => return Ok(()),
                 Ok(None) => {
                     let ack = StreamAck { received: self.received };
                     let ack = CallMessage { kind: Some(Kind::Ack(ack)) };
-                    // A peer that finished reads no more: its last words count.
+                    // A peer that finished reads no more: its final messages count.
                     let _ = write(send, &ack).await;
                     return Ok(());
                 }
@@ -475,12 +482,12 @@ impl Talk {
         }
     }
 
-    fn malformed(&self) -> Step {
+    fn malformed(&self) -> StreamOutcome {
         self.context.drops.count(Reason::CallStreamMalformed);
-        Step::Broken
+        StreamOutcome::Broken
     }
 
-    /// Runs after our last words: they may have to be said again on another path.
+    /// Runs after our final messages, which may have to be sent again on another path.
     async fn finished(
         &mut self,
         send: &mut SendStream,
@@ -489,19 +496,19 @@ impl Talk {
     ) -> Finish {
         // This fails only if the peer stopped it.
         let _ = send.finish();
-        let said = self.unacked.is_empty();
-        let again = |needed: bool| if needed { Finish::Again } else { Finish::Done };
+        let is_acked = self.unacked.is_empty();
+        let retry_if = |needed: bool| if needed { Finish::Again } else { Finish::Done };
         let stopped = send.stopped();
         tokio::pin!(stopped);
-        let deadline = Instant::now() + RESUME;
+        let deadline = Instant::now() + RESUME_TIMEOUT;
         loop {
             tokio::select! {
                 stopped = &mut stopped => return match stopped {
                     Err(quinn::StoppedError::ConnectionLost(error)) => {
-                        again(!said && is_path(&error))
+                        retry_if(!is_acked && is_path(&error))
                     }
                     // The peer goes on elsewhere: there it hears the rest.
-                    Ok(Some(MOVED)) => again(!said),
+                    Ok(Some(MOVED)) => retry_if(!is_acked),
                     Ok(_) | Err(_) => Finish::Done,
                 },
                 Some(resumed) = next(&mut resumptions) => return Finish::Handed(Box::new(resumed)),
@@ -511,7 +518,7 @@ impl Talk {
                         return Finish::Done;
                     }
                     if preferred.is_some() && preferred != path {
-                        return again(!said);
+                        return retry_if(!is_acked);
                     }
                 }
                 () = tokio::time::sleep_until(deadline) => return Finish::Done,
@@ -519,17 +526,17 @@ impl Talk {
         }
     }
 
-    async fn failed(self, pair: Option<Pair>) -> Over {
-        self.tell(StreamEvent::Failed).await;
-        Over(pair, false)
+    async fn failed(self, pair: Option<Pair>) -> StreamEnd {
+        self.send_event(StreamEvent::Failed).await;
+        StreamEnd(pair, false)
     }
 
-    async fn closed(self, pair: Pair) -> Over {
-        self.tell(StreamEvent::Closed).await;
-        Over(Some(pair), true)
+    async fn closed(self, pair: Pair) -> StreamEnd {
+        self.send_event(StreamEvent::Closed).await;
+        StreamEnd(Some(pair), true)
     }
 
-    async fn tell(&self, event: StreamEvent) {
+    async fn send_event(&self, event: StreamEvent) {
         // Nobody listens any more: the process is ending.
         let _ = self.context.events.send(Event::Call { stream: self.stream.clone(), event }).await;
     }

@@ -1,4 +1,4 @@
-//! Call streams of peers that may go on with another QUIC stream.
+//! Call streams opened by peers that may resume on another QUIC stream.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -12,10 +12,10 @@ use tokio::time::Instant;
 use super::{MOVED, Pair, give_up};
 use crate::link::registry::Instance;
 
-/// So many attempts may wait for the task of a call stream.
+/// Up to this many attempts may wait for the task of a call stream.
 const ATTEMPTS_MAX: usize = 4;
 /// A hello on its way for longer than this belongs to no connection that lives.
-const REMEMBERED: Duration = Duration::from_secs(15);
+const RETENTION: Duration = Duration::from_secs(15);
 
 /// A call stream is known by its peer, that peer's process, and its number.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -31,7 +31,7 @@ pub(super) struct Resumed {
     pub(super) hello: StreamHello,
 }
 
-pub(super) enum Greeted {
+pub(super) enum HelloOutcome {
     /// A call stream begins.
     New(Box<Resumed>, mpsc::Receiver<Resumed>),
     /// One goes on: its task has the QUIC stream.
@@ -57,28 +57,28 @@ pub(in crate::link) struct Resumable {
 
 impl Resumable {
     /// A QUIC stream said hello.
-    pub(super) fn greet(&mut self, key: &Key, resumed: Resumed) -> Greeted {
+    pub(super) fn greet(&mut self, key: &Key, resumed: Resumed) -> HelloOutcome {
         self.forget();
         let attempt = resumed.hello.attempt;
         let Some(slot) = self.slots.get_mut(key) else {
             if resumed.hello.acked > 0 || resumed.hello.received > 0 {
-                return Greeted::Unknown(resumed.pair);
+                return HelloOutcome::Unknown(resumed.pair);
             }
             let (task, resumptions) = mpsc::channel(ATTEMPTS_MAX);
             self.slots.insert(key.clone(), Slot { attempt, task: Some(task) });
-            return Greeted::New(Box::new(resumed), resumptions);
+            return HelloOutcome::New(Box::new(resumed), resumptions);
         };
-        let Some(task) = &slot.task else { return Greeted::Unknown(resumed.pair) };
+        let Some(task) = &slot.task else { return HelloOutcome::Unknown(resumed.pair) };
         if attempt <= slot.attempt {
-            return Greeted::Late(resumed.pair);
+            return HelloOutcome::Late(resumed.pair);
         }
         match task.try_send(resumed) {
             Ok(()) => {
                 slot.attempt = attempt;
-                Greeted::GoesOn
+                HelloOutcome::GoesOn
             }
-            Err(mpsc::error::TrySendError::Full(resumed)) => Greeted::Late(resumed.pair),
-            Err(mpsc::error::TrySendError::Closed(resumed)) => Greeted::Unknown(resumed.pair),
+            Err(mpsc::error::TrySendError::Full(resumed)) => HelloOutcome::Late(resumed.pair),
+            Err(mpsc::error::TrySendError::Closed(resumed)) => HelloOutcome::Unknown(resumed.pair),
         }
     }
 
@@ -93,7 +93,7 @@ impl Resumable {
     fn forget(&mut self) {
         let now = Instant::now();
         while let Some((at, key)) = self.ended.front()
-            && now.duration_since(*at) > REMEMBERED
+            && now.duration_since(*at) > RETENTION
         {
             self.slots.remove(key);
             self.ended.pop_front();

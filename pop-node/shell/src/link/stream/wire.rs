@@ -14,7 +14,7 @@ use crate::link::peer;
 pub const MESSAGE_BYTES_MAX: u32 = 64 << 10;
 
 /// How a QUIC stream of a call stream ended.
-pub(super) enum Step {
+pub(super) enum StreamOutcome {
     /// We dropped the outbox: everything was sent.
     Ours,
     /// The peer finished.
@@ -43,19 +43,19 @@ pub(super) fn is_path(error: &ConnectionError) -> bool {
     }
 }
 
-pub(super) fn write_failed(error: &WriteError) -> Step {
+pub(super) fn write_failed(error: &WriteError) -> StreamOutcome {
     match error {
-        WriteError::ConnectionLost(error) if is_path(error) => Step::Lost,
-        WriteError::Stopped(MOVED) => Step::Lost,
-        _ => Step::Broken,
+        WriteError::ConnectionLost(error) if is_path(error) => StreamOutcome::Lost,
+        WriteError::Stopped(MOVED) => StreamOutcome::Lost,
+        _ => StreamOutcome::Broken,
     }
 }
 
-pub(super) fn read_failed(error: &ReadError) -> Step {
+pub(super) fn read_failed(error: &ReadError) -> StreamOutcome {
     match error {
-        ReadError::ConnectionLost(error) if is_path(error) => Step::Lost,
-        ReadError::Reset(MOVED) => Step::Lost,
-        _ => Step::Broken,
+        ReadError::ConnectionLost(error) if is_path(error) => StreamOutcome::Lost,
+        ReadError::Reset(MOVED) => StreamOutcome::Lost,
+        _ => StreamOutcome::Broken,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Placing a call: what is asked for, whether the tenant may, and by which ways.
+//! Placing a call: parses the request, checks the tenant's permissions, and selects routes.
 
 use pop_core::route::trunk_candidates;
 use proto::call::ConnectTarget;
@@ -11,8 +11,8 @@ use proto::time::{Duration, Instant};
 use super::form::{Form, invalid};
 use crate::document::Target;
 use crate::node::half::{Half, Placing};
-use crate::node::kept::{Kept, Placed};
-use crate::node::words::{Reply, Request};
+use crate::node::saved::{PlacementParams, SavedCall};
+use crate::node::types::{Reply, Request};
 use crate::node::{Node, rights};
 
 const PARAMETERS: &[&str] = &[
@@ -50,9 +50,11 @@ impl Node {
         let from = from.map_err(|why| invalid(&format!("From: {why}")))?;
         let target = rights::check_target(view, &app.tenant, &read_target(form.require("To")?));
         let target = target.map_err(|why| invalid(&format!("To: {why}")))?;
-        let ways = self.find_ways(&target, request.fresh, now).filter(|ways| !ways.is_empty());
-        let ways =
-            ways.ok_or_else(|| invalid("To: no trunk leads there; see meshctl routes explain"))?;
+        let candidates = self
+            .find_candidates(&target, request.fresh, now)
+            .filter(|candidates| !candidates.is_empty());
+        let candidates = candidates
+            .ok_or_else(|| invalid("To: no trunk leads there; see meshctl routes explain"))?;
         if self.is_full() {
             self.shared.count_refusal("overload");
             return Err(Reply::error(
@@ -64,16 +66,21 @@ impl Node {
         let events =
             events.flat_map(|(_, value)| value.split_whitespace()).take(8).map(str::to_owned);
         let created_unix_ms = self.shared.unix_ms(now);
-        let kept =
-            Kept { from, to: target.to, created_unix_ms, placed: Some(placed), ..Kept::default() };
-        let mut half = Half::new(request.fresh, app, kept, &mut self.shared);
-        half.place(Placing::new(ways, now + ring, events.collect()), &mut self.shared, now);
+        let saved = SavedCall {
+            from,
+            to: target.to,
+            created_unix_ms,
+            placed: Some(placed),
+            ..SavedCall::default()
+        };
+        let mut half = Half::new(request.fresh, app, saved, &mut self.shared);
+        half.place(Placing::new(candidates, now + ring, events.collect()), &mut self.shared, now);
         let body = half.record.describe();
         self.add(half, now);
         Ok(Reply { status: 201, body })
     }
 
-    fn find_ways(
+    fn find_candidates(
         &self,
         target: &ConnectTarget,
         call: CallId,
@@ -92,12 +99,12 @@ impl Node {
     }
 }
 
-fn read_placed(form: Form<'_>) -> Result<Placed, Reply> {
+fn read_placed(form: Form<'_>) -> Result<PlacementParams, Reply> {
     form.allow(&[PARAMETERS, Form::DOCUMENT, Form::RECORDING])?;
     form.choose("FallbackMethod", &["POST"])?;
     form.choose("StatusCallbackMethod", &["POST"])?;
     let records = form.choose("Record", &["true", "false"])? == "true";
-    Ok(Placed {
+    Ok(PlacementParams {
         fallback_url: form.read_url("FallbackUrl")?,
         status_url: form.read_url("StatusCallback")?,
         record: records.then(|| form.read_recording()).transpose()?,

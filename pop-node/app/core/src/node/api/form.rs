@@ -1,8 +1,8 @@
 //! The parameters of a request, checked. One that would change the call and is not understood is refused.
 
 use crate::document::Document;
-use crate::node::kept::{Placed, Recording};
-use crate::node::words::Reply;
+use crate::node::saved::{PlacementParams, Recording};
+use crate::node::types::Reply;
 
 /// URLs travel in the owner's capsule.
 const URL_BYTES_MAX: usize = 1_024;
@@ -70,17 +70,17 @@ impl<'a> Form<'a> {
         }
     }
 
-    pub(super) fn read_document(self) -> Result<Placed, Reply> {
+    pub(super) fn read_document(self) -> Result<PlacementParams, Reply> {
         let url = self.read_url("Url")?;
         let xml = self.get("Twiml").to_owned();
         if !xml.is_empty() {
             Document::parse(&xml, None).map_err(|fault| invalid(&format!("Twiml: {fault}")))?;
         }
-        Ok(Placed {
+        Ok(PlacementParams {
             url,
             xml,
             by_get: self.choose("Method", &["GET", "POST"])? == "GET",
-            ..Placed::default()
+            ..PlacementParams::default()
         })
     }
 

@@ -1,39 +1,39 @@
-//! The calls API without HTTP: who asks, for what, and the answer.
+//! The calls API without HTTP: authentication, routing of requests, and replies.
 //!
 //! A token sees the calls of its tenant; any other call does not exist for it. The account in the path
 //! means nothing.
 
 mod create;
+mod fan_out;
 mod form;
-mod survey;
 
 use proto::id::CallId;
 use proto::time::Instant;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+pub(super) use self::fan_out::FanOut;
 use self::form::{Form, invalid};
-pub(super) use self::survey::Survey;
 use super::Node;
 use super::half::{Half, source_of};
-use super::kept::Recording;
 use super::record::Record;
+use super::saved::Recording;
 use super::shared::Shared;
-use super::words::{ACCOUNTS, Command, Reply, Request, Wanted};
+use super::types::{ACCOUNTS, Command, RecordingQuery, Reply, Request};
 use crate::program::Input;
 
 /// A request about one call, as forwarded between nodes.
 #[derive(Debug, Serialize, Deserialize)]
-struct Question {
+struct CallQuery {
     tenant: String,
     call: [u8; 16],
-    about: About,
+    about: QueryTarget,
     /// The parameters of a change. `None` only reads.
     change: Option<Vec<(String, String)>>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-enum About {
+enum QueryTarget {
     Call,
     Recordings,
     Recording(String),
@@ -95,13 +95,14 @@ impl Node {
             ["Recordings", name] if !request.is_post => {
                 let id = name.trim_end_matches(".wav").parse().map_err(|_| no_recording())?;
                 let place = view.domain(&app.domain_id).ok_or_else(no_recording)?.place.clone();
-                let wanted = Wanted { id, tenant, place, as_sound: !path.ends_with(".json") };
+                let wanted =
+                    RecordingQuery { id, tenant, place, as_sound: !path.ends_with(".json") };
                 self.shared.commands.push_back(Command::Fetch { request: number, wanted });
                 return Ok(());
             }
-            ["Calls", sid] => (sid, About::Call),
-            ["Calls", sid, "Recordings"] => (sid, About::Recordings),
-            ["Calls", sid, "Recordings", name] => (sid, About::Recording(name.to_owned())),
+            ["Calls", sid] => (sid, QueryTarget::Call),
+            ["Calls", sid, "Recordings"] => (sid, QueryTarget::Recordings),
+            ["Calls", sid, "Recordings", name] => (sid, QueryTarget::Recording(name.to_owned())),
             _ => {
                 return Err(Reply::error(
                     404,
@@ -111,15 +112,15 @@ impl Node {
         };
         let call = sid.strip_prefix("CA").and_then(CallId::parse).ok_or_else(no_call)?.0;
         let change = request.is_post.then(|| request.params.clone());
-        self.ask_for_request(number, &Question { tenant, call, about, change }, now);
+        self.ask_for_request(number, &CallQuery { tenant, call, about, change }, now);
         Ok(())
     }
 
     /// Answers by what this node has, and carries out a change if the call runs here.
-    fn answer(&mut self, question: &Question, now: Instant) -> Answer {
+    fn answer(&mut self, question: &CallQuery, now: Instant) -> Answer {
         let call = CallId(question.call);
         let half = self.calls.get(&call).and_then(|key| self.halves.get(key));
-        let record = half.map(|half| &half.record).or_else(|| self.past.get(call));
+        let record = half.map(|half| &half.record).or_else(|| self.ended_calls.get(call));
         let Some(record) = record.filter(|record| record.tenant == question.tenant) else {
             return Answer { reply: no_call(), is_final: false };
         };
@@ -129,7 +130,7 @@ impl Node {
         let running = half.filter(|_| !record.status.is_over()).map(|half| half.key);
         // A POP that gave this node up before the answer may have found another one.
         let is_final =
-            running.is_some() || record.answered_unix_ms.is_some() || record.kept.placed.is_some();
+            running.is_some() || record.answered_unix_ms.is_some() || record.saved.placed.is_some();
         let about = &question.about;
         let reply = match (question.change.as_deref().map(Form), running) {
             (None, _) => read(record, about),
@@ -150,16 +151,16 @@ impl Node {
 
 fn find_recording<'a>(record: &'a Record, name: &str) -> Result<&'a Recording, Reply> {
     let is_it = |one: &&Recording| one.sid == name || (name == "Twilio.CURRENT" && !one.is_stopped);
-    record.kept.recordings.iter().rfind(is_it).ok_or_else(no_recording)
+    record.saved.recordings.iter().rfind(is_it).ok_or_else(no_recording)
 }
 
-fn read(record: &Record, about: &About) -> Result<Reply, Reply> {
+fn read(record: &Record, about: &QueryTarget) -> Result<Reply, Reply> {
     let body = match about {
-        About::Call => record.describe(),
-        About::Recording(name) => record.describe_recording(find_recording(record, name)?),
-        About::Recordings => {
+        QueryTarget::Call => record.describe(),
+        QueryTarget::Recording(name) => record.describe_recording(find_recording(record, name)?),
+        QueryTarget::Recordings => {
             let all: Vec<Value> =
-                record.kept.recordings.iter().map(|one| record.describe_recording(one)).collect();
+                record.saved.recordings.iter().map(|one| record.describe_recording(one)).collect();
             json!({ "recordings": all, "next_page_uri": null })
         }
     };
@@ -168,13 +169,13 @@ fn read(record: &Record, about: &About) -> Result<Reply, Reply> {
 
 fn write(
     half: &mut Half,
-    about: &About,
+    about: &QueryTarget,
     form: Form<'_>,
     shared: &mut Shared,
     now: Instant,
 ) -> Result<Reply, Reply> {
     match about {
-        About::Call => {
+        QueryTarget::Call => {
             form.allow(&[Form::DOCUMENT, &["Status"]])?;
             match (
                 form.choose("Status", &["completed", "canceled"])?,
@@ -190,13 +191,18 @@ fn write(
             }
             read(&half.record, about)
         }
-        About::Recordings if !half.is_answered() => Err(invalid("the call is not answered yet")),
-        About::Recordings => {
+        QueryTarget::Recordings if !half.is_answered() => {
+            Err(invalid("the call is not answered yet"))
+        }
+        QueryTarget::Recordings => {
             form.allow(&[Form::RECORDING])?;
             let id = half.record_for_api(form.read_recording()?, shared, now).map_err(invalid)?;
-            Ok(Reply { status: 201, ..read(&half.record, &About::Recording(id.to_string()))? })
+            Ok(Reply {
+                status: 201,
+                ..read(&half.record, &QueryTarget::Recording(id.to_string()))?
+            })
         }
-        About::Recording(name) => {
+        QueryTarget::Recording(name) => {
             form.allow(&[&["Status", "PauseBehavior"]])?;
             form.require("Status")?;
             let recording = find_recording(&half.record, name)?;
@@ -206,7 +212,7 @@ fn write(
                 _ if recording.is_stopped => return Err(invalid("the recording was stopped")),
                 status => half.pause_recording(id.number(), status == "paused", now),
             }
-            read(&half.record, &About::Recording(id.to_string()))
+            read(&half.record, &QueryTarget::Recording(id.to_string()))
         }
     }
 }

@@ -25,16 +25,19 @@ impl Half {
         if !self.is_answered() {
             self.ring_at = None;
             let media = Some(self.leg.describe());
-            self.tell(Kind::Progress(CallProgress { status: 180, media, invited: None }), shared);
+            self.send_to_owner(
+                Kind::Progress(CallProgress { status: 180, media, invited: None }),
+                shared,
+            );
         }
     }
 
     fn check_dial(&self, dial: &Dial, view: &View) -> Result<CallConnect, String> {
         let tenant = &self.record.tenant;
-        let kept = &self.record.kept;
-        let from = match dial.caller_id.as_ref().filter(|shown| **shown != kept.from) {
+        let saved = &self.record.saved;
+        let from = match dial.caller_id.as_ref().filter(|shown| **shown != saved.from) {
             Some(shown) => rights::check_caller(view, tenant, shown)?,
-            None if kept.placed.is_some() => kept.from.clone(),
+            None if saved.placed.is_some() => saved.from.clone(),
             None => String::new(),
         };
         let targets = dial.targets.iter().map(|target| rights::check_target(view, tenant, target));

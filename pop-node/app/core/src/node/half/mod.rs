@@ -1,7 +1,7 @@
 //! An application half: one program, its media, and the stream to its owner.
 //!
-//! Whatever happens to it is followed by [`Half::settle`], which carries out what the program asks for and
-//! then tells the owner all changes in one word.
+//! Every event is followed by [`Half::settle`], which carries out what the program asks for and
+//! then sends all changes to the owner in one message.
 
 mod dial;
 mod owner;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use pop_core::pop::CallStream;
 use prost::Message as _;
 use proto::call::call_message::Kind;
-use proto::call::program_message::Kind as Word;
+use proto::call::program_message::Kind as ProgramKind;
 use proto::call::{
     CallAnswer, CallBye, CallCancel, CallInfo, CallOutcome, CallProgram, CallProgress, CallReject,
 };
@@ -22,11 +22,11 @@ use proto::id::{CallId, LegId};
 use proto::time::{Duration, Instant};
 
 pub(super) use self::placing::Placing;
-use super::kept::{Kept, Placed};
 use super::leg::Leg;
 use super::record::{Record, Status, account};
+use super::saved::{PlacementParams, SavedCall};
 use super::shared::Shared;
-use super::words::{Command, PROGRAM_ENDED, PROGRAM_FAILED, PROGRAM_STARTED};
+use super::types::{Command, PROGRAM_ENDED, PROGRAM_FAILED, PROGRAM_STARTED};
 use crate::job::{Fault, Job, JobId, Method};
 use crate::program::{Context, Effect, Input, Program, Source};
 
@@ -57,7 +57,7 @@ pub(crate) struct Half {
 }
 
 impl Half {
-    pub(super) fn new(call: CallId, app: App, kept: Kept, shared: &mut Shared) -> Self {
+    pub(super) fn new(call: CallId, app: App, saved: SavedCall, shared: &mut Shared) -> Self {
         let key = shared.new_number();
         let record = Record {
             call,
@@ -66,7 +66,7 @@ impl Half {
             status: Status::Ringing,
             answered_unix_ms: None,
             ended_unix_ms: None,
-            kept: Kept { writer: shared.config.media.seed, ..kept },
+            saved: SavedCall { writer: shared.config.media.seed, ..saved },
         };
         Self {
             key,
@@ -97,23 +97,23 @@ impl Half {
 
     /// Begins the program, or goes on where the kept state stands.
     fn run(&mut self, shared: &mut Shared, now: Instant) {
-        let kept = &self.record.kept;
-        let placed = kept.placed.clone().unwrap_or_default();
+        let saved = &self.record.saved;
+        let placed = saved.placed.clone().unwrap_or_default();
         let or = |given: &str, usual: &str| if given.is_empty() { usual } else { given }.to_owned();
         let context = Context {
             call: self.record.call,
             account: account(&self.app.tenant),
-            from: kept.from.clone(),
-            to: kept.to.clone(),
-            outbound: kept.placed.is_some(),
+            from: saved.from.clone(),
+            to: saved.to.clone(),
+            outbound: saved.placed.is_some(),
             answered: self.is_answered(),
             fallback_url: or(&placed.fallback_url, &self.app.fallback_url),
             status_url: or(&placed.status_url, &self.app.status_url),
             sensitive: self.app.sensitive,
             unix_ms: shared.unix_ms(now),
         };
-        if !kept.program.is_empty() {
-            self.program = Some(Program::resume(context, &kept.program, now));
+        if !saved.program.is_empty() {
+            self.program = Some(Program::resume(context, &saved.program, now));
             return self.mute_streams(now);
         }
         let source = source_of(&placed).unwrap_or_else(|| match &self.app.menu {
@@ -140,7 +140,7 @@ impl Half {
             None => self.leg.skip(1),
         }
         if self.ring_at.take_if(|at| *at <= now).is_some() && !self.is_answered() {
-            self.tell(
+            self.send_to_owner(
                 Kind::Progress(CallProgress { status: 180, ..CallProgress::default() }),
                 shared,
             );
@@ -154,20 +154,20 @@ impl Half {
         }
         let is_heard = self.is_answered() || self.orders.connect.is_some();
         if let Some(owner) = self.owner.as_ref().filter(|_| self.is_changed && is_heard) {
-            shared.say(owner, Word::Program(self.write_orders()));
+            shared.send_program_message(owner, ProgramKind::Program(self.write_orders()));
             self.is_changed = false;
         }
     }
 
     fn write_orders(&self) -> CallProgram {
-        CallProgram { state: self.record.kept.encode_to_vec(), ..self.orders.clone() }
+        CallProgram { state: self.record.saved.encode_to_vec(), ..self.orders.clone() }
     }
 
     fn carry_out(&mut self, effect: Effect, shared: &mut Shared, now: Instant) {
         match effect {
             Effect::Save { state, verb } => {
-                self.record.kept.program = state;
-                if let Some(placed) = &mut self.record.kept.placed {
+                self.record.saved.program = state;
+                if let Some(placed) = &mut self.record.saved.placed {
                     // The state has the document now.
                     (placed.url, placed.xml) = Default::default();
                 }
@@ -184,7 +184,7 @@ impl Half {
             Effect::SendDigit(digit) => {
                 // The owner passes it on in the way that its trunk takes keys.
                 let body = format!("Signal={digit}\r\nDuration=100\r\n").into_bytes();
-                self.tell(
+                self.send_to_owner(
                     Kind::Info(CallInfo { content_type: "application/dtmf-relay".into(), body }),
                     shared,
                 );
@@ -200,7 +200,7 @@ impl Half {
             }
             Effect::StopRecording { number } => self.stop_recording(number, shared, now),
             Effect::PauseRecordings(is_secret) => {
-                self.record.kept.is_secret = is_secret;
+                self.record.saved.is_secret = is_secret;
                 self.apply_pauses();
             }
             Effect::Job(id, job) => self.hand_over(id, job, shared),
@@ -225,9 +225,9 @@ impl Half {
 
     fn note_fault(&mut self, fault: Fault, shared: &mut Shared) {
         *shared.counters.faults.entry(fault.reason).or_default() += 1;
-        self.record.kept.faults += 1;
-        self.record.kept.last_fault = fault.to_string();
-        self.announce(PROGRAM_FAILED, &format!("failed-{}", self.record.kept.faults), shared);
+        self.record.saved.faults += 1;
+        self.record.saved.last_fault = fault.to_string();
+        self.announce(PROGRAM_FAILED, &format!("failed-{}", self.record.saved.faults), shared);
         shared.commands.push_back(Command::Fault {
             call: self.record.call,
             app: self.record.app.clone(),
@@ -240,7 +240,7 @@ impl Half {
         shared.commands.push_back(Command::Event { kind, id, data: self.record.describe() });
     }
 
-    fn tell(&self, kind: Kind, shared: &mut Shared) {
+    fn send_to_owner(&self, kind: Kind, shared: &mut Shared) {
         if let Some(owner) = &self.owner {
             shared.send(owner, kind);
         }
@@ -248,7 +248,7 @@ impl Half {
 
     fn answer(&mut self, shared: &mut Shared, now: Instant) {
         self.note_answer(shared.unix_ms(now));
-        self.tell(Kind::Answer(CallAnswer { media: Some(self.leg.describe()) }), shared);
+        self.send_to_owner(Kind::Answer(CallAnswer { media: Some(self.leg.describe()) }), shared);
     }
 
     fn note_answer(&mut self, unix_ms: u64) {
@@ -267,7 +267,7 @@ impl Half {
             let reject = CallReject { status, reason: "program".into(), ..CallReject::default() };
             (Kind::Reject(reject), Status::of_refusal(status))
         };
-        self.tell(word, shared);
+        self.send_to_owner(word, shared);
         self.end(end, shared, now);
     }
 
@@ -297,7 +297,7 @@ impl Half {
 }
 
 /// Returns the first document that the calls API named, if it did.
-pub(super) fn source_of(placed: &Placed) -> Option<Source> {
+pub(super) fn source_of(placed: &PlacementParams) -> Option<Source> {
     let method = if placed.by_get { Method::Get } else { Method::Post };
     let url = (!placed.url.is_empty()).then(|| Source::Url { url: placed.url.clone(), method });
     url.or_else(|| (!placed.xml.is_empty()).then(|| Source::Xml(placed.xml.clone())))

@@ -1,18 +1,18 @@
-//! What the owner of a program says, and what follows when it is lost.
+//! Handles messages from the POP that owns a program, and the loss of that POP.
 
 use pop_core::call::read_key;
 use pop_core::pop::CallStream;
 use pop_media::media::Lane;
 use pop_media::rtp::telephone_event::Key;
 use proto::call::call_message::Kind;
-use proto::call::program_message::Kind as Word;
+use proto::call::program_message::Kind as ProgramKind;
 use proto::call::{
     CallProgram, CallProgress, CallSetup, Media, MediaUpdateAnswer, MediaUpdateReject,
 };
 use proto::time::Instant;
 
 use super::Half;
-use crate::node::leg::Way;
+use crate::node::leg::DtmfSource;
 use crate::node::record::Status;
 use crate::node::shared::{Shared, User};
 use crate::program::Input;
@@ -31,19 +31,22 @@ impl Half {
         shared.streams.insert(stream.clone(), User::Half(self.key));
         self.owner = Some(stream);
         self.join(&setup.media.unwrap_or_default(), shared, now);
-        self.tell(Kind::Progress(CallProgress { status: 100, ..CallProgress::default() }), shared);
-        let told = *setup.program.unwrap_or_default();
-        if let Some(ago_ms) = told.answered_ms {
+        self.send_to_owner(
+            Kind::Progress(CallProgress { status: 100, ..CallProgress::default() }),
+            shared,
+        );
+        let call_program = *setup.program.unwrap_or_default();
+        if let Some(ago_ms) = call_program.answered_ms {
             shared.counters.resumed += 1;
             self.note_answer(shared.unix_ms(now).saturating_sub(ago_ms));
             self.answer(shared, now);
         }
-        self.outcome = told.outcome;
+        self.outcome = call_program.outcome;
         if self.program.is_some() {
             self.suspend(now);
-            return self.go_on(now);
+            return self.resume_program(now);
         }
-        self.orders = CallProgram { state: Vec::new(), ..told.kept.unwrap_or_default() };
+        self.orders = CallProgram { state: Vec::new(), ..call_program.kept.unwrap_or_default() };
         // The streams that listened were those of another node.
         self.listen(false, shared);
         self.run(shared, now);
@@ -70,15 +73,15 @@ impl Half {
                         Kind::UpdateReject(MediaUpdateReject { status: 488, reason: String::new() })
                     }
                 };
-                self.tell(answer, shared);
+                self.send_to_owner(answer, shared);
             }
             Kind::Info(info) => {
                 if let Some(key) = read_key(&info.body) {
-                    self.press(key, Way::Info, now);
+                    self.press(key, DtmfSource::Info, now);
                 }
             }
             Kind::Program(message) => match message.kind {
-                Some(Word::Outcome(outcome)) => {
+                Some(ProgramKind::Outcome(outcome)) => {
                     self.outcome = Some(outcome);
                     self.pass_outcome(shared, now);
                 }
@@ -90,13 +93,13 @@ impl Half {
         }
     }
 
-    pub(crate) fn press(&mut self, key: Key, way: Way, now: Instant) {
+    pub(crate) fn press(&mut self, key: Key, way: DtmfSource, now: Instant) {
         if let Some(digit) = self.leg.admit(key, way, now) {
             self.feed(Input::Digit(digit), now);
         }
     }
 
-    /// The stream has ended without a last word.
+    /// The stream has ended without a final message.
     pub(crate) fn lose_owner(&mut self, shared: &mut Shared, now: Instant) {
         self.detach(shared, now);
         if self.is_answered() {
@@ -110,10 +113,10 @@ impl Half {
     }
 
     /// A caller whose POP is out of sight hears nothing, so the program waits.
-    pub(crate) fn look_for_owner(&mut self, shared: &Shared, now: Instant) {
+    pub(crate) fn check_owner(&mut self, shared: &Shared, now: Instant) {
         match self.owner.as_ref().filter(|_| self.is_answered()) {
             Some(owner) if shared.unseen.contains(&owner.peer) => self.suspend(now),
-            Some(_) => self.go_on(now),
+            Some(_) => self.resume_program(now),
             None => {}
         }
     }
@@ -125,7 +128,7 @@ impl Half {
         }
     }
 
-    fn go_on(&mut self, now: Instant) {
+    fn resume_program(&mut self, now: Instant) {
         if self.suspended.take().is_some() {
             self.feed(Input::Rejoined, now);
         }

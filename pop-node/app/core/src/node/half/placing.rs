@@ -1,5 +1,5 @@
-//! A call that the calls API places, until it is answered: the node hunts, and the callee's half becomes
-//! the owner.
+//! A call placed through the calls API, until it is answered: the node tries each route in turn,
+//! and the callee's half becomes the owner.
 
 use std::collections::VecDeque;
 
@@ -14,14 +14,14 @@ use crate::node::record::{Status, account};
 use crate::node::shared::{Shared, User};
 
 /// A POP says within this that it has the call.
-const FIRST_WORD: Duration = Duration::from_secs(4);
+const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 
 #[derive(Debug)]
 pub(crate) struct Placing {
-    ways: VecDeque<(PopId, TrunkId)>,
+    candidates: VecDeque<(PopId, TrunkId)>,
     /// The trunk that is being tried.
     trunk: Option<TrunkId>,
-    first_word_by: Option<Instant>,
+    first_response_by: Option<Instant>,
     answer_by: Instant,
     /// The values of `StatusCallbackEvent`.
     events: Vec<String>,
@@ -30,14 +30,14 @@ pub(crate) struct Placing {
 
 impl Placing {
     pub(crate) fn new(
-        ways: Vec<(PopId, TrunkId)>,
+        candidates: Vec<(PopId, TrunkId)>,
         answer_by: Instant,
         events: Vec<String>,
     ) -> Self {
         Self {
-            ways: ways.into(),
+            candidates: candidates.into(),
             trunk: None,
-            first_word_by: None,
+            first_response_by: None,
             answer_by,
             events,
             callbacks: 0,
@@ -65,32 +65,32 @@ impl Half {
             ..ProgramSetup::default()
         };
         let Some(placing) = &mut self.placing else { return };
-        placing.ways.retain(|(pop, _)| shared.sees(pop));
-        let Some((pop, trunk)) = placing.ways.pop_front() else {
+        placing.candidates.retain(|(pop, _)| shared.is_reachable(pop));
+        let Some((pop, trunk)) = placing.candidates.pop_front() else {
             return self.end(failure, shared, now);
         };
         let setup = CallSetup {
             call_id: self.record.call.0.to_vec(),
             epoch: shared.epoch.0,
             trunk_id: trunk.to_string(),
-            from: self.record.kept.from.clone(),
-            to: self.record.kept.to.clone(),
+            from: self.record.saved.from.clone(),
+            to: self.record.saved.to.clone(),
             max_forwards: 70,
             media: Some(self.leg.describe()),
             lane: self.leg.lane.0.into(),
-            has_alternative: !placing.ways.is_empty(),
+            has_alternative: !placing.candidates.is_empty(),
             program: Some(Box::new(program)),
             ..CallSetup::default()
         };
         placing.trunk = Some(trunk);
-        placing.first_word_by = Some(now + FIRST_WORD);
+        placing.first_response_by = Some(now + FIRST_RESPONSE_TIMEOUT);
         self.owner = Some(shared.open(pop, User::Half(self.key)));
-        self.tell(Kind::Setup(Box::new(setup)), shared);
+        self.send_to_owner(Kind::Setup(Box::new(setup)), shared);
     }
 
     pub(super) fn follow_placing(&mut self, kind: Kind, shared: &mut Shared, now: Instant) {
         let Some(placing) = &mut self.placing else { return };
-        placing.first_word_by = None;
+        placing.first_response_by = None;
         let has_rung = self.record.status == Status::Ringing;
         match kind {
             Kind::Progress(progress) if progress.status >= 180 && !has_rung => {
@@ -99,7 +99,10 @@ impl Half {
             }
             Kind::Answer(answer) => {
                 if !self.join(&answer.media.unwrap_or_default(), shared, now) {
-                    self.tell(Kind::Bye(CallBye { status: 488, ..CallBye::default() }), shared);
+                    self.send_to_owner(
+                        Kind::Bye(CallBye { status: 488, ..CallBye::default() }),
+                        shared,
+                    );
                     return self.end(Status::Failed, shared, now);
                 }
                 self.note_answer(shared.unix_ms(now));
@@ -110,7 +113,7 @@ impl Half {
             Kind::Reject(reject) => {
                 let trunk = placing.trunk.as_ref().and_then(|trunk| shared.view.trunk(trunk));
                 if !is_failure_of_way(&reject, trunk, has_rung) {
-                    placing.ways.clear();
+                    placing.candidates.clear();
                 }
                 self.try_next(Status::of_refusal(reject.status), shared, now);
             }
@@ -123,8 +126,8 @@ impl Half {
         let Some(placing) = &self.placing else { return };
         if placing.answer_by <= now {
             self.hang_up(408, shared, now);
-        } else if placing.first_word_by.is_some_and(|by| by <= now) {
-            self.tell(Kind::Cancel(CallCancel::default()), shared);
+        } else if placing.first_response_by.is_some_and(|by| by <= now) {
+            self.send_to_owner(Kind::Cancel(CallCancel::default()), shared);
             self.try_next(Status::Failed, shared, now);
         }
     }
@@ -133,7 +136,7 @@ impl Half {
     /// the program that tells.
     pub(super) fn report_status(&mut self, event: &str, shared: &mut Shared) {
         let record = &self.record;
-        let (Some(placing), Some(placed)) = (&mut self.placing, &record.kept.placed) else {
+        let (Some(placing), Some(placed)) = (&mut self.placing, &record.saved.placed) else {
             return;
         };
         if !record.status.is_over() && !placing.events.iter().any(|wanted| wanted == event) {
@@ -144,8 +147,8 @@ impl Half {
         let params: [(&str, &str); 7] = [
             ("CallSid", &record.sid()),
             ("AccountSid", &account(&record.tenant)),
-            ("From", &record.kept.from),
-            ("To", &record.kept.to),
+            ("From", &record.saved.from),
+            ("To", &record.saved.to),
             ("Direction", "outbound-api"),
             (
                 "CallStatus",

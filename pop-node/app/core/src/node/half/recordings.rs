@@ -7,10 +7,10 @@ use proto::time::Instant;
 
 use super::Half;
 use crate::job::Reason;
-use crate::node::kept::Recording;
 use crate::node::record::recording_path;
+use crate::node::saved::Recording;
 use crate::node::shared::Shared;
-use crate::node::words::{Awaited, Command};
+use crate::node::types::{Command, PendingRecording};
 use crate::program::Input;
 use crate::recording::Order;
 use crate::sound::{Track, Tracks};
@@ -19,7 +19,7 @@ const RECORDERS: usize = 2;
 /// An owner takes eight taps.
 const RUNNING_MAX: usize = 3;
 /// A call remembers this many recordings; the oldest stopped one makes room.
-const KEPT_MAX: usize = 16;
+const RECORDINGS_MAX: usize = 16;
 /// Those that the calls API begins are numbered from here on, and those of the program from 1.
 const API_NUMBERS: u32 = 0x8000;
 
@@ -40,9 +40,9 @@ impl Half {
     }
 
     fn add_tap(&mut self, node: &PopId, like: CallTap) {
-        self.record.kept.last_tap += 1;
+        self.record.saved.last_tap += 1;
         self.orders.taps.push(CallTap {
-            tap: self.record.kept.last_tap,
+            tap: self.record.saved.last_tap,
             node: node.to_string(),
             ..like
         });
@@ -50,18 +50,18 @@ impl Half {
     }
 
     pub(super) fn apply_pauses(&mut self) {
-        let kept = &self.record.kept;
+        let saved = &self.record.saved;
         for tap in &mut self.orders.taps {
             let id = recording_of(tap);
-            tap.paused =
-                kept.is_secret || kept.recordings.iter().any(|one| one.is_paused && one.id() == id);
+            tap.paused = saved.is_secret
+                || saved.recordings.iter().any(|one| one.is_paused && one.id() == id);
         }
         self.is_changed = true;
     }
 
     fn find_recording(&mut self, number: u32) -> Option<&mut Recording> {
         self.record
-            .kept
+            .saved
             .recordings
             .iter_mut()
             .find(|one| one.id().is_some_and(|id| id.number() == number))
@@ -101,11 +101,12 @@ impl Half {
         shared: &Shared,
         now: Instant,
     ) -> Result<RecordingId, &'static str> {
-        self.start_recording(API_NUMBERS | self.record.kept.last_tap, wish, shared, now)
+        self.start_recording(API_NUMBERS | self.record.saved.last_tap, wish, shared, now)
     }
 
     pub(super) fn record_from_answer(&mut self, shared: &mut Shared, now: Instant) {
-        if let Some(wish) = self.record.kept.placed.as_mut().and_then(|placed| placed.record.take())
+        if let Some(wish) =
+            self.record.saved.placed.as_mut().and_then(|placed| placed.record.take())
             && let Err(why) = self.record_for_api(wish, shared, now)
         {
             self.note_fault(Reason::Recording.because(why), shared);
@@ -126,11 +127,13 @@ impl Half {
         if nodes.is_empty() {
             return Err("no node in the regions of the app's domain can be reached");
         }
-        let all = &mut self.record.kept.recordings;
+        let all = &mut self.record.saved.recordings;
         if all.iter().filter(|one| !one.is_stopped).count() >= RUNNING_MAX {
             return Err("three recordings of this call are running already");
         }
-        if let Some(oldest) = all.iter().position(|one| one.is_stopped && all.len() >= KEPT_MAX) {
+        if let Some(oldest) =
+            all.iter().position(|one| one.is_stopped && all.len() >= RECORDINGS_MAX)
+        {
             all.remove(oldest);
         }
         let id = RecordingId::new(self.record.call, number, shared.unix_ms(now) / 1_000);
@@ -158,7 +161,8 @@ impl Half {
             .as_ref()
             .and_then(|owner| shared.view.pop(&owner.peer))
             .map(|pop| &pop.region);
-        let mut nodes: Vec<_> = shared.view.app_nodes().filter(|(id, _)| shared.sees(id)).collect();
+        let mut nodes: Vec<_> =
+            shared.view.app_nodes().filter(|(id, _)| shared.is_reachable(id)).collect();
         nodes
             .retain(|(_, node)| domain.regions.is_empty() || domain.regions.contains(&node.region));
         let first = usize::from(self.record.call.0[15]) % nodes.len().max(1);
@@ -200,7 +204,7 @@ impl Half {
     /// What a paused recording must not have, no stream gets either.
     pub(super) fn mute_streams(&mut self, now: Instant) {
         let is_paused =
-            self.record.kept.recordings.iter().any(|one| one.is_paused && !one.is_stopped);
+            self.record.saved.recordings.iter().any(|one| one.is_paused && !one.is_stopped);
         self.feed(Input::RecordingsPaused(is_paused), now);
     }
 
@@ -219,7 +223,7 @@ impl Half {
             .domain(&order.domain)
             .map(|domain| domain.place.clone())
             .unwrap_or_default();
-        let awaited = Awaited {
+        let awaited = PendingRecording {
             id: order.id,
             app: self.app.clone(),
             place,
@@ -232,7 +236,7 @@ impl Half {
 
     pub(super) fn stop_recordings(&mut self, shared: &mut Shared, now: Instant) {
         let all: Vec<RecordingId> =
-            self.record.kept.recordings.iter().filter_map(Recording::id).collect();
+            self.record.saved.recordings.iter().filter_map(Recording::id).collect();
         for id in all {
             self.stop_recording(id.number(), shared, now);
         }

@@ -4,7 +4,7 @@ use proto::call::{CallAnswer, CallReject};
 
 use super::*;
 
-const ASKED: usize = 2;
+const QUERIED: usize = 2;
 const PLACE: &str = "From=%2B4930901820&To=%2B493012345678";
 
 impl World {
@@ -18,7 +18,7 @@ impl World {
             fresh: CALL,
         };
         let before = self.done.len();
-        self.nodes[ASKED].handle_request(1, &request, self.now);
+        self.nodes[QUERIED].handle_request(1, &request, self.now);
         self.settle();
         let reply = |(_, done): &(usize, Command)| {
             if let Command::Reply { reply, .. } = done { Some(reply.clone()) } else { None }
@@ -49,7 +49,7 @@ fn any_node_answers_for_a_call_but_only_to_its_tenant() {
     world.ask("acme", "Calls/CA", "Twiml=<Response><Pause length='9'/></Response>");
     assert_eq!(world.kept(&line).verb, "Pause");
     world.ask("acme", "Calls/CA", "Status=completed");
-    assert!(matches!(world.heard(&line).last(), Some(Kind::Bye(_))));
+    assert!(matches!(world.received(&line).last(), Some(Kind::Bye(_))));
     world.wait(100);
     assert_eq!(world.ask("reader", "Calls/CA", "").body["status"], "completed");
     assert_eq!(world.ask("other", "Calls/CA", "").status, 404);
@@ -60,7 +60,7 @@ fn any_node_answers_for_a_call_but_only_to_its_tenant() {
 fn a_call_at_a_node_out_of_sight_is_not_denied() {
     let mut world = World::new();
     world.call(MENU);
-    world.nodes[ASKED].handle_unseen([id("n0")].into(), world.now);
+    world.nodes[QUERIED].handle_unseen([id("n0")].into(), world.now);
     assert_eq!(world.ask("acme", "Calls/CA", "").status, 503);
 }
 
@@ -70,17 +70,17 @@ fn a_placed_call_tries_the_next_pop_and_can_begin_at_any_node() {
     let form = format!("{PLACE}&Twiml=<Response>{MENU}</Response>&StatusCallbackEvent=answered")
         .replace("/keys", "http://app.test/keys");
     assert_eq!(world.ask("acme", "Calls", &form).body["status"], "queued");
-    world.say(
+    world.send_kind(
         &world.last_opened(),
         Kind::Reject(CallReject { status: 503, ..CallReject::default() }),
     );
     let line = world.last_opened();
     assert_eq!(line.stream.peer, id("fra2"));
-    world.say(&line, Kind::Answer(CallAnswer { media: media(&[call::Codec::Pcmu]) }));
+    world.send_kind(&line, Kind::Answer(CallAnswer { media: media(&[call::Codec::Pcmu]) }));
     assert_eq!(world.kept(&line).verb, "Gather");
     assert_eq!(world.posted("/status", "CallStatus"), ["in-progress"]);
 
-    let Kind::Setup(first) = world.heard(&line).remove(0) else { panic!("no setup") };
+    let Kind::Setup(first) = world.received(&line).remove(0) else { panic!("no setup") };
     let line = world.set_up("fra2", 0, setup(first.program.unwrap().kept));
     assert_eq!(world.kept(&line).verb, "Gather");
 }
@@ -91,7 +91,7 @@ fn a_placed_call_that_is_not_taken_ends_with_its_reason() {
         let mut world = World::new();
         world.ask("acme", "Calls", &format!("{PLACE}&Timeout=2"));
         if let Some(status) = refusal {
-            world.say(
+            world.send_kind(
                 &world.last_opened(),
                 Kind::Reject(CallReject { status, ..CallReject::default() }),
             );
@@ -129,7 +129,7 @@ fn a_pause_outlives_the_node_and_a_recorder() {
     assert_eq!(world.ask("acme", "Calls/CA/Recordings", "RecordingTrack=both").status, 201);
     let current = "Calls/CA/Recordings/Twilio.CURRENT";
     assert_eq!(world.ask("acme", current, "Status=paused").body["status"], "paused");
-    let line = world.set_up("fra1", ASKED, setup(Some(world.kept(&line))));
+    let line = world.set_up("fra1", QUERIED, setup(Some(world.kept(&line))));
     let taps = |world: &World| {
         world
             .kept(&line)
@@ -139,7 +139,7 @@ fn a_pause_outlives_the_node_and_a_recorder() {
             .collect::<Vec<_>>()
     };
     assert_eq!(taps(&world), ["n1 true", "n2 true"]);
-    world.nodes[ASKED].handle_unseen([id("n1")].into(), world.now);
+    world.nodes[QUERIED].handle_unseen([id("n1")].into(), world.now);
     world.wait(400);
     assert_eq!(taps(&world), ["n2 true", "n0 true"]);
     world.ask("acme", current, "Status=in-progress");

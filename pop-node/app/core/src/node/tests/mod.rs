@@ -178,7 +178,7 @@ impl World {
         }
     }
 
-    fn say(&mut self, line: &Line, kind: Kind) {
+    fn send_kind(&mut self, line: &Line, kind: Kind) {
         let event = StreamEvent::Message(CallMessage { kind: Some(kind) });
         self.nodes[line.node].handle_stream(line.stream.clone(), event, self.now);
         self.settle();
@@ -191,7 +191,7 @@ impl World {
             initiator: Initiator::Remote,
         };
         let line = Line { node, stream };
-        self.say(&line, Kind::Setup(Box::new(setup)));
+        self.send_kind(&line, Kind::Setup(Box::new(setup)));
         line
     }
 
@@ -210,11 +210,11 @@ impl World {
 
     fn press(&mut self, line: &Line, digit: char) {
         let body = format!("Signal={digit}").into_bytes();
-        self.say(line, Kind::Info(CallInfo { body, ..CallInfo::default() }));
+        self.send_kind(line, Kind::Info(CallInfo { body, ..CallInfo::default() }));
         self.wait(1_000);
     }
 
-    fn heard(&self, line: &Line) -> Vec<Kind> {
+    fn received(&self, line: &Line) -> Vec<Kind> {
         let on_line = |(node, command): &(usize, Command)| match command {
             Command::Send(stream, message) if *node == line.node && *stream == line.stream => {
                 message.kind.clone()
@@ -228,9 +228,9 @@ impl World {
     fn kept(&self, line: &Line) -> CallProgram {
         let orders = |kind| {
             let Kind::Program(message) = kind else { return None };
-            if let Some(Word::Program(orders)) = message.kind { Some(orders) } else { None }
+            if let Some(ProgramKind::Program(orders)) = message.kind { Some(orders) } else { None }
         };
-        self.heard(line).into_iter().rev().find_map(orders).unwrap()
+        self.received(line).into_iter().rev().find_map(orders).unwrap()
     }
 
     fn jobs(&self) -> impl Iterator<Item = &Job> {

@@ -9,13 +9,15 @@ use super::*;
 fn a_call_is_answered_with_g711_and_leaves_nothing_behind() {
     let mut world = World::new();
     let line = world.call(MENU);
-    let Kind::Answer(answer) = &world.heard(&line)[1] else { panic!("{:?}", world.heard(&line)) };
+    let Kind::Answer(answer) = &world.received(&line)[1] else {
+        panic!("{:?}", world.received(&line))
+    };
     assert_eq!(answer.media.as_ref().unwrap().codecs, [i32::from(call::Codec::Pcma)]);
     assert_eq!(world.kept(&line).verb, "Gather");
     let before = world.datagrams_to("fra1");
     world.wait(1_000);
     assert_eq!(world.datagrams_to("fra1") - before, 50);
-    world.say(&line, Kind::Bye(CallBye::default()));
+    world.send_kind(&line, Kind::Bye(CallBye::default()));
     world.wait(100);
     assert_eq!(world.posted("/status", "CallStatus"), ["completed"]);
     assert!(world.is_idle());
@@ -35,7 +37,7 @@ fn setups_that_cannot_be_served_are_refused_with_their_reason() {
         (numbered(3), "overload"),
     ] {
         let line = world.set_up("fra1", 0, setup);
-        let reason = if let Kind::Reject(reject) = world.heard(&line).remove(0) {
+        let reason = if let Kind::Reject(reject) = world.received(&line).remove(0) {
             reject.reason
         } else {
             String::new()
@@ -48,7 +50,12 @@ fn setups_that_cannot_be_served_are_refused_with_their_reason() {
 fn a_key_that_comes_both_ways_counts_once() {
     let mut leg = leg::Leg::new(proto::id::LegId(1), StreamId(1));
     let key = Key { code: 11, duration_ms: 100 };
-    let ways = [(Way::Info, 0), (Way::Event, 100), (Way::Info, 200), (Way::Event, 2_000)];
+    let ways = [
+        (DtmfSource::Info, 0),
+        (DtmfSource::Event, 100),
+        (DtmfSource::Info, 200),
+        (DtmfSource::Event, 2_000),
+    ];
     let digits = ways.map(|(way, ms)| leg.admit(key, way, Instant::from_millis(ms)));
     assert_eq!(digits, [Some('#'), None, Some('#'), Some('#')]);
 }

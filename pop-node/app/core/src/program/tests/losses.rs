@@ -13,7 +13,7 @@ fn another_node_goes_on_at_the_same_prompt_with_the_digits_and_the_key() {
     assert_eq!(call.listen(2), [3000, 3001]);
     assert!(!call.did(Effect::Answer) && call.request("/").is_none());
     call.press("6");
-    assert_eq!(call.told("/a", "Digits"), "456");
+    assert_eq!(call.sent_params("/a", "Digits"), "456");
     assert_eq!(call.moved().request("/a"), call.request("/a"));
     call.reply("<Redirect>/b</Redirect>");
     assert_ne!(call.request("/a").unwrap().key, call.request("/b").unwrap().key);
@@ -22,9 +22,9 @@ fn another_node_goes_on_at_the_same_prompt_with_the_digits_and_the_key() {
 #[test]
 fn keys_typed_while_a_recording_is_paused_are_not_saved() {
     let mut call = Call::with("<Gather action='/a'/>");
-    call.tell(Input::RecordingsPaused(true));
+    call.send_input(Input::RecordingsPaused(true));
     call.press("4111111#");
-    assert_eq!(call.told("/a", "Digits"), "4111111");
+    assert_eq!(call.sent_params("/a", "Digits"), "4111111");
     call.reply("<Pause/>");
     assert!(call.states().iter().all(|state| !String::from_utf8_lossy(state).contains("411")));
 }
@@ -33,18 +33,18 @@ fn keys_typed_while_a_recording_is_paused_are_not_saved() {
 fn time_stands_still_while_the_pop_is_lost() {
     let mut call = Call::with("<Gather><Say>1</Say></Gather>");
     call.listen(60);
-    call.tell(Input::Suspended);
+    call.send_input(Input::Suspended);
     assert!(call.listen(1000).is_empty());
-    call.tell(Input::Rejoined);
+    call.send_input(Input::Rejoined);
     assert_eq!(call.listen(1), [1000]);
 }
 
 #[test]
 fn nobody_is_rung_or_recorded_twice() {
     let mut call = Call::with("<Start><Recording/></Start><Dial record='true'>1</Dial>");
-    call.tell(Input::DialAnswered { attempt: 1 });
+    call.send_input(Input::DialAnswered { attempt: 1 });
     let mut moved = call.moved();
-    moved.tell(Input::DialAnswered { attempt: 1 });
+    moved.send_input(Input::DialAnswered { attempt: 1 });
     assert_eq!(moved.dials(), call.dials());
     let started =
         [1, 2, 3].map(|number| moved.did(Effect::StartRecording { number, tracks: Tracks::Both }));
@@ -54,7 +54,7 @@ fn nobody_is_rung_or_recorded_twice() {
 #[test]
 fn a_state_that_cannot_be_read_plays_the_fallback() {
     let call = Call::of(Program::resume(context(), &[8, 2], Instant::ZERO));
-    assert!(call.told("/fallback", "ErrorMessage").contains("newer node"));
+    assert!(call.sent_params("/fallback", "ErrorMessage").contains("newer node"));
 }
 
 const VERBS: [&str; 11] = [
@@ -82,18 +82,18 @@ proptest! {
             match step {
                 _ if call.program.has_ended() => break,
                 0..3 if call.program.verb() == "Webhook" => call.reply(&verbs),
-                0..3 => call.tell(Input::Update(Source::Xml(format!("<Response>{verbs}</Response>")))),
+                0..3 => call.send_input(Input::Update(Source::Xml(format!("<Response>{verbs}</Response>")))),
                 3 => call.press("1"),
                 4 => drop(call.speak(3000, 52)),
                 5 => call = call.moved(),
-                6 => call.tell(Input::DialAnswered { attempt: call.program.state.attempts }),
-                7 => call.tell(Input::Suspended),
-                8 => call.tell(Input::Rejoined),
-                _ => call.tell(Input::Report(JobId(call.program.outbox.jobs), Report::Failed(Reason::Timeout.because("")))),
+                6 => call.send_input(Input::DialAnswered { attempt: call.program.state.attempts }),
+                7 => call.send_input(Input::Suspended),
+                8 => call.send_input(Input::Rejoined),
+                _ => call.send_input(Input::Report(JobId(call.program.outbox.jobs), Report::Failed(Reason::Timeout.because("")))),
             }
             prop_assert!(call.states().iter().all(|state| state.len() <= STATE_BYTES_MAX));
         }
-        call.tell(Input::Ended);
+        call.send_input(Input::Ended);
         for effect in &call.effects {
             let closing = match effect {
                 Effect::Job(job, Job::Open(_)) => Effect::Job(*job, Job::Close),

@@ -80,13 +80,13 @@ impl Call {
         }
     }
 
-    fn tell(&mut self, input: Input) {
+    fn send_input(&mut self, input: Input) {
         self.program.handle(input, self.now);
         self.drain();
     }
 
     fn press(&mut self, keys: &str) {
-        keys.chars().for_each(|key| self.tell(Input::Digit(key)));
+        keys.chars().for_each(|key| self.send_input(Input::Digit(key)));
     }
 
     /// The caller sends this level for so many frames. Returns the first sample of each frame heard.
@@ -120,7 +120,7 @@ impl Call {
     /// Reports to the latest job of a kind.
     fn report(&mut self, kind: fn(&Job) -> bool, report: Report) {
         let job = self.jobs().find(|(_, job)| kind(job)).unwrap().0;
-        self.tell(Input::Report(job, report));
+        self.send_input(Input::Report(job, report));
     }
 
     fn reply(&mut self, verbs: &str) {
@@ -142,7 +142,7 @@ impl Call {
     }
 
     /// Returns the values of these parameters in the latest request to this path.
-    fn told(&self, path: &str, names: &str) -> String {
+    fn sent_params(&self, path: &str, names: &str) -> String {
         let request = self.request(path).unwrap_or_else(|| panic!("{path} was not asked"));
         names.split(' ').map(|name| param(request, name)).collect::<Vec<_>>().join(" ")
     }

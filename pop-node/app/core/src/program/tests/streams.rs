@@ -40,11 +40,11 @@ impl Call {
 fn start_is_second_and_comes_again_from_another_node() {
     let mut call = Call::with(CONNECT);
     call.socket(Report::Opened);
-    assert_eq!(call.told("/s", "StreamEvent"), "stream-started");
+    assert_eq!(call.sent_params("/s", "StreamEvent"), "stream-started");
     call.listen(2);
     call.press("5");
-    assert_eq!(call.moved().sent("/start/callSid"), [call.told("/", "CallSid")]);
-    call.tell(Input::Ended);
+    assert_eq!(call.moved().sent("/start/callSid"), [call.sent_params("/", "CallSid")]);
+    call.send_input(Input::Ended);
     assert_eq!(call.sent("/event"), ["connected", "start", "media", "media", "dtmf", "stop"]);
     assert_eq!(call.sent("/sequenceNumber"), ["1", "2", "3", "4", "5"]);
     assert_eq!(call.sent("/media/timestamp"), ["0", "20"]);
@@ -70,12 +70,12 @@ fn a_mark_returns_when_heard_and_clear_flushes_only_what_came_before() {
 fn a_bot_keeps_its_socket_and_its_words_while_the_pop_is_lost() {
     let mut call = Call::with(CONNECT);
     call.bot_says(FRAME, "a");
-    call.tell(Input::Suspended);
+    call.send_input(Input::Suspended);
     for _ in 0..100 {
         call.now += TICK;
         call.program.tick(call.now);
     }
-    call.tell(Input::Rejoined);
+    call.send_input(Input::Rejoined);
     assert_eq!(call.sent("/media/chunk").len(), 95, "it hears a pause");
     assert_eq!(call.listen(1), [LOUD]);
 }
@@ -99,8 +99,8 @@ fn a_socket_that_drops_leaves_no_call_deaf() {
         call.socket(Report::Failed(Reason::Stream.because("reset")));
         call.listen(1);
         assert_eq!(call.program.verb(), next);
-        call.tell(Input::Ended);
-        assert_eq!(call.told("/status", "ErrorMessage"), "reset");
+        call.send_input(Input::Ended);
+        assert_eq!(call.sent_params("/status", "ErrorMessage"), "reset");
     }
 }
 
@@ -108,12 +108,12 @@ fn a_socket_that_drops_leaves_no_call_deaf() {
 fn a_started_stream_hears_both_sides_of_a_dial_until_it_is_stopped() {
     let mut call =
         Call::with(&format!("{FORK}<Dial>1</Dial><Stop><Stream name='n'/></Stop><Pause/>")).moved();
-    call.tell(Input::DialAnswered { attempt: 1 });
+    call.send_input(Input::DialAnswered { attempt: 1 });
     assert!(call.did(Effect::Listen(true)));
     call.program.handle_audio(Track::Outbound, 7, &[LOUD; FRAME], call.now);
     call.listen(1);
     assert_eq!(call.sent("/media/track"), ["outbound", "inbound"]);
-    call.tell(Input::DialEnded { attempt: 1, status: DialStatus::Completed, seconds: 1 });
+    call.send_input(Input::DialEnded { attempt: 1, status: DialStatus::Completed, seconds: 1 });
     assert!(call.did(Effect::Listen(false)) && call.sent("/stop/callSid").len() == 1);
     assert!(call.moved().sent("/event").is_empty());
 }
@@ -125,14 +125,14 @@ fn secret_digits_are_in_no_state_or_stream() {
     call.speak(3000, 5);
     call.press("4111111#");
     call.speak(3000, 5);
-    assert_eq!(call.told("/a", "Digits"), "4111111");
+    assert_eq!(call.sent_params("/a", "Digits"), "4111111");
     assert!(
         call.moved().did(Effect::PauseRecordings(true))
             && !call.did(Effect::PauseRecordings(false))
     );
     call.reply("<Pause/>");
     assert!(call.did(Effect::PauseRecordings(false)));
-    call.tell(Input::RecordingsPaused(true));
+    call.send_input(Input::RecordingsPaused(true));
     call.speak(3000, 5);
     assert_eq!(call.sent("/media/payload"), vec![STANDARD.encode([0xff_u8; FRAME]); 30]);
     assert!(call.sent("/dtmf/digit").is_empty());

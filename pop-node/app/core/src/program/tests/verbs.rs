@@ -4,7 +4,7 @@ use super::*;
 fn prompts_play_whole_and_in_order_and_the_end_is_told() {
     let mut call = Call::with("<Say loop='2'>1</Say><Pause/><Play digits='4w#'/><Say>2</Say>");
     assert_eq!(
-        call.told("/", "CallSid From CallStatus"),
+        call.sent_params("/", "CallSid From CallStatus"),
         format!("CA{} +49301 ringing", "ab".repeat(16))
     );
     let heard = call.listen(300);
@@ -15,7 +15,10 @@ fn prompts_play_whole_and_in_order_and_the_end_is_told() {
             && call.did(Effect::SendDigit('#'))
             && call.did(Effect::Hangup)
     );
-    assert_eq!(call.told("/status", "CallStatus CallDuration ErrorReason"), "completed 5 (none)");
+    assert_eq!(
+        call.sent_params("/status", "CallStatus CallDuration ErrorReason"),
+        "completed 5 (none)"
+    );
     assert!(call.program.is_finished());
 }
 
@@ -59,7 +62,7 @@ fn keys_typed_while_the_app_thinks_reach_the_next_gather() {
     let mut call = Call::with("<Gather numDigits='1'/>");
     call.press("1#23");
     call.reply("<Gather numDigits='2' action='/b'/>");
-    assert_eq!(call.told("/b", "Digits"), "23");
+    assert_eq!(call.sent_params("/b", "Digits"), "23");
 }
 
 #[test]
@@ -71,11 +74,13 @@ fn speech_interrupts_the_prompt_and_is_transcribed_with_its_beginning() {
     assert_eq!(call.speak(100, 30)[29], 1031, "a click and noise are no speech");
     assert_eq!(call.speak(3000, 100)[4], 0);
     call.listen(200);
-    let Some((job, Job::Transcribe(said))) = call.jobs().next() else { panic!("no transcription") };
-    assert_eq!(said.sound.iter().filter(|sample| **sample == 3000).count(), 100 * FRAME);
-    assert_eq!((said.sound[0], said.language.as_str()), (100, "de-DE"));
-    call.tell(Input::Report(job, Report::Transcript("Vertrieb".into())));
-    assert_eq!(call.told("/a", "SpeechResult"), "Vertrieb");
+    let Some((job, Job::Transcribe(synthesized))) = call.jobs().next() else {
+        panic!("no transcription")
+    };
+    assert_eq!(synthesized.sound.iter().filter(|sample| **sample == 3000).count(), 100 * FRAME);
+    assert_eq!((synthesized.sound[0], synthesized.language.as_str()), (100, "de-DE"));
+    call.send_input(Input::Report(job, Report::Transcript("Vertrieb".into())));
+    assert_eq!(call.sent_params("/a", "SpeechResult"), "Vertrieb");
 }
 
 #[test]
@@ -92,27 +97,30 @@ fn dial_bridges_records_and_ends_at_its_limit() {
         call.dials(),
         [&Dial { attempt: 1, targets, caller_id: Some("+49309".into()), ring_s: 7, limit_s: 2 }]
     );
-    call.tell(Input::DialAnswered { attempt: 1 });
+    call.send_input(Input::DialAnswered { attempt: 1 });
     assert!(call.did(Effect::StartRecording { number: 1, tracks: Tracks::Both }));
-    call.tell(Input::RecordingStarted { number: 1, sid: "RE1".into(), url: "u".into() });
+    call.send_input(Input::RecordingStarted { number: 1, sid: "RE1".into(), url: "u".into() });
     assert!(call.listen(99).is_empty());
     call.listen(1);
     assert!(
         call.did(Effect::CancelDial { attempt: 1 })
             && call.did(Effect::StopRecording { number: 1 })
     );
-    assert_eq!(call.told("/a", "DialCallStatus DialCallDuration RecordingSid"), "completed 2 RE1");
+    assert_eq!(
+        call.sent_params("/a", "DialCallStatus DialCallDuration RecordingSid"),
+        "completed 2 RE1"
+    );
     call.reply("");
     assert!(!call.did(Effect::Answer) && !call.program.is_finished());
-    call.tell(Input::RecordingStored { number: 1, seconds: 2 });
-    assert_eq!(call.told("/r", "RecordingStatus RecordingUrl"), "completed u");
+    call.send_input(Input::RecordingStored { number: 1, seconds: 2 });
+    assert_eq!(call.sent_params("/r", "RecordingStatus RecordingUrl"), "completed u");
     assert!(call.program.is_finished());
 }
 
 #[test]
 fn a_busy_callee_is_the_answer_of_a_caller_who_was_not_answered() {
     let mut call = Call::with("<Dial answerOnBridge='true'>1</Dial>");
-    call.tell(Input::DialEnded { attempt: 1, status: DialStatus::Busy, seconds: 0 });
+    call.send_input(Input::DialEnded { attempt: 1, status: DialStatus::Busy, seconds: 0 });
     assert!(call.did(Effect::Reject { busy: true }));
 }
 
@@ -121,10 +129,10 @@ fn no_phone_rings_for_a_caller_who_left_or_beyond_its_time() {
     let mut call = Call::with("<Dial timeout='1'>1</Dial><Dial action='/a'>2</Dial>");
     call.listen(300);
     assert!(call.did(Effect::CancelDial { attempt: 1 }));
-    call.tell(Input::DialAnswered { attempt: 1 });
-    call.tell(Input::Ended);
+    call.send_input(Input::DialAnswered { attempt: 1 });
+    call.send_input(Input::Ended);
     assert!(call.did(Effect::CancelDial { attempt: 2 }));
-    assert_eq!(call.told("/a", "DialCallStatus CallStatus"), "canceled completed");
+    assert_eq!(call.sent_params("/a", "DialCallStatus CallStatus"), "canceled completed");
 }
 
 #[test]
@@ -136,36 +144,35 @@ fn a_message_ends_by_key_silence_length_or_hanging_up() {
         (None, 200, "4 "),
     ] {
         let mut call = Call::with("<Record action='/a' sendTo='/m' timeout='2' maxLength='4'/>");
-        call.tell(Input::RecordingFailed { number: 1, why: "no domain".into() });
+        call.send_input(Input::RecordingFailed { number: 1, why: "no domain".into() });
         call.listen(15);
         call.speak(3000, spoken);
-        end.into_iter().for_each(|end| call.tell(end));
+        end.into_iter().for_each(|end| call.send_input(end));
         call.listen(200);
-        assert_eq!(call.told("/a", "RecordingDuration Digits"), expected);
-        let said = vec![3000; spoken as usize * FRAME];
-        assert!(
-            call.jobs()
-                .any(|(_, job)| matches!(job, Job::Deliver(_, sound) if sound.starts_with(&said)))
-        );
+        assert_eq!(call.sent_params("/a", "RecordingDuration Digits"), expected);
+        let synthesized = vec![3000; spoken as usize * FRAME];
+        assert!(call.jobs().any(
+            |(_, job)| matches!(job, Job::Deliver(_, sound) if sound.starts_with(&synthesized))
+        ));
     }
     let mut call = Call::with("<Record action='/a' sendTo='/m'/><Record/>");
     call.listen(270);
     assert!(call.request("/a").is_none() && call.request("/m").is_none(), "nothing was said");
-    call.tell(Input::RecordingFailed { number: 2, why: "no domain".into() });
-    assert_eq!(call.told("/fallback", "ErrorMessage"), "no domain");
+    call.send_input(Input::RecordingFailed { number: 2, why: "no domain".into() });
+    assert_eq!(call.sent_params("/fallback", "ErrorMessage"), "no domain");
 }
 
 #[test]
 fn the_fallback_is_told_why_and_an_apology_follows_if_it_fails_too() {
     let mut call = Call::with("<Dial callerId='+1'>2</Dial>");
-    call.tell(Input::DialForbidden { attempt: 1, why: "not yours".into() });
+    call.send_input(Input::DialForbidden { attempt: 1, why: "not yours".into() });
     assert_eq!(
-        call.told("/fallback", "ErrorReason ErrorMessage ErrorUrl"),
+        call.sent_params("/fallback", "ErrorReason ErrorMessage ErrorUrl"),
         "forbidden <Dial>: not yours http://app/"
     );
     call.reply("<Oops");
     assert_eq!(call.listen(60)[0], 20_000);
-    assert_eq!(call.told("/status", "ErrorReason"), "forbidden");
+    assert_eq!(call.sent_params("/status", "ErrorReason"), "forbidden");
 }
 
 #[test]
@@ -174,7 +181,7 @@ fn no_verb_waits_for_ever_when_everything_stalls() {
     call.speaks = false;
     call.listen(1510);
     assert!(call.did(Effect::Answer));
-    assert_eq!(call.told("/fallback", "ErrorReason"), "timeout");
+    assert_eq!(call.sent_params("/fallback", "ErrorReason"), "timeout");
     call.reply("<Say>1</Say>");
     call.listen(3100);
     assert!(call.did(Effect::Hangup) && call.program.is_finished());
@@ -195,10 +202,10 @@ fn a_silent_loop_is_broken_and_one_with_music_is_not() {
 #[test]
 fn an_update_wins_over_a_late_reply_and_over_a_dial() {
     let mut call = Call::ring(context());
-    call.tell(Input::Update(Source::Xml("<Response><Dial>1</Dial></Response>".into())));
+    call.send_input(Input::Update(Source::Xml("<Response><Dial>1</Dial></Response>".into())));
     call.reply("<Hangup/>");
-    call.tell(Input::DialAnswered { attempt: 1 });
-    call.tell(Input::Update(Source::Xml("<Response><Say>3</Say></Response>".into())));
+    call.send_input(Input::DialAnswered { attempt: 1 });
+    call.send_input(Input::Update(Source::Xml("<Response><Say>3</Say></Response>".into())));
     assert!(call.did(Effect::CancelDial { attempt: 1 }));
     assert_eq!(call.listen(1), [3000]);
 }

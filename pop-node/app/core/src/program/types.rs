@@ -1,4 +1,4 @@
-//! What a program is told, and what it asks of the node that runs it.
+//! The inputs of a program, and the effects that it requests from its node.
 
 use bytes::Bytes;
 use proto::id::CallId;
@@ -106,7 +106,7 @@ pub enum Effect {
     /// Sends a key to the caller. The program leaves 200 ms for each.
     SendDigit(char),
     /// A resumed or rejoined program repeats it with the same attempt. The owner then rings nobody
-    /// anew and tells how that attempt stands.
+    /// again and tells how that attempt stands.
     Dial(Dial),
     /// Ends the ringing or the talk of this attempt, and brings the caller back.
     CancelDial {
@@ -141,7 +141,7 @@ pub struct Dial {
     /// `None` stands for the caller's own number.
     pub caller_id: Option<String>,
     pub ring_s: u32,
-    /// The program ends the talk after so long, by [`Effect::CancelDial`].
+    /// The program ends the talk after this long, by [`Effect::CancelDial`].
     pub limit_s: u32,
 }
 

@@ -1,7 +1,7 @@
 //! The task around [`pop_media::overlay::Paths`]: probes in and out, routes to the media threads.
 //!
-//! It compares with the [`registry`](super::registry) whenever something happened and is never told what, so the order in
-//! which other tasks report does not matter.
+//! On every notification it reconciles with the [`registry`](super::registry) instead of applying a
+//! delta, so the order in which other tasks report does not matter.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -23,23 +23,23 @@ use crate::clock::Clock;
 use crate::drops::{Drops, Reason};
 use crate::media;
 
-/// So many inputs may wait: 40 ms of 200 peers at full rate.
+/// Up to this many inputs may wait: 40 ms of 200 peers at full rate.
 pub(super) const INPUTS_MAX: usize = 4_096;
-/// So many inputs are taken before timers get their turn.
+/// Up to this many inputs are taken before timers get their turn.
 const INPUTS_PER_TURN: usize = 256;
-/// What media threads counted is looked at so often.
-const COUNTS: Duration = Duration::from_millis(100);
-/// So often the keeper looks which POPs are out of sight.
-const UNSEEN: Duration = Duration::from_millis(50);
+/// What media threads counted is polled this often.
+const COUNTS_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the task checks which POPs are unreachable.
+const REACHABILITY_INTERVAL: Duration = Duration::from_millis(50);
 /// Nobody hears so small a change of a round trip.
-const TELL_MIN: Duration = Duration::from_millis(1);
+const RTT_CHANGE_MIN: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
 pub(super) enum Input {
     /// The connections with a POP are not what they were: the registry has them.
     Changed(PopId),
     /// The other POPs of the view.
-    Known(Vec<PopId>),
+    Pops(Vec<PopId>),
     /// A probe for us, and the POP at the other end of the connection.
     Probe(PopId, Bytes),
     /// Each hint is about the way from an upstream of ours to an address.
@@ -50,7 +50,7 @@ pub(super) enum Input {
 }
 
 #[derive(Clone)]
-pub(super) struct Known {
+pub(super) struct PathWatches {
     /// The remote addresses of overlay paths.
     pub(super) remotes: watch::Receiver<BTreeSet<IpAddr>>,
     /// A path led to these POPs and none does now.
@@ -58,7 +58,7 @@ pub(super) struct Known {
     pub(super) heard: watch::Receiver<Heard>,
 }
 
-pub(super) struct Keeper {
+pub(super) struct PathTask {
     paths: Paths,
     own: PopTag,
     registry: Arc<Registry>,
@@ -73,7 +73,7 @@ pub(super) struct Keeper {
     connected: BTreeMap<PopId, (Instance, BTreeMap<PathId, usize>)>,
     own_id: PopId,
     /// Our upstream and the peer's address, for each direct path.
-    ways: BTreeMap<(PopId, PathId), (u8, IpAddr)>,
+    endpoints: BTreeMap<(PopId, PathId), (u8, IpAddr)>,
     hints: BTreeMap<(u8, IpAddr), Hint>,
     remotes: watch::Sender<BTreeSet<IpAddr>>,
     unseen: watch::Sender<BTreeSet<PopId>>,
@@ -88,12 +88,12 @@ pub(super) struct Keeper {
     /// The media threads have yet to get the keys of these peers.
     rekeyed: BTreeSet<PopId>,
     /// The round-trip times last sent to the media threads.
-    told: BTreeMap<PopId, Duration>,
+    published_rtt: BTreeMap<PopId, Duration>,
     /// A pending response of the media threads.
     counts: Option<oneshot::Receiver<Vec<PathCounts>>>,
 }
 
-impl Keeper {
+impl PathTask {
     pub(super) fn new(
         config: PathsConfig,
         registry: Arc<Registry>,
@@ -101,13 +101,13 @@ impl Keeper {
         clock: Clock,
         drops: Drops,
         inputs: mpsc::Receiver<Input>,
-    ) -> (Self, Known) {
+    ) -> (Self, PathWatches) {
         let (remotes, addresses) = watch::channel(BTreeSet::new());
         let (unseen, out_of_sight) = watch::channel(BTreeSet::new());
-        let keeper = Self {
+        let path_task = Self {
             own: PopTag::of(&config.own),
             own_id: config.own.clone(),
-            ways: BTreeMap::new(),
+            endpoints: BTreeMap::new(),
             hints: BTreeMap::new(),
             remotes,
             unseen,
@@ -127,15 +127,15 @@ impl Keeper {
             held: BTreeMap::new(),
             keys: BTreeMap::new(),
             rekeyed: BTreeSet::new(),
-            told: BTreeMap::new(),
+            published_rtt: BTreeMap::new(),
             counts: None,
         };
-        let heard = keeper.heard.subscribe();
-        (keeper, Known { remotes: addresses, unseen: out_of_sight, heard })
+        let heard = path_task.heard.subscribe();
+        (path_task, PathWatches { remotes: addresses, unseen: out_of_sight, heard })
     }
 
     pub(super) async fn run(mut self) {
-        let mut look = tokio::time::interval(COUNTS);
+        let mut look = tokio::time::interval(COUNTS_INTERVAL);
         look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             let wake = self.paths.poll_timeout().map(|at| self.clock.deadline(at));
@@ -160,9 +160,9 @@ impl Keeper {
             if self.paths.poll_timeout().is_some_and(|at| at <= now) {
                 self.paths.handle_timeout(now);
             }
-            if now - self.looked >= UNSEEN {
+            if now - self.looked >= REACHABILITY_INTERVAL {
                 self.looked = now;
-                self.look_around(now);
+                self.sync_connections(now);
             }
             if now - self.listened >= sickness::INTERVAL {
                 self.listened = now;
@@ -172,7 +172,7 @@ impl Keeper {
         }
     }
 
-    fn look_around(&self, now: Instant) {
+    fn sync_connections(&self, now: Instant) {
         let unseen: BTreeSet<PopId> = self.paths.unseen(now).cloned().collect();
         self.unseen.send_if_modified(|known| {
             let changed = *known != unseen;
@@ -188,7 +188,7 @@ impl Keeper {
         let now = self.clock.now();
         match input {
             Input::Changed(peer) => self.compare(&peer, now),
-            Input::Known(known) => self.know(known, now),
+            Input::Pops(known) => self.set_pops(known, now),
             Input::Probe(peer, bytes) => {
                 if !self.probe(&peer, &bytes) {
                     self.drops.count(Reason::ProbeUnknown);
@@ -234,7 +234,7 @@ impl Keeper {
         }
     }
 
-    fn know(&mut self, known: Vec<PopId>, now: Instant) {
+    fn set_pops(&mut self, known: Vec<PopId>, now: Instant) {
         let before = std::mem::replace(&mut self.known, known);
         for peer in before.iter().filter(|peer| !self.known.contains(peer)) {
             tracing::info!(%peer, "no longer of this mesh: its paths are forgotten");
@@ -243,9 +243,9 @@ impl Keeper {
             self.connected.remove(peer);
             self.held.remove(peer);
             self.paths.forget(peer, now);
-            self.ways.retain(|(other, _), _| other != peer);
+            self.endpoints.retain(|(other, _), _| other != peer);
         }
-        self.tell_remotes();
+        self.publish_remotes();
         // One that is back may have been connected all the time.
         let back = self.known.iter().filter(|peer| !before.contains(peer)).cloned();
         for peer in back.collect::<Vec<_>>() {
@@ -260,16 +260,17 @@ impl Keeper {
             return;
         };
         let ours = if self.own_id < peer { lower } else { higher };
-        let way = (ours, connection.remote_address().ip().to_canonical());
+        let endpoint = (ours, connection.remote_address().ip().to_canonical());
         // An empty hint is told, too: what was held against another address is no matter of this one.
-        let hint = self.hints.get(&way).cloned().unwrap_or_default();
+        let hint = self.hints.get(&endpoint).cloned().unwrap_or_default();
         self.paths.handle_hint(&peer, path, hint, self.clock.now());
-        self.ways.insert((peer, path), way);
-        self.tell_remotes();
+        self.endpoints.insert((peer, path), endpoint);
+        self.publish_remotes();
     }
 
-    fn tell_remotes(&self) {
-        let addresses: BTreeSet<IpAddr> = self.ways.values().map(|(_, address)| *address).collect();
+    fn publish_remotes(&self) {
+        let addresses: BTreeSet<IpAddr> =
+            self.endpoints.values().map(|(_, address)| *address).collect();
         self.remotes.send_if_modified(|known| {
             let changed = *known != addresses;
             *known = addresses;
@@ -277,16 +278,16 @@ impl Keeper {
         });
     }
 
-    fn hint(&mut self, way: (u8, IpAddr), hint: Hint) {
+    fn hint(&mut self, endpoint: (u8, IpAddr), hint: Hint) {
         let now = self.clock.now();
-        for ((peer, path), _) in self.ways.iter().filter(|(_, at)| **at == way) {
+        for ((peer, path), _) in self.endpoints.iter().filter(|(_, at)| **at == endpoint) {
             tracing::debug!(%peer, path = path.0, risk = hint.risk, drain = ?hint.drain, "BGP");
             self.paths.handle_hint(peer, *path, hint.clone(), now);
         }
         if hint == Hint::default() {
-            self.hints.remove(&way);
+            self.hints.remove(&endpoint);
         } else {
-            self.hints.insert(way, hint);
+            self.hints.insert(endpoint, hint);
         }
     }
 
@@ -316,18 +317,20 @@ impl Keeper {
         for PathCounts { peer, sent, received } in counts {
             self.paths.handle_media(&peer, sent, received.into_iter(), now);
         }
-        self.tell_round_trips();
+        self.publish_round_trips();
     }
 
     /// Tells the media threads, for their ratings, only what changed by more than a tenth.
-    fn tell_round_trips(&mut self) {
+    fn publish_round_trips(&mut self) {
         for (peer, now) in self.paths.round_trips() {
-            let told = self.told.get(peer);
-            let same = told.is_some_and(|told| told.abs_diff(now) <= *told / 10 + TELL_MIN);
+            let published_rtt = self.published_rtt.get(peer);
+            let same = published_rtt.is_some_and(|published_rtt| {
+                published_rtt.abs_diff(now) <= *published_rtt / 10 + RTT_CHANGE_MIN
+            });
             let order = media::Order::RoundTrip(peer.clone(), now);
             // If they are busy, they are told next time.
             if !same && self.media.order(order).is_ok() {
-                self.told.insert(peer.clone(), now);
+                self.published_rtt.insert(peer.clone(), now);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The thread that carries the events of one queue to their destination, and never gives up.
+//! The thread that delivers the events of one queue to their destination, retrying indefinitely.
 
 use std::io;
 use std::sync::Arc;
@@ -18,21 +18,21 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 /// It has a runtime of its own, because it waits for the disk, and ends with the process.
 pub(super) fn start(queue: Arc<Queue>) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let courier = Courier { queue, sink: None, delivered: 0, failures: 0 };
-    courier.show(false);
+    let worker = DeliveryWorker { queue, sink: None, delivered: 0, failures: 0 };
+    worker.show(false);
     let thread = std::thread::Builder::new().name("outbox".into());
-    thread.spawn(move || runtime.block_on(courier.run())).map(drop)
+    thread.spawn(move || runtime.block_on(worker.run())).map(drop)
 }
 
-struct Courier {
+struct DeliveryWorker {
     queue: Arc<Queue>,
-    /// The sink is opened anew after a failure.
+    /// The sink is opened again after a failure.
     sink: Option<Sink>,
     delivered: u64,
     failures: u64,
 }
 
-impl Courier {
+impl DeliveryWorker {
     async fn run(mut self) {
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX, std::process::id().into());
         loop {
@@ -52,7 +52,7 @@ impl Courier {
                 Err(_) if self.delivered == before => tokio::time::sleep(backoff.delay()).await,
                 Ok(Some(pause)) => {
                     backoff.reset();
-                    let _ = tokio::time::timeout(pause, self.queue.hurry.notified()).await;
+                    let _ = tokio::time::timeout(pause, self.queue.wake_worker.notified()).await;
                 }
                 _ => backoff.reset(),
             }

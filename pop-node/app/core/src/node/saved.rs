@@ -1,11 +1,11 @@
-//! `CallProgram.state`: what the owner keeps for whichever node goes on. Nodes of other versions read it, so
-//! a tag never gets another meaning.
+//! `CallProgram.state`: the state that the owning POP stores so that any node can resume the
+//! program. Nodes of other versions read it, so a tag never changes its meaning.
 
 use bytes::Bytes;
 use proto::recording::RecordingId;
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Kept {
+pub(super) struct SavedCall {
     /// The interpreter's own state. It is empty until the program has begun.
     #[prost(bytes = "bytes", tag = "1")]
     pub(super) program: Bytes,
@@ -19,7 +19,7 @@ pub(super) struct Kept {
     #[prost(uint64, tag = "5")]
     pub(super) created_unix_ms: u64,
     #[prost(message, optional, tag = "6")]
-    pub(super) placed: Option<Placed>,
+    pub(super) placed: Option<PlacementParams>,
     #[prost(message, repeated, tag = "7")]
     pub(super) recordings: Vec<Recording>,
     /// The number of the latest tap.
@@ -36,7 +36,7 @@ pub(super) struct Kept {
 
 /// The parameters with which the calls API placed the call. An empty URL means the app's own.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Placed {
+pub(super) struct PlacementParams {
     #[prost(string, tag = "1")]
     pub(super) url: String,
     #[prost(bool, tag = "2")]

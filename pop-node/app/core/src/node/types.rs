@@ -1,4 +1,4 @@
-//! What goes into and comes out of a [`Node`](super::Node): plain data.
+//! The inputs and outputs of a [`Node`](super::Node), as plain data.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,11 +60,11 @@ pub enum Command {
     },
     Record(Box<Piece>),
     /// Wait until the recording is in its store, then call `handle_stored`.
-    AwaitRecording(Box<Awaited>),
+    AwaitRecording(Box<PendingRecording>),
     /// Answer a request of the calls API with a recording from its store.
     Fetch {
         request: u64,
-        wanted: Wanted,
+        wanted: RecordingQuery,
     },
     Reply {
         request: u64,
@@ -85,7 +85,7 @@ pub enum Command {
 }
 
 #[derive(Debug, Clone)]
-pub struct Awaited {
+pub struct PendingRecording {
     pub id: RecordingId,
     pub app: Arc<App>,
     /// The store of its domain.
@@ -96,7 +96,7 @@ pub struct Awaited {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wanted {
+pub struct RecordingQuery {
     pub id: RecordingId,
     pub tenant: String,
     pub place: String,

@@ -5,22 +5,22 @@ use std::collections::{BTreeMap, VecDeque};
 use proto::id::CallId;
 use proto::time::{Duration, Instant};
 
-use super::kept::Placed;
 use super::record::Record;
+use super::saved::PlacementParams;
 
 const CALLS_MAX: usize = 10_000;
-const KEPT: Duration = Duration::from_secs(3_600);
+const RETENTION: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug, Default)]
-pub(super) struct Past {
+pub(super) struct EndedCalls {
     records: BTreeMap<CallId, Record>,
     ends: VecDeque<(Instant, CallId)>,
 }
 
-impl Past {
+impl EndedCalls {
     pub(super) fn add(&mut self, mut record: Record, now: Instant) {
-        record.kept.program = bytes::Bytes::new();
-        record.kept.placed = record.kept.placed.map(|_| Placed::default());
+        record.saved.program = bytes::Bytes::new();
+        record.saved.placed = record.saved.placed.map(|_| PlacementParams::default());
         self.ends.push_back((now, record.call));
         self.records.insert(record.call, record);
         self.forget(now);
@@ -32,7 +32,7 @@ impl Past {
 
     pub(super) fn forget(&mut self, now: Instant) {
         while let Some(&(ended, call)) = self.ends.front()
-            && (self.ends.len() > CALLS_MAX || ended + KEPT <= now)
+            && (self.ends.len() > CALLS_MAX || ended + RETENTION <= now)
         {
             self.ends.pop_front();
             self.records.remove(&call);

@@ -1,0 +1,182 @@
+//! Fan-out of API requests: any node can answer for any call by querying all the others. The node
+//! that runs the program acts on the request.
+//!
+//! There is no directory of calls, so none can be stale after the loss of a node.
+
+use pop_core::pop::CallStream;
+use proto::call::call_message::Kind;
+use proto::call::program_message::Kind as ProgramKind;
+use proto::id::PopId;
+use proto::time::{Duration, Instant};
+
+use super::form::invalid;
+use super::{Answer, CallQuery, QueryTarget, moving, no_call};
+use crate::node::Node;
+use crate::node::record::Status;
+use crate::node::shared::User;
+use crate::node::types::{Command, Reply};
+
+const FAN_OUT_TIMEOUT: Duration = Duration::from_secs(2);
+/// A message of a call stream has at most 64 KiB.
+const QUESTION_BYTES_MAX: usize = 60 << 10;
+/// A program waits this long for an owner.
+const ORPHAN_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+pub(crate) struct FanOut {
+    origin: Origin,
+    waiting: Vec<CallStream>,
+    best: Reply,
+    until: Instant,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Origin {
+    Request(u64),
+    /// A suspended half that timed out. Its app is notified of the end unless another node has the
+    /// call.
+    Orphan(u64),
+}
+
+impl FanOut {
+    fn consider(&mut self, reply: Reply) {
+        // "No such call" holds only if all say so.
+        if self.best.status == 404 || reply.status < 404 {
+            self.best = reply;
+        }
+    }
+}
+
+impl Node {
+    pub(super) fn ask_for_request(&mut self, request: u64, question: &CallQuery, now: Instant) {
+        match self.answer(question, now) {
+            Answer { reply, is_final: true } => {
+                self.shared.commands.push_back(Command::Reply { request, reply })
+            }
+            Answer { reply, .. } => {
+                self.start_fan_out(Origin::Request(request), question, reply, now)
+            }
+        }
+    }
+
+    fn start_fan_out(&mut self, origin: Origin, question: &CallQuery, best: Reply, now: Instant) {
+        let mut fan_out =
+            FanOut { origin, waiting: Vec::new(), best, until: now + FAN_OUT_TIMEOUT };
+        let bytes = serde_json::to_vec(question).unwrap_or_default();
+        if bytes.len() > QUESTION_BYTES_MAX {
+            return self
+                .conclude(FanOut { best: invalid("the parameters are too long"), ..fan_out }, now);
+        }
+        let shared = &mut self.shared;
+        let number = shared.new_number();
+        let others = shared.view.app_nodes().filter(|(id, _)| **id != shared.config.id);
+        let others: Vec<(PopId, bool)> =
+            others.map(|(id, node)| (id.clone(), node.expired)).collect();
+        for (node, is_expired) in others {
+            if shared.is_reachable(&node) {
+                let stream = shared.open(node, User::FanOut(number));
+                shared.send_program_message(&stream, ProgramKind::Question(bytes.clone()));
+                fan_out.waiting.push(stream);
+            } else if !is_expired {
+                fan_out.consider(moving());
+            }
+        }
+        self.wait_or_conclude(number, fan_out, now);
+    }
+
+    pub(crate) fn answer_node(&mut self, stream: CallStream, question: &[u8], now: Instant) {
+        match serde_json::from_slice(question)
+            .ok()
+            .filter(|_| self.shared.view.app_node(&stream.peer).is_some())
+        {
+            Some(question) => {
+                let answer = self.answer(&question, now);
+                self.shared.send_program_message(
+                    &stream,
+                    ProgramKind::Reply(serde_json::to_vec(&answer).unwrap_or_default()),
+                );
+            }
+            None => self.shared.count_refusal("bad_message"),
+        }
+        self.shared.close(stream);
+    }
+
+    /// Handles what a node answered, or with `None` that it did not.
+    pub(crate) fn handle_fan_out_reply(
+        &mut self,
+        stream: CallStream,
+        number: u64,
+        kind: Option<Kind>,
+        now: Instant,
+    ) {
+        let Some(mut fan_out) = self.fan_outs.remove(&number) else { return };
+        fan_out.waiting.retain(|other| *other != stream);
+        self.shared.close(stream);
+        match kind.and_then(read_answer) {
+            Some(Answer { reply, is_final: true }) => {
+                return self.conclude(FanOut { best: reply, ..fan_out }, now);
+            }
+            Some(Answer { reply, .. }) => fan_out.consider(reply),
+            None => fan_out.consider(moving()),
+        }
+        self.wait_or_conclude(number, fan_out, now);
+    }
+
+    fn wait_or_conclude(&mut self, number: u64, fan_out: FanOut, now: Instant) {
+        if fan_out.waiting.is_empty() {
+            return self.conclude(fan_out, now);
+        }
+        self.fan_outs.insert(number, fan_out);
+    }
+
+    fn conclude(&mut self, fan_out: FanOut, now: Instant) {
+        fan_out.waiting.into_iter().for_each(|stream| self.shared.close(stream));
+        let reply = fan_out.best;
+        match fan_out.origin {
+            Origin::Request(request) => {
+                self.shared.commands.push_back(Command::Reply { request, reply })
+            }
+            Origin::Orphan(key) => {
+                self.change(key, now, |half, shared| match half.suspended {
+                    Some(_) if reply.status == 200 => half.has_moved = true,
+                    Some(_) => half.end(Status::Completed, shared, now),
+                    None => {}
+                });
+            }
+        }
+    }
+
+    /// Ends the fan-outs that timed out, and begins one for each half whose owner has not come
+    /// back.
+    pub(crate) fn poll_fan_outs(&mut self, now: Instant) {
+        while let Some(late) = self.fan_outs.first_entry().filter(|first| first.get().until <= now)
+        {
+            let mut fan_out = late.remove();
+            fan_out.consider(moving());
+            self.conclude(fan_out, now);
+        }
+        let mut orphans = Vec::new();
+        for half in self
+            .halves
+            .values_mut()
+            .filter(|half| half.suspended.is_some_and(|since| since + ORPHAN_TIMEOUT <= now))
+        {
+            half.suspended = Some(now);
+            let tenant = half.record.tenant.clone();
+            let call = half.record.call.0;
+            orphans.push((
+                half.key,
+                CallQuery { tenant, call, about: QueryTarget::Call, change: None },
+            ));
+        }
+        for (key, question) in orphans {
+            self.start_fan_out(Origin::Orphan(key), &question, no_call(), now);
+        }
+    }
+}
+
+fn read_answer(kind: Kind) -> Option<Answer> {
+    let Kind::Program(message) = kind else { return None };
+    let ProgramKind::Reply(bytes) = message.kind? else { return None };
+    serde_json::from_slice(&bytes).ok()
+}
