@@ -25,27 +25,27 @@ const PAGE: u32 = 5_000;
 
 #[derive(Subcommand)]
 pub(crate) enum Audit {
-    /// Show the last rows
+    /// List the most recent audit entries
     List {
-        /// At most so many
+        /// Maximum number of entries
         #[arg(long, default_value_t = 50)]
         limit: u64,
         #[command(flatten)]
         read: Read,
     },
-    /// Append the rows that are not in FILE yet, one JSON object a line
+    /// Append the entries that FILE does not have yet, as JSON lines
     Export {
-        /// The file; "-" for all rows to standard output
+        /// Output file; "-" writes all entries to standard output
         file: PathBuf,
     },
-    /// Check that no row was changed, left out or moved: of an export, or of the mesh
+    /// Verify that no entry of an export or of the mesh's log was changed, removed or reordered
     Verify {
-        /// An export, or the directory of a node's [audit] export [default: ask the mesh]
+        /// An export file, or a node's [audit] export directory [default: the mesh's log]
         file: Option<PathBuf>,
-        /// What the last row must be: "SEQUENCE:HASH", as an earlier verify printed it
+        /// Expected last entry, as "SEQUENCE:HASH" from an earlier verify
         #[arg(long, value_name = "SEQUENCE:HASH")]
         expect_last: Option<String>,
-        /// Also demand that a control node of the authority in --ca signed this directory's head
+        /// Also require that the directory's head is signed by a control node of the CA in --ca
         #[arg(long, requires = "file")]
         signed: bool,
     },

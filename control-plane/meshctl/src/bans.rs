@@ -16,16 +16,16 @@ use crate::table::Printer;
 
 #[derive(Subcommand)]
 pub(crate) enum Bans {
-    /// Who may not log in at which POP, why, and for how much longer
+    /// List banned addresses with the POP, reason and remaining time
     List {
         /// Only this address
         #[arg(value_parser = address)]
         address: Option<IpAddr>,
     },
-    /// Let an address log in again at all POPs, and forget its failures
+    /// Lift the ban on an address at all POPs and reset its failure count
     #[command(after_help = "Examples:\n  meshctl bans lift 192.0.2.7")]
     Lift {
-        /// The source, as the list shows it
+        /// Source address, from `bans list`
         #[arg(value_parser = address)]
         address: IpAddr,
     },

@@ -10,17 +10,27 @@ use serde_json::{Value, json};
 use crate::cli::{Read, Write};
 use crate::connect::{Mesh, options};
 use crate::destinations::destination;
+use crate::refusal::Refusal;
 use crate::table::{Printer, or_dash};
+
+const HEAD: [&str; 6] = ["CAP", "FOR", "CALLS", "SETUPS/S", "MINUTES TODAY", "SHARES"];
 
 #[derive(Subcommand)]
 pub(crate) enum Caps {
-    /// Create or replace one; it counts the calls that meet all its conditions
+    /// Create or replace a cap; it applies to calls that match all its conditions
     Put(Put),
-    /// List, with what is used now and which POPs hold shares
+    /// List caps with their current usage and each POP's share
     List(Read),
-    /// Delete one
+    /// Print a cap
+    Get {
+        /// Cap name
+        name: String,
+        #[command(flatten)]
+        read: Read,
+    },
+    /// Delete a cap
     Delete {
-        /// Its name
+        /// Cap name
         name: String,
         #[command(flatten)]
         write: Write,
@@ -32,24 +42,24 @@ pub(crate) enum Caps {
 #[command(after_help = "Example:
   meshctl caps put acme --tenant acme --calls 30 --setups-per-second 5 --minutes-per-day 6000")]
 pub(crate) struct Put {
-    /// Its name
+    /// Cap name
     name: String,
-    /// Only calls that come from this trunk or leave by it
+    /// Only calls to or from this trunk
     #[arg(long)]
     trunk: Option<String>,
-    /// Only calls that this tenant's trunks and programs make
+    /// Only calls from this tenant's trunks and apps
     #[arg(long)]
     tenant: Option<String>,
     /// Only calls to a country (CU), a prefix (+4990), premium, satellite or high-cost
     #[arg(long, value_name = "DESTINATION", value_parser = destination)]
     to: Option<String>,
-    /// Calls at once; 0 refuses all
+    /// Maximum concurrent calls; 0 rejects all
     #[arg(long, value_name = "N", group = "limit")]
     calls: Option<u32>,
-    /// New calls in any second
+    /// Maximum new calls per second (CPS)
     #[arg(long, value_name = "N", group = "limit")]
     setups_per_second: Option<u32>,
-    /// Minutes of talk from 00:00 UTC on; calls end when they are spent
+    /// Maximum talk minutes per day, from 00:00 UTC; calls end when they are used up
     #[arg(long, value_name = "N", group = "limit")]
     minutes_per_day: Option<u32>,
     #[command(flatten)]
@@ -76,14 +86,15 @@ pub(crate) async fn run(command: Caps, mesh: &Mesh, printer: &Printer) -> Result
             printer.done(&json!({ "cap": cap.cap_id, "revision": revision }), &sentence)
         }
         Caps::List(read) => {
-            let request = ListRequest { read: read.options(), ..<_>::default() };
-            let ask = async |channel, request| CapsClient::new(channel).list(request).await;
-            let answer = mesh.call(request, ask).await?;
-            let all = answer.caps.iter().zip(&answer.ledgers);
+            let caps = fetch(read, mesh).await?;
             let (documents, rows): (Vec<_>, Vec<_>) =
-                all.map(|(cap, ledger)| (document(cap, ledger), row(cap, ledger))).unzip();
-            let head = ["CAP", "FOR", "CALLS", "SETUPS/S", "MINUTES TODAY", "SHARES"];
-            printer.list(&documents, &head, &rows)
+                caps.iter().map(|(cap, ledger)| (document(cap, ledger), row(cap, ledger))).unzip();
+            printer.list(&documents, &HEAD, &rows)
+        }
+        Caps::Get { name, read } => {
+            let found = fetch(read, mesh).await?.into_iter().find(|(cap, _)| cap.cap_id == name);
+            let (cap, ledger) = found.ok_or_else(|| Refusal::not_found("cap", &name))?;
+            printer.list(&document(&cap, &ledger), &HEAD, &[row(&cap, &ledger)])
         }
         Caps::Delete { name, write } => {
             let request = DeleteCapRequest { options: options(&write), cap_id: name.clone() };
@@ -93,6 +104,13 @@ pub(crate) async fn run(command: Caps, mesh: &Mesh, printer: &Printer) -> Result
             printer.done(&json!({ "deleted": name, "revision": revision }), &sentence)
         }
     }
+}
+
+async fn fetch(read: Read, mesh: &Mesh) -> Result<Vec<(Cap, CapLedger)>> {
+    let request = ListRequest { read: read.options(), ..<_>::default() };
+    let ask = async |channel, request| CapsClient::new(channel).list(request).await;
+    let answer = mesh.call(request, ask).await?;
+    Ok(answer.caps.into_iter().zip(answer.ledgers).collect())
 }
 
 fn used(ledger: &CapLedger, meter: usize) -> u64 {

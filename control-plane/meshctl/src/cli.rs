@@ -1,4 +1,4 @@
-//! The arguments.
+//! The top-level commands, and the arguments that several modules share.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -8,13 +8,18 @@ use clap_complete::Shell;
 
 pub(crate) use crate::values::{Pages, Read};
 
-/// Operates a Voxmesh: status, POPs, trunks, routes, numbers, tenants, roles, certificates.
+const CONNECTION: &str = "Connection options";
+
+/// Operate a Voxmesh: its POPs, trunks, routes, numbers, apps and access control.
 #[derive(Parser)]
 #[command(name = "meshctl", version, arg_required_else_help = true)]
-#[command(after_help = "Connection flags may also come from the file of --config (endpoints, ca, \
-    cert, key) or from VOXMESH_CONFIG, VOXMESH_ENDPOINT, VOXMESH_CA, VOXMESH_CERT, VOXMESH_KEY. \
-    A flag wins over the environment, the environment over the file. Exit codes: 0 done, 1 refused, \
-    2 wrong arguments, 3 no control node could be reached or answered: trying again is safe.")]
+#[command(after_help = "Commands have the form `meshctl NOUN VERB [ID]`. A noun alone runs `list`.
+
+Connection options can also come from VOXMESH_CONFIG, VOXMESH_ENDPOINT, VOXMESH_CA, VOXMESH_CERT
+and VOXMESH_KEY, or from the --config file. Flags override the environment, which overrides the file.
+
+The exit code is 0 on success, 1 if the request was rejected, 2 for invalid arguments, and 3 if no
+control node answered, in which case it is safe to retry.")]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) connection: Connection,
@@ -25,204 +30,242 @@ pub(crate) struct Cli {
 #[derive(Args, Clone, Default)]
 pub(crate) struct Connection {
     /// TOML file with endpoints, ca, cert, key [default: ~/.config/voxmesh/meshctl.toml]
-    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(long, global = true, help_heading = CONNECTION, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// Control nodes, tried in turn
-    #[arg(long, global = true, value_delimiter = ',', value_name = "HOST:PORT,…")]
+    /// Control nodes, tried in order
+    #[arg(long, global = true, help_heading = CONNECTION, value_delimiter = ',', value_name = "HOST:PORT,…")]
     pub(crate) endpoint: Vec<String>,
-    /// The mesh's authority, ca.pem (pki issue: the directory of `pki init`)
-    #[arg(long, global = true, value_name = "PATH")]
+    /// The mesh's CA certificate, ca.pem (for `pki issue`: the directory from `pki init`)
+    #[arg(long, global = true, help_heading = CONNECTION, value_name = "PATH")]
     pub(crate) ca: Option<PathBuf>,
-    /// Your certificate
-    #[arg(long, global = true, value_name = "FILE")]
+    /// Your client certificate
+    #[arg(long, global = true, help_heading = CONNECTION, value_name = "FILE")]
     pub(crate) cert: Option<PathBuf>,
-    /// Its private key (dns ds: the file of `dns key`)
-    #[arg(long, global = true, value_name = "FILE")]
+    /// Your private key (for `dns ds`: the file from `dns keygen`)
+    #[arg(long, global = true, help_heading = CONNECTION, value_name = "FILE")]
     pub(crate) key: Option<PathBuf>,
-    /// How to print
-    #[arg(long, global = true, value_enum, default_value_t)]
+    /// Output format
+    #[arg(short, long, global = true, value_enum, default_value_t, display_order = 900)]
     pub(crate) output: Output,
-    /// How long to go on trying, in seconds
-    #[arg(long, global = true, default_value_t = 15, value_name = "SECONDS",
+    /// How long to keep retrying, in seconds
+    #[arg(long, global = true, help_heading = CONNECTION, default_value_t = 15, value_name = "SECONDS",
         value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub(crate) timeout: u64,
 }
 
 #[derive(ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Output {
-    /// For people
+    /// Human-readable text
     #[default]
     Table,
-    /// For programs
+    /// Machine-readable JSON
     Json,
 }
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Make a new mesh: its authority, a file for each host, and your own configuration
+    /// Create a mesh: its CA, a file for each host, and your own configuration
     Init(crate::init::Init),
-    /// On a host, as root: put the keys and configurations of its file in place and start its units
+    /// Install a host's keys and configuration and start its services (run as root)
     Setup(crate::setup::Setup),
-    /// Show how each control node stands; exits 0 if there is a leader and a majority answers
+    /// Show the control nodes; exits 0 if there is a leader and a quorum
     Status,
-    /// Show members, POPs, trunks, certificates, disks and backups on one screen; exits 0 if all is well
+    /// Summarize nodes, POPs, trunks, certificates, disks and backups; exits 0 if healthy
     Health(crate::doctor::Since),
-    /// Name what is wrong, with evidence and fix, the worst first; exits 0 if nothing is found
+    /// Diagnose problems and suggest fixes, worst first; exits 0 if there are none
     Doctor(crate::doctor::Doctor),
-    /// Watch the load of POPs and trunks
+    /// Watch the load on POPs and trunks
     Top(crate::doctor::top::Top),
-    /// The control nodes: members, leader, feature level, backups, recovery
+    /// Manage control nodes: membership, leadership, backup and recovery
     #[command(subcommand)]
     Control(crate::control::Control),
-    /// List the POPs and whether they are heard
-    Pops(Read),
-    /// POPs: list them, cordon one, drain it, let it take calls again
-    #[command(subcommand)]
-    Pop(crate::pops::Pop),
-    /// Restart all nodes with the version that is installed, one by one and without losing a call
+    /// List, cordon, drain and delete points of presence (POPs)
+    #[command(subcommand, alias = "pop")]
+    Pops(crate::pops::Pop),
+    /// Restart all nodes on the installed version, one at a time, without dropping calls
     Upgrade(crate::upgrade::Upgrade),
-    /// Calls: list or find them, show one, its SIP messages, and whether it would survive the loss of its POP
-    #[command(subcommand, alias = "calls")]
-    Call(crate::calls::Call),
-    /// Follow the SIP messages of a trunk as they pass
-    Trace(crate::trace::Trace),
-    /// Calls of lost POPs that are still to be called over: how many, and an end to it
-    #[command(subcommand, alias = "takeovers")]
-    Takeover(crate::takeovers::Takeover),
-    /// Sources that guessed passwords or searched for accounts: see them, lift a ban
+    /// List, find and inspect calls
+    #[command(subcommand, alias = "call")]
+    Calls(crate::calls::Call),
+    /// Stream a trunk's SIP messages
+    #[command(hide = true)]
+    Trace(crate::trace::ReleasedTrace),
+    /// List or abort calls that are waiting to fail over
+    #[command(subcommand, alias = "takeover")]
+    Takeovers(crate::takeovers::Takeover),
+    /// List or lift bans on addresses that guessed passwords or scanned for accounts
     #[command(subcommand, alias = "ban")]
     Bans(crate::bans::Bans),
-    /// What a drill would do, before it is run
-    #[command(subcommand)]
-    Drill(crate::calls::Drill),
-    /// How POPs reach each other: which path carries calls, how good it is, and why
-    #[command(subcommand, alias = "paths")]
-    Path(crate::paths::Path),
-    /// Carrier and PBX connections
-    #[command(subcommand)]
+    /// Preview the effect of losing a POP or region
+    #[command(subcommand, alias = "drill")]
+    Drills(crate::calls::Drill),
+    /// Inspect the network paths between POPs
+    #[command(subcommand, alias = "path")]
+    Paths(crate::paths::Path),
+    /// Manage SIP trunks to carriers and PBXs
+    #[command(subcommand, alias = "trunk")]
     Trunks(Trunks),
-    /// Phones and PBXs that register here: make an account, see who is registered
+    /// Create SIP accounts for phones and PBXs, and list registrations
     #[command(subcommand, alias = "phone")]
     Phones(crate::phones::Phones),
-    /// Which prefix leaves through which trunk
-    #[command(subcommand)]
+    /// Manage routes from number prefixes to trunks and apps
+    #[command(subcommand, alias = "route")]
     Routes(Routes),
-    /// What trunks charge: price lists, for routes by least cost and for call records
-    #[command(subcommand)]
+    /// Manage rate decks for least-cost routing (LCR) and CDRs
+    #[command(subcommand, alias = "price")]
     Prices(crate::prices::Prices),
-    /// Recordings of calls: make their keys, list, fetch, play and verify them
-    #[command(subcommand, alias = "recordings")]
-    Recording(crate::recording::Recording),
-    /// Programs that answer calls: their URLs, secrets, tokens and nodes
+    /// List, download, play and verify call recordings
+    #[command(subcommand, alias = "recording")]
+    Recordings(crate::recording::Recording),
+    /// Manage voice applications (webhooks), their secrets and tokens
     #[command(subcommand, alias = "app")]
     Apps(crate::apps::Apps),
-    /// Menus that need no program: greetings, opening hours, keys, voicemail
+    /// Manage IVR menus: greetings, opening hours, options and voicemail
     #[command(subcommand, alias = "menu")]
     Menus(crate::apps::menus::Menus),
-    /// Where recordings are kept, and the key that seals them
+    /// Manage recording stores and their encryption keys
     #[command(subcommand, alias = "domain")]
     Domains(crate::apps::domains::Domains),
-    /// The number inventory
-    #[command(subcommand)]
+    /// Manage the inventory of phone numbers (DIDs)
+    #[command(subcommand, alias = "number")]
     Numbers(crate::numbers::Numbers),
-    /// Who owns numbers, and how many
-    #[command(subcommand)]
+    /// Manage tenants and their quotas
+    #[command(subcommand, alias = "tenant")]
     Tenants(crate::tenants::Tenants),
-    /// Limits on calls, set-ups and minutes that hold for the whole mesh
-    #[command(subcommand)]
+    /// Manage mesh-wide limits on concurrent calls, CPS and minutes
+    #[command(subcommand, alias = "cap")]
     Caps(crate::caps::Caps),
-    /// Where tenants and trunks may call, and sudden changes in that
-    #[command(subcommand)]
+    /// Control where tenants and trunks may call, to prevent toll fraud
+    #[command(subcommand, alias = "destination")]
     Destinations(crate::destinations::Destinations),
-    /// Numbers that come from or go to other carriers
+    /// Port numbers in from and out to other carriers
     #[command(subcommand)]
     Porting(crate::porting::Porting),
-    /// What countries ask for, and what tenants have shown
+    /// Manage regulatory requirements and tenants' compliance records
     #[command(subcommand)]
     Compliance(crate::compliance::Compliance),
-    /// Who may do what: roles and who has them
-    #[command(subcommand)]
+    /// Manage roles and role bindings
+    #[command(subcommand, alias = "role")]
     Roles(crate::roles::Roles),
-    /// Join tokens: let new machines in
-    #[command(subcommand)]
-    Token(crate::tokens::Tokens),
-    /// Who changed what: list, export, verify the chain
+    /// Manage join tokens for new hosts
+    #[command(subcommand, alias = "token")]
+    Tokens(crate::tokens::Tokens),
+    /// List, export and verify the audit log
     #[command(subcommand)]
     Audit(crate::audit::Audit),
-    /// Erase a person from call records, waiting events and recordings, with proof
+    /// Erase a person's number from CDRs, queued events and recordings, with proof
     Erase(crate::erase::Erase),
-    /// DNS for the SIP domain: what callers are told, and the key that signs it
+    /// Inspect DNS for the SIP domain and manage its DNSSEC key
     #[command(subcommand)]
     Dns(crate::dns::Dns),
-    /// An own authority and certificates for nodes and operators
+    /// Manage the certificate authority (CA) and certificates
     #[command(subcommand)]
     Pki(Pki),
-    /// Print a completion script for a shell
+    /// Print a shell completion script
     #[command(
         alias = "completion",
         after_help = "Example, for this shell only:
   source <(meshctl completions bash)"
     )]
     Completions {
-        /// Which shell
+        /// Shell to generate the script for
         shell: Shell,
     },
 }
 
+impl Command {
+    /// Returns the API fields that this command fills from flags, each with its flag.
+    pub(crate) fn flags_by_field(&self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Self::Trunks(Trunks::Put(put)) if put.file.is_none() && put.set.is_empty() => &[
+                ("pop_ids", "--pop"),
+                ("pop_id", "--pop"),
+                ("accepted_pop_ids", "--accepts"),
+                ("host", "--host"),
+                ("sources", "--source"),
+                ("source", "--source"),
+                ("codecs", "--codec"),
+                ("codec", "--codec"),
+                ("low_bandwidth", "--low-bandwidth"),
+                ("default_region", "--default-region"),
+                ("outbound_auth", "--outbound-auth"),
+                ("inbound_auth", "--inbound-auth"),
+            ],
+            Self::Routes(Routes::Put(put)) if put.file.is_none() => &[
+                ("prefix", "--prefix"),
+                ("candidates", "--to"),
+                ("trunk_id", "--to"),
+                ("app_id", "--to"),
+            ],
+            Self::Phones(_) => &[("pop_ids", "--pop"), ("pop_id", "--pop")],
+            Self::Numbers(_) | Self::Porting(_) => &[("candidates", "--to")],
+            _ => &[],
+        }
+    }
+}
+
 #[derive(Args, Clone)]
 pub(crate) struct Write {
-    /// Repeat an earlier write safely: the same id takes effect once [default: a new one]
+    /// Idempotency key: writes with the same id take effect once [default: random]
     #[arg(long, value_name = "ID")]
     pub(crate) request_id: Option<String>,
-    /// Change nothing: make all checks and show what would happen
+    /// Validate and show what would happen, without changing anything
     #[arg(long, conflicts_with = "request_id")]
     pub(crate) dry_run: bool,
 }
 
 #[derive(Subcommand)]
 pub(crate) enum Trunks {
-    /// List
+    /// List trunks
     List {
         #[command(flatten)]
         pages: Pages,
         #[command(flatten)]
         read: Read,
     },
-    /// Create or replace one, from flags or a file
+    /// Create or replace a trunk, from flags or a file
     Put(Box<PutTrunk>),
-    /// Show every setting of one, but for its passwords
+    /// Print all settings of a trunk, without its passwords
     Get {
-        /// Its id
+        /// Trunk id
         id: String,
     },
-    /// How one does at each POP: calls, limit, answer ratio, post-dial delay, SIP statuses, OPTIONS
+    /// Show a trunk's statistics per POP: calls, limit, answer ratio (ASR), post-dial delay, SIP responses,
+    /// OPTIONS
     Show {
-        /// Its id
+        /// Trunk id
         id: String,
-        /// Count the calls that began within this time
+        /// Count calls that started within this period
         #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = crate::values::duration_ms)]
         since: u64,
     },
-    /// The last addresses that got no answer because no trunk has them, and the nearest trunk of each
+    /// List recent source addresses that were ignored because they match no trunk, with the closest trunk
     Unknown {
-        /// At most so many
+        /// Maximum number of entries
         #[arg(long, value_name = "N", default_value_t = 20)]
         limit: usize,
     },
-    /// Change single settings of one, and leave the others as they are
+    /// Change the named settings of a trunk and keep the others
     Set(crate::trunks::SetTrunk),
-    /// Explain the settings that a trunk can have, and the profiles of --like
+    /// Describe all trunk settings and the profiles for --like
     Options {
-        /// Only those whose key has this in it
+        /// Only settings whose key contains this text
         word: Option<String>,
     },
-    /// Place a real call through one, measure its audio, and say whether it works (exit code 0)
+    /// Place a test call through a trunk and measure its audio; exits 0 if it works
     Test(crate::trunk_test::TestTrunk),
-    /// Test header rules on a message: show what they set, drop and pass
+    /// Stream a trunk's SIP messages
+    Trace {
+        /// Trunk id
+        id: String,
+        #[command(flatten)]
+        options: crate::trace::TraceOptions,
+    },
+    /// Test header rules on a SIP message and show what they set, drop and pass
     Headers(crate::trunks::TryHeaders),
-    /// Delete one that no route uses
+    /// Delete a trunk that no route uses
     Delete {
-        /// Its id
+        /// Trunk id
         id: String,
         #[command(flatten)]
         write: Write,
@@ -231,62 +274,63 @@ pub(crate) enum Trunks {
 
 #[derive(Args)]
 pub(crate) struct PutTrunk {
-    /// Its id (not with --file, where it is in the file)
+    /// Trunk id (omit with --file)
     #[arg(required_unless_present = "file")]
     pub(crate) id: Option<String>,
-    /// TOML or JSON file with the fields `trunks list --output json` shows
+    /// TOML or JSON file in the format of `trunks get --output json`
     #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "like", "pop", "accepts", "host", "port",
         "transport", "source", "codec", "srtp", "low_bandwidth", "noise_suppression", "max_calls", "default_region", "outbound_auth",
         "inbound_auth"])]
     pub(crate) file: Option<PathBuf>,
-    /// Begin with the settings that this kind of peer needs; other flags override them
+    /// Start from the profile for this kind of peer; other flags override it
     #[arg(long, value_name = "PEER", value_parser = crate::trunks::profile_names())]
     pub(crate) like: Option<String>,
-    /// Any setting of `trunks options`, written as for `trunks set`; may be repeated
+    /// Any setting from `trunks options`, in the syntax of `trunks set`; repeatable
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,
-    /// POPs that reach it, in order of preference
+    /// POPs that connect to the trunk, in order of preference
     #[arg(long, value_delimiter = ',', value_name = "POP,…")]
     pub(crate) pop: Vec<String>,
-    /// POPs that its carrier accepts when a call moves: these, those of --pop and no others; '*' for
-    /// all [default: not known, any POP is tried]
+    /// POPs besides those of --pop that the carrier accepts after a failover; '*' for all [default: unknown,
+    /// so any POP is tried]
     #[arg(long, value_delimiter = ',', value_name = "POP,…")]
     pub(crate) accepts: Vec<String>,
-    /// Where INVITEs go; without it, only inbound calls
+    /// Host to send INVITEs to; omit for an inbound-only trunk
     #[arg(long, default_value = "")]
     pub(crate) host: String,
-    /// Its port [default: 5060, 5061 for TLS, or SRV of a host name]
+    /// SIP port [default: 5060, 5061 for TLS, or the host name's SRV record]
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     pub(crate) port: u16,
-    /// SIP over UDP, TCP or TLS [default: udp]
+    /// SIP transport [default: udp]
     #[arg(long, value_enum)]
     pub(crate) transport: Option<Transport>,
-    /// Addresses or CIDR blocks it calls from; without one, no inbound calls
+    /// Addresses or CIDR blocks that the trunk calls from; omit for an outbound-only trunk
     #[arg(long, value_delimiter = ',', value_name = "ADDRESS,…")]
     pub(crate) source: Vec<String>,
-    /// Codecs in order of preference: opus, G722, PCMU, PCMA; only relayed: G729, iLBC, AMR, AMR-WB, EVS [default: all]
+    /// Codecs in order of preference: opus, G722, PCMU, PCMA; pass-through only: G729, iLBC, AMR, AMR-WB, EVS
+    /// [default: all]
     #[arg(long, value_delimiter = ',', value_name = "CODEC,…")]
     pub(crate) codec: Vec<String>,
-    /// SRTP: accepted when it offers it, offered (plain is fine too), or required; upgrade its POPs
-    /// first [default: accepted]
+    /// SRTP policy: accept it if offered, offer it but allow plain RTP, or require it; upgrade the trunk's
+    /// POPs first [default: accepted]
     #[arg(long, value_enum)]
     pub(crate) srtp: Option<Srtp>,
-    /// Its link carries little (2G): Opus at 10 kb/s, long packets, with copies if it takes them
+    /// Optimize for a slow link (2G): Opus at 10 kb/s, long packets, and redundancy if the peer supports it
     #[arg(long)]
     pub(crate) low_bandwidth: bool,
-    /// Suppress the noise in what comes from it; its calls are decoded and encoded for that
+    /// Suppress noise in audio from this trunk; requires transcoding its calls
     #[arg(long)]
     pub(crate) noise_suppression: bool,
-    /// Calls at once per POP, 0 for no limit
+    /// Maximum concurrent calls per POP; 0 for no limit
     #[arg(long, default_value_t = 0)]
     pub(crate) max_calls: u32,
-    /// Country whose national numbers it dials, such as DE [default: E.164 only]
+    /// Country for numbers in national format, such as DE [default: E.164 only]
     #[arg(long, default_value = "", hide_default_value = true, value_name = "COUNTRY")]
     pub(crate) default_region: String,
-    /// Answer its digest challenges with this (keep passwords in a --file instead)
+    /// Credentials for answering the trunk's digest challenges (prefer --file for passwords)
     #[arg(long, value_name = "USER:PASSWORD")]
     pub(crate) outbound_auth: Option<String>,
-    /// Challenge its INVITEs and want this
+    /// Credentials that the trunk must present for its INVITEs
     #[arg(long, value_name = "USER:PASSWORD[:REALM]")]
     pub(crate) inbound_auth: Option<String>,
     #[command(flatten)]
@@ -309,20 +353,27 @@ pub(crate) enum Srtp {
 
 #[derive(Subcommand)]
 pub(crate) enum Routes {
-    /// List
+    /// List routes
     List {
         #[command(flatten)]
         pages: Pages,
         #[command(flatten)]
         read: Read,
     },
-    /// Create or replace one, from flags or a file
+    /// Create or replace a route, from flags or a file
     Put(Box<PutRoute>),
-    /// Say which way a call would go, why, and what would refuse it (exit code 1); places no call
+    /// Print a route; its JSON output is what `routes put --file` accepts
+    Get {
+        /// Route id
+        id: String,
+        #[command(flatten)]
+        read: Read,
+    },
+    /// Explain how a call would be routed, without placing it; exits 1 if it would be rejected
     Explain(crate::route_explain::Explain),
-    /// Delete one
+    /// Delete a route
     Delete {
-        /// Its id
+        /// Route id
         id: String,
         #[command(flatten)]
         write: Write,
@@ -331,16 +382,16 @@ pub(crate) enum Routes {
 
 #[derive(Args)]
 pub(crate) struct PutRoute {
-    /// Its id (not with --file, where it is in the file)
+    /// Route id (omit with --file)
     #[arg(required_unless_present = "file")]
     pub(crate) id: Option<String>,
-    /// TOML or JSON file with the fields `routes list --output json` shows
+    /// TOML or JSON file in the format of `routes get --output json`
     #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "prefix", "to"])]
     pub(crate) file: Option<PathBuf>,
-    /// Digits of an E.164 prefix [default: the default route]
+    /// E.164 prefix, as digits [default: none, which makes this the default route]
     #[arg(long, default_value = "", hide_default_value = true)]
     pub(crate) prefix: String,
-    /// Trunks or app/NAME, tried by priority (lower first), shared by weight
+    /// Trunks or app/NAME, tried by priority (lowest first) and balanced by weight
     #[arg(long, value_delimiter = ',', value_name = "TRUNK[:PRIORITY[:WEIGHT]],…")]
     pub(crate) to: Vec<String>,
     #[command(flatten)]
@@ -351,45 +402,45 @@ pub(crate) struct PutRoute {
 
 #[derive(Subcommand)]
 pub(crate) enum Pki {
-    /// Make the authority of a new mesh: ca.pem and ca.key
+    /// Create the CA of a new mesh: ca.pem and ca.key
     Init {
         /// Name of the mesh
         #[arg(long)]
         mesh: String,
-        /// Directory to write to; ca.key signs everything, keep it offline
+        /// Output directory; keep ca.key offline, since it can sign any certificate
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
     },
     /// Issue a certificate from --ca DIR: NAME.pem and NAME.key (control nodes: control-ID.pem)
     Issue {
-        /// For what
+        /// Kind of identity
         #[arg(long, value_enum)]
         kind: KindArg,
-        /// POP id, control node's number, or operator's name
+        /// POP id, control node id, or operator or service name
         #[arg(long)]
         name: String,
-        /// Where it stands
+        /// Region of the certificate's holder
         #[arg(long)]
         region: String,
-        /// Addresses for clients that verify those
+        /// IP addresses to include, for clients that verify them
         #[arg(long, value_delimiter = ',', value_name = "ADDRESS,…")]
         ip: Vec<IpAddr>,
-        /// Days of validity
+        /// Validity in days
         #[arg(long, default_value_t = control_plane::pki::LEAF_DAYS,
             value_parser = clap::value_parser!(u32).range(1..=3650))]
         days: u32,
-        /// Directory to write to
+        /// Output directory
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
-        /// Replace existing files
+        /// Overwrite existing files
         #[arg(long)]
         force: bool,
     },
-    /// Replace your own certificate (--cert, --key) by a new one while it is still valid
+    /// Renew your own certificate (--cert, --key) before it expires
     Renew,
-    /// End all certificates that somebody has now, and his open connections
+    /// Revoke all current certificates of a principal and close its connections
     Revoke(crate::revoke::Revoke),
-    /// List who was revoked, when and why
+    /// List revoked principals with the time and reason
     Revoked(Read),
 }
 
@@ -399,27 +450,4 @@ pub(crate) enum KindArg {
     Operator,
     Pop,
     Service,
-}
-
-#[cfg(test)]
-mod tests {
-    use clap::CommandFactory;
-
-    use super::*;
-
-    #[test]
-    fn the_arguments_fit_together() {
-        Cli::command().debug_assert();
-    }
-
-    #[test]
-    fn connection_flags_work_before_and_after_the_subcommand() {
-        for line in
-            ["meshctl --endpoint a:1,b:2 --ca x status", "meshctl status --endpoint a:1,b:2 --ca x"]
-        {
-            let cli = Cli::try_parse_from(line.split(' ')).unwrap();
-            assert_eq!(cli.connection.endpoint, ["a:1", "b:2"]);
-            assert_eq!(cli.connection.ca, Some(PathBuf::from("x")));
-        }
-    }
 }

@@ -32,7 +32,7 @@ pub(crate) enum Unreached {
     #[error("no control node could do it: {0}: start one, or correct --endpoint")]
     Nodes(String),
     /// Control nodes answer, so the advice to start one would mislead.
-    #[error("no control node hears {0}: see `meshctl pop list`")]
+    #[error("no control node hears {0}: see `meshctl pops list`")]
     Pop(String),
 }
 
@@ -284,7 +284,7 @@ mod tests {
         let details = ErrorDetails::with_error_info("POP_NOT_HEARD", "voxmesh", facts);
         let status = Status::with_error_details(Code::Unavailable, "unheard", details);
         let said = Unreached::unheard(&Refusal::of(&status)).to_string();
-        assert_eq!(said, "no control node hears POP \"ams1\": see `meshctl pop list`");
+        assert_eq!(said, "no control node hears POP \"ams1\": see `meshctl pops list`");
     }
 
     #[test]

@@ -24,21 +24,22 @@ const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
 #[derive(Subcommand)]
 pub(crate) enum Control {
-    /// Show how each control node stands; exits 0 if there is a leader and a majority answers
+    /// Show the control nodes; exits 0 if there is a leader and a quorum
+    #[command(hide = true)]
     Status,
-    /// Who the control nodes are, and who of them votes
+    /// Manage the members of the Raft cluster
     #[command(subcommand)]
     Members(Members),
-    /// Hand leadership to another voter
+    /// Transfer leadership to another voter
     TransferLeader {
         /// Node id [default: the best voter]
         id: Option<u64>,
     },
     #[command(flatten)]
     Data(Data),
-    /// Allow commands of a newer version, once all members know them (happens by itself)
+    /// Enable a newer version's features once all members support them (normally automatic)
     RaiseFeatureLevel {
-        /// The new level
+        /// New feature level
         level: u32,
         #[command(flatten)]
         write: Write,
@@ -47,43 +48,44 @@ pub(crate) enum Control {
 
 #[derive(Subcommand)]
 pub(crate) enum Members {
-    /// List them, removed ones too
+    /// List members, including removed ones
     List(Read),
-    /// Announce a new node: it gets the log and no vote
+    /// Add a node as a learner, which replicates the log but does not vote
     Add(New),
-    /// Give a learner that has caught up a vote
+    /// Promote a learner that has caught up to voter
     Promote(Known),
-    /// Take a voter's vote; it goes on to get the log
+    /// Demote a voter to learner
     Demote(Known),
-    /// Remove one; its id is never used again
+    /// Remove a member; its id can never be reused
     Remove(Known),
-    /// Give a learner the vote of another member and remove that one, in one change
+    /// Promote a learner and remove another member in one change
     Replace {
-        /// Who goes
+        /// Id of the member to remove
         old: u64,
-        /// The learner that takes its place
+        /// Id of the learner that replaces it
         new: u64,
-        /// Seconds to wait until the learner has caught up
+        /// Seconds to wait for the learner to catch up
         #[arg(long, default_value_t = 60)]
         wait: u64,
         #[command(flatten)]
         write: Write,
     },
-    /// Change where a member is
-    Update(New),
+    /// Change a member's address, region and priority
+    #[command(alias = "update")]
+    Set(New),
 }
 
 #[derive(Args)]
 pub(crate) struct New {
-    /// Node id, never used before
+    /// Node id; a new member needs one that was never used
     id: u64,
-    /// host:port of its API
+    /// API address, as host:port
     #[arg(long)]
     address: String,
-    /// Where it stands
+    /// Region of the node
     #[arg(long)]
     region: String,
-    /// The highest leads among equals
+    /// Leadership priority; the highest wins among otherwise equal nodes
     #[arg(long, default_value_t = 0, allow_hyphen_values = true)]
     priority: i64,
     #[command(flatten)]
@@ -152,7 +154,7 @@ async fn members(command: Members, mesh: &Mesh, printer: &Printer) -> Result<()>
         Members::Add(new) => {
             (format!("node {} learns", new.id), AddLearner(member(&new)), new.write)
         }
-        Members::Update(new) => {
+        Members::Set(new) => {
             (format!("node {} is at {}", new.id, new.address), Update(member(&new)), new.write)
         }
         Members::Promote(one) => (format!("node {} votes", one.id), Promote(one.id), one.write),

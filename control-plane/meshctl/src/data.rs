@@ -24,45 +24,46 @@ const INSTALLED: &str = "/etc/voxmesh/control-plane.toml";
 
 #[derive(Subcommand)]
 pub(crate) enum Data {
-    /// Check every record of a data directory whose node is stopped; changes nothing
+    /// Verify every record in a stopped node's data directory; changes nothing
     Verify {
         /// The node's data_dir
         #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
     },
-    /// Save all tables, from a running node (any that answers) or from a data directory
+    /// Back up the database from any running node or from a data directory
     Backup {
-        /// A new directory, file:///… or s3://bucket/prefix; it will hold the passwords of trunks
+        /// New directory, file:///… or s3://bucket/prefix; the backup contains trunk passwords
         #[arg(long, value_name = "DIR|URL")]
         to: String,
-        /// A node's data_dir on this machine, instead of asking a node; the node may run
+        /// Read this local data_dir instead of contacting a node; the node may be running
         #[arg(long, value_name = "DIR")]
         data_dir: Option<PathBuf>,
-        /// Encrypt it with this public key (see backup-key), and sign it with your certificate
+        /// Encrypt with this public key (see `control keygen`) and sign with your certificate
         #[arg(long, value_name = "FILE")]
         seal_with: Option<PathBuf>,
     },
-    /// Make the keys of sealed backups: FILE.pub seals them, and only FILE opens them
-    BackupKey {
-        /// A new file
+    /// Generate a key pair for encrypted backups: FILE.pub encrypts, FILE decrypts
+    #[command(alias = "backup-key")]
+    Keygen {
+        /// Private key file to create
         file: PathBuf,
     },
-    /// Make a data directory from a backup: a new cluster. Do it for each voter, then start them
+    /// Restore a backup into a data directory, as a new cluster; run it for each voter, then start them
     Restore(Restore),
-    /// Go on after a majority was lost for good: plan first, then apply
+    /// Recover from the permanent loss of a quorum: first --plan, then --apply
     Recover(Recover),
 }
 
 #[derive(Args)]
 pub(crate) struct Restore {
-    /// A backup, or an archive that a node keeps ([backup] target in its configuration)
+    /// A backup, or a node's continuous archive ([backup] target in its configuration)
     #[arg(long, value_name = "DIR|URL")]
     from: String,
-    /// Of an archive: exactly the tables of this revision [default: the newest]
+    /// Restore an archive to exactly this revision [default: the newest]
     #[arg(long, value_name = "N")]
     to_revision: Option<u64>,
-    /// The node's configuration, in place of --data-dir, --mesh and --node; its [[members]] must
-    /// list the voters
+    /// The node's configuration file, instead of --data-dir, --mesh and --node; its [[members]] must list the
+    /// voters
     #[arg(long, value_name = "FILE", conflicts_with_all = ["data_dir", "mesh", "node"])]
     node_config: Option<PathBuf>,
     /// The node's data_dir; must not exist
@@ -71,16 +72,16 @@ pub(crate) struct Restore {
     /// Name of the mesh
     #[arg(long, required_unless_present = "node_config")]
     mesh: Option<String>,
-    /// Number of the node
+    /// Node id
     #[arg(long, required_unless_present = "node_config")]
     node: Option<u64>,
-    /// All voters [default: those of the backup]
+    /// Ids of all voters [default: those in the backup]
     #[arg(long, value_delimiter = ',', value_name = "ID,…")]
     voters: Vec<u64>,
-    /// The private key of a sealed backup; whatever is not sealed and signed is then refused
+    /// Private key for an encrypted backup; unencrypted or unsigned data is then rejected
     #[arg(long, value_name = "FILE")]
     open_with: Option<PathBuf>,
-    /// Who took the sealed backup, such as operator/anna [default: any control node]
+    /// Expected signer of an encrypted backup, such as operator/anna [default: any control node]
     #[arg(long, value_name = "PRINCIPAL", requires = "open_with")]
     signed_by: Option<String>,
 }
@@ -88,13 +89,13 @@ pub(crate) struct Restore {
 #[derive(Args)]
 #[command(group(clap::ArgGroup::new("step").required(true).args(["plan", "apply"])))]
 pub(crate) struct Recover {
-    /// Look at the survivors' data directories and write a plan into this new file
+    /// Inspect the surviving data directories and write a plan to this new file
     #[arg(long, value_name = "FILE")]
     plan: Option<PathBuf>,
-    /// Carry out this plan: the chosen node becomes the only voter
+    /// Apply this plan, which makes the chosen node the only voter
     #[arg(long, value_name = "FILE")]
     apply: Option<PathBuf>,
-    /// Data directories of stopped nodes; with --apply that of the chosen one
+    /// Data directories of stopped nodes; with --apply, that of the chosen node
     #[arg(long, value_name = "DIR", required = true)]
     data_dir: Vec<PathBuf>,
 }
@@ -219,7 +220,7 @@ pub(crate) fn run(command: &Data, given: &Connection, printer: &Printer) -> Resu
             );
             printer.done(&report, &sentence)
         }
-        Data::BackupKey { file } => {
+        Data::Keygen { file } => {
             let id = PrivateKey::create(file)?.public().id().to_string();
             let public = PrivateKey::public_path(file);
             let sentence = format!(

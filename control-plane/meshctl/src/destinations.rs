@@ -17,33 +17,33 @@ use crate::{review, tenants};
 
 #[derive(Subcommand)]
 pub(crate) enum Destinations {
-    /// Open destinations, and approve of sudden changes in the calls to them
+    /// Allow calls to destinations, and approve unusual traffic to them
     #[command(after_help = "Example:
   meshctl destinations open --tenant acme CU +8816")]
     Open(Named),
-    /// Close destinations, and end the calls to them
+    /// Block destinations and end the calls to them
     Close(Named),
-    /// Say what a sudden change leads to
+    /// Configure the response to unusual traffic
     Set {
         #[command(flatten)]
         subject: Subject,
-        /// What a first call to a country, or ten times the usual minutes, leads to
+        /// Response to a first call to a country, or to ten times the usual minutes
         #[arg(long, value_enum)]
         on_change: Option<Reaction>,
-        /// For so many days from now nothing is sudden, and what is called becomes known
+        /// Learn normal traffic for this many days, during which nothing counts as unusual
         #[arg(long, value_name = "DAYS")]
         learn_days: Option<u32>,
     },
-    /// List the rules, and the sudden changes that wait for an answer
+    /// List the rules, and unusual traffic that awaits a decision
     List {
         #[command(flatten)]
         pages: Pages,
         #[command(flatten)]
         read: Read,
     },
-    /// Delete the rules and all that was learnt; a trunk stays under those of its tenant
+    /// Delete the rules and the learned traffic; a trunk remains subject to its tenant's rules
     ///
-    /// An account whose tenant has no rules gets the default ones again with its next call outside.
+    /// An account whose tenant has no rules gets the default rules again on its next external call.
     Delete(Subject),
 }
 
@@ -57,10 +57,10 @@ pub(crate) enum Reaction {
 #[derive(Args)]
 #[command(group(ArgGroup::new("whose").required(true)))]
 pub(crate) struct Subject {
-    /// For the calls of this tenant's trunks and programs
+    /// Apply to calls from this tenant's trunks and apps
     #[arg(long, group = "whose")]
     tenant: Option<String>,
-    /// For the calls that come from this trunk
+    /// Apply to calls from this trunk
     #[arg(long, group = "whose")]
     trunk: Option<String>,
     #[command(flatten)]

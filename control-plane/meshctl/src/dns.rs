@@ -23,39 +23,40 @@ use crate::table::Printer;
 
 #[derive(Subcommand)]
 pub(crate) enum Dns {
-    /// Make a key that signs the zone (DNSSEC), and print its DS record for the parent zone
-    Key {
-        /// The SIP domain, as `zone` in [dns]
+    /// Generate a DNSSEC signing key and print its DS record for the parent zone
+    #[command(alias = "key")]
+    Keygen {
+        /// SIP domain, as in `zone` under [dns]
         #[arg(long, value_name = "NAME", value_parser = name)]
         zone: Name,
-        /// File to write to; all control nodes get the same one
+        /// Key file to create; install the same file on all control nodes
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
     },
-    /// Print the DS record again, from the file of `dns key` (--key FILE)
+    /// Print the DS record for a key from `dns keygen` (--key FILE)
     Ds {
-        /// The SIP domain, as `zone` in [dns]
+        /// SIP domain, as in `zone` under [dns]
         #[arg(long, value_name = "NAME", value_parser = name)]
         zone: Name,
     },
-    /// Show what callers are told now: services, POPs (12 at most: with more they take turns), addresses
-    #[command(after_help = "Example: what a caller in Europe is told
+    /// Show the current DNS answers: services, POPs (at most 12, in rotation if there are more) and addresses
+    #[command(after_help = "Example: the answers for a caller in Europe
   meshctl dns show --zone sip.acme.example --region eu")]
     Show(Show),
 }
 
 #[derive(Args)]
 pub(crate) struct Show {
-    /// The SIP domain, as `zone` in [dns]
+    /// SIP domain, as in `zone` under [dns]
     #[arg(long, value_name = "NAME", value_parser = name)]
     zone: Name,
-    /// Callers of this region [default: of where this runs]
+    /// Show the answers for callers in this region [default: that of this host]
     #[arg(long, conflicts_with = "from")]
     region: Option<String>,
-    /// A caller with this address
+    /// Show the answers for a caller with this address
     #[arg(long, value_name = "ADDRESS")]
     from: Option<IpAddr>,
-    /// Where control nodes answer DNS, tried in turn [default: --endpoint, at port 53]
+    /// DNS addresses of control nodes, tried in order [default: --endpoint, port 53]
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT,…")]
     server: Vec<String>,
 }
@@ -89,7 +90,7 @@ struct Target {
 
 pub(crate) fn run(command: &Dns, connection: &Connection, printer: &Printer) -> Result<()> {
     match command {
-        Dns::Key { zone, out } => {
+        Dns::Keygen { zone, out } => {
             signer::create("--out", out)?;
             let next = "if the parent zone has a DS record already, have it removed and wait for its TTL: \
                         answers signed by another key are not believed. Name this file as dnssec_key in \
@@ -99,7 +100,7 @@ pub(crate) fn run(command: &Dns, connection: &Connection, printer: &Printer) -> 
         }
         Dns::Ds { zone } => {
             let key = connection.key.as_deref();
-            let key = key.context("--key is not given: name the file of `meshctl dns key`")?;
+            let key = key.context("--key is not given: name the file of `meshctl dns keygen`")?;
             print_ds(zone, key, "", printer)
         }
         Dns::Show(show) => {

@@ -31,7 +31,7 @@ const OUT_OF_REACH: [&str; 5] = [
 pub(crate) struct Erase {
     /// The person's number, such as +4930123456
     number: String,
-    /// Only say what holds the number
+    /// Only report where the number is stored
     #[arg(long)]
     dry_run: bool,
 }

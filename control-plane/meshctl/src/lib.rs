@@ -20,11 +20,13 @@ mod dns;
 mod docs;
 mod doctor;
 mod erase;
+mod grammar;
 mod init;
 mod numbers;
 mod paths;
 mod phones;
 mod pki;
+mod pop_state;
 mod pops;
 mod porting;
 mod prices;
@@ -56,7 +58,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use audit::Audit;
-use clap::{CommandFactory, Parser};
+use clap::CommandFactory;
 use cli::{Cli, Command, Output, Pki};
 use connect::{Mesh, Unreached};
 use control::Control;
@@ -65,19 +67,23 @@ use table::Printer;
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = grammar::parse(std::env::args_os().collect()).unwrap_or_else(|error| error.exit());
     let output = cli.connection.output;
+    let flags = cli.command.flags_by_field();
     match run(cli) {
         Ok(code) => code,
-        Err(error) => {
+        Err(mut error) => {
+            if let (Output::Table, Some(refusal)) = (output, error.downcast_mut::<Refusal>()) {
+                refusal.name_flags(flags);
+            }
             // A closed standard error changes nothing about the outcome.
-            let _ = writeln!(io::stderr(), "{}", said(&error, output));
+            let _ = writeln!(io::stderr(), "{}", format_error(&error, output));
             if error.is::<Unreached>() { ExitCode::from(3) } else { ExitCode::FAILURE }
         }
     }
 }
 
-fn said(error: &anyhow::Error, output: Output) -> String {
+fn format_error(error: &anyhow::Error, output: Output) -> String {
     match output {
         Output::Table => format!("meshctl: {error:#}"),
         Output::Json => {
@@ -121,7 +127,7 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         }
         Command::Init(command) => init::run(command, &printer).map(|()| ExitCode::SUCCESS),
         Command::Setup(command) => setup::run(&command, &printer).map(|()| ExitCode::SUCCESS),
-        Command::Recording(command) => {
+        Command::Recordings(command) => {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(recording::run(command, &cli.connection, &printer))?;
             Ok(ExitCode::SUCCESS)
@@ -144,12 +150,12 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
             // Lazy connections belong to a runtime from the start.
             let _entered = runtime.enter();
             let mesh = Mesh::open(&cli.connection)?;
-            runtime.block_on(ask(command, &mesh, &printer))
+            runtime.block_on(run_online(command, &mesh, &printer))
         }
     }
 }
 
-async fn ask(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow::Result<ExitCode> {
+async fn run_online(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow::Result<ExitCode> {
     match command {
         Command::Control(command) => return control::run(command, mesh, printer).await,
         Command::Doctor(wanted) => return doctor::run(wanted, mesh, printer).await,
@@ -157,22 +163,21 @@ async fn ask(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow::Result
         Command::Top(wanted) => doctor::top::run(wanted, mesh, printer).await?,
         Command::Status => return status::run(mesh, printer).await,
         Command::Upgrade(order) => upgrade::run(&order, mesh, printer).await?,
-        Command::Pops(read) => pops::list(read, mesh, printer).await?,
-        Command::Pop(command) => pops::run(command, mesh, printer).await?,
-        Command::Call(command) => calls::run(command, mesh, printer).await?,
+        Command::Pops(command) => pops::run(command, mesh, printer).await?,
+        Command::Calls(command) => calls::run(command, mesh, printer).await?,
         Command::Bans(command) => bans::run(command, mesh, printer).await?,
-        Command::Trace(wanted) => trace::run(wanted, mesh, printer).await?,
+        Command::Trace(args) => trace::run(args.trunk, args.options, mesh, printer).await?,
         Command::Phones(command) => phones::run(command, mesh, printer).await?,
-        Command::Takeover(command) => takeovers::run(command, mesh, printer).await?,
-        Command::Drill(command) => calls::drill(command, mesh, printer).await?,
-        Command::Path(command) => paths::run(command, mesh, printer).await?,
+        Command::Takeovers(command) => takeovers::run(command, mesh, printer).await?,
+        Command::Drills(command) => calls::drill(command, mesh, printer).await?,
+        Command::Paths(command) => paths::run(command, mesh, printer).await?,
         Command::Trunks(command) => return trunks::run(command, mesh, printer).await,
         Command::Routes(command) => return routes::run(command, mesh, printer).await,
         Command::Prices(command) => prices::run(command, mesh, printer).await?,
         Command::Apps(command) => apps::run(command, mesh, printer).await?,
         Command::Menus(command) => apps::menus::run(command, mesh, printer).await?,
         Command::Domains(command) => apps::domains::run(command, mesh, printer).await?,
-        Command::Token(command) => tokens::run(command, mesh, printer).await?,
+        Command::Tokens(command) => tokens::run(command, mesh, printer).await?,
         Command::Audit(command) => audit::run(command, mesh, printer).await?,
         Command::Erase(wanted) => return erase::run(wanted, mesh, printer).await,
         Command::Roles(command) => return roles::run(command, mesh, printer).await,
@@ -189,7 +194,7 @@ async fn ask(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow::Result
         Command::Completions { .. }
         | Command::Dns(_)
         | Command::Init(_)
-        | Command::Recording(_)
+        | Command::Recordings(_)
         | Command::Setup(_) => {}
     }
     Ok(ExitCode::SUCCESS)

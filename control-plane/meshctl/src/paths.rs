@@ -1,4 +1,4 @@
-//! `meshctl path`: how POPs reach each other, as they measure it themselves.
+//! `meshctl paths`: how POPs reach each other, as they measure it themselves.
 
 use anyhow::{Context, Result};
 use clap::Subcommand;
@@ -17,29 +17,29 @@ const REMEMBERED: u64 = 3_600_000;
 
 #[derive(Subcommand)]
 pub(crate) enum Path {
-    /// The path in use between each pair of POPs, and how good it is
+    /// List the active path between each pair of POPs, with its quality
     List {
         /// Only from this POP
         from: Option<String>,
     },
-    /// Which path carries calls from one POP to another, why, and what would change it
-    #[command(after_help = "Example:\n  meshctl path explain fra1 sin1")]
+    /// Explain which path carries calls between two POPs, and what would change the choice
+    #[command(after_help = "Example:\n  meshctl paths explain fra1 sin1")]
     Explain {
-        /// Whose choice
+        /// Source POP
         from: String,
-        /// Calls to which POP
+        /// Destination POP
         to: String,
     },
-    /// What changed between two POPs lately; or all paths as they were at a moment of the last hour
+    /// Show recent path changes between two POPs, or all their paths at a time in the last hour
     #[command(after_help = "Examples:
-  meshctl path history fra1 sin1            what changed, newest first
-  meshctl path history fra1 sin1 --ago 20m  the paths as they were then")]
+  meshctl paths history fra1 sin1            what changed, newest first
+  meshctl paths history fra1 sin1 --ago 20m  the paths as they were then")]
     History {
-        /// Whose choice
+        /// Source POP
         from: String,
-        /// Calls to which POP
+        /// Destination POP
         to: String,
-        /// A moment so long ago, such as 90s or 20m; an hour at most
+        /// Show the paths as of this long ago, such as 90s or 20m; at most 1h
         #[arg(long, value_name = "DURATION", value_parser = ago)]
         ago: Option<u64>,
     },

@@ -21,41 +21,44 @@ const PASSWORD_CHARS: usize = 20;
 
 #[derive(Subcommand)]
 pub(crate) enum Phones {
-    /// Make an account, and print what to enter in the device
+    /// Create a SIP account and print the settings for the device
     ///
-    /// An account is a trunk: `routes put` leads calls to it, `trunks set` changes it, `trunks delete` removes it.
+    /// An account is a trunk: route calls to it with `routes put`, change it with `trunks set`, and remove it
+    /// with `trunks delete`.
     #[command(
-        after_help = "Examples:\n  meshctl phones add desk-21 --pop fra1 --pop ams1 --number +493023125021\n  \
-        meshctl phones add office --pbx --pop fra1 --pop ams1 --number +493023126000 --extension-digits 3"
+        after_help = "Examples:\n  meshctl phones create desk-21 --pop fra1 --pop ams1 --number +493023125021\n  \
+        meshctl phones create office --pbx --pop fra1 --pop ams1 --number +493023126000 --extension-digits 3"
     )]
-    Add(Add),
-    /// The devices that are registered now, as their POPs tell
+    #[command(alias = "add")]
+    Create(Add),
+    /// List the devices that are currently registered
     List {
-        /// Only those of this account
+        /// Only this account
         account: Option<String>,
     },
 }
 
 #[derive(clap::Args)]
 pub(crate) struct Add {
-    /// Its name, which is also its user: a-z, 0-9 and '-'
+    /// Account name and SIP username: a-z, 0-9 and '-'
     name: String,
-    /// A POP by which its calls leave; name two, so that it outlives one
+    /// Home POP of the account; name two for failover
     #[arg(long, required = true, value_delimiter = ',')]
     pop: Vec<String>,
-    /// It is a PBX: calls to it name the called number
+    /// The device is a PBX: calls to it carry the called number
     #[arg(long)]
     pbx: bool,
-    /// The number that it shows, and in whose country it dials. Without it, it may show any
+    /// Caller ID, which also sets the country for national dialing [default: any caller ID is allowed]
     #[arg(long)]
     number: Option<String>,
-    /// So many last digits of the number are an extension, which can be dialled alone. A PBX may show them all
+    /// How many final digits of the number form an extension that can be dialed alone; a PBX may present any
+    /// of them
     #[arg(long, requires = "number", value_parser = clap::value_parser!(u8).range(1..=8))]
     extension_digits: Option<u8>,
-    /// Default: a random one
+    /// SIP password [default: random]
     #[arg(long)]
     password: Option<String>,
-    /// Any other setting; `trunks options` has the keys
+    /// Any other setting from `trunks options`
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
     #[command(flatten)]
@@ -83,7 +86,7 @@ struct Page {
 
 pub(crate) async fn run(command: Phones, mesh: &Mesh, printer: &Printer) -> Result<()> {
     match command {
-        Phones::Add(wanted) => add(&wanted, mesh, printer).await,
+        Phones::Create(wanted) => add(&wanted, mesh, printer).await,
         Phones::List { account } => list(&account.unwrap_or_default(), mesh, printer).await,
     }
 }

@@ -1,4 +1,4 @@
-//! `meshctl pop`, `meshctl pops`
+//! `meshctl pops`
 
 use std::collections::VecDeque;
 use std::io::Write as _;
@@ -15,6 +15,8 @@ use tonic::{Request, Response, Status};
 use crate::cli::{Read, Write};
 use crate::connect::{LIST_BYTES_MAX, Mesh, options};
 use crate::docs::PopDoc;
+use crate::pop_state::PopState;
+use crate::refusal::Refusal;
 use crate::table::{Printer, or_dash};
 use crate::values::duration_ms;
 
@@ -29,29 +31,40 @@ const UNHEARD: Duration = Duration::from_secs(15);
 /// When no call has left for so long, the POP is asked why; it has as long to answer.
 const STALLED: Duration = Duration::from_secs(3);
 
+const HEAD: [&str; 9] =
+    ["POP", "REGION", "STATE", "CALLS", "EPOCH", "VIEW", "OVERLAY", "SIP", "VERSION"];
+
 #[derive(Subcommand)]
 pub(crate) enum Pop {
-    /// The POPs, whether they are heard, and what they may do
+    /// List POPs and their state
     List(Read),
-    /// It takes no new calls; those in progress go on
+    /// Show a POP's state, calls, addresses and version
+    Show {
+        /// POP name
+        name: String,
+        #[command(flatten)]
+        read: Read,
+    },
+    /// Stop sending new calls to a POP; calls in progress continue
     Cordon {
-        /// Which POP
+        /// POP name
         name: String,
         #[command(flatten)]
         write: Write,
     },
-    /// It takes no new calls, and those in progress move to other POPs; waits until none is left
+    /// Cordon a POP, move its calls to other POPs, and wait until none is left
     Drain(Drain),
-    /// Forget a POP that is gone, and revoke its certificates
-    Remove {
-        /// Which POP
+    /// Delete a POP that is permanently gone, and revoke its certificates
+    #[command(alias = "remove")]
+    Delete {
+        /// POP name
         name: String,
         #[command(flatten)]
         write: Write,
     },
-    /// It takes calls again
+    /// Let a cordoned or drained POP accept calls again
     Uncordon {
-        /// Which POP
+        /// POP name
         name: String,
         #[command(flatten)]
         write: Write,
@@ -60,12 +73,12 @@ pub(crate) enum Pop {
 
 #[derive(Args)]
 pub(crate) struct Drain {
-    /// Which POP
+    /// POP name
     name: String,
-    /// Say it, and do not wait for the calls
+    /// Start the drain and return immediately
     #[arg(long)]
     no_wait: bool,
-    /// Wait no longer than this, such as 90s or 10m [default: until no call is left]
+    /// Maximum time to wait, such as 90s or 10m [default: until no call is left]
     #[arg(long, value_name = "DURATION", value_parser = duration_ms, conflicts_with = "no_wait")]
     wait_at_most: Option<u64>,
     #[command(flatten)]
@@ -75,6 +88,7 @@ pub(crate) struct Drain {
 pub(crate) async fn run(command: Pop, mesh: &Mesh, printer: &Printer) -> Result<()> {
     match command {
         Pop::List(read) => list(read, mesh, printer).await,
+        Pop::Show { name, read } => show(&name, read, mesh, printer).await,
         Pop::Cordon { name, write } => {
             let ask = async |channel, request| PopsClient::new(channel).cordon(request).await;
             let revision = steer(&name, &write, mesh, ask).await?;
@@ -87,7 +101,7 @@ pub(crate) async fn run(command: Pop, mesh: &Mesh, printer: &Printer) -> Result<
             let sentence = format!("{name} takes calls again, as of revision {revision}");
             printer.done(&json!({ "uncordoned": name, "revision": revision }), &sentence)
         }
-        Pop::Remove { name, write } => {
+        Pop::Delete { name, write } => {
             crate::revoke::remove_pop(&name, &write, mesh, printer).await
         }
         Pop::Drain(drain) => self::drain(&drain, mesh, printer).await,
@@ -131,12 +145,20 @@ async fn entries(mesh: &Mesh, read: Read) -> Result<ListPopsResponse> {
     mesh.call(request, ask).await
 }
 
-pub(crate) async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
+async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let entries = entries(mesh, read).await?.pops;
     let pops: Vec<PopDoc> = entries.into_iter().map(Into::into).collect();
     let rows: Vec<Vec<String>> = pops.iter().map(row).collect();
-    let head = ["POP", "REGION", "STATE", "CALLS", "EPOCH", "VIEW", "OVERLAY", "SIP", "VERSION"];
-    printer.list(&pops, &head, &rows)
+    printer.list(&pops, &HEAD, &rows)
+}
+
+async fn show(name: &str, read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let all = entries(mesh, read).await?;
+    let mut pops = all.pops.into_iter().chain(all.app_nodes).map(PopDoc::from);
+    let pop = pops.find(|pop| pop.id == name).ok_or_else(|| Refusal::not_found("pop", name))?;
+    let fields = HEAD.iter().zip(row(&pop));
+    let rows: Vec<_> = fields.map(|(field, value)| vec![field.to_lowercase(), value]).collect();
+    printer.list(&pop, &["FIELD", "VALUE"], &rows)
 }
 
 pub(crate) async fn list_app_nodes(read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
@@ -147,20 +169,17 @@ pub(crate) async fn list_app_nodes(read: Read, mesh: &Mesh, printer: &Printer) -
 }
 
 fn row(pop: &PopDoc) -> Vec<String> {
-    let heard = match (pop.alive, pop.silent_ms) {
-        (true, _) => "alive".to_owned(),
-        (false, _) if pop.fenced => "given up".to_owned(),
-        (false, Some(ms)) => format!("gone, silent here {} s", ms / 1_000),
-        (false, None) => "gone, never heard here".to_owned(),
+    let state = PopState {
+        is_fenced: pop.fenced,
+        is_unreachable: !pop.alive,
+        sickness: pop.sickness.as_ref().map(|sickness| sickness.words.as_str()),
+        is_cordoned: pop.cordoned,
+        is_draining: pop.draining,
+        calls: pop.silent_ms.map(|_| pop.calls),
     };
-    let heard = match &pop.sickness {
-        Some(sickness) => format!("{heard}, {}", sickness.words),
-        None => heard,
-    };
-    let state = match (pop.draining, pop.cordoned) {
-        (true, _) => format!("{heard}, draining"),
-        (false, true) => format!("{heard}, cordoned"),
-        (false, false) => heard,
+    let state = match pop.silent_ms {
+        Some(ms) if !pop.alive && !pop.fenced => format!("{state} (silent for {} s)", ms / 1_000),
+        _ => state.to_string(),
     };
     vec![
         pop.id.clone(),
@@ -211,7 +230,7 @@ async fn wait(drain: &Drain, revision: u64, mesh: &Mesh, began: Instant) -> Resu
         let pop = entry.pop.clone().unwrap_or_default();
         if pop.fenced {
             bail!(
-                "POP \"{name}\" was given up meanwhile: its calls were taken over, see `meshctl pop list`"
+                "POP \"{name}\" was fenced during the drain: its calls were taken over, see `meshctl pops list`"
             );
         }
         if !pop.draining {
@@ -250,14 +269,14 @@ async fn wait(drain: &Drain, revision: u64, mesh: &Mesh, began: Instant) -> Resu
             }
         } else if heard.elapsed() > UNHEARD {
             bail!(
-                "no heartbeats of POP \"{name}\" arrive: see `meshctl pop list`; it stays draining"
+                "no heartbeats of POP \"{name}\" arrive: see `meshctl pops list`; it stays draining"
             );
         }
         if drain.wait_at_most.is_some_and(|ms| began.elapsed() >= Duration::from_millis(ms)) {
             let why = obstacles(mesh, name).await;
             bail!(
                 "POP \"{name}\" still carries {} calls; it stays draining: wait on with the same \
-                 command, or end it with `meshctl pop uncordon {name}`{why}",
+                 command, or end it with `meshctl pops uncordon {name}`{why}",
                 entry.calls
             );
         }

@@ -21,22 +21,22 @@ use crate::values::{
 
 #[derive(Subcommand)]
 pub(crate) enum Porting {
-    /// Begin to take numbers over from another carrier
+    /// Start porting numbers in from another carrier
     In(In),
-    /// Begin to hand numbers over to another carrier
+    /// Start porting numbers out to another carrier
     Out(Out),
-    /// Record what the carriers said
+    /// Record a carrier's update to a port order
     Event(Event),
-    /// Show one order
+    /// Print a port order
     Get {
-        /// Its id
+        /// Order id
         id: String,
         #[command(flatten)]
         read: Read,
     },
-    /// List orders
+    /// List port orders
     List {
-        /// Only of this tenant
+        /// Only this tenant
         #[arg(long, default_value = "", hide_default_value = true)]
         tenant: String,
         /// Only in this state
@@ -55,18 +55,18 @@ pub(crate) enum Porting {
   meshctl porting event port-1 submitted
   meshctl porting event port-1 foc-confirmed --foc 2027-01-31T10:00:00Z")]
 pub(crate) struct In {
-    /// Such as +4930123456
+    /// Numbers, such as +4930123456
     #[arg(required = true)]
     pub(crate) numbers: Vec<String>,
-    /// Whose they become
+    /// New owner
     #[arg(long)]
     pub(crate) tenant: String,
-    /// The carrier they come from
+    /// Losing carrier
     #[arg(long, value_name = "CARRIER")]
     pub(crate) from: String,
     #[command(flatten)]
     pub(crate) shelf: Filter,
-    /// Trunks their calls leave through, or app/NAME
+    /// Trunks or app/NAME that receive the calls
     #[arg(long, value_delimiter = ',', value_name = "TRUNK[:PRIORITY[:WEIGHT]],…")]
     pub(crate) to: Vec<String>,
     #[command(flatten)]
@@ -75,13 +75,13 @@ pub(crate) struct In {
 
 #[derive(Args)]
 pub(crate) struct Out {
-    /// Such as +4930123456
+    /// Numbers, such as +4930123456
     #[arg(required = true, value_parser = typed::argument)]
     pub(crate) numbers: Vec<String>,
-    /// Whose they are
+    /// Current owner
     #[arg(long)]
     pub(crate) tenant: String,
-    /// The carrier they go to
+    /// Gaining carrier
     #[arg(long, value_name = "CARRIER")]
     pub(crate) to: String,
     #[command(flatten)]
@@ -90,15 +90,15 @@ pub(crate) struct Out {
 
 #[derive(Args)]
 pub(crate) struct Event {
-    /// The order
+    /// Order id
     pub(crate) id: String,
     /// What happened
     #[arg(value_enum)]
     pub(crate) event: PortEventWord,
-    /// The agreed date, with foc-confirmed: RFC 3339, or +3d
+    /// Firm order commitment (FOC) date, with foc-confirmed: RFC 3339, or relative such as +3d
     #[arg(long, value_name = "TIME", value_parser = moment_ms)]
     pub(crate) foc: Option<u64>,
-    /// Why
+    /// Reason
     #[arg(long, default_value = "", hide_default_value = true)]
     pub(crate) reason: String,
     #[command(flatten)]

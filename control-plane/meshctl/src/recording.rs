@@ -1,4 +1,4 @@
-//! `meshctl recording`: reads the places of domains itself, so sound and keys pass no node.
+//! `meshctl recordings`: reads the places of domains itself, so sound and keys pass no node.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -27,57 +27,58 @@ const PLAYERS: [&str; 3] =
 
 #[derive(Subcommand)]
 pub(crate) enum Recording {
-    /// Make the keys of a domain: the private one in FILE, the public one in FILE.pub
+    /// Generate a key pair for a recording store: FILE (private) and FILE.pub
     Keygen {
-        /// A new file
+        /// Private key file to create
         file: PathBuf,
     },
-    /// List, the oldest first; needs no key
+    /// List recordings, oldest first; needs no key
     List {
-        /// Only those of this call: its id or CallSid
+        /// Only this call, by call id or CallSid
         #[arg(long, value_name = "ID", value_parser = parse_call)]
         call: Option<CallId>,
         #[command(flatten)]
         scope: Scope,
     },
-    /// Write one as a WAV file, merged from all its recorders
-    Get {
+    /// Download a recording as a WAV file, merged from all nodes that recorded it
+    #[command(alias = "get")]
+    Download {
         #[command(flatten)]
         one: One,
-        /// A new file, or - for standard output [default: ID.wav]
+        /// File to create; "-" for standard output [default: ID.wav]
         #[arg(long, value_name = "FILE")]
         to: Option<PathBuf>,
     },
-    /// Play one; nothing is written to disk
+    /// Play a recording without writing it to disk
     Play {
         #[command(flatten)]
         one: One,
-        /// What plays WAV from its standard input [default: play, aplay or ffplay]
+        /// Command that plays WAV from standard input [default: play, aplay or ffplay]
         #[arg(long, value_name = "COMMAND")]
         player: Option<String>,
     },
-    /// Show its parts and gaps; exits 1 if a part was changed or its end is missing
+    /// Show a recording's parts and gaps; exits 1 if a part was altered or the end is missing
     Verify(One),
 }
 
 #[derive(Args)]
 pub(crate) struct Scope {
-    /// Look only in this domain [default: in all]
+    /// Search only this recording store [default: all]
     #[arg(long, value_name = "NAME")]
     domain: Option<String>,
-    /// Look here, and ask no control node
+    /// Search this storage location without contacting a control node
     #[arg(long, value_name = "DIR|s3://…", conflicts_with = "domain")]
     place: Option<String>,
-    /// Look only among this tenant's, which is quicker
+    /// Search only this tenant's recordings, which is faster
     #[arg(long, value_name = "NAME")]
     tenant: Option<String>,
 }
 
 #[derive(Args)]
 pub(crate) struct One {
-    /// The recording: RE and 32 digits
+    /// Recording id: RE followed by 32 digits
     id: RecordingId,
-    /// The private key of its domain; repeat it if the domain has had several
+    /// Private key of the recording store; repeat it if the key was rotated
     #[arg(long, value_name = "FILE", required = true)]
     private_key: Vec<PathBuf>,
     #[command(flatten)]
@@ -105,7 +106,7 @@ pub(crate) async fn run(
             all.sort_by_key(|listed| listed.id);
             print_list(&all, printer)
         }
-        Recording::Get { one, to } => {
+        Recording::Download { one, to } => {
             let to = to.unwrap_or_else(|| format!("{}.wav", one.id).into());
             one.fetch(connection).await?.save(&to, printer)
         }

@@ -37,6 +37,23 @@ impl Refusal {
         }
     }
 
+    /// A `NOT_FOUND` for an object that the API can only list.
+    pub(crate) fn not_found(kind: &str, id: &str) -> Self {
+        let fix = format!("see `meshctl {kind}s list`");
+        Self::foreseen(Code::NotFound, "NOT_FOUND", format!("there is no {kind} {id}"), &fix)
+    }
+
+    /// Replaces the API field that starts a validation message with the flag that set it, and drops
+    /// the generic fix, which only points at that field.
+    pub(crate) fn name_flags(&mut self, flags_by_field: &[(&str, &str)]) {
+        let field = self.message.split([' ', ':']).next().unwrap_or_default();
+        let flag = flags_by_field.iter().find(|(name, _)| *name == field);
+        if let Some((field, flag)) = flag.filter(|_| self.has_reason("INVALID")) {
+            self.message = self.message.replacen(field, flag, 1);
+            self.fix = None;
+        }
+    }
+
     pub(crate) fn has_reason(&self, reason: &str) -> bool {
         self.reason == reason
     }
@@ -107,6 +124,18 @@ mod tests {
     use tonic_types::ErrorDetails;
 
     use super::*;
+
+    #[test]
+    fn a_validation_error_names_the_flag() {
+        let print = |message: &str| {
+            let mut refusal =
+                Refusal::foreseen(Code::InvalidArgument, "INVALID", message.into(), "correct it");
+            refusal.name_flags(&[("pop_id", "--wrong"), ("pop_ids", "--pop")]);
+            refusal.to_string()
+        };
+        assert_eq!(print("pop_ids is empty"), "INVALID: --pop is empty");
+        assert_eq!(print("port is 0"), "INVALID: port is 0\n  fix: correct it");
+    }
 
     #[test]
     fn reason_and_fix_are_shown_and_programs_get_all() {

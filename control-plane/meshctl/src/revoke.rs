@@ -16,12 +16,12 @@ use crate::table::{Printer, or_dash};
 
 #[derive(Args)]
 pub(crate) struct Revoke {
-    /// Whose: operator/anna, service/portal, pop/fra1 or control/2
+    /// Principal, such as operator/anna, service/portal, pop/fra1 or control/2
     principal: String,
-    /// Why, for `pki revoked`
+    /// Reason, shown by `pki revoked`
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
-    /// Do it although the name is your own; `pki issue` lets you in again
+    /// Allow revoking your own certificates; use `pki issue` to regain access
     #[arg(long)]
     myself: bool,
     #[command(flatten)]

@@ -7,61 +7,69 @@ use clap::{Args, Subcommand};
 use proto::control::access_client::AccessClient;
 use proto::control::{
     BindRequest, Binding, DeleteRoleRequest, ExplainRequest, Grant, ListAccessRequest,
-    PutRoleRequest, Role, WriteResponse,
+    ListAccessResponse, PutRoleRequest, Role, WriteResponse,
 };
 use serde::Serialize;
 use serde_json::json;
 
 use crate::cli::{Read, Write};
 use crate::connect::{Mesh, options};
+use crate::refusal::Refusal;
 use crate::table::{Printer, or_dash};
 
 #[derive(Subcommand)]
 pub(crate) enum Roles {
-    /// List roles, bindings and verbs
+    /// List roles, bindings and permissions (verbs)
     List(Read),
+    /// Print a role
+    Get {
+        /// Role id
+        id: String,
+        #[command(flatten)]
+        read: Read,
+    },
     /// Create or replace a role
     Put {
-        /// Its id
+        /// Role id
         id: String,
-        /// What it grants, such as "read,allocate:numbers/de/*"; repeat for more
+        /// Permissions to grant, such as "read,allocate:numbers/de/*"; repeatable
         #[arg(long, required = true, value_name = "VERB,…:RESOURCE,…")]
         grant: Vec<String>,
-        /// For people
+        /// Free-text description
         #[arg(long, default_value = "", hide_default_value = true)]
         description: String,
         #[command(flatten)]
         write: Write,
     },
-    /// Delete a role that no binding gives
+    /// Delete a role that has no bindings
     Delete {
-        /// Its id
+        /// Role id
         id: String,
         #[command(flatten)]
         write: Write,
     },
-    /// Give a role to a principal
+    /// Grant a role to a principal
     Bind(Bind),
-    /// Take a role from a principal
+    /// Remove a role from a principal
     Unbind(Bind),
-    /// Say whether a principal may do something, and why; exits 1 if not
+    /// Explain whether a principal has a permission; exits 1 if not
     Explain {
-        /// Such as "operator/anna"
+        /// Principal, such as "operator/anna"
         principal: String,
-        /// Such as "allocate"
+        /// Permission, such as "allocate"
         verb: String,
-        /// Such as "numbers/de/4930123456"
+        /// Resource, such as "numbers/de/4930123456"
         resource: String,
     },
 }
 
 #[derive(Args)]
 pub(crate) struct Bind {
-    /// From the certificate: "operator/anna", "service/portal"; "operator/*" for all of a kind
+    /// Principal, as in its certificate: "operator/anna", "service/portal", or "operator/*" for all operators
     pub(crate) principal: String,
-    /// Which role
+    /// Role id
     pub(crate) role: String,
-    /// Fills {tenant} in the role's patterns
+    /// Value for {tenant} in the role's patterns
     #[arg(long, default_value = "", hide_default_value = true)]
     pub(crate) tenant: String,
     #[command(flatten)]
@@ -71,6 +79,7 @@ pub(crate) struct Bind {
 pub(crate) async fn run(command: Roles, mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
     match command {
         Roles::List(read) => list(read, mesh, printer).await?,
+        Roles::Get { id, read } => get(&id, read, mesh, printer).await?,
         Roles::Put { id, grant, description, write } => {
             let grants = grant.iter().map(|text| parse(text)).collect::<Result<_>>()?;
             let role = Role { role_id: id.clone(), grants, description, ..Role::default() };
@@ -144,16 +153,33 @@ struct BindingDoc {
     built_in: bool,
 }
 
-async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
+impl From<Role> for RoleDoc {
+    fn from(role: Role) -> Self {
+        Self {
+            id: role.role_id,
+            grants: role.grants.iter().map(describe).collect(),
+            description: role.description,
+            built_in: role.built_in,
+        }
+    }
+}
+
+async fn fetch(read: Read, mesh: &Mesh) -> Result<ListAccessResponse> {
     let request = ListAccessRequest { read: read.options(), consistency: 0 };
-    let ask = async |channel, request| AccessClient::new(channel).list(request).await;
-    let answer = mesh.call(request, ask).await?;
-    let roles = answer.roles.into_iter().map(|role| RoleDoc {
-        id: role.role_id,
-        grants: role.grants.iter().map(describe).collect(),
-        description: role.description,
-        built_in: role.built_in,
-    });
+    mesh.call(request, async |channel, request| AccessClient::new(channel).list(request).await)
+        .await
+}
+
+async fn get(id: &str, read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let found = fetch(read, mesh).await?.roles.into_iter().find(|role| role.role_id == id);
+    let role = RoleDoc::from(found.ok_or_else(|| Refusal::not_found("role", id))?);
+    let row = vec![role.id.clone(), role.grants.join("  "), or_dash(&role.description)];
+    printer.list(&role, &["ROLE", "GRANTS", "DESCRIPTION"], &[row])
+}
+
+async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let answer = fetch(read, mesh).await?;
+    let roles = answer.roles.into_iter().map(RoleDoc::from);
     let bindings = answer.bindings.into_iter().map(|b| BindingDoc {
         principal: b.principal,
         role: b.role_id,

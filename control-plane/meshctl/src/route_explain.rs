@@ -19,18 +19,18 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Args)]
 pub(crate) struct Explain {
-    /// The called number, as that trunk would send it
+    /// Called number, as the inbound trunk would send it
     number: String,
-    /// Trunk that the call comes from [default: one with default settings]
+    /// Inbound trunk [default: a trunk with default settings]
     #[arg(long, value_name = "TRUNK")]
     from: Option<String>,
-    /// The calling number; it may give a short code its country [default: anonymous]
+    /// Calling number, which can determine the country of a short code [default: anonymous]
     #[arg(long, value_name = "NUMBER")]
     caller: Option<String>,
-    /// POP where the call comes in [default: the trunk's first that is alive]
+    /// Ingress POP [default: the trunk's first live POP]
     #[arg(long)]
     pop: Option<String>,
-    /// Hours and prices as of 2027-01-31T10:00:00Z, or +3d [default: now]
+    /// Evaluate schedules and rates at this time: 2027-01-31T10:00:00Z, or +3d [default: now]
     #[arg(long, value_name = "MOMENT", value_parser = moment_ms)]
     at: Option<u64>,
 }

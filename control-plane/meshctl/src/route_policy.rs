@@ -10,28 +10,28 @@ use serde::{Deserialize, Serialize};
 #[derive(Args)]
 #[group(conflicts_with = "file")]
 pub(crate) struct PolicyFlags {
-    /// Inside one priority, try the cheapest trunk first (see `prices import`)
+    /// Within a priority, try the cheapest trunk first (see `prices import`)
     #[arg(long)]
     least_cost: bool,
     /// Compare prices for a call of this length [default: 150]
     #[arg(long, value_name = "SECONDS")]
     call_seconds: Option<u32>,
-    /// What currencies are worth, to compare prices in several: EUR=1,USD=0.92
+    /// Exchange rates for comparing prices in different currencies: EUR=1,USD=0.92
     #[arg(long, value_delimiter = ',', value_name = "CODE=WORTH,…")]
     exchange: Vec<String>,
-    /// A trunk whose recent calls sound worse than this (1 to 4.5) comes last for ten minutes
+    /// Try a trunk last for ten minutes if its recent MOS is below this (1 to 4.5)
     #[arg(long, value_name = "MOS")]
     min_mos: Option<f64>,
-    /// The same for one that has fewer of its recent calls answered
+    /// Try a trunk last for ten minutes if its recent answer ratio (ASR) is below this
     #[arg(long, value_name = "PERCENT")]
     min_answer_percent: Option<u32>,
-    /// Use a trunk only then: night='mon-fri 18:00-08:00, sat-sun'; once for each trunk
+    /// Use a trunk only during these hours: night='mon-fri 18:00-08:00, sat-sun'; repeat for each trunk
     #[arg(long, value_name = "TRUNK=HOURS", requires = "time_zone")]
     hours: Vec<String>,
-    /// Zone of the hours, such as Europe/Berlin
+    /// Time zone for --hours, such as Europe/Berlin
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
-    /// So many percent of the calls try a trunk first, whatever its priority and price
+    /// Percentage of calls that try a trunk first, regardless of priority and price
     #[arg(long, value_delimiter = ',', value_name = "TRUNK=PERCENT,…")]
     share: Vec<String>,
 }

@@ -12,47 +12,58 @@ use tonic::{Code, Status};
 use crate::cli::{Pages, PutRoute, Read, Routes, Write};
 use crate::connect::{LIST_BYTES_MAX, Mesh, options};
 use crate::docs::{self, CandidateDoc, RouteDoc};
+use crate::refusal::Refusal;
 use crate::table::{Layout, Printer};
 use crate::{review, route_explain};
 
 /// Entries of one page.
 const PAGE: u32 = 1_000;
+const HEAD: [&str; 3] = ["ROUTE", "PREFIX", "TRUNK:PRIORITY:WEIGHT"];
 
 pub(crate) async fn run(command: Routes, mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
     match command {
         Routes::List { pages, read } => list(pages, read, mesh, printer).await?,
         Routes::Put(put) => store(&put, mesh, printer).await?,
+        Routes::Get { id, read } => get(&id, read, mesh, printer).await?,
         Routes::Delete { id, write } => delete(id, &write, mesh, printer).await?,
         Routes::Explain(explain) => return route_explain::run(explain, mesh, printer).await,
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn list(pages: Pages, read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let fetch = async |page_size: u32, page_token: String| {
-        let request = ListRequest { read: read.options(), page_size, page_token, ..<_>::default() };
-        let ask = async |channel, request| {
-            let client = RoutingClient::new(channel);
-            client.max_decoding_message_size(LIST_BYTES_MAX).list_routes(request).await
-        };
-        let answer = mesh.call(request, ask).await?;
-        anyhow::Ok((
-            answer.routes.into_iter().map(RouteDoc::from).collect::<Vec<_>>(),
-            answer.next_page_token,
-        ))
+async fn fetch_page(
+    page_size: u32,
+    page_token: String,
+    read: Read,
+    mesh: &Mesh,
+) -> Result<(Vec<RouteDoc>, String)> {
+    let request = ListRequest { read: read.options(), page_size, page_token, ..<_>::default() };
+    let ask = async |channel, request| {
+        let client = RoutingClient::new(channel);
+        client.max_decoding_message_size(LIST_BYTES_MAX).list_routes(request).await
     };
-    printer
-        .paged(
-            pages,
-            PAGE,
-            Layout {
-                head: &["ROUTE", "PREFIX", "TRUNK:PRIORITY:WEIGHT"],
-                row,
-                document: RouteDoc::clone,
-            },
-            fetch,
-        )
-        .await
+    let answer = mesh.call(request, ask).await?;
+    Ok((answer.routes.into_iter().map(RouteDoc::from).collect(), answer.next_page_token))
+}
+
+async fn list(pages: Pages, read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let fetch = async |size: u32, token: String| fetch_page(size, token, read, mesh).await;
+    printer.paged(pages, PAGE, Layout { head: &HEAD, row, document: RouteDoc::clone }, fetch).await
+}
+
+/// Searches the list, since the API cannot read a single route.
+async fn get(id: &str, read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let mut token = String::new();
+    loop {
+        let (routes, next) = fetch_page(PAGE, token, read, mesh).await?;
+        if let Some(route) = routes.iter().find(|route| route.id == id) {
+            return printer.list(route, &HEAD, &[row(route)]);
+        }
+        if next.is_empty() {
+            return Err(Refusal::not_found("route", id).into());
+        }
+        token = next;
+    }
 }
 
 fn row(route: &RouteDoc) -> Vec<String> {

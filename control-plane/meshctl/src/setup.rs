@@ -19,9 +19,9 @@ use crate::table::Printer;
 
 #[derive(Args)]
 pub(crate) struct Setup {
-    /// This host's file from `meshctl init`; - reads it from standard input
+    /// This host's file from `meshctl init`; "-" for standard input
     file: PathBuf,
-    /// Only write the files
+    /// Write the files but do not start the services
     #[arg(long)]
     no_start: bool,
 }

@@ -1,4 +1,4 @@
-//! `meshctl takeover`: calls of lost POPs whose peers are still to be called over.
+//! `meshctl takeovers`: calls of lost POPs whose peers are still to be called over.
 
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
@@ -14,15 +14,15 @@ use crate::table::Printer;
 
 #[derive(Subcommand)]
 pub(crate) enum Takeover {
-    /// How many legs of calls are still to be called over, by POP and trunk, and how long that takes
+    /// Count the call legs that are waiting to fail over, by POP and trunk, and estimate the time left
     List,
-    /// End those calls: each gets a BYE at once and a record that says takeover_aborted
+    /// End the waiting calls immediately, each with a BYE and a CDR with the cause takeover_aborted
     ///
-    /// Calls that were called over already go on, and so do those to short codes such as 112.
-    /// How many re-INVITEs a second a POP sends to a carrier says `[limits] takeover_rate` in its configuration.
+    /// Calls that have already failed over continue, as do calls to short codes such as 112. `[limits]
+    /// takeover_rate` in a POP's configuration sets how many re-INVITEs per second it sends to a carrier.
     #[command(
-        after_help = "Examples:\n  meshctl takeover abort --trunk telco\n  meshctl takeover abort --pop sin1\n  \
-                      meshctl takeover abort --all"
+        after_help = "Examples:\n  meshctl takeovers abort --trunk telco\n  meshctl takeovers abort --pop sin1\n  \
+                      meshctl takeovers abort --all"
     )]
     Abort(Abort),
 }
@@ -30,13 +30,13 @@ pub(crate) enum Takeover {
 #[derive(clap::Args)]
 #[group(required = true, multiple = true)]
 pub(crate) struct Abort {
-    /// Only calls of this trunk
+    /// Only calls on this trunk
     #[arg(long)]
     trunk: Option<String>,
-    /// Only at this POP
+    /// Only this POP
     #[arg(long)]
     pop: Option<String>,
-    /// At all POPs, of all trunks
+    /// All trunks at all POPs
     #[arg(long, conflicts_with_all = ["trunk", "pop"])]
     all: bool,
 }

@@ -18,25 +18,29 @@ use crate::values::{EndUser, Expected, Pages, Read, tag, tags};
 
 #[derive(Subcommand)]
 pub(crate) enum Tenants {
-    /// Enter or change one; what is not given gets its default, but trunks and destinations stay
+    /// Create or replace a tenant; omitted settings are reset, except trunks and destinations
+    #[command(after_help = "Example:
+  meshctl tenants put acme --max-numbers 500 --end-user business --tag plan=gold")]
     Put(Put),
-    /// Show one
+    /// Change the named settings of a tenant and keep the others
+    Set(Put),
+    /// Print a tenant
     Get {
-        /// Its name
+        /// Tenant name
         tenant: String,
         #[command(flatten)]
         read: Read,
     },
-    /// List
+    /// List tenants
     List {
         #[command(flatten)]
         pages: Pages,
         #[command(flatten)]
         read: Read,
     },
-    /// Delete one that owns nothing
+    /// Delete a tenant that owns nothing
     Delete {
-        /// Its name
+        /// Tenant name
         tenant: String,
         #[command(flatten)]
         expected: Expected,
@@ -46,27 +50,25 @@ pub(crate) enum Tenants {
 }
 
 #[derive(Args)]
-#[command(after_help = "Example:
-  meshctl tenants put acme --max-numbers 500 --end-user business --tag plan=gold")]
 pub(crate) struct Put {
-    /// Its name
+    /// Tenant name
     pub(crate) tenant: String,
-    /// Numbers it may own, 0 for no limit
-    #[arg(long, default_value_t = 0, value_name = "N")]
-    pub(crate) max_numbers: u64,
-    /// Numbers it may reserve at once, 0 for no limit
-    #[arg(long, default_value_t = 0, value_name = "N")]
-    pub(crate) max_reserved: u64,
-    /// Whom the requirements of countries are about
+    /// Maximum numbers owned; 0 for no limit
+    #[arg(long, value_name = "N")]
+    pub(crate) max_numbers: Option<u64>,
+    /// Maximum numbers reserved at once; 0 for no limit
+    #[arg(long, value_name = "N")]
+    pub(crate) max_reserved: Option<u64>,
+    /// End-user type, for regulatory requirements
     #[arg(long, value_enum)]
     pub(crate) end_user: Option<EndUser>,
-    /// Trunks that its service and its programs may use; "" for none
+    /// Trunks that the tenant's service and apps may use; "" for none
     #[arg(long, value_delimiter = ',', value_name = "TRUNK,…")]
     pub(crate) trunks: Option<Vec<String>>,
-    /// What its programs may ring beside its own numbers: +49, or + for all; "" for nothing
+    /// Prefixes that its apps may call besides its own numbers: +49, or + for all; "" for none
     #[arg(long, value_delimiter = ',', value_name = "PREFIX,…")]
     pub(crate) destinations: Option<Vec<String>>,
-    /// Its tags
+    /// Tags; replaces the current ones
     #[arg(long, value_delimiter = ',', value_name = "KEY=VALUE,…", value_parser = tag)]
     pub(crate) tag: Vec<Tag>,
     #[command(flatten)]
@@ -77,28 +79,15 @@ pub(crate) struct Put {
 
 pub(crate) async fn run(command: Tenants, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let tenant = match command {
-        Tenants::Put(put) => {
-            let grants = amend_grants(&put, mesh).await?;
-            let gives = grants.iter().any(|g| g.trunk_ids.len() + g.destinations.len() > 0);
-            let tenant = Tenant {
-                grants,
-                tenant: put.tenant,
-                end_user_type: EndUser::of(put.end_user),
-                max_numbers: put.max_numbers,
-                max_reserved: put.max_reserved,
-                tags: put.tag,
-                ..<_>::default()
-            };
-            let options = options(&put.write);
-            let expect = put.expected.expect();
-            let request = PutTenantRequest { options, tenant: Some(tenant), expect };
-            let ask = async |channel, request| TenantsClient::new(channel).put(request).await;
-            let stored = mesh.call(request, ask).await?.tenant;
-            anyhow::ensure!(
-                !gives || stored.iter().any(|tenant| tenant.grants.is_some()),
-                "the tenant was stored without trunks and destinations: upgrade all control nodes"
-            );
-            stored
+        Tenants::Put(put) => store(put, Tenant::default(), mesh).await?,
+        Tenants::Set(mut set) => {
+            let stored = get(set.tenant.clone(), Read::default(), mesh).await?.unwrap_or_default();
+            // Fail rather than undo a concurrent change. A retry under the same request id must be
+            // the same request, though, and the first attempt has changed the etag.
+            if set.write.request_id.is_none() {
+                set.expected.if_etag.get_or_insert_with(|| stored.etag.clone());
+            }
+            store(set, stored, mesh).await?
         }
         Tenants::Get { tenant, read } => get(tenant, read, mesh).await?,
         Tenants::List { pages, read } => return list(pages, read, mesh, printer).await,
@@ -114,6 +103,30 @@ pub(crate) async fn run(command: Tenants, mesh: &Mesh, printer: &Printer) -> Res
     };
     let tenant = tenant.unwrap_or_default();
     printer.list(&document(&tenant), &HEAD, &[row(&tenant)])
+}
+
+/// Writes the tenant, taking the settings that `put` omits from `base`.
+async fn store(put: Put, base: Tenant, mesh: &Mesh) -> Result<Option<Tenant>> {
+    let grants = amend_grants(&put, mesh).await?;
+    let has_grants = grants.iter().any(|g| g.trunk_ids.len() + g.destinations.len() > 0);
+    let tenant = Tenant {
+        grants,
+        tenant: put.tenant,
+        end_user_type: put.end_user.map_or(base.end_user_type, |kind| EndUser::of(Some(kind))),
+        max_numbers: put.max_numbers.unwrap_or(base.max_numbers),
+        max_reserved: put.max_reserved.unwrap_or(base.max_reserved),
+        tags: if put.tag.is_empty() { base.tags } else { put.tag },
+        ..<_>::default()
+    };
+    let options = options(&put.write);
+    let request = PutTenantRequest { options, tenant: Some(tenant), expect: put.expected.expect() };
+    let ask = async |channel, request| TenantsClient::new(channel).put(request).await;
+    let stored = mesh.call(request, ask).await?.tenant;
+    anyhow::ensure!(
+        !has_grants || stored.iter().any(|tenant| tenant.grants.is_some()),
+        "the tenant was stored without trunks and destinations: upgrade all control nodes"
+    );
+    Ok(stored)
 }
 
 pub(crate) async fn get(tenant: String, read: Read, mesh: &Mesh) -> Result<Option<Tenant>> {

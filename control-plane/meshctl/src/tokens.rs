@@ -1,4 +1,4 @@
-//! `meshctl token`: lets a new machine in.
+//! `meshctl tokens`: lets a new machine in.
 
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
@@ -15,31 +15,31 @@ use crate::table::{Printer, or_dash};
 
 #[derive(Subcommand)]
 pub(crate) enum Tokens {
-    /// Make a token that lets one POP or control node in, once
+    /// Create a single-use join token for a POP or control node
     Create {
-        /// A POP's id
+        /// Id of the new POP
         #[arg(long, required_unless_present = "control", conflicts_with = "control")]
         pop: Option<String>,
-        /// A control node's id
+        /// Id of the new control node
         #[arg(long, value_name = "NODE")]
         control: Option<u64>,
-        /// Where it stands [default: where the POP was before]
+        /// Region of the host [default: the POP's previous region]
         #[arg(long, default_value = "", hide_default_value = true)]
         region: String,
-        /// How long it is good, such as 30m, 12h or 2d
+        /// Validity, such as 30m, 12h or 2d
         #[arg(long, default_value = "1h", value_parser = duration_ms)]
         ttl: u64,
-        /// Take the name of a POP that may be alive: using the token revokes that machine
+        /// Reuse the name of a POP that may still be running; using the token revokes that host
         #[arg(long, conflicts_with = "control")]
         replace: bool,
         #[command(flatten)]
         write: Write,
     },
-    /// List tokens; never their secrets
+    /// List join tokens, without their secrets
     List(Read),
-    /// Make a token useless
+    /// Revoke a join token
     Revoke {
-        /// Its id, as `token list` shows it
+        /// Token id, from `tokens list`
         id: String,
         #[command(flatten)]
         write: Write,
@@ -121,7 +121,7 @@ async fn create(request: CreateTokenRequest, mesh: &Mesh, printer: &Printer) -> 
     });
     let sentence = format!(
         "{program} join {text} --start\n\nRun this on the new machine, as root, once: it makes \
-         {}/{} ({}) of it. Whoever has the line can; revoke it with: meshctl token revoke {}",
+         {}/{} ({}) of it. Whoever has the line can; revoke it with: meshctl tokens revoke {}",
         made.kind, made.name, made.region, made.token_id
     );
     printer.done(&document, &sentence)

@@ -1,4 +1,4 @@
-//! `meshctl trace`: the SIP messages of a trunk as they pass, at all POPs.
+//! `meshctl trunks trace`: the SIP messages of a trunk as they pass, at all POPs.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,21 +21,28 @@ use crate::values::duration_ms;
 const INTERVAL: Duration = Duration::from_millis(250);
 const RETRY: Duration = Duration::from_secs(2);
 
+/// `meshctl trace --trunk ID`, the released spelling of `trunks trace ID`.
 #[derive(Args)]
-pub(crate) struct Trace {
-    /// Which trunk
+pub(crate) struct ReleasedTrace {
+    /// Trunk id
     #[arg(long, value_name = "ID")]
-    trunk: String,
-    /// Only at this POP
+    pub(crate) trunk: String,
+    #[command(flatten)]
+    pub(crate) options: TraceOptions,
+}
+
+#[derive(Args)]
+pub(crate) struct TraceOptions {
+    /// Only this POP
     #[arg(long, value_name = "ID")]
     pop: Option<String>,
-    /// Whole messages, with passwords and keys masked; needs the right reveal on calls/*
+    /// Print full messages, with passwords and keys masked; needs the reveal permission on calls/*
     #[arg(long)]
     whole: bool,
-    /// End after so many messages
+    /// Exit after this many messages
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
-    /// End after this time
+    /// Exit after this time
     #[arg(long = "for", value_name = "DURATION", default_value = "1h", value_parser = duration_ms)]
     time: u64,
 }
@@ -106,14 +113,19 @@ impl Reader {
     }
 }
 
-pub(crate) async fn run(trace: Trace, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    crate::trunks::fetch(&trace.trunk, mesh).await?;
+pub(crate) async fn run(
+    trunk: String,
+    trace: TraceOptions,
+    mesh: &Mesh,
+    printer: &Printer,
+) -> Result<()> {
+    crate::trunks::fetch(&trunk, mesh).await?;
     let mut pops = survey::pops(mesh).await?;
     pops.retain(|(pop, _)| trace.pop.as_ref().is_none_or(|wanted| wanted == pop));
-    ensure!(!pops.is_empty(), "there is no such live POP: see `meshctl pop list`");
+    ensure!(!pops.is_empty(), "there is no such live POP: see `meshctl pops list`");
     let about = TraceQuestion {
         trace_id: new_request_id(),
-        trunk_id: trace.trunk,
+        trunk_id: trunk,
         whole: trace.whole,
         cursor: 0,
     };

@@ -21,15 +21,15 @@ const TIMEOUT: Duration = Duration::from_secs(75);
 
 #[derive(Args)]
 pub(crate) struct TestTrunk {
-    /// Its id
+    /// Trunk id
     id: String,
-    /// Number to call: your own phone, or an echo number [default: +12025550100, which is nobody's]
+    /// Number to call, such as your own phone or an echo test [default: +12025550100, a fictitious number]
     #[arg(long, value_name = "NUMBER")]
     to: Option<String>,
-    /// Number to call from; many carriers want one that they gave you [default: anonymous]
+    /// Caller ID; many carriers require a number that they assigned [default: anonymous]
     #[arg(long, value_name = "NUMBER")]
     from: Option<String>,
-    /// POP that calls [default: the trunk's first that is alive]
+    /// POP that places the call [default: the trunk's first live POP]
     #[arg(long)]
     pop: Option<String>,
 }

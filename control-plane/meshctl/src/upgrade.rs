@@ -24,23 +24,23 @@ const LOOK: Duration = Duration::from_millis(500);
 pub(crate) struct Upgrade {
     /// Only these nodes, such as fra1 or control-2 [default: all]
     nodes: Vec<String>,
-    /// The version that is installed on the hosts [default: that of this meshctl]
+    /// Version that is installed on the hosts [default: that of this meshctl]
     #[arg(long, value_name = "VERSION", default_value = env!("CARGO_PKG_VERSION"), hide_default_value = true)]
     to: String,
-    /// The shell command that restarts a node; {host}, {name} and {units} are filled in
+    /// Shell command that restarts a node; {host}, {name} and {units} are substituted
     #[arg(
         long,
         value_name = "COMMAND",
         default_value = "ssh root@{host} systemctl try-restart {units}"
     )]
     restart: String,
-    /// Leave these nodes alone, also if they are gone or drained
+    /// Skip these nodes, even if they are down or drained
     #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
     skip: Vec<String>,
-    /// How long to wait for each drain, and for each node to come back
+    /// How long to wait for each drain, and for each node to return
     #[arg(long, value_name = "DURATION", value_parser = duration_ms, default_value = "10m")]
     wait_at_most: u64,
-    /// Print the steps, and take none
+    /// Print the steps without running them
     #[arg(long)]
     dry_run: bool,
 }
@@ -134,7 +134,7 @@ impl Upgrade {
             ensure!(node.is_up, "{name} does not answer: bring it back, or add --skip {name}");
             ensure!(
                 !node.is_draining,
-                "{name} is drained: type `meshctl pop uncordon {name}`, or add --skip {name}"
+                "{name} is drained: type `meshctl pops uncordon {name}`, or add --skip {name}"
             );
         }
         Ok(())
@@ -157,14 +157,14 @@ impl Upgrade {
         if let Err(why) = pops::empty(name, self.wait_at_most, mesh).await {
             let unsure = || {
                 format!(
-                    "{name} was not restarted ({why:#}), and may stay drained until `meshctl pop uncordon {name}`"
+                    "{name} was not restarted ({why:#}), and may stay drained until `meshctl pops uncordon {name}`"
                 )
             };
             pops::end_drain(name, node.is_cordoned, mesh).await.with_context(unsure)?;
             return Err(why
                 .context(format!("{name} was not restarted, and its drain was ended after this")));
         }
-        let stays = || format!("{name} stays drained until `meshctl pop uncordon {name}`");
+        let stays = || format!("{name} stays drained until `meshctl pops uncordon {name}`");
         self.restart(step, node, revision, mesh).await.with_context(stays)?;
         let revision = pops::end_drain(name, node.is_cordoned, mesh).await.with_context(stays)?;
         // The next POP moves its calls here only once it knows that it may.

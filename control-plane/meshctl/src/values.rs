@@ -169,19 +169,19 @@ impl Type {
 /// Which part of the inventory.
 #[derive(Args, Clone, Default)]
 pub(crate) struct Filter {
-    /// Of this pool
+    /// Number pool
     #[arg(long)]
     pub(crate) pool: Option<String>,
-    /// Of this country, such as DE; 001: of no country
+    /// Country, such as DE; 001 for non-geographic numbers
     #[arg(long, value_name = "ISO")]
     pub(crate) country: Option<String>,
-    /// Of this area
+    /// Area
     #[arg(long)]
     pub(crate) area: Option<String>,
-    /// Of this type
+    /// Number type
     #[arg(long = "type", value_enum, value_name = "TYPE")]
     pub(crate) kind: Option<Type>,
-    /// From this carrier
+    /// Carrier that provides the numbers
     #[arg(long)]
     pub(crate) carrier: Option<String>,
 }
@@ -206,10 +206,10 @@ impl Filter {
 /// What must still be true, or the write is refused.
 #[derive(Args, Clone, Default)]
 pub(crate) struct Expected {
-    /// Only if its generation is still this one
+    /// Write only if the object still has this generation
     #[arg(long, value_name = "N")]
     pub(crate) if_generation: Option<u64>,
-    /// Only if its etag is still this one
+    /// Write only if the object still has this etag
     #[arg(long, value_name = "ETAG")]
     pub(crate) if_etag: Option<String>,
 }
@@ -228,13 +228,13 @@ impl Expected {
 /// What a tenant has shown for a number.
 #[derive(Args, Clone, Default)]
 pub(crate) struct Shown {
-    /// Its approved identity documents
+    /// Id of the approved identity bundle
     #[arg(long, value_name = "RECORD")]
     pub(crate) bundle: Option<String>,
-    /// Its address
+    /// Id of the address record
     #[arg(long, value_name = "RECORD")]
     pub(crate) address: Option<String>,
-    /// Its address for emergency calls
+    /// Id of the emergency address record
     #[arg(long, value_name = "RECORD")]
     pub(crate) emergency_address: Option<String>,
 }
@@ -254,13 +254,13 @@ impl Shown {
 /// How fresh the answer must be.
 #[derive(Args, Clone, Copy, Default)]
 pub(crate) struct Read {
-    /// Let the node answer from its own, perhaps older, state: works without a majority
+    /// Read the node's local state, which may be stale; works without a quorum
     #[arg(long, conflicts_with_all = ["min_revision", "max_staleness"])]
     pub(crate) local: bool,
-    /// At least what was there at this revision, such as one a write printed
+    /// Read at least this revision, such as one that a write printed
     #[arg(long, value_name = "N", conflicts_with = "max_staleness")]
     pub(crate) min_revision: Option<u64>,
-    /// May be so old, such as 500ms
+    /// Accept data up to this old, such as 500ms
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub(crate) max_staleness: Option<u64>,
 }
@@ -286,10 +286,10 @@ impl Read {
 /// How much of a list.
 #[derive(Args, Clone, Copy)]
 pub(crate) struct Pages {
-    /// At most so many
+    /// Maximum number of entries
     #[arg(long, default_value_t = 1_000, value_name = "N", conflicts_with = "all")]
     pub(crate) limit: usize,
-    /// Everything, page after page
+    /// Fetch all pages
     #[arg(long)]
     pub(crate) all: bool,
 }

@@ -15,35 +15,35 @@ use crate::table::Printer;
 
 #[derive(Subcommand)]
 pub(crate) enum Menus {
-    /// Check and store one; calls in progress keep the version that they began with
+    /// Validate and store an IVR menu; calls in progress keep the version they started with
     #[command(after_help = "Example:
   meshctl menus put reception reception.toml --tenant acme")]
     Put {
         #[command(flatten)]
         settings: Box<Settings>,
-        /// The menu, in TOML or JSON
+        /// Menu file, in TOML or JSON
         file: PathBuf,
     },
-    /// Check a file without asking the mesh
+    /// Validate a menu file offline
     Check {
-        /// The menu, in TOML or JSON
+        /// Menu file, in TOML or JSON
         file: PathBuf,
     },
-    /// Print one as a file that put takes
+    /// Print a menu in the format that `menus put` accepts
     Get {
-        /// Its name
+        /// Menu name
         name: String,
     },
-    /// List
+    /// List menus
     List {
         #[command(flatten)]
         pages: Pages,
         #[command(flatten)]
         read: Read,
     },
-    /// Delete one that no number or route leads to
+    /// Delete a menu that no number or route uses
     Delete {
-        /// Its name
+        /// Menu name
         name: String,
         #[command(flatten)]
         write: Write,

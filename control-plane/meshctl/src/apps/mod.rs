@@ -16,52 +16,57 @@ use crate::table::{Printer, or_dash};
 
 #[derive(Subcommand)]
 pub(crate) enum Apps {
-    /// Create or change one; what is not given stays as it is, and "" removes it
+    /// Create or update an app; omitted settings are kept, and "" clears one
     #[command(after_help = "Example:
   meshctl apps put support --url https://voice.example.com/answer --tenant acme")]
-    Put {
-        #[command(flatten)]
-        settings: Box<store::Settings>,
-        /// Asked what to do with each call
-        #[arg(long)]
-        url: Option<String>,
-    },
-    /// Show one, but for its secrets
+    Put(Box<AppArgs>),
+    /// Change the named settings of an existing app; "" clears one
+    Set(Box<AppArgs>),
+    /// Print an app's settings, without its secrets
     Get {
-        /// Its name
+        /// App name
         name: String,
     },
-    /// List them, menus too
+    /// List apps, including menus
     List {
         #[command(flatten)]
         pages: Pages,
         #[command(flatten)]
         read: Read,
     },
-    /// Delete one that no number or route leads to, and its tokens
+    /// Delete an app that no number or route uses, and its tokens
     Delete {
-        /// Its name
+        /// App name
         name: String,
         #[command(flatten)]
         write: Write,
     },
-    /// Print the secret that signs its requests, or replace it in two steps
+    /// Print the webhook signing secret, or rotate it in two steps
     Secret(Secret),
-    /// Tokens of the calls API
-    #[command(subcommand, alias = "tokens")]
-    Token(tokens::Tokens),
-    /// List the nodes that run programs and whether they are heard
+    /// Manage tokens for the calls API
+    #[command(subcommand, alias = "token")]
+    Tokens(tokens::Tokens),
+    /// List app nodes and their state
     Nodes(Read),
 }
 
 #[derive(Args)]
+pub(crate) struct AppArgs {
+    /// Webhook that returns the instructions (TwiML) for each call
+    #[arg(long)]
+    url: Option<String>,
+    #[command(flatten)]
+    settings: store::Settings,
+}
+
+#[derive(Args)]
 pub(crate) struct Secret {
-    /// Of which app
+    /// App name
     name: String,
-    /// Make and print the next secret; the present one goes on signing
+    /// Create and print the next secret; the current one keeps signing
     #[arg(long, conflicts_with = "switch")]
     next: bool,
-    /// Sign with the next secret from now on, and forget the present one
+    /// Start signing with the next secret and discard the current one
     #[arg(long)]
     switch: bool,
     #[command(flatten)]
@@ -70,13 +75,10 @@ pub(crate) struct Secret {
 
 pub(crate) async fn run(command: Apps, mesh: &Mesh, printer: &Printer) -> Result<()> {
     match command {
-        Apps::Put { settings, url } => {
-            let mut app = settings.amend(mesh).await?;
-            if let Some(url) = url {
-                app.url = url;
-                app.menu = None;
-            }
-            settings.store(app, mesh, printer).await
+        Apps::Put(args) => put(*args, mesh, printer).await,
+        Apps::Set(args) => {
+            store::fetch(&args.settings.name, false, mesh).await?;
+            put(*args, mesh, printer).await
         }
         Apps::Get { name } => {
             let document =
@@ -89,9 +91,18 @@ pub(crate) async fn run(command: Apps, mesh: &Mesh, printer: &Printer) -> Result
         Apps::List { pages, read } => store::list(|_| true, pages, read, mesh, printer).await,
         Apps::Delete { name, write } => store::delete(&name, &write, mesh, printer).await,
         Apps::Secret(asked) => print_secret(&asked, mesh, printer).await,
-        Apps::Token(command) => tokens::run(command, mesh, printer).await,
+        Apps::Tokens(command) => tokens::run(command, mesh, printer).await,
         Apps::Nodes(read) => crate::pops::list_app_nodes(read, mesh, printer).await,
     }
+}
+
+async fn put(args: AppArgs, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let mut app = args.settings.amend(mesh).await?;
+    if let Some(url) = args.url {
+        app.url = url;
+        app.menu = None;
+    }
+    args.settings.store(app, mesh, printer).await
 }
 
 async fn print_secret(asked: &Secret, mesh: &Mesh, printer: &Printer) -> Result<()> {

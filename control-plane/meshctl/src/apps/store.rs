@@ -17,27 +17,27 @@ use crate::table::{Layout, Printer, or_dash};
 
 #[derive(Args)]
 pub(crate) struct Settings {
-    /// Its name; numbers and routes lead to it with --to app/NAME
-    name: String,
-    /// Whose it is, for good [default: the operator's, which may ring anywhere]
+    /// App name; numbers and routes refer to it as --to app/NAME
+    pub(super) name: String,
+    /// Owning tenant; cannot be changed [default: the operator, whose apps may call any destination]
     #[arg(long)]
     tenant: Option<String>,
-    /// Asked when a request or a document has failed
+    /// Webhook to use when a request fails or returns an invalid document
     #[arg(long, value_name = "URL")]
     fallback_url: Option<String>,
-    /// Told how calls go
+    /// Webhook that receives call status callbacks
     #[arg(long, value_name = "URL")]
     status_url: Option<String>,
-    /// Where requests may go beside its own URLs: hosts, *.example.com, 10.0.0.0/24
+    /// Allowed hosts besides those of the app's own URLs: names, *.example.com, 10.0.0.0/24
     #[arg(long, value_delimiter = ',', value_name = "HOST,…")]
     reach: Option<Vec<String>>,
-    /// Keys are secret: recordings pause while they are gathered
+    /// Treat DTMF digits as secret: pause recordings while they are gathered
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     sensitive: Option<bool>,
-    /// Where its recordings are kept, see `meshctl domains`
+    /// Recording store for its recordings (see `meshctl domains`)
     #[arg(long)]
     domain: Option<String>,
-    /// Has the secret that signs its requests [default: a new app gets a random one]
+    /// File with the webhook signing secret [default: a random secret for a new app]
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `meshctl apps token`
+//! `meshctl apps tokens`
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -17,16 +17,16 @@ use crate::table::{Printer, note};
 
 #[derive(Subcommand)]
 pub(crate) enum Tokens {
-    /// Make one and print it, this once; it may do what the roles of its principal allow
+    /// Create a token and print it once; it has the permissions of its principal's roles
     Create(Create),
-    /// List those of an app, and what they may do
+    /// List an app's tokens and their permissions
     List {
-        /// Which app
+        /// App name
         app: String,
     },
-    /// End one
+    /// Revoke a token
     Revoke {
-        /// Its id, as listed
+        /// Token id, from `apps tokens list`
         id: String,
         #[command(flatten)]
         write: Write,
@@ -35,11 +35,11 @@ pub(crate) enum Tokens {
 
 #[derive(Args)]
 #[command(after_help = "Example:
-  meshctl apps token create support --role tenant-service")]
+  meshctl apps tokens create support --role tenant-service")]
 pub(crate) struct Create {
-    /// For the calls of this app's tenant
+    /// App name; the token covers the calls of this app's tenant
     app: String,
-    /// Whom it stands for [default: service/app-APP]
+    /// Principal that the token authenticates as [default: service/app-APP]
     #[arg(long, value_name = "service/NAME")]
     principal: Option<String>,
     /// Also bind the principal to this role, for the app's tenant

@@ -1,4 +1,4 @@
-//! `meshctl call find`: calls by number, SIP Call-ID or time, from the legs that each POP remembers.
+//! `meshctl calls find`: calls by number, SIP Call-ID or time, from the legs that each POP remembers.
 
 use std::collections::BTreeMap;
 
@@ -24,24 +24,24 @@ const AROUND_MS: u64 = 60_000;
 
 #[derive(Args)]
 #[command(
-    after_help = "Examples:\n  meshctl call find +4930123456\n  meshctl call find 14:05 --trunk telco-de\n  \
-                        meshctl call find --failed --since 10m"
+    after_help = "Examples:\n  meshctl calls find +4930123456\n  meshctl calls find 14:05 --trunk telco-de\n  \
+                        meshctl calls find --failed --since 10m"
 )]
 pub(crate) struct Find {
-    /// A number or its last five digits at least, a SIP Call-ID, a call's id, or a time such as 14:05 (UTC)
-    /// or 2027-01-31T14:05+01:00 [default: any call]
+    /// A number (at least its last five digits), SIP Call-ID, call id, or a time such as 14:05 (UTC) or
+    /// 2027-01-31T14:05+01:00 [default: any call]
     #[arg(value_name = "NUMBER|SIP-CALL-ID|TIME")]
     what: Option<String>,
-    /// Only calls that came from this trunk, or tried it
+    /// Only calls that came from this trunk or were attempted on it
     #[arg(long, value_name = "ID")]
     trunk: Option<String>,
-    /// Only calls with a leg that was refused, failed or broke off
+    /// Only calls with a leg that was rejected, failed or dropped
     #[arg(long)]
     failed: bool,
-    /// Only calls of this last while, such as 10m
+    /// Only calls within this period, such as 10m
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     since: Option<u64>,
-    /// The newest so many
+    /// Maximum number of calls, newest first
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=100))]
     limit: u32,
 }

@@ -1,4 +1,4 @@
-//! `meshctl call ladder`: the SIP messages of all legs of one call, and its sound, on one time axis.
+//! `meshctl calls ladder`: the SIP messages of all legs of one call, and its sound, on one time axis.
 
 use std::collections::BTreeSet;
 
@@ -80,9 +80,9 @@ fn unknown(wanted: &str) -> &'static str {
         && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
         && digits.bytes().any(|digit| digit.is_ascii_alphabetic());
     if is_part {
-        "no such call is known: an id has 32 digits, and `meshctl call find` shows them all"
+        "no such call is known: an id has 32 digits, and `meshctl calls find` shows them all"
     } else {
-        "no such call is known: see `meshctl call find`"
+        "no such call is known: see `meshctl calls find`"
     }
 }
 

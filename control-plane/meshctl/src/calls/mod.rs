@@ -1,4 +1,4 @@
-//! `meshctl call`, `meshctl drill preview`: calls as their POPs know them, and what would become of them.
+//! `meshctl calls`, `meshctl drills preview`: calls as their POPs know them, and what would become of them.
 
 mod find;
 mod ladder;
@@ -27,46 +27,46 @@ const PAGE: u32 = 500;
 
 #[derive(Subcommand)]
 pub(crate) enum Call {
-    /// The calls of all POPs, or of one, and who would take each over
+    /// List live calls and their standby POPs
     List {
-        /// Only of this POP
+        /// Only this POP
         pop: Option<String>,
     },
-    /// Find calls, live or ended, by number, SIP Call-ID or time
+    /// Find live or ended calls by number, SIP Call-ID or time
     Find(find::Find),
-    /// The SIP messages of one call, both sides and their sound on one time axis
+    /// Show the SIP ladder diagram of both legs of a call, with its audio quality
     Ladder {
-        /// Its id, or the SIP Call-ID of either side; a number stands for its newest call
+        /// Call id, SIP Call-ID of either leg, or a number (selects its newest call)
         call: String,
     },
-    /// One call: where its halves are, whether it would survive the loss of each POP and region, and how it
-    /// sounds; also one that ended lately
+    /// Show a live or recent call: its legs, its audio quality, and which POP or region failures it would
+    /// survive
     Show {
-        /// Its id, of `meshctl call list` or a call record
+        /// Call id, from `meshctl calls list` or a CDR
         call: String,
     },
 }
 
 #[derive(Subcommand)]
 pub(crate) enum Drill {
-    /// Counts what would be lost; nothing is touched
+    /// Count the calls that a failure would drop; changes nothing
     #[command(
         subcommand,
-        after_help = "Examples:\n  meshctl drill preview region-loss eu\n  meshctl drill preview pop-loss fra1"
+        after_help = "Examples:\n  meshctl drills preview region-loss eu\n  meshctl drills preview pop-loss fra1"
     )]
     Preview(Preview),
 }
 
 #[derive(Subcommand)]
 pub(crate) enum Preview {
-    /// All POPs of a region at once
+    /// Preview the loss of all POPs in a region
     RegionLoss {
-        /// Which region
+        /// Region name
         region: String,
     },
-    /// One POP
+    /// Preview the loss of one POP
     PopLoss {
-        /// Which POP
+        /// POP name
         pop: String,
     },
 }
@@ -217,7 +217,7 @@ pub(crate) async fn drill(command: Drill, mesh: &Mesh, printer: &Printer) -> Res
         }
     };
     if lost.is_empty() {
-        bail!("there is no live POP in {what}: see `meshctl pop list`");
+        bail!("there is no live POP in {what}: see `meshctl pops list`");
     }
     let Known { halves, missing, .. } = all(mesh, &pops, "").await;
     let nodes = living_nodes(mesh).await?;
@@ -255,7 +255,7 @@ pub(crate) async fn drill(command: Drill, mesh: &Mesh, printer: &Printer) -> Res
     printer.done(&document, &words.join(" "))?;
     // To a script, calls that nobody told of must not look safe.
     if let Some(Missing { pop, .. }) = missing.iter().find(|one| lost.contains(one.pop.as_str())) {
-        bail!("the preview is incomplete without {pop}: see `meshctl pop list`");
+        bail!("the preview is incomplete without {pop}: see `meshctl pops list`");
     }
     Ok(())
 }

@@ -11,16 +11,16 @@ use crate::values::{
 
 #[derive(Subcommand)]
 pub(crate) enum Compliance {
-    /// What numbers of a country and type need before they work
+    /// Manage what a country requires before its numbers can be activated
     #[command(subcommand)]
     Requirements(Requirements),
-    /// How long numbers of a country and type rest and are held
+    /// Manage quarantine and reservation periods by country and number type
     #[command(subcommand)]
     Policies(Policies),
-    /// What tenants have shown: identity bundles, addresses, emergency addresses
+    /// Manage tenants' identity bundles, addresses and emergency addresses
     #[command(subcommand)]
     Records(Records),
-    /// Show what countries commonly ask for, or store it to start from; no legal advice
+    /// Show or store common requirements by country, as a starting point (not legal advice)
     Defaults(Defaults),
 }
 
@@ -29,41 +29,41 @@ pub(crate) enum Compliance {
   meshctl compliance defaults --country DE,FR
   meshctl compliance defaults --country DE,FR --apply
 
-The list comes with this program, is not complete and no legal advice: rules change and differ by
-end user and carrier. What is stored already is kept, unless --replace is given; change it with
+The built-in list is incomplete and is not legal advice: rules change, and they differ by end user
+and carrier. Existing entries are kept unless --replace is given. Edit them with
 `compliance requirements put` and `compliance policies put`.")]
 pub(crate) struct Defaults {
-    /// Only these countries [default: all that are listed]
+    /// Only these countries [default: all]
     #[arg(long, value_delimiter = ',', value_name = "ISO,…")]
     pub(crate) country: Vec<String>,
-    /// Store them
+    /// Store the defaults
     #[arg(long)]
     pub(crate) apply: bool,
-    /// Also where something is stored already
+    /// Overwrite existing entries
     #[arg(long, requires = "apply")]
     pub(crate) replace: bool,
 }
 
 #[derive(Subcommand)]
 pub(crate) enum Requirements {
-    /// Store one
+    /// Create or replace a requirement
     Put(Box<PutRequirement>),
-    /// Delete one
+    /// Delete a requirement
     Delete {
-        /// ISO 3166-1, such as DE
+        /// ISO 3166-1 country code, such as DE
         country: String,
-        /// Of this type only; without it, the one of any type
+        /// Number type [default: the entry for all types]
         #[arg(long = "type", value_enum, value_name = "TYPE")]
         kind: Option<Type>,
-        /// Of this end user only; without it, the one of everybody
+        /// End-user type [default: the entry for all end users]
         #[arg(long, value_enum)]
         end_user: Option<EndUser>,
         #[command(flatten)]
         write: Write,
     },
-    /// List
+    /// List requirements
     List {
-        /// Only of this country
+        /// Only this country
         #[arg(long, default_value = "", hide_default_value = true, value_name = "ISO")]
         country: String,
         #[command(flatten)]
@@ -75,27 +75,27 @@ pub(crate) enum Requirements {
 #[command(after_help = "Example:
   meshctl compliance requirements put DE --type local --address local --bundle")]
 pub(crate) struct PutRequirement {
-    /// ISO 3166-1, such as DE
+    /// ISO 3166-1 country code, such as DE
     pub(crate) country: String,
-    /// Of this type [default: any]
+    /// Number type [default: any]
     #[arg(long = "type", value_enum, value_name = "TYPE")]
     pub(crate) kind: Option<Type>,
-    /// Of this end user [default: everybody]
+    /// End-user type [default: any]
     #[arg(long, value_enum)]
     pub(crate) end_user: Option<EndUser>,
-    /// Which address it needs: none, anywhere, in the country, in the number's area
+    /// Required address: none, anywhere, in the country, or in the number's area
     #[arg(long, value_enum, default_value_t = Address::None)]
     pub(crate) address: Address,
-    /// Needs approved identity documents
+    /// Require approved identity documents
     #[arg(long)]
     pub(crate) bundle: bool,
-    /// Needs a validated address for emergency calls
+    /// Require a validated emergency address
     #[arg(long)]
     pub(crate) emergency_address: bool,
-    /// A pending number goes back after so long [default: 30d]
+    /// How long a number may stay pending before it is taken back [default: 30d]
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub(crate) deadline: Option<u64>,
-    /// For people: what is asked for, and by which law
+    /// Free text: what is required, and by which law
     #[arg(long, default_value = "", hide_default_value = true)]
     pub(crate) note: String,
     #[command(flatten)]
@@ -106,21 +106,21 @@ pub(crate) struct PutRequirement {
 
 #[derive(Subcommand)]
 pub(crate) enum Policies {
-    /// Store one
+    /// Create or replace a policy
     Put(PutPolicy),
-    /// Delete one
+    /// Delete a policy
     Delete {
-        /// ISO 3166-1, such as DE; "" for the default of the mesh
+        /// ISO 3166-1 country code, such as DE; "" for the mesh-wide default
         country: String,
-        /// Of this type only; without it, the one of any type
+        /// Number type [default: the entry for all types]
         #[arg(long = "type", value_enum, value_name = "TYPE")]
         kind: Option<Type>,
         #[command(flatten)]
         write: Write,
     },
-    /// List
+    /// List policies
     List {
-        /// Only of this country
+        /// Only this country
         #[arg(long, default_value = "", hide_default_value = true, value_name = "ISO")]
         country: String,
         #[command(flatten)]
@@ -133,15 +133,15 @@ pub(crate) enum Policies {
   meshctl compliance policies put IN --type mobile --quarantine 90d
   meshctl compliance policies put \"\" --reservation 2h")]
 pub(crate) struct PutPolicy {
-    /// ISO 3166-1, such as DE; "" for the default of the mesh
+    /// ISO 3166-1 country code, such as DE; "" for the mesh-wide default
     pub(crate) country: String,
-    /// Of this type [default: any]
+    /// Number type [default: any]
     #[arg(long = "type", value_enum, value_name = "TYPE")]
     pub(crate) kind: Option<Type>,
-    /// How long released numbers rest [default: 45d]
+    /// How long released numbers stay in quarantine [default: 45d]
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub(crate) quarantine: Option<u64>,
-    /// How long a reservation holds [default: 30m]
+    /// How long a reservation lasts [default: 30m]
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub(crate) reservation: Option<u64>,
     #[command(flatten)]
@@ -152,25 +152,25 @@ pub(crate) struct PutPolicy {
 
 #[derive(Subcommand)]
 pub(crate) enum Records {
-    /// Store one; the documents themselves are kept elsewhere
+    /// Create or replace a record; the documents themselves are stored elsewhere
     Put(Box<PutRecord>),
-    /// Delete one that no number refers to
+    /// Delete a record that no number refers to
     Delete {
-        /// Its id
+        /// Record id
         id: String,
         #[command(flatten)]
         write: Write,
     },
-    /// Show one
+    /// Print a record
     Get {
-        /// Its id
+        /// Record id
         id: String,
         #[command(flatten)]
         read: Read,
     },
-    /// List
+    /// List records
     List {
-        /// Only of this tenant
+        /// Only this tenant
         #[arg(long, default_value = "", hide_default_value = true)]
         tenant: String,
         #[command(flatten)]
@@ -186,33 +186,33 @@ pub(crate) enum Records {
   meshctl compliance records put acme-hq --tenant acme --kind address --country DE --area 30 \\
       --status approved")]
 pub(crate) struct PutRecord {
-    /// Its id
+    /// Record id
     pub(crate) id: String,
-    /// Whose
+    /// Owning tenant
     #[arg(long)]
     pub(crate) tenant: String,
-    /// What it is
+    /// Kind of record
     #[arg(long, value_enum)]
     pub(crate) kind: Kind,
-    /// How it stands
+    /// Review status
     #[arg(long, value_enum)]
     pub(crate) status: Status,
-    /// Of a bundle: which numbers it is for; of an address: where it is
+    /// Country that a bundle is valid for, or that an address is in
     #[arg(long, value_name = "ISO")]
     pub(crate) country: String,
-    /// Of a bundle: for this type of numbers [default: any]
+    /// Number type that a bundle is valid for [default: any]
     #[arg(long, value_enum, value_name = "TYPE")]
     pub(crate) number_type: Option<Type>,
-    /// Of an address: its area, as numbers name it
+    /// Area of an address, as named in the number inventory
     #[arg(long, default_value = "", hide_default_value = true)]
     pub(crate) area: String,
-    /// About whom it is
+    /// End-user type
     #[arg(long, value_enum)]
     pub(crate) end_user: Option<EndUser>,
     /// Hash of the documents, in hex
     #[arg(long, value_name = "HEX")]
     pub(crate) content_hash: Option<Hex>,
-    /// When it ends: RFC 3339, or +365d
+    /// Expiry: RFC 3339, or relative such as +365d
     #[arg(long, value_name = "TIME", value_parser = moment_ms)]
     pub(crate) valid_until: Option<u64>,
     #[command(flatten)]

@@ -16,6 +16,7 @@ use proto::control::{FactsQuestion, ListPopsRequest, ListRequest, ReadConsistenc
 use serde::Serialize;
 
 use crate::connect::{LIST_BYTES_MAX, Mesh, Unreached};
+use crate::pop_state::PopState;
 use crate::{status, survey};
 
 /// A control node gives a POP 3 s to answer.
@@ -54,7 +55,10 @@ pub(super) struct Member {
 pub(super) struct Site {
     pub(super) name: String,
     pub(super) version: String,
+    /// Unreachable or fenced.
     pub(super) is_lost: bool,
+    #[serde(skip)]
+    pub(super) is_fenced: bool,
     pub(super) is_cordoned: bool,
     pub(super) is_draining: bool,
     pub(super) sickness: Option<String>,
@@ -66,13 +70,16 @@ pub(super) struct Site {
 }
 
 impl Site {
-    pub(super) fn state(&self) -> &str {
-        match () {
-            () if self.is_lost => "lost",
-            () if self.is_draining => "draining",
-            () if self.is_cordoned => "cordoned",
-            () => self.sickness.as_deref().unwrap_or("serving"),
-        }
+    pub(super) fn state(&self) -> String {
+        let state = PopState {
+            is_fenced: self.is_fenced,
+            is_unreachable: self.is_lost,
+            sickness: self.sickness.as_deref(),
+            is_cordoned: self.is_cordoned,
+            is_draining: self.is_draining,
+            calls: self.facts.as_ref().map(|_| self.calls),
+        };
+        state.to_string()
     }
 }
 
@@ -173,6 +180,7 @@ fn site(entry: Entry) -> Site {
     let signs = entry.signs.unwrap_or_default();
     Site {
         is_lost: !entry.alive || pop.fenced,
+        is_fenced: pop.fenced,
         is_cordoned: pop.cordoned,
         is_draining: pop.draining,
         sickness: pop.sickness.map(|sickness| sickness.to_string()),

@@ -92,7 +92,7 @@ fn member(member: &Member) -> Vec<String> {
 }
 
 fn pop(site: &Site) -> Vec<String> {
-    let mut row = vec![site.name.clone(), site.state().to_owned(), or_dash(&site.version)];
+    let mut row = vec![site.name.clone(), site.state(), or_dash(&site.version)];
     if let Some(told) = &site.facts {
         row.extend([
             cell(told.certificate.as_ref().map(left)),

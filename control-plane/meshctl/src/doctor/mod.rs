@@ -27,12 +27,12 @@ use crate::values::duration_ms;
   meshctl doctor carrier-de --since 30s
   meshctl doctor --bundle ticket.json")]
 pub(crate) struct Doctor {
-    /// Only what concerns this POP, control node (control-1), trunk or call id [default: the whole mesh]
+    /// Only this POP, control node (control-1), trunk or call id [default: the whole mesh]
     #[arg(value_name = "POP|TRUNK|CALL")]
     subject: Option<String>,
     #[command(flatten)]
     since: Since,
-    /// Also write the findings and the facts of the whole mesh to this file, without numbers, passwords or keys
+    /// Also write a support bundle for the whole mesh to this file; it has no numbers, passwords or keys
     #[arg(long, value_name = "FILE")]
     bundle: Option<PathBuf>,
 }
@@ -72,7 +72,7 @@ pub(crate) async fn run(wanted: Doctor, mesh: &Mesh, printer: &Printer) -> Resul
     text += &name_missing(&facts);
     text += &match (findings.is_empty(), &facts.call) {
         (true, Some(id)) => {
-            format!("Nothing found. `meshctl call ladder {id}` shows its messages.")
+            format!("Nothing found. `meshctl calls ladder {id}` shows its messages.")
         }
         (true, None) => format!("Nothing found in the last {}.", span(facts.seconds.into())),
         (false, _) => "Each code has a heading in docs/guides/troubleshooting.md.".to_owned(),
@@ -96,7 +96,7 @@ fn nodes_of<'a>(subject: &str, facts: &'a Facts) -> Result<Vec<&'a str>> {
     ensure!(
         listed.is_some() || !nodes.is_empty(),
         "{}{subject:?} is no POP, no trunk, and no call of the last {}: look further back with --since, or get \
-         the id of a call from `meshctl call find`",
+         the id of a call from `meshctl calls find`",
         name_missing(facts),
         span(facts.seconds.into())
     );

@@ -20,13 +20,13 @@ const SECONDS: u32 = 60;
 
 #[derive(Args)]
 pub(crate) struct Top {
-    /// Time between two screens
+    /// Refresh interval
     #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = seconds)]
     every: u32,
-    /// End after so many screens [default: never on a terminal, else 1]
+    /// Exit after this many refreshes [default: never on a terminal, otherwise 1]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
-    /// Show so many POPs, and so many trunks
+    /// Maximum number of POPs, and of trunks, to show
     #[arg(long, value_name = "N", default_value_t = 15)]
     rows: usize,
 }
@@ -85,7 +85,7 @@ fn share(part: u64, all: u64) -> String {
 }
 
 fn pop(site: &Site) -> Vec<String> {
-    let mut row = vec![site.name.clone(), site.state().to_owned()];
+    let mut row = vec![site.name.clone(), site.state()];
     match &site.facts {
         Some(told) => row.extend([
             format!("{}/{}", told.calls, told.calls_limit),

@@ -29,17 +29,17 @@ const ISSUERS: usize = 2;
 
 #[derive(Args)]
 pub(crate) struct Init {
-    /// Name of the mesh [default: ask]
+    /// Name of the mesh [default: prompt]
     #[arg(long, value_parser = label)]
     mesh: Option<String>,
-    /// A host, such as fra1,eu,192.0.2.1; once for each. It becomes a control node and a POP,
-    /// unless ROLE is control or pop [default: ask]
+    /// A host, such as fra1,eu,192.0.2.1; repeatable. It runs a control node and a POP, unless ROLE is
+    /// control or pop [default: prompt]
     #[arg(long = "host", value_name = "NAME,REGION,ADDRESS[,ROLE]")]
     hosts: Vec<Host>,
-    /// Your name: you become the first administrator
+    /// Your name, as the first administrator
     #[arg(long, default_value = "admin", value_name = "NAME", value_parser = label)]
     operator: String,
-    /// A new directory for the authority and the hosts' files [default: the name of the mesh]
+    /// New directory for the CA and the host files [default: the name of the mesh]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 }

@@ -16,13 +16,13 @@ use crate::values::{
 /// Two of these are never used at once, so their size does not matter.
 #[derive(Subcommand)]
 pub(crate) enum Numbers {
-    /// Add numbers to a pool, from the line, a list or a CSV
+    /// Add numbers to a pool, from arguments, a list or a CSV file
     Import(Import),
-    /// Add a range of numbers at once: millions cost no more than one
+    /// Add a range of numbers; a range of any size is stored as one block
     ImportBlock(ImportBlock),
-    /// Put numbers into another pool; owners and calls are not affected
+    /// Move numbers to another pool; owners and calls are not affected
     Move(Move),
-    /// List the ranges numbers came in
+    /// List the imported ranges
     Blocks {
         #[command(flatten)]
         filter: Filter,
@@ -31,35 +31,35 @@ pub(crate) enum Numbers {
         #[command(flatten)]
         read: Read,
     },
-    /// Count the numbers of each pool by state
+    /// Count the numbers in each pool by state
     Pools(Read),
-    /// Give numbers to a tenant: named ones, any that fit, or a reservation
+    /// Allocate numbers to a tenant: specific ones, any that match, or a reservation
     Allocate(Box<Allocate>),
-    /// Give a released number back to its last owner, before its quarantine ends
+    /// Return a quarantined number to its previous owner
     Reclaim {
-        /// Such as +4930123456
+        /// Number, such as +4930123456
         #[arg(value_parser = typed::argument)]
         number: String,
-        /// Its last owner
+        /// Previous owner
         #[arg(long)]
         tenant: String,
-        /// Trunks its calls leave through, or app/NAME
+        /// Trunks or app/NAME that receive the calls
         #[arg(long, value_delimiter = ',', value_name = "TRUNK[:PRIORITY[:WEIGHT]],…")]
         to: Vec<String>,
         #[command(flatten)]
         write: Write,
     },
-    /// Hold free numbers for a tenant for a while
+    /// Reserve available numbers for a tenant
     Reserve(Reserve),
-    /// What is held: list, show, extend, cancel
+    /// List, extend and cancel reservations
     #[command(subcommand)]
     Reservations(Reservations),
-    /// Put a pending number to use, when its country's requirements are met
+    /// Activate a pending number once its country's requirements are met
     Activate {
-        /// Such as +4930123456
+        /// Number, such as +4930123456
         #[arg(value_parser = typed::argument)]
         number: String,
-        /// Its owner
+        /// Current owner
         #[arg(long)]
         tenant: String,
         #[command(flatten)]
@@ -69,14 +69,14 @@ pub(crate) enum Numbers {
         #[command(flatten)]
         write: Write,
     },
-    /// Take a pending number back
+    /// Reject a pending number and take it back
     Reject(One),
-    /// Take a number back; it rests in quarantine
+    /// Release a number into quarantine
     Release {
-        /// Such as +4930123456
+        /// Number, such as +4930123456
         #[arg(value_parser = typed::argument)]
         number: String,
-        /// Its owner
+        /// Current owner
         #[arg(long)]
         tenant: String,
         #[command(flatten)]
@@ -84,15 +84,15 @@ pub(crate) enum Numbers {
         #[command(flatten)]
         write: Write,
     },
-    /// Give a number to another tenant, without a rest
+    /// Transfer a number to another tenant, without quarantine
     Transfer {
-        /// Such as +4930123456
+        /// Number, such as +4930123456
         #[arg(value_parser = typed::argument)]
         number: String,
-        /// Its owner
+        /// Current owner
         #[arg(long, value_name = "TENANT")]
         from: String,
-        /// The new one
+        /// New owner
         #[arg(long, value_name = "TENANT")]
         to: String,
         #[command(flatten)]
@@ -102,28 +102,29 @@ pub(crate) enum Numbers {
         #[command(flatten)]
         write: Write,
     },
-    /// Stop the calls of a number; it keeps its owner
+    /// Suspend a number's calls; it keeps its owner
     Suspend {
-        /// Why: "unpaid", "abuse"
+        /// Reason, such as "unpaid" or "abuse"
         #[arg(long)]
         reason: String,
         #[command(flatten)]
         one: One,
     },
-    /// Let the calls of a suspended number go on
+    /// Resume a suspended number
     Resume(One),
-    /// Change the trunks and tags of a number
-    Update {
-        /// Such as +4930123456
+    /// Change a number's trunks or tags
+    #[command(alias = "update")]
+    Set {
+        /// Number, such as +4930123456
         #[arg(value_parser = typed::argument)]
         number: String,
-        /// Its owner
+        /// Current owner
         #[arg(long)]
         tenant: String,
-        /// Trunks its calls leave through, or app/NAME, instead of those it has
+        /// Trunks or app/NAME that receive the calls; replaces the current ones
         #[arg(long, value_delimiter = ',', value_name = "TRUNK[:PRIORITY[:WEIGHT]],…")]
         to: Option<Vec<String>>,
-        /// Tags, instead of those it has
+        /// Tags; replaces the current ones
         #[arg(long, value_delimiter = ',', value_name = "KEY=VALUE,…", value_parser = tag)]
         tag: Option<Vec<Tag>>,
         #[command(flatten)]
@@ -131,58 +132,58 @@ pub(crate) enum Numbers {
         #[command(flatten)]
         write: Write,
     },
-    /// Keep numbers from use: test, emergency, fictitious, recall
+    /// Block numbers from use, such as test, emergency, fictitious or recalled numbers
     Block {
-        /// Why
+        /// Reason
         #[arg(long)]
         reason: String,
         #[command(flatten)]
         range: Range,
-        /// Where to put those that are not in the inventory yet
+        /// Pool and details for numbers that are not in the inventory yet
         #[command(flatten)]
         filter: Filter,
     },
-    /// Let blocked numbers be used
+    /// Unblock numbers
     Unblock(Range),
     /// Return numbers to their carrier
     Decommission(Range),
-    /// Show one
+    /// Print a number
     Get {
-        /// Such as +4930123456
+        /// Number, such as +4930123456
         #[arg(value_parser = typed::argument)]
         number: String,
         #[command(flatten)]
         read: Read,
     },
-    /// List numbers that fit
+    /// List numbers that match the filters
     #[command(alias = "search")]
     List(Box<List>),
-    /// Look at some free numbers, without holding them
+    /// List some available numbers without reserving them
     Available {
         #[command(flatten)]
         filter: Filter,
-        /// That begin with these digits (with country code)
+        /// Only numbers that start with these digits, including the country code
         #[arg(long, default_value = "", hide_default_value = true)]
         #[arg(value_parser = typed::prefix)]
         prefix: String,
-        /// So many
+        /// How many numbers
         #[arg(long, default_value_t = 10)]
         count: u32,
         #[command(flatten)]
         read: Read,
     },
-    /// Say which number a tenant would show when it calls a destination
+    /// Show the caller ID that a tenant would present to a destination
     CallerId {
-        /// Such as +4930123456
+        /// Number, such as +4930123456
         #[arg(value_parser = typed::argument)]
         destination: String,
-        /// Who calls
+        /// Calling tenant
         #[arg(long)]
         tenant: String,
-        /// Of these types only [default: all but toll-free]
+        /// Only these number types [default: all except toll-free]
         #[arg(long = "type", value_enum, value_delimiter = ',', value_name = "TYPE,…")]
         types: Vec<Type>,
-        /// Without a number of the destination's country: of one of these, in this order
+        /// Countries to try, in order, if the tenant has no number in the destination's country
         #[arg(long, value_delimiter = ',', value_name = "ISO,…")]
         fallback: Vec<String>,
         #[command(flatten)]
@@ -196,30 +197,30 @@ pub(crate) enum Numbers {
   meshctl numbers import --pool de --file numbers.txt
   meshctl numbers import --csv blocks.csv --pool de
 
-A CSV has a head; columns are number (or first), count (or last), pool, country, area, type,
-carrier, tags (a=b;c=d). What a line leaves open comes from the flags, then from the numbering plan.
-Commas, semicolons or tabs separate. All lines are checked first, and only new numbers are added:
-the same command can be repeated, and with --undo it takes them out again.")]
+A CSV file needs a header row. Its columns are number (or first), count (or last), pool, country,
+area, type, carrier and tags (a=b;c=d), separated by commas, semicolons or tabs. Missing values come
+from the flags, then from the numbering plan. All lines are validated first and only new numbers are
+added, so the command is safe to repeat. Repeat it with --undo to remove the numbers again.")]
 pub(crate) struct Import {
-    /// Such as +4930123456
+    /// Numbers, such as +4930123456
     pub(crate) numbers: Vec<String>,
-    /// One number a line, "-" for standard input
+    /// File with one number per line; "-" for standard input
     #[arg(long, value_name = "FILE", conflicts_with = "csv")]
     pub(crate) file: Option<PathBuf>,
-    /// Numbers and ranges with a head, "-" for standard input
+    /// CSV file of numbers and ranges, with a header row; "-" for standard input
     #[arg(long, value_name = "FILE", conflicts_with = "numbers")]
     pub(crate) csv: Option<PathBuf>,
-    /// Of the file, such as windows-1250 [default: UTF-8, UTF-16, else Windows-1252]
+    /// File encoding, such as windows-1250 [default: UTF-8 or UTF-16, otherwise Windows-1252]
     #[arg(long, value_name = "NAME", value_parser = text::encoding)]
     pub(crate) encoding: Option<&'static Encoding>,
-    /// Leave this column of the CSV out; repeat for more
+    /// Ignore this CSV column; repeatable
     #[arg(long, value_name = "NAME", requires = "csv")]
     pub(crate) ignore_column: Vec<String>,
-    /// Lines or ranges of one request
+    /// Lines or ranges per request
     #[arg(long, default_value_t = 10_000, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) batch: u32,
-    /// With control nodes of 0.1.0: the same batch under the same name is taken once
+    /// For control nodes running 0.1.0: a batch repeated under the same name is applied once
     #[arg(long, default_value = "1", value_name = "NAME", hide = true)]
     pub(crate) run: String,
     #[command(flatten)]
@@ -232,9 +233,9 @@ pub(crate) struct Import {
 
 Country, area and type come from the numbering plan unless they are given.")]
 pub(crate) struct ImportBlock {
-    /// The first one
+    /// First number
     pub(crate) first: String,
-    /// So many
+    /// How many numbers
     #[arg(long)]
     pub(crate) count: u64,
     #[command(flatten)]
@@ -245,19 +246,19 @@ pub(crate) struct ImportBlock {
 pub(crate) struct Importing {
     #[command(flatten)]
     pub(crate) shelf: Filter,
-    /// Tags of all of them
+    /// Tags for all the numbers
     #[arg(long, value_delimiter = ',', value_name = "KEY=VALUE,…", value_parser = tag)]
     pub(crate) tag: Vec<Tag>,
-    /// Numbers without a "+" begin with their country code
+    /// Treat numbers without "+" as starting with their country code
     #[arg(long)]
     pub(crate) without_plus: bool,
-    /// Also pass over numbers that are there in another pool, with other details, or given back
+    /// Also skip numbers that exist in another pool or with other details, or were decommissioned
     #[arg(long, conflicts_with = "request_id")]
     pub(crate) skip_existing: bool,
-    /// Take these numbers out again, if nothing was done to them
+    /// Remove these numbers again, if they are unchanged since the import
     #[arg(long, conflicts_with = "request_id")]
     pub(crate) undo: bool,
-    /// Undo only what was imported at this time or later (RFC 3339)
+    /// Undo only imports at or after this time (RFC 3339)
     #[arg(long, value_name = "TIME", value_parser = moment_ms, requires = "undo")]
     pub(crate) since: Option<u64>,
     #[command(flatten)]
@@ -269,22 +270,22 @@ pub(crate) struct Importing {
   meshctl numbers move +4930123000 --count 100 --from de --to berlin
   meshctl numbers move --all --from berlni --to berlin")]
 pub(crate) struct Move {
-    /// The first one
+    /// First number
     #[arg(required_unless_present = "all")]
     pub(crate) first: Option<String>,
-    /// So many from this one on
+    /// How many consecutive numbers
     #[arg(long, default_value_t = 1)]
     pub(crate) count: u64,
-    /// All numbers of the pool
+    /// All numbers in the pool
     #[arg(long, conflicts_with_all = ["first", "count"])]
     pub(crate) all: bool,
-    /// The pool they are in
+    /// Current pool
     #[arg(long, value_name = "POOL")]
     pub(crate) from: String,
-    /// The new one
+    /// New pool
     #[arg(long, value_name = "POOL")]
     pub(crate) to: String,
-    /// Change nothing: make all checks and show what would happen
+    /// Validate and show what would happen, without changing anything
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
@@ -296,33 +297,33 @@ pub(crate) struct Move {
   meshctl numbers allocate --country DE --type mobile --count 50 --tenant acme
   meshctl numbers allocate --reservation res-7 --tenant acme
 
-Several are all allocated, or none.")]
+Either all the numbers are allocated, or none.")]
 pub(crate) struct Allocate {
-    /// These
+    /// Specific numbers
     #[arg(value_parser = typed::argument)]
     pub(crate) numbers: Vec<String>,
-    /// Any free one of this pool (as --pool)
+    /// Any available number in this pool (same as --pool)
     #[arg(long, value_name = "POOL", conflicts_with_all = ["numbers", "pool"])]
     pub(crate) any: Option<String>,
     #[command(flatten)]
     pub(crate) filter: Filter,
-    /// Any that begin with these digits (with country code)
+    /// Only numbers that start with these digits, including the country code
     #[arg(long, default_value = "", hide_default_value = true, conflicts_with = "numbers")]
     #[arg(value_parser = typed::prefix)]
     pub(crate) prefix: String,
-    /// So many
+    /// How many numbers
     #[arg(long, default_value_t = 1, conflicts_with = "numbers")]
     pub(crate) count: u32,
-    /// Those of this reservation, or the named ones of it
+    /// Allocate this reservation's numbers, or only those named
     #[arg(long, value_name = "ID")]
     pub(crate) reservation: Option<String>,
-    /// The new owner
+    /// New owner
     #[arg(long)]
     pub(crate) tenant: String,
-    /// Trunks their calls leave through, or app/NAME
+    /// Trunks or app/NAME that receive the calls
     #[arg(long, value_delimiter = ',', value_name = "TRUNK[:PRIORITY[:WEIGHT]],…")]
     pub(crate) to: Vec<String>,
-    /// Their tags
+    /// Tags for all the numbers
     #[arg(long, value_delimiter = ',', value_name = "KEY=VALUE,…", value_parser = tag)]
     pub(crate) tag: Vec<Tag>,
     #[command(flatten)]
@@ -338,22 +339,22 @@ pub(crate) struct Allocate {
   meshctl numbers reserve +4930123456 --tenant acme
   meshctl numbers reserve --pool de --count 10 --for 2h --tenant acme")]
 pub(crate) struct Reserve {
-    /// These
+    /// Specific numbers
     #[arg(value_parser = typed::argument)]
     pub(crate) numbers: Vec<String>,
     #[command(flatten)]
     pub(crate) filter: Filter,
-    /// Any that begin with these digits (with country code)
+    /// Only numbers that start with these digits, including the country code
     #[arg(long, default_value = "", hide_default_value = true, conflicts_with = "numbers")]
     #[arg(value_parser = typed::prefix)]
     pub(crate) prefix: String,
-    /// So many
+    /// How many numbers
     #[arg(long, default_value_t = 1, conflicts_with = "numbers")]
     pub(crate) count: u32,
-    /// For whom
+    /// Tenant that holds the reservation
     #[arg(long)]
     pub(crate) tenant: String,
-    /// How long [default: as the country's policy says, else 30m]
+    /// Duration [default: the country's policy, otherwise 30m]
     #[arg(long = "for", value_name = "DURATION", value_parser = duration_ms)]
     pub(crate) duration: Option<u64>,
     #[command(flatten)]
@@ -362,9 +363,9 @@ pub(crate) struct Reserve {
 
 #[derive(Subcommand)]
 pub(crate) enum Reservations {
-    /// List
+    /// List reservations
     List {
-        /// Only of this tenant
+        /// Only this tenant
         #[arg(long, default_value = "", hide_default_value = true)]
         tenant: String,
         #[command(flatten)]
@@ -372,31 +373,31 @@ pub(crate) enum Reservations {
         #[command(flatten)]
         read: Read,
     },
-    /// Show one
+    /// Print a reservation
     Get {
-        /// Its id
+        /// Reservation id
         id: String,
         #[command(flatten)]
         read: Read,
     },
-    /// Hold longer, at most twice
+    /// Extend a reservation, at most twice
     Extend {
-        /// Its id
+        /// Reservation id
         id: String,
-        /// For whom it is
+        /// Tenant that holds the reservation
         #[arg(long)]
         tenant: String,
-        /// How long from now on
+        /// New duration, from now
         #[arg(long = "for", value_name = "DURATION", value_parser = duration_ms)]
         duration: Option<u64>,
         #[command(flatten)]
         write: Write,
     },
-    /// Let go what it holds
+    /// Cancel a reservation and free its numbers
     Cancel {
-        /// Its id
+        /// Reservation id
         id: String,
-        /// For whom it is
+        /// Tenant that holds the reservation
         #[arg(long)]
         tenant: String,
         #[command(flatten)]
@@ -406,7 +407,7 @@ pub(crate) enum Reservations {
 
 #[derive(Args)]
 pub(crate) struct One {
-    /// Such as +4930123456
+    /// Number, such as +4930123456
     #[arg(value_parser = typed::argument)]
     pub(crate) number: String,
     #[command(flatten)]
@@ -417,10 +418,10 @@ pub(crate) struct One {
 
 #[derive(Args)]
 pub(crate) struct Range {
-    /// Such as +4930123456
+    /// Number, such as +4930123456
     #[arg(value_parser = typed::argument)]
     pub(crate) number: String,
-    /// So many from this one on
+    /// How many consecutive numbers
     #[arg(long, default_value_t = 1)]
     pub(crate) count: u32,
     #[command(flatten)]
@@ -433,17 +434,17 @@ pub(crate) struct Range {
 #[command(after_help = "Examples:
   meshctl numbers list --tenant acme --all
   meshctl numbers list --country DE --type toll-free --state available
-  meshctl numbers search --prefix 4930 --tag customer=4711")]
+  meshctl numbers list --prefix 4930 --tag customer=4711")]
 pub(crate) struct List {
     #[command(flatten)]
     pub(crate) filter: Filter,
     /// Only in this state
     #[arg(long, value_enum)]
     pub(crate) state: Option<State>,
-    /// Only of this owner, or last owner
+    /// Only this current or previous owner
     #[arg(long, default_value = "", hide_default_value = true)]
     pub(crate) tenant: String,
-    /// Only those that begin with these digits (with country code)
+    /// Only numbers that start with these digits, including the country code
     #[arg(long, default_value = "", hide_default_value = true)]
     #[arg(value_parser = typed::prefix)]
     pub(crate) prefix: String,

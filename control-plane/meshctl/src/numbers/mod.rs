@@ -137,7 +137,7 @@ async fn change(command: Numbers, to: To<'_>) -> Result<()> {
             let request = ResumeNumberRequest { options, e164, expect };
             mesh.call(request, async |channel, r| client(channel).resume(r).await).await?.number
         }
-        Numbers::Update { number: e164, tenant, to, tag, expected, write } => {
+        Numbers::Set { number: e164, tenant, to, tag, expected, write } => {
             let candidates = to.map(|to| docs::candidates(&to)).transpose()?;
             let request = UpdateNumberRequest {
                 options: options(&write),

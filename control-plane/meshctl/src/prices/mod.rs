@@ -25,32 +25,32 @@ use crate::values::moment;
 
 #[derive(Subcommand)]
 pub(crate) enum Prices {
-    /// Show the rates of a carrier's CSV file as they are understood; needs no mesh
+    /// Parse a carrier's CSV rate deck offline and show the rates
     Check(Box<File>),
-    /// Store a carrier's CSV file as the prices of a trunk, whole or not at all
+    /// Import a carrier's CSV rate deck for a trunk, atomically
     Import {
-        /// The trunk
+        /// Trunk id
         trunk: String,
         #[command(flatten)]
         file: Box<File>,
-        /// It has only changes: other prefixes keep their rates
+        /// The file has only changes; other prefixes keep their rates
         #[arg(long)]
         partial: bool,
         #[command(flatten)]
         write: Write,
     },
-    /// List the price lists
+    /// List rate decks
     List {
-        /// Only of this trunk
+        /// Only this trunk
         trunk: Option<String>,
         #[command(flatten)]
         read: Read,
     },
-    /// Delete the price lists of a trunk
+    /// Delete a trunk's rate decks
     Delete {
-        /// The trunk
+        /// Trunk id
         trunk: String,
-        /// Only this one
+        /// Only this rate deck
         #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
         list: Option<u64>,
         #[command(flatten)]
@@ -60,10 +60,10 @@ pub(crate) enum Prices {
 
 #[derive(Args)]
 pub(crate) struct File {
-    /// The CSV file; "-" is standard input
+    /// CSV file; "-" for standard input
     #[arg(value_name = "FILE")]
     path: PathBuf,
-    /// Its encoding, such as windows-1250 [default: found out]
+    /// File encoding, such as windows-1250 [default: detected]
     #[arg(long, value_parser = text::encoding)]
     encoding: Option<&'static Encoding>,
     #[command(flatten)]

@@ -25,29 +25,29 @@ const REMOVED: [&str; 6] = ["removed", "remove", "deleted", "delete", "closed", 
 /// What a file may leave open.
 #[derive(Args)]
 pub(super) struct Reading {
-    /// Its currency, such as EUR [default: what the file says]
+    /// Currency, such as EUR [default: from the file]
     #[arg(long, value_name = "CODE", value_parser = cells::currency)]
     currency: Option<String>,
-    /// Billing in seconds for rows that name none [default: what the file says, else 60/60]
+    /// Billing increment in seconds, for rows without one [default: from the file, otherwise 60/60]
     #[arg(long, value_name = "FIRST/NEXT", value_parser = cells::increment)]
     increment: Option<Increment>,
-    /// When the list begins [default: what the file says, else now]
+    /// When the rates take effect [default: from the file, otherwise now]
     #[arg(long, value_name = "DATE")]
     valid_from: Option<String>,
-    /// Zone of its dates, such as Europe/Berlin [default: what the file says, else UTC]
+    /// Time zone of the dates, such as Europe/Berlin [default: from the file, otherwise UTC]
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
-    /// How 01/02/2027 is meant, if no other date of the file shows it
+    /// How to read 01/02/2027 if the file's other dates do not settle it
     #[arg(long, value_enum)]
     date_order: Option<DateOrder>,
-    /// How 1,250 is meant, if no other price of the file shows it
+    /// How to read 1,250 if the file's other prices do not settle it
     #[arg(long, value_name = "MARK", value_parser = [".", ","])]
     decimal_mark: Option<String>,
-    /// What a column is: prefix, country, area, price, fee, currency, first, increment, from, until,
+    /// Meaning of a column: prefix, country, area, price, fee, currency, first, increment, from, until,
     /// status or ignore
     #[arg(long, value_name = "KIND=NAME", value_parser = Named::parse)]
     column: Vec<Named>,
-    /// Of several prices for one prefix and date, as by the caller's origin, take the highest
+    /// Use the highest price if a prefix and date have several, as with origin-based rates
     #[arg(long)]
     highest: bool,
 }

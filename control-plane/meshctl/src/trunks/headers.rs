@@ -25,21 +25,21 @@ const COMPACT: [(&str, &str); 6] = [
 
 #[derive(Args)]
 pub(crate) struct TryHeaders {
-    /// An INVITE, or only its headers; - for standard input
+    /// File with an INVITE or only its headers; "-" for standard input
     file: PathBuf,
-    /// The trunk it comes from: its `in` rules apply
+    /// Inbound trunk, whose `in` rules apply
     #[arg(long, value_name = "TRUNK", required_unless_present = "to")]
     from: Option<String>,
-    /// The trunk it leaves by: its `out` rules apply. Without --from, FILE is what a POP would send
+    /// Outbound trunk, whose `out` rules apply. Without --from, FILE is the message that a POP would send
     #[arg(long, value_name = "TRUNK")]
     to: Option<String>,
-    /// One more rule, tried after the stored ones; may be given again
+    /// Extra rule to apply after the stored ones; repeatable
     #[arg(long)]
     rule: Vec<String>,
-    /// What {caller} stands for
+    /// Value for {caller}
     #[arg(long, value_name = "NUMBER", default_value = "+12025550101")]
     caller: String,
-    /// What {called} stands for
+    /// Value for {called}
     #[arg(long, value_name = "NUMBER", default_value = "+12025550100")]
     called: String,
 }

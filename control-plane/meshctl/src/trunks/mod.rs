@@ -10,6 +10,9 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use control_core::state::hide_passwords;
+pub(crate) use headers::TryHeaders;
+pub(crate) use manual::{explain, profile_names};
+pub(crate) use profile::ProfileDoc;
 use proto::control::review_request::Subject;
 use proto::control::routing_client::RoutingClient;
 use proto::control::{
@@ -17,6 +20,7 @@ use proto::control::{
     WriteOptions, WriteResponse,
 };
 use serde_json::json;
+pub(crate) use set::{SetTrunk, apply, with_files};
 use tonic::{Code, Status};
 
 use crate::cli::{Pages, PutTrunk, Read, Srtp, Transport, Trunks, Write};
@@ -25,10 +29,6 @@ use crate::docs::{self, AuthDoc, TrunkDoc};
 use crate::refusal::Refusal;
 use crate::table::{Layout, Printer, or_dash};
 use crate::{review, trunk_test};
-pub(crate) use headers::TryHeaders;
-pub(crate) use manual::{explain, profile_names};
-pub(crate) use profile::ProfileDoc;
-pub(crate) use set::{SetTrunk, apply, with_files};
 
 /// Entries of one page.
 const PAGE: u32 = 1_000;
@@ -42,6 +42,7 @@ pub(crate) async fn run(command: Trunks, mesh: &Mesh, printer: &Printer) -> Resu
         Trunks::Unknown { limit } => figures::list_unknown(limit, mesh, printer).await?,
         Trunks::Set(change) => set::run(&change, mesh, printer).await?,
         Trunks::Options { word } => explain(word.as_deref(), printer)?,
+        Trunks::Trace { id, options } => crate::trace::run(id, options, mesh, printer).await?,
         Trunks::Headers(trial) => headers::run(&trial, mesh, printer).await?,
         Trunks::Test(test) => return trunk_test::run(test, mesh, printer).await,
         Trunks::Delete { id, write } => delete(id, &write, mesh, printer).await?,

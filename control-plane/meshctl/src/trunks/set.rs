@@ -36,13 +36,13 @@ const ALL_IF_EMPTY: [&str; 8] = [
 
 #[derive(Args)]
 pub(crate) struct SetTrunk {
-    /// Its id
+    /// Trunk id
     id: String,
-    /// KEY=VALUE; KEY= for the default; KEY=@FILE for the text of a file; of a list also KEY+=ENTRY
-    /// and KEY-=ENTRY. `trunks options` has the keys
+    /// KEY=VALUE; KEY= resets to the default; KEY=@FILE reads a file; KEY+=ENTRY and KEY-=ENTRY edit a list.
+    /// See `trunks options` for the keys
     #[arg(value_name = "KEY=VALUE", required_unless_present = "like")]
     settings: Vec<String>,
-    /// First set what this kind of peer needs
+    /// First apply the profile for this kind of peer
     #[arg(long, value_name = "PEER", value_parser = profile_names())]
     like: Option<String>,
     #[command(flatten)]

@@ -110,7 +110,7 @@ impl Calls<'_> {
             ));
         }
         if is_cordoned || self.only.is_some() {
-            let fix = "Have the carrier call the mesh's DNS name or heed 503 to OPTIONS; or meshctl pop uncordon.";
+            let fix = "Have the carrier call the mesh's DNS name or heed 503 to OPTIONS; or meshctl pops uncordon.";
             let finding = Finding::new(
                 "calls_to_closed_pop",
                 "It keeps calling a POP that takes no calls.",

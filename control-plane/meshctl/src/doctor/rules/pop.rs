@@ -16,7 +16,7 @@ pub(super) fn judge(site: &Site, facts: &Facts) -> Vec<Finding> {
     let mut found = Vec::new();
     if site.is_lost && !site.is_cordoned {
         let fix = format!(
-            "On its host: systemctl status pop-node. If it is meant to be off: meshctl pop cordon {}",
+            "On its host: systemctl status pop-node. If it is meant to be off: meshctl pops cordon {}",
             site.name
         );
         let why = facts.missing.get(&site.name).cloned().unwrap_or_default();
@@ -151,7 +151,7 @@ fn sound(told: &PopFacts) -> Vec<Finding> {
     let bad = told.count(RATED_BAD);
     let rated = told.count(RATED).count;
     if bad.count >= 12 && bad.count >= rated / 10 {
-        let fix = "meshctl call list, then meshctl call show ID: it tells the carrier's side from the path between POPs.";
+        let fix = "meshctl calls list, then meshctl calls show ID: it tells the carrier's side from the path between POPs.";
         found.push(
             Finding::new("poor_audio", "Much of the sound that it receives is bad.", fix)
                 .because(format!("{} of {rated} intervals of 5 s have a MOS below 3.6", bad.count))
@@ -176,7 +176,7 @@ fn risks(told: &PopFacts, facts: &Facts) -> Vec<Finding> {
         add(
             "calls_unguarded",
             "Calls would end with this POP.",
-            "meshctl drill preview says why.",
+            "meshctl drills preview says why.",
             evidence,
         );
     }
@@ -193,7 +193,7 @@ fn risks(told: &PopFacts, facts: &Facts) -> Vec<Finding> {
     let living =
         facts.pops.iter().filter(|site| !site.is_lost && told.unreached.contains(&site.name));
     let unreached = living.map(|site| format!("no link to {}", site.name)).collect();
-    let fix = "Open the UDP port of [overlay] between them; meshctl path list";
+    let fix = "Open the UDP port of [overlay] between them; meshctl paths list";
     add("link_down", "It cannot reach other POPs that live.", fix, unreached);
     let fix = "Look at the BMP session on the router, and at /bgp of the POP.";
     add(

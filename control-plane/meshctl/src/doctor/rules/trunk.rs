@@ -17,8 +17,9 @@ pub(super) fn judge(id: &str, trunk: &TrunkFacts, found: &mut Vec<Finding>) {
         found.iter().any(|one| ["large_invite_lost", "media_mismatch"].contains(&one.code));
     found.extend(failures(id, trunk).filter(|_| !is_explained));
     if trunk.slow >= ATTEMPTS_MIN.max(trunk.sent / 5) {
-        let fix =
-            format!("meshctl call find --trunk {id}, then send the carrier a meshctl call ladder.");
+        let fix = format!(
+            "meshctl calls find --trunk {id}, then send the carrier a meshctl calls ladder."
+        );
         let finding = Finding::new("slow_setup", "Callers wait long until it rings.", &fix)
             .hurting(trunk.slow);
         found.push(
@@ -137,7 +138,7 @@ fn refusals(id: &str, trunk: &TrunkFacts) -> Vec<Finding> {
                 if refused.count >= ATTEMPTS_MIN.max(trunk.attempts / 5) =>
             {
                 let fix = format!(
-                    "meshctl call find --trunk {id} --failed, then meshctl routes explain NUMBER"
+                    "meshctl calls find --trunk {id} --failed, then meshctl routes explain NUMBER"
                 );
                 Finding::new("calls_refused", "Many of its calls are refused.", &fix)
             }
