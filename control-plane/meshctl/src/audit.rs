@@ -1,7 +1,7 @@
-//! `meshctl audit`: who changed what, as a chain that can be checked without the mesh.
+//! `meshctl audit`: the audit log, a hash chain that can be verified offline.
 //!
-//! An export is NDJSON, one row a line, in order. `verify` works on such a file alone; rows cut
-//! off at its end are only seen when the last row is known from elsewhere (`--expect-last`).
+//! An export is NDJSON, one row per line, in order. `verify` needs only that file, but detects truncation
+//! only if the last row is known from elsewhere (`--expect-last`).
 
 use std::fs::File;
 use std::io::Write as _;
@@ -51,7 +51,7 @@ pub(crate) enum Audit {
     },
 }
 
-/// What needs the mesh.
+/// Runs the subcommands that need a connection.
 pub(crate) async fn run(command: Audit, mesh: &Mesh, printer: &Printer) -> Result<()> {
     match command {
         Audit::List { limit, read } => list(limit, read, mesh, printer).await,
@@ -73,12 +73,12 @@ pub(crate) async fn run(command: Audit, mesh: &Mesh, printer: &Printer) -> Resul
     }
 }
 
-/// Of a file or directory, without the mesh.
+/// Verifies an export file or directory offline.
 pub(crate) fn verify_file(path: &Path, expected: Option<&str>, printer: &Printer) -> Result<()> {
     verdict(&audit::verify(path)?, None, expected, printer)
 }
 
-/// Of a node's export and its signed head.
+/// Verifies a node's export and its signed head.
 pub(crate) fn verify_signed(
     dir: &Path,
     ca: &Path,
@@ -122,7 +122,7 @@ async fn page(
     mesh.call(request, ask).await
 }
 
-/// All rows after one, up to the head there was at the end; sequence and hash of that.
+/// Reads all rows after the given one up to the current head, and returns the head's sequence and hash.
 async fn follow(
     mut after: u64,
     mesh: &Mesh,
@@ -175,7 +175,7 @@ fn write(out: &mut impl std::io::Write, row: &AuditRow) -> Result<()> {
     Ok(out.write_all(Row::line(row.clone()).as_bytes())?)
 }
 
-/// Goes on where the file ends; the file is checked first.
+/// Verifies the file, then appends the rows that it lacks.
 async fn export(path: &Path, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let mut verifier = if path.exists() { audit::verify(path)? } else { Verifier::default() };
     let known = verifier.last().map_or(0, |(sequence, _)| sequence);

@@ -13,12 +13,12 @@ use proto::control::cluster_client::ClusterClient;
 use proto::control::{BackupHead, BackupPart, BackupRequest};
 use tonic::{Status, Streaming};
 
-use crate::connect::{Mesh, Unreached, worth_another_node};
-use crate::data::{Making, sealing};
+use crate::connect::{Mesh, Unreachable, is_retryable};
+use crate::data::{PendingBackup, sealing};
 use crate::refusal::{Refusal, describe};
 use crate::table::Printer;
 
-/// Into the new directory `to`.
+/// Writes the backup into the new directory `to`.
 pub(crate) async fn run(
     to: &str,
     seal_with: Option<&Path>,
@@ -26,8 +26,8 @@ pub(crate) async fn run(
     printer: &Printer,
 ) -> Result<()> {
     let sealing = seal_with.map(|key| sealing(key, mesh.files().clone())).transpose()?;
-    let making = Making::begin(to, sealing).await?;
-    let to = making.dir.clone();
+    let pending = PendingBackup::begin(to, sealing).await?;
+    let to = pending.dir.clone();
     let mut failures = Vec::new();
     for (address, channel) in mesh.nodes() {
         let beside = rescue::begin(&to)?;
@@ -38,7 +38,7 @@ pub(crate) async fn run(
         };
         let taken = taken.await;
         if taken.is_err() {
-            // Ours alone, and worth nothing without its end.
+            // We created it, and an incomplete backup is useless.
             let _ = std::fs::remove_dir_all(&beside);
         }
         match taken {
@@ -46,17 +46,17 @@ pub(crate) async fn run(
                 let manifest = rescue::finish(&beside, &to)?;
                 let same = (manifest.revision, manifest.applied) == (head.revision, head.index);
                 ensure!(same, "{} is not the backup that node {} sent", to.display(), head.node_id);
-                let said = making.end(&manifest).await?;
-                return printer.done(&manifest, &said);
+                let summary = pending.end(&manifest).await?;
+                return printer.done(&manifest, &summary);
             }
-            Err(Failed::Node(status)) if worth_another_node(&status) => {
+            Err(Failed::Node(status)) if is_retryable(&status) => {
                 failures.push(format!("{address} ({})", describe(&status)));
             }
             Err(Failed::Node(status)) => return Err(Refusal::of(&status).into()),
             Err(Failed::Here(error)) => return Err(error),
         }
     }
-    Err(Unreached::new(failures.join(", ")).into())
+    Err(Unreachable::new(failures.join(", ")).into())
 }
 
 enum Failed {

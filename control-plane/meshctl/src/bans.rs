@@ -69,8 +69,8 @@ async fn list(address: Option<IpAddr>, mesh: &Mesh, printer: &Printer) -> Result
     };
     let mut documents = Vec::new();
     let mut rows = Vec::new();
-    for (pop, said) in survey::each(&survey::pops(mesh).await?, ask).await {
-        match said {
+    for (pop, reply) in survey::each(&survey::pops(mesh).await?, ask).await {
+        match reply {
             Ok(Listed { bans, more }) => {
                 for Ban { source, user, offence, seconds } in bans {
                     documents.push(json!({
@@ -102,9 +102,9 @@ async fn lift(address: IpAddr, mesh: &Mesh, printer: &Printer) -> Result<()> {
     };
     let mut lifted = 0;
     let mut silent = Vec::new();
-    for (pop, said) in survey::each(&survey::pops(mesh).await?, ask).await {
-        match said {
-            Ok(said) => lifted += said.lifted,
+    for (pop, reply) in survey::each(&survey::pops(mesh).await?, ask).await {
+        match reply {
+            Ok(reply) => lifted += reply.lifted,
             Err(error) => silent.push(format!("{pop}: {error:#}")),
         }
     }

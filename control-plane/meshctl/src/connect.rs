@@ -1,4 +1,4 @@
-//! Reaching a control node: flags, environment, file; then one node after the other.
+//! Connecting to control nodes: settings from flags, environment and file, and failover between nodes.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -17,18 +17,18 @@ use tonic::{Code, Request, Response, Status};
 use crate::cli::{Connection, Write};
 use crate::refusal::{Refusal, describe, reason};
 
-/// One try at one node: an election fits in.
-const ATTEMPT: Duration = Duration::from_secs(7);
+/// Long enough for a leader election.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(7);
 /// A list of trunks or routes comes in one message.
 pub(crate) const LIST_BYTES_MAX: usize = 256 << 20;
-/// This much time passes between rounds.
-const PAUSE: Duration = Duration::from_millis(200);
-/// A POP that no node in reach hears for so long is not asked: it may be lost.
-const UNHEARD: Duration = Duration::from_secs(1);
+/// The pause after all nodes have been tried.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// How long to retry when no reachable node has heartbeats from the POP, which may be down.
+const POP_UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// No control node was reached, or none could answer; a write may be tried again.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Unreached {
+pub(crate) enum Unreachable {
     #[error("no control node could do it: {0}: start one, or correct --endpoint")]
     Nodes(String),
     /// Control nodes answer, so the advice to start one would mislead.
@@ -36,14 +36,14 @@ pub(crate) enum Unreached {
     Pop(String),
 }
 
-impl Unreached {
-    /// What each node said.
-    pub(crate) const fn new(said: String) -> Self {
-        Self::Nodes(said)
+impl Unreachable {
+    /// `message` lists each node's error.
+    pub(crate) const fn new(message: String) -> Self {
+        Self::Nodes(message)
     }
 
-    /// The refusal says that a node does not hear a POP.
-    fn unheard(refusal: &Refusal) -> Self {
+    /// Converts a `POP_NOT_HEARD` refusal.
+    fn unreachable_pop(refusal: &Refusal) -> Self {
         let pop = refusal.subject().and_then(|subject| subject.strip_prefix("pops/"));
         Self::Pop(pop.map_or_else(|| "that POP".to_owned(), |pop| format!("POP {pop:?}")))
     }
@@ -94,8 +94,8 @@ impl Mesh {
         Self::dial(endpoints, &Credentials::load(&self.files)?, self.files.clone(), self.timeout)
     }
 
-    /// The same, but it gives up after this time at the latest.
-    pub(crate) fn hurried(self, timeout: Duration) -> Self {
+    /// Shortens the timeout to at most `timeout`.
+    pub(crate) fn with_max_timeout(self, timeout: Duration) -> Self {
         Self { timeout: self.timeout.min(timeout), ..self }
     }
 
@@ -123,64 +123,68 @@ impl Mesh {
         let deadline = began + self.timeout;
         loop {
             let mut failures = Vec::new();
-            let mut unheard = None;
-            let mut heard = false;
+            let mut unreachable_pop = None;
+            let mut is_reachable = false;
             for (address, channel) in self.nodes() {
                 let mut request = Request::new(message.clone());
                 let left = deadline.saturating_duration_since(Instant::now());
-                request.set_timeout(ATTEMPT.min(left));
-                let answer = tokio::time::timeout(ATTEMPT.min(left), ask(channel, request)).await;
+                request.set_timeout(ATTEMPT_TIMEOUT.min(left));
+                let answer =
+                    tokio::time::timeout(ATTEMPT_TIMEOUT.min(left), ask(channel, request)).await;
                 match answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")))
                 {
                     Ok(answer) => return Ok(answer.into_inner()),
-                    Err(status) if worth_another_node(&status) => {
+                    Err(status) if is_retryable(&status) => {
                         if reason(&status) == Some("POP_NOT_HEARD") {
-                            unheard = Some(Unreached::unheard(&Refusal::of(&status)));
+                            unreachable_pop =
+                                Some(Unreachable::unreachable_pop(&Refusal::of(&status)));
                         }
-                        heard |= matches!(reason(&status), Some("POP_BUSY" | "POP_SILENT"));
+                        is_reachable |= matches!(reason(&status), Some("POP_BUSY" | "POP_SILENT"));
                         failures.push(format!("{address} ({})", describe(&status)));
                     }
                     Err(status) => return Err(Refusal::of(&status).into()),
                 }
             }
-            let unheard = unheard.filter(|_| !heard);
-            let is_lost = unheard.is_some() && began.elapsed() >= UNHEARD;
-            if is_lost || Instant::now() + PAUSE >= deadline {
-                return Err(unheard.unwrap_or_else(|| Unreached::new(failures.join(", "))).into());
+            let unreachable_pop = unreachable_pop.filter(|_| !is_reachable);
+            let is_lost = unreachable_pop.is_some() && began.elapsed() >= POP_UNREACHABLE_TIMEOUT;
+            if is_lost || Instant::now() + RETRY_PAUSE >= deadline {
+                return Err(unreachable_pop
+                    .unwrap_or_else(|| Unreachable::new(failures.join(", ")))
+                    .into());
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 }
 
-/// Whether another node may do it.
-pub(crate) fn worth_another_node(status: &Status) -> bool {
+/// Whether the request may succeed at another node.
+pub(crate) fn is_retryable(status: &Status) -> bool {
     match status.code() {
         Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown => true,
-        // No node said this: the connection broke in the middle.
+        // Without a reason, the error is not from a node: the connection broke mid-request.
         Code::Internal => reason(status).is_none(),
         _ => false,
     }
 }
 
-/// Says that a write is a rehearsal: beside the answer, as programs read one shape.
+/// Announces a dry run on standard error, so that the output keeps its format.
 pub(crate) fn announce(write: &Write) {
     if write.dry_run {
-        let said = "meshctl: dry run: nothing is changed, this is what would happen";
-        // Nobody misses a line that could not be written.
-        let _ = writeln!(std::io::stderr(), "{said}");
+        let message = "meshctl: dry run: nothing is changed, this is what would happen";
+        // A failed write to standard error does not affect the outcome.
+        let _ = writeln!(std::io::stderr(), "{message}");
     }
 }
 
-/// A write's id, kept through all its tries.
+/// Returns the write's options, with a request id that all retries share.
 pub(crate) fn options(write: &Write) -> Option<WriteOptions> {
     announce(write);
     let request_id = write.request_id.clone().unwrap_or_else(new_request_id);
     Some(options_of(write, request_id))
 }
 
-/// A rehearsal has no id: a node of a version without rehearsals refuses that, and would carry out
-/// the write if it had one.
+/// A dry run has no request id. A node that predates dry runs rejects that, whereas with an id it would
+/// perform the write.
 pub(crate) fn options_of(write: &Write, request_id: String) -> WriteOptions {
     let request_id = if write.dry_run { String::new() } else { request_id };
     WriteOptions { request_id, validate_only: write.dry_run }
@@ -235,7 +239,7 @@ pub(crate) fn tls_files(given: &Connection) -> Result<TlsFiles> {
     })
 }
 
-/// The file of the mesh's authorities.
+/// Returns the path of the mesh's CA certificates.
 pub(crate) fn ca_file(given: &Connection) -> Result<PathBuf> {
     path("ca", given.ca.clone(), file(given)?.ca)
 }
@@ -283,8 +287,8 @@ mod tests {
         let facts = [("subject".to_owned(), "pops/ams1".to_owned())];
         let details = ErrorDetails::with_error_info("POP_NOT_HEARD", "voxmesh", facts);
         let status = Status::with_error_details(Code::Unavailable, "unheard", details);
-        let said = Unreached::unheard(&Refusal::of(&status)).to_string();
-        assert_eq!(said, "no control node hears POP \"ams1\": see `meshctl pops list`");
+        let message = Unreachable::unreachable_pop(&Refusal::of(&status)).to_string();
+        assert_eq!(message, "no control node hears POP \"ams1\": see `meshctl pops list`");
     }
 
     #[test]

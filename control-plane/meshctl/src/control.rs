@@ -19,8 +19,8 @@ use crate::connect::{Mesh, options};
 use crate::data::Data;
 use crate::table::Printer;
 
-/// Between two looks at a learner that catches up.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+/// The polling interval while a learner catches up.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Subcommand)]
 pub(crate) enum Control {
@@ -51,13 +51,13 @@ pub(crate) enum Members {
     /// List members, including removed ones
     List(Read),
     /// Add a node as a learner, which replicates the log but does not vote
-    Add(New),
+    Add(MemberArgs),
     /// Promote a learner that has caught up to voter
-    Promote(Known),
+    Promote(MemberId),
     /// Demote a voter to learner
-    Demote(Known),
+    Demote(MemberId),
     /// Remove a member; its id can never be reused
-    Remove(Known),
+    Remove(MemberId),
     /// Promote a learner and remove another member in one change
     Replace {
         /// Id of the member to remove
@@ -72,11 +72,11 @@ pub(crate) enum Members {
     },
     /// Change a member's address, region and priority
     #[command(alias = "update")]
-    Set(New),
+    Set(MemberArgs),
 }
 
 #[derive(Args)]
-pub(crate) struct New {
+pub(crate) struct MemberArgs {
     /// Node id; a new member needs one that was never used
     id: u64,
     /// API address, as host:port
@@ -93,7 +93,7 @@ pub(crate) struct New {
 }
 
 #[derive(Args)]
-pub(crate) struct Known {
+pub(crate) struct MemberId {
     /// Node id
     id: u64,
     #[command(flatten)]
@@ -120,8 +120,8 @@ pub(crate) async fn run(command: Control, mesh: &Mesh, printer: &Printer) -> Res
         Control::Data(_) => {}
         Control::TransferLeader { id } => {
             let leader = transfer(id.unwrap_or(0), mesh).await?;
-            let said = format!("node {leader} leads");
-            printer.done(&json!({ "leader_id": leader }), &said)?;
+            let sentence = format!("node {leader} leads");
+            printer.done(&json!({ "leader_id": leader }), &sentence)?;
         }
         Control::RaiseFeatureLevel { level, write } => {
             let request =
@@ -130,14 +130,14 @@ pub(crate) async fn run(command: Control, mesh: &Mesh, printer: &Printer) -> Res
                 ClusterClient::new(channel).raise_feature_level(request).await
             };
             mesh.call(request, ask).await?;
-            let said = format!("the feature level is {level}");
-            printer.done(&json!({ "feature_level": level }), &said)?;
+            let sentence = format!("the feature level is {level}");
+            printer.done(&json!({ "feature_level": level }), &sentence)?;
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Only the leader hands over: each node is asked.
+/// Tries each node, since only the leader can transfer leadership.
 async fn transfer(node_id: u64, mesh: &Mesh) -> Result<u64> {
     let request = TransferLeaderRequest { node_id };
     let ask = async |channel, request| ClusterClient::new(channel).transfer_leader(request).await;
@@ -146,7 +146,7 @@ async fn transfer(node_id: u64, mesh: &Mesh) -> Result<u64> {
 
 async fn members(command: Members, mesh: &Mesh, printer: &Printer) -> Result<()> {
     use member_change::Kind::{AddLearner, Demote, Promote, Remove, Update};
-    let (said, kinds, write) = match command {
+    let (sentence, kinds, write) = match command {
         Members::List(read) => return list(read, mesh, printer).await,
         Members::Replace { old, new, wait, write } => {
             return replace(old, new, Duration::from_secs(wait), &write, mesh, printer).await;
@@ -161,10 +161,10 @@ async fn members(command: Members, mesh: &Mesh, printer: &Printer) -> Result<()>
         Members::Demote(one) => (format!("node {} learns", one.id), Demote(one.id), one.write),
         Members::Remove(one) => (format!("node {} is removed", one.id), Remove(one.id), one.write),
     };
-    change(&said, vec![kinds], &write, mesh, printer).await
+    change(&sentence, vec![kinds], &write, mesh, printer).await
 }
 
-fn member(new: &New) -> ClusterMember {
+fn member(new: &MemberArgs) -> ClusterMember {
     ClusterMember {
         node_id: new.id,
         address: new.address.clone(),
@@ -184,10 +184,10 @@ async fn replace(
     printer: &Printer,
 ) -> Result<()> {
     let deadline = Instant::now() + wait;
-    let said = format!("node {new} votes in place of node {old}");
+    let sentence = format!("node {new} votes in place of node {old}");
     loop {
         let kinds = vec![member_change::Kind::Promote(new), member_change::Kind::Remove(old)];
-        match change(&said, kinds, write, mesh, printer).await {
+        match change(&sentence, kinds, write, mesh, printer).await {
             Ok(()) => return Ok(()),
             Err(error) => {
                 let text = format!("{error:#}");
@@ -197,12 +197,12 @@ async fn replace(
                 }
             }
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 async fn change(
-    said: &str,
+    sentence: &str,
     kinds: Vec<member_change::Kind>,
     write: &Write,
     mesh: &Mesh,
@@ -212,7 +212,7 @@ async fn change(
     let request = ChangeMembersRequest { options: options(write), changes };
     let ask = async |channel, request| ClusterClient::new(channel).change_members(request).await;
     mesh.call(request, ask).await?;
-    printer.done(&json!({ "done": said }), said)
+    printer.done(&json!({ "done": sentence }), sentence)
 }
 
 async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {

@@ -114,8 +114,8 @@ fn target(flag: &str, text: &str) -> Result<Target> {
     }
 }
 
-/// A backup that is being made: where it goes, or here until it can be sealed or go to a bucket.
-pub(crate) struct Making {
+/// A backup in progress, written to its destination or staged locally for encryption or upload.
+pub(crate) struct PendingBackup {
     pub(crate) dir: PathBuf,
     to: Target,
     store: Option<Store>,
@@ -124,7 +124,7 @@ pub(crate) struct Making {
     scratch: Option<PathBuf>,
 }
 
-impl Making {
+impl PendingBackup {
     pub(crate) async fn begin(to: &str, sealing: Option<Sealing>) -> Result<Self> {
         let to = target("--to", to)?;
         let store = match &to {
@@ -143,7 +143,7 @@ impl Making {
         Ok(Self { dir: scratch.join("plain"), to, store, sealing, scratch: Some(scratch) })
     }
 
-    /// It is whole: what was saved.
+    /// Finishes the complete backup and returns what was saved.
     pub(crate) async fn end(self, manifest: &rescue::Manifest) -> Result<String> {
         let mut ready = self.dir.clone();
         let mut how = "not sealed (see --seal-with)".to_owned();
@@ -163,7 +163,7 @@ impl Making {
     }
 }
 
-impl Drop for Making {
+impl Drop for PendingBackup {
     fn drop(&mut self) {
         if let Some(scratch) = &self.scratch {
             // Only its owner can read what stays.
@@ -180,8 +180,8 @@ fn wait<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
 }
 
-/// What is restored, as a directory; what a bucket has is fetched beside `data_dir`, and the second
-/// one is to be removed.
+/// Returns the backup as a directory. One from a bucket is downloaded beside `data_dir`, and the second path
+/// must then be removed.
 fn fetched(
     from: &str,
     revision: Option<u64>,
@@ -234,13 +234,13 @@ pub(crate) fn run(command: &Data, given: &Connection, printer: &Printer) -> Resu
         Data::Backup { data_dir, to, seal_with } => {
             let sealing = seal_with.as_ref().map(|key| sealing(key, connect::tls_files(given)?));
             let Some(data_dir) = data_dir else { anyhow::bail!("--data-dir is not given") };
-            let (manifest, said) = wait(async {
-                let making = Making::begin(to, sealing.transpose()?).await?;
-                let manifest = rescue::backup(data_dir, &making.dir)?;
-                let said = making.end(&manifest).await?;
-                Ok((manifest, said))
+            let (manifest, summary) = wait(async {
+                let pending = PendingBackup::begin(to, sealing.transpose()?).await?;
+                let manifest = rescue::backup(data_dir, &pending.dir)?;
+                let summary = pending.end(&manifest).await?;
+                Ok((manifest, summary))
             })?;
-            printer.done(&manifest, &said)
+            printer.done(&manifest, &summary)
         }
         Data::Restore(restore) => run_restore(restore, given, printer),
         Data::Recover(recover) => run_recover(recover, printer),
@@ -251,7 +251,7 @@ fn run_restore(restore: &Restore, given: &Connection, printer: &Printer) -> Resu
     let Restore { from, to_revision, node_config, data_dir, mesh, node, voters, .. } = restore;
     let file = node_config.as_deref().unwrap_or(Path::new(INSTALLED));
     let (dir, owner, config) = if let (Some(dir), Some(mesh), Some(node)) = (data_dir, mesh, node) {
-        // The installed file counts if it is that of this directory.
+        // Use the installed configuration only if it refers to this directory.
         let config = Config::load(file).ok().filter(|config| config.node.data_dir == *dir);
         (dir.clone(), Owner { mesh: mesh.clone(), node: NodeId(*node) }, config)
     } else {

@@ -20,9 +20,9 @@ pub(crate) enum Destinations {
     /// Allow calls to destinations, and approve unusual traffic to them
     #[command(after_help = "Example:
   meshctl destinations open --tenant acme CU +8816")]
-    Open(Named),
+    Open(DestinationArgs),
     /// Block destinations and end the calls to them
-    Close(Named),
+    Close(DestinationArgs),
     /// Configure the response to unusual traffic
     Set {
         #[command(flatten)]
@@ -68,7 +68,7 @@ pub(crate) struct Subject {
 }
 
 #[derive(Args)]
-pub(crate) struct Named {
+pub(crate) struct DestinationArgs {
     /// Countries (CU), prefixes (+4990, or + for all), premium, satellite or high-cost
     #[arg(required = true, value_name = "DESTINATION", value_parser = destination)]
     names: Vec<String>,
@@ -112,11 +112,11 @@ pub(crate) async fn run(command: Destinations, mesh: &Mesh, printer: &Printer) -
     let revision = mesh.call(request, ask).await?.header.unwrap_or_default().revision;
     let sentence = format!("destinations of {subject} changed at revision {revision}");
     let warnings = match tenant.filter(|_| !opened.is_empty()) {
-        // The write is done, and who may write these rules need not be allowed to read others.
+        // The write has succeeded, and the caller may lack permission to read other rules.
         Some(tenant) => obstacles(tenant, &opened, mesh).await.unwrap_or_default(),
         None => Vec::new(),
     };
-    let warnings = review::tell(warnings, printer);
+    let warnings = review::print_warnings(warnings, printer);
     let document = json!({ "subject": subject, "revision": revision, "warnings": warnings });
     printer.done(&document, &sentence)
 }
@@ -140,7 +140,7 @@ async fn obstacles(tenant: String, opened: &[String], mesh: &Mesh) -> Result<Vec
     Ok(found)
 }
 
-/// Names overlap in ways that only a whole number decides, so this says what may be.
+/// Destinations overlap in ways that only a full number can decide, so this reports possible conflicts.
 fn obstacle(rules: &DestinationRules, trunks: &[String], opened: &[String]) -> Option<Warning> {
     let id = rules.subject.strip_prefix("trunk/")?;
     let can_refuse = !rules.closed.is_empty() || rules.on_change() == OnChange::Hold;

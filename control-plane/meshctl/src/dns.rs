@@ -1,6 +1,6 @@
-//! `meshctl dns`: the key of the SIP domain's zone, and what callers are told.
+//! `meshctl dns`: the DNSSEC key of the SIP domain, and the answers that callers get.
 //!
-//! `show` asks a control node as resolvers do, over TCP: nothing is cut off there.
+//! `show` queries a control node like a resolver, over TCP so that nothing is truncated.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, TcpStream, ToSocketAddrs as _};
@@ -18,7 +18,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::cli::Connection;
-use crate::connect::{self, Unreached};
+use crate::connect::{self, Unreachable};
 use crate::table::Printer;
 
 #[derive(Subcommand)]
@@ -63,7 +63,7 @@ pub(crate) struct Show {
 
 /// What callers are told.
 #[derive(Serialize)]
-struct Told {
+struct ZoneAnswers {
     zone: String,
     server: String,
     services: Vec<Service>,
@@ -104,9 +104,9 @@ pub(crate) fn run(command: &Dns, connection: &Connection, printer: &Printer) -> 
             print_ds(zone, key, "", printer)
         }
         Dns::Show(show) => {
-            let told = ask_in_turn(show, connection)?;
+            let answers = ask_in_turn(show, connection)?;
             let head = ["ORDER", "SERVICE", "PRIORITY", "WEIGHT", "TARGET", "PORT", "ADDRESSES"];
-            printer.list(&told, &head, &rows(&told))
+            printer.list(&answers, &head, &rows(&answers))
         }
     }
 }
@@ -120,7 +120,7 @@ fn print_ds(zone: &Name, key: &Path, before: &str, printer: &Printer) -> Result<
     printer.done(&document, &format!("{before}{record}"))
 }
 
-fn ask_in_turn(show: &Show, connection: &Connection) -> Result<Told> {
+fn ask_in_turn(show: &Show, connection: &Connection) -> Result<ZoneAnswers> {
     let mut servers = show.server.clone();
     if servers.is_empty() {
         let endpoints = connect::endpoints(connection)?;
@@ -136,11 +136,11 @@ fn ask_in_turn(show: &Show, connection: &Connection) -> Result<Told> {
             answered => return answered,
         }
     }
-    let said = format!("{}; DNS is where [dns] says (--server)", failures.join(", "));
-    Err(Unreached::new(said).into())
+    let message = format!("{}; DNS is where [dns] says (--server)", failures.join(", "));
+    Err(Unreachable::new(message).into())
 }
 
-fn ask(show: &Show, server: &str, timeout: Duration) -> Result<Told> {
+fn ask(show: &Show, server: &str, timeout: Duration) -> Result<ZoneAnswers> {
     let mut stream = Err(io::Error::from(io::ErrorKind::AddrNotAvailable));
     for address in server.to_socket_addrs()? {
         stream = stream.or_else(|_| TcpStream::connect_timeout(&address, timeout));
@@ -179,7 +179,7 @@ fn ask(show: &Show, server: &str, timeout: Duration) -> Result<Told> {
         let found = query(&show.zone, kind)?.answers;
         addresses.extend(found.iter().filter_map(|record| record.data.ip_addr()));
     }
-    Ok(Told { zone: plain(&show.zone), server: server.into(), services, addresses })
+    Ok(ZoneAnswers { zone: plain(&show.zone), server: server.into(), services, addresses })
 }
 
 fn query(show: &Show, name: &Name, kind: RecordType) -> Message {
@@ -213,7 +213,7 @@ fn exchange(stream: &mut TcpStream, query: &Message) -> Result<Message> {
     }
 }
 
-fn rows(told: &Told) -> Vec<Vec<String>> {
+fn rows(answers: &ZoneAnswers) -> Vec<Vec<String>> {
     let list = |all: &[IpAddr]| all.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(" ");
     let of_service = |service: &Service| {
         let order = service.order.to_string();
@@ -227,11 +227,11 @@ fn rows(told: &Told) -> Vec<Vec<String>> {
         };
         service.targets.iter().map(row).collect::<Vec<_>>()
     };
-    let mut rows: Vec<_> = told.services.iter().flat_map(of_service).collect();
-    if !told.addresses.is_empty() {
+    let mut rows: Vec<_> = answers.services.iter().flat_map(of_service).collect();
+    if !answers.addresses.is_empty() {
         let [none, kind] = ["-", "A/AAAA"].map(str::to_owned);
-        let zone = told.zone.clone();
-        let addresses = list(&told.addresses);
+        let zone = answers.zone.clone();
+        let addresses = list(&answers.addresses);
         rows.push(vec![none.clone(), kind, none.clone(), none.clone(), zone, none, addresses]);
     }
     rows

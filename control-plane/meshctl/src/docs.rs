@@ -206,7 +206,8 @@ impl CandidateDoc {
         let mut parts = text.split(':');
         let trunk = parts.next().filter(|trunk| !trunk.is_empty());
         let number = |part: Option<&str>, default| part.map_or(Some(default), |p| p.parse().ok());
-        let (priority, weight) = (number(parts.next(), 0), number(parts.next(), 1));
+        let priority = number(parts.next(), 0);
+        let weight = number(parts.next(), 1);
         match (trunk, priority, weight, parts.next()) {
             (Some(trunk), Some(priority), Some(weight), None) => {
                 Ok(Self { trunk: trunk.into(), priority, weight })
@@ -257,19 +258,19 @@ impl From<RouteDoc> for Route {
     }
 }
 
-/// A POP and how it is heard.
+/// A POP and its liveness.
 #[derive(Serialize, Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PopDoc {
     pub(crate) id: String,
     pub(crate) region: String,
     pub(crate) alive: bool,
-    /// For good, until it registers anew.
+    /// Set until the POP registers again.
     pub(crate) fenced: bool,
     pub(crate) cordoned: bool,
     pub(crate) draining: bool,
-    /// Absent: it is well.
+    /// `None` if healthy.
     pub(crate) sickness: Option<SicknessDoc>,
-    /// Absent: the answering node never heard it.
+    /// `None` if the answering node has never had a heartbeat from it.
     pub(crate) silent_ms: Option<u64>,
     pub(crate) calls: u32,
     pub(crate) epoch: u64,

@@ -1,4 +1,4 @@
-//! `meshctl erase`: a person's number leaves all POPs, and a receipt says what was not reached.
+//! `meshctl erase`: removes a person's number from all POPs, and prints a receipt of what it could not reach.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -16,7 +16,7 @@ use crate::connect::{LIST_BYTES_MAX, Mesh, new_request_id};
 use crate::table::Printer;
 use crate::{recording, survey};
 
-/// Between two questions to a POP that is still reading.
+/// The polling interval while a POP is still scanning.
 const PAUSE: Duration = Duration::from_millis(200);
 /// What no erasure reaches.
 const OUT_OF_REACH: [&str; 5] = [
@@ -63,21 +63,21 @@ struct Receipt {
     out_of_reach: [&'static str; 5],
 }
 
-pub(crate) async fn run(wanted: Erase, mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
-    let number = E164::parse_in(&wanted.number, None);
+pub(crate) async fn run(args: Erase, mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
+    let number = E164::parse_in(&args.number, None);
     let number = number.map_err(|error| anyhow!("NUMBER {error}: write it like +4930123456"))?;
     let erasure = Erasure {
         erasure_id: new_request_id(),
         e164: number.as_str().to_owned(),
-        validate_only: wanted.dry_run,
+        validate_only: args.dry_run,
         begin: true,
     };
     let pops = all_pops(mesh).await?;
-    // Recordings go first, because only the records say whose they are.
+    // Recordings are erased first, because only the CDRs identify them.
     let mut receipt =
         ask_all(mesh, &pops, &Erasure { validate_only: true, ..erasure.clone() }).await;
-    let mut recordings = erase_recordings(mesh, &receipt.calls, wanted.dry_run).await;
-    if !wanted.dry_run {
+    let mut recordings = erase_recordings(mesh, &receipt.calls, args.dry_run).await;
+    if !args.dry_run {
         let mut calls = receipt.calls;
         receipt = ask_all(mesh, &pops, &erasure).await;
         receipt.calls.append(&mut calls);
@@ -115,8 +115,9 @@ async fn ask_all(mesh: &Mesh, pops: &[(String, String)], erasure: &Erasure) -> R
     let dry_run = erasure.validate_only;
     let salt = erasure.erasure_id.clone();
     let mut receipt = Receipt { dry_run, salt, out_of_reach: OUT_OF_REACH, ..Receipt::default() };
-    for (pop, said) in survey::each(pops, async |pop| ask(mesh, pop, erasure.clone()).await).await {
-        match said {
+    for (pop, reply) in survey::each(pops, async |pop| ask(mesh, pop, erasure.clone()).await).await
+    {
+        match reply {
             Ok((mut report, fingerprint)) => {
                 receipt.fingerprint = fingerprint;
                 receipt.calls.append(&mut report.calls);
@@ -137,9 +138,9 @@ async fn ask(mesh: &Mesh, pop: &str, mut erasure: Erasure) -> Result<(Report, St
     loop {
         let request = EraseRequest { pop_id: pop.to_owned(), erasure: Some(erasure.clone()) };
         let ask = async |channel, request| AuditClient::new(channel).erase(request).await;
-        let said = mesh.call(request, ask).await?;
-        if !said.report.is_empty() {
-            return Ok((serde_json::from_str(&said.report)?, said.fingerprint));
+        let reply = mesh.call(request, ask).await?;
+        if !reply.report.is_empty() {
+            return Ok((serde_json::from_str(&reply.report)?, reply.fingerprint));
         }
         erasure.begin = false;
         tokio::time::sleep(PAUSE).await;

@@ -60,7 +60,7 @@ use std::process::ExitCode;
 use audit::Audit;
 use clap::CommandFactory;
 use cli::{Cli, Command, Output, Pki};
-use connect::{Mesh, Unreached};
+use connect::{Mesh, Unreachable};
 use control::Control;
 use refusal::Refusal;
 use table::Printer;
@@ -78,7 +78,7 @@ pub fn main() -> ExitCode {
             }
             // A closed standard error changes nothing about the outcome.
             let _ = writeln!(io::stderr(), "{}", format_error(&error, output));
-            if error.is::<Unreached>() { ExitCode::from(3) } else { ExitCode::FAILURE }
+            if error.is::<Unreachable>() { ExitCode::from(3) } else { ExitCode::FAILURE }
         }
     }
 }
@@ -158,9 +158,9 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
 async fn run_online(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow::Result<ExitCode> {
     match command {
         Command::Control(command) => return control::run(command, mesh, printer).await,
-        Command::Doctor(wanted) => return doctor::run(wanted, mesh, printer).await,
+        Command::Doctor(args) => return doctor::run(args, mesh, printer).await,
         Command::Health(since) => return doctor::health::run(since, mesh, printer).await,
-        Command::Top(wanted) => doctor::top::run(wanted, mesh, printer).await?,
+        Command::Top(args) => doctor::top::run(args, mesh, printer).await?,
         Command::Status => return status::run(mesh, printer).await,
         Command::Upgrade(order) => upgrade::run(&order, mesh, printer).await?,
         Command::Pops(command) => pops::run(command, mesh, printer).await?,
@@ -179,7 +179,7 @@ async fn run_online(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow:
         Command::Domains(command) => apps::domains::run(command, mesh, printer).await?,
         Command::Tokens(command) => tokens::run(command, mesh, printer).await?,
         Command::Audit(command) => audit::run(command, mesh, printer).await?,
-        Command::Erase(wanted) => return erase::run(wanted, mesh, printer).await,
+        Command::Erase(args) => return erase::run(args, mesh, printer).await,
         Command::Roles(command) => return roles::run(command, mesh, printer).await,
         Command::Numbers(command) => numbers::run(command, mesh, printer).await?,
         Command::Caps(command) => caps::run(command, mesh, printer).await?,

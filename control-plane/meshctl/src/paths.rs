@@ -12,8 +12,8 @@ use crate::survey;
 use crate::table::Printer;
 use crate::values::duration_ms;
 
-/// How far POPs remember, in ms.
-const REMEMBERED: u64 = 3_600_000;
+/// How much path history POPs keep, in ms.
+const HISTORY_MS: u64 = 3_600_000;
 
 #[derive(Subcommand)]
 pub(crate) enum Path {
@@ -47,7 +47,7 @@ pub(crate) enum Path {
 
 fn ago(text: &str) -> Result<u64, String> {
     match duration_ms(text)? {
-        ms @ 1_000..=REMEMBERED => Ok(ms),
+        ms @ 1_000..=HISTORY_MS => Ok(ms),
         _ => Err("must be from 1s to 1h".to_owned()),
     }
 }
@@ -89,10 +89,10 @@ async fn list(from: Option<String>, mesh: &Mesh, printer: &Printer) -> Result<()
     };
     let mut documents = Vec::new();
     let mut rows = Vec::new();
-    for (pop, said) in answers {
-        let answer = match said {
+    for (pop, reply) in answers {
+        let answer = match reply {
             Ok(answer) => answer,
-            // One that is just dying hides no other.
+            // A POP that has just failed must not hide the others.
             Err(error) => {
                 documents.push(serde_json::json!({ "pop": pop, "error": error.to_string() }));
                 rows.push(vec![pop, "-".to_owned(), format!("no answer: {error}")]);

@@ -30,7 +30,7 @@ pub(crate) enum Phones {
         meshctl phones create office --pbx --pop fra1 --pop ams1 --number +493023126000 --extension-digits 3"
     )]
     #[command(alias = "add")]
-    Create(Add),
+    Create(CreateAccount),
     /// List the devices that are currently registered
     List {
         /// Only this account
@@ -39,7 +39,7 @@ pub(crate) enum Phones {
 }
 
 #[derive(clap::Args)]
-pub(crate) struct Add {
+pub(crate) struct CreateAccount {
     /// Account name and SIP username: a-z, 0-9 and '-'
     name: String,
     /// Home POP of the account; name two for failover
@@ -86,12 +86,12 @@ struct Page {
 
 pub(crate) async fn run(command: Phones, mesh: &Mesh, printer: &Printer) -> Result<()> {
     match command {
-        Phones::Create(wanted) => add(&wanted, mesh, printer).await,
+        Phones::Create(args) => create(&args, mesh, printer).await,
         Phones::List { account } => list(&account.unwrap_or_default(), mesh, printer).await,
     }
 }
 
-impl Add {
+impl CreateAccount {
     fn to_account(&self) -> Result<Trunk> {
         let letters =
             tokens::random()?.into_iter().filter_map(|byte| ALPHABET.get(usize::from(byte % 32)));
@@ -124,9 +124,9 @@ impl Add {
     }
 }
 
-async fn add(wanted: &Add, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let name = &wanted.name;
-    let account = wanted.to_account()?;
+async fn create(args: &CreateAccount, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let name = &args.name;
+    let account = args.to_account()?;
     let warnings = review::ask(Subject::Trunk(account.clone()), mesh).await?;
     match trunks::fetch(name, mesh).await {
         Ok(_) => {
@@ -136,7 +136,7 @@ async fn add(wanted: &Add, mesh: &Mesh, printer: &Printer) -> Result<()> {
             if error.downcast_ref().is_some_and(|why: &Refusal| why.has_reason("NOT_FOUND")) => {}
         Err(error) => return Err(error),
     }
-    // Who may write trunks need not be allowed to list POPs.
+    // Permission to write trunks does not imply permission to list POPs.
     let pops = survey::members(mesh)
         .await
         .unwrap_or_default()
@@ -144,17 +144,17 @@ async fn add(wanted: &Add, mesh: &Mesh, printer: &Printer) -> Result<()> {
         .into_iter()
         .filter_map(|entry| entry.pop);
     let servers: Vec<String> = pops
-        .filter(|pop| wanted.pop.contains(&pop.pop_id))
+        .filter(|pop| args.pop.contains(&pop.pop_id))
         .flat_map(|pop| pop.phone_addresses)
         .collect();
     let password = account.inbound_auth.clone().unwrap_or_default().password;
-    let answer = trunks::update(options(&wanted.write), account, None, mesh).await?;
+    let answer = trunks::update(options(&args.write), account, None, mesh).await?;
     let revision = answer.header.unwrap_or_default().revision;
     let words = format!(
         "account {name} stored at revision {revision}\nuser      {name}\npassword  {password}\nservers   {}",
         or_dash(servers.join(" "))
     );
-    let warnings = review::tell(warnings, printer);
+    let warnings = review::print_warnings(warnings, printer);
     let document = json!({
         "user": name, "password": password, "servers": servers, "revision": revision, "warnings": warnings,
     });
@@ -177,22 +177,22 @@ async fn ask(mesh: &Mesh, pop: &str, account: &str) -> Result<Vec<Device>> {
 
 async fn list(account: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
     if !account.is_empty() {
-        // A slip in the name must not look like a phone that is switched off.
+        // A mistyped name must not look like a phone that is switched off.
         trunks::fetch(account, mesh).await?;
     }
     let pops = survey::pops(mesh).await?;
     let mut devices = Vec::new();
     let answers = survey::each(&pops, async |pop| ask(mesh, pop, account).await).await;
-    let has_answer = answers.iter().any(|(_, said)| said.is_ok());
-    for (pop, said) in answers {
-        match said {
+    let has_answer = answers.iter().any(|(_, reply)| reply.is_ok());
+    for (pop, reply) in answers {
+        match reply {
             Ok(found) => devices.extend(found),
             Err(error) if has_answer => note(&format!("{pop} is left out: {error:#}")),
             Err(error) => return Err(error.context(pop)),
         }
     }
     if devices.is_empty() && !account.is_empty() {
-        printer.aside(&format!(
+        printer.hint(&format!(
             "{account} is not registered; after wrong passwords, see `meshctl bans list`"
         ));
     }

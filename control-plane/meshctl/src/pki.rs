@@ -27,7 +27,8 @@ pub(crate) async fn renew(mesh: &Mesh, printer: &Printer) -> Result<()> {
             }
         };
         let TlsFiles { cert, key, .. } = mesh.files();
-        // Each holds both: whatever happens between the two writes, each is a pair in itself.
+        // Each file holds both key and certificate, so an interruption between the writes leaves valid
+        // pairs.
         for path in [key, cert] {
             files::write(path, joined.pem.as_bytes(), 0o600)
                 .with_context(|| format!("{} cannot be written", path.display()))?;

@@ -20,16 +20,16 @@ use crate::refusal::Refusal;
 use crate::table::{Printer, or_dash};
 use crate::values::duration_ms;
 
-/// Between looks at a POP that drains.
-const LOOK: Duration = Duration::from_secs(1);
-/// Its pace is that of the last so many looks.
-const PACE: usize = 10;
-/// Heartbeats come twice a second; what is older than this says nothing.
-const HEARD_MS: u64 = 3_000;
-/// A POP that no node hears for so long is waited for in vain.
-const UNHEARD: Duration = Duration::from_secs(15);
-/// When no call has left for so long, the POP is asked why; it has as long to answer.
-const STALLED: Duration = Duration::from_secs(3);
+/// The polling interval during a drain.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How many samples the drain rate is computed from.
+const RATE_SAMPLES: usize = 10;
+/// Heartbeats come twice a second; an older report than this is stale.
+const REPORT_AGE_MAX_MS: u64 = 3_000;
+/// How long to wait for a POP without heartbeats.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long the call count may stall before the POP is asked why; also the timeout of that request.
+const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 const HEAD: [&str; 9] =
     ["POP", "REGION", "STATE", "CALLS", "EPOCH", "VIEW", "OVERLAY", "SIP", "VERSION"];
@@ -212,16 +212,16 @@ async fn drain(drain: &Drain, mesh: &Mesh, printer: &Printer) -> Result<()> {
     printer.done(&document, &sentence)
 }
 
-/// Until the POP, that knows it is to drain, carries no call: how many it carried.
+/// Waits until the POP has seen the drain order and carries no call. Returns its peak call count.
 async fn wait(drain: &Drain, revision: u64, mesh: &Mesh, began: Instant) -> Result<u32> {
     let name = &drain.name;
-    let mut most = 0;
+    let mut peak = 0;
     let mut last = None;
-    let mut heard = began;
-    let mut looks = Looks::default();
+    let mut last_report = began;
+    let mut progress = DrainProgress::default();
     let mut left = 0;
     let mut since = began;
-    let mut told = String::new();
+    let mut last_obstacles = String::new();
     loop {
         let all = entries(mesh, Read::default()).await?;
         let found = all.pops.into_iter().chain(all.app_nodes);
@@ -239,35 +239,35 @@ async fn wait(drain: &Drain, revision: u64, mesh: &Mesh, began: Instant) -> Resu
                 entry.calls
             );
         }
-        if entry.silent_ms.is_some_and(|ms| ms <= HEARD_MS) {
-            heard = Instant::now();
-            most = most.max(entry.calls);
-            // What it said before it knew is not the end.
+        if entry.silent_ms.is_some_and(|ms| ms <= REPORT_AGE_MAX_MS) {
+            last_report = Instant::now();
+            peak = peak.max(entry.calls);
+            // A count from before the POP saw the order is not final.
             if entry.calls == 0 && entry.view_revision >= revision {
-                return Ok(most);
+                return Ok(peak);
             }
-            looks.add(began.elapsed(), entry.calls);
-            let said = looks.words(entry.calls);
-            if last.as_ref() != Some(&said) {
-                // Nobody misses a line that could not be written.
-                let _ = writeln!(std::io::stderr(), "{name}: {said}");
-                last = Some(said);
+            progress.add(began.elapsed(), entry.calls);
+            let text = progress.describe(entry.calls);
+            if last.as_ref() != Some(&text) {
+                // A failed write to standard error does not affect the outcome.
+                let _ = writeln!(std::io::stderr(), "{name}: {text}");
+                last = Some(text);
             }
             if entry.calls != left {
                 left = entry.calls;
                 since = Instant::now();
-            } else if since.elapsed() >= STALLED {
+            } else if since.elapsed() >= STALL_TIMEOUT {
                 let why = obstacles(mesh, name).await;
-                if why != told && !why.is_empty() {
+                if why != last_obstacles && !why.is_empty() {
                     let _ = writeln!(
                         std::io::stderr(),
                         "{name}: these stay until they move or end:{why}"
                     );
                 }
-                told = why;
+                last_obstacles = why;
                 since = Instant::now();
             }
-        } else if heard.elapsed() > UNHEARD {
+        } else if last_report.elapsed() > HEARTBEAT_TIMEOUT {
             bail!(
                 "no heartbeats of POP \"{name}\" arrive: see `meshctl pops list`; it stays draining"
             );
@@ -280,30 +280,30 @@ async fn wait(drain: &Drain, revision: u64, mesh: &Mesh, began: Instant) -> Resu
                 entry.calls
             );
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// What cannot move, each on a new line; nothing if the POP does not say. The drain goes on either way.
+/// Lists the calls that cannot move, one reason per line; empty if the POP does not answer.
 async fn obstacles(mesh: &Mesh, pop: &str) -> String {
-    let said = tokio::time::timeout(STALLED, crate::calls::obstacles(mesh, pop)).await;
-    let lines = said.ok().and_then(Result::ok).unwrap_or_default();
+    let text = tokio::time::timeout(STALL_TIMEOUT, crate::calls::obstacles(mesh, pop)).await;
+    let lines = text.ok().and_then(Result::ok).unwrap_or_default();
     lines.iter().flat_map(|line| ["\n  ", line.as_str()]).collect()
 }
 
-/// How many calls there were lately, and when.
+/// Recent call counts, with their times.
 #[derive(Default)]
-struct Looks(VecDeque<(Duration, u32)>);
+struct DrainProgress(VecDeque<(Duration, u32)>);
 
-impl Looks {
+impl DrainProgress {
     fn add(&mut self, at: Duration, calls: u32) {
-        if self.0.len() > PACE {
+        if self.0.len() > RATE_SAMPLES {
             self.0.pop_front();
         }
         self.0.push_back((at, calls));
     }
 
-    fn words(&self, left: u32) -> String {
+    fn describe(&self, left: u32) -> String {
         let pace = match (self.0.front(), self.0.back()) {
             (Some((from, before)), Some((to, now))) if to > from && before > now => {
                 f64::from(before - now) / (*to - *from).as_secs_f64()
@@ -321,17 +321,17 @@ mod tests {
 
     #[test]
     fn progress_is_the_pace_of_the_last_looks() {
-        let mut looks = Looks::default();
+        let mut progress = DrainProgress::default();
         let at = Duration::from_secs;
-        looks.add(at(0), 200);
-        assert_eq!(looks.words(200), "200 calls left");
-        looks.add(at(1), 180);
-        assert_eq!(looks.words(180), "180 calls left, 20.0 a second, 9 s to go");
+        progress.add(at(0), 200);
+        assert_eq!(progress.describe(200), "200 calls left");
+        progress.add(at(1), 180);
+        assert_eq!(progress.describe(180), "180 calls left, 20.0 a second, 9 s to go");
         // A pause: the pace of long ago does not count.
-        (2..=12).for_each(|second| looks.add(at(second), 180));
-        assert_eq!(looks.words(180), "180 calls left");
+        (2..=12).for_each(|second| progress.add(at(second), 180));
+        assert_eq!(progress.describe(180), "180 calls left");
         // Calls that came meanwhile are no negative pace.
-        looks.add(at(13), 190);
-        assert_eq!(looks.words(190), "190 calls left");
+        progress.add(at(13), 190);
+        assert_eq!(progress.describe(190), "190 calls left");
     }
 }

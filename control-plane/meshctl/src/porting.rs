@@ -113,38 +113,38 @@ fn client(channel: Channel) -> PortingClient<Channel> {
 
 pub(crate) async fn run(command: Porting, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let order = match command {
-        Porting::In(asked) => {
-            let country = asked.shelf.country.as_deref();
+        Porting::In(args) => {
+            let country = args.shelf.country.as_deref();
             let request = CreatePortOrderRequest {
-                options: options(&asked.write),
+                options: options(&args.write),
                 direction: PortDirection::In.into(),
-                tenant: asked.tenant,
-                e164: asked.numbers.iter().map(|text| typed::in_country(text, country)).collect(),
-                other_carrier: asked.from,
-                shelf: Some(asked.shelf.shelf()),
-                candidates: docs::candidates(&asked.to)?,
+                tenant: args.tenant,
+                e164: args.numbers.iter().map(|text| typed::in_country(text, country)).collect(),
+                other_carrier: args.from,
+                shelf: Some(args.shelf.shelf()),
+                candidates: docs::candidates(&args.to)?,
             };
             mesh.call(request, async |channel, r| client(channel).create(r).await).await?.order
         }
-        Porting::Out(asked) => {
+        Porting::Out(args) => {
             let request = CreatePortOrderRequest {
-                options: options(&asked.write),
+                options: options(&args.write),
                 direction: PortDirection::Out.into(),
-                tenant: asked.tenant,
-                e164: asked.numbers,
-                other_carrier: asked.to,
+                tenant: args.tenant,
+                e164: args.numbers,
+                other_carrier: args.to,
                 ..<_>::default()
             };
             mesh.call(request, async |channel, r| client(channel).create(r).await).await?.order
         }
-        Porting::Event(asked) => {
+        Porting::Event(args) => {
             let request = RecordPortEventRequest {
-                options: options(&asked.write),
-                port_order_id: asked.id,
-                event: PortEventWord::of(Some(asked.event)),
-                foc_ms: asked.foc.unwrap_or_default(),
-                reason: asked.reason,
-                expect: asked.expected.expect(),
+                options: options(&args.write),
+                port_order_id: args.id,
+                event: PortEventWord::of(Some(args.event)),
+                foc_ms: args.foc.unwrap_or_default(),
+                reason: args.reason,
+                expect: args.expected.expect(),
             };
             let ask = async |channel, request| client(channel).record_event(request).await;
             mesh.call(request, ask).await?.order

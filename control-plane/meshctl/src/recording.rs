@@ -1,4 +1,4 @@
-//! `meshctl recordings`: reads the places of domains itself, so sound and keys pass no node.
+//! `meshctl recordings`: reads recording stores directly, so audio and keys never pass through a node.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -44,7 +44,7 @@ pub(crate) enum Recording {
     #[command(alias = "get")]
     Download {
         #[command(flatten)]
-        one: One,
+        one: RecordingArgs,
         /// File to create; "-" for standard output [default: ID.wav]
         #[arg(long, value_name = "FILE")]
         to: Option<PathBuf>,
@@ -52,13 +52,13 @@ pub(crate) enum Recording {
     /// Play a recording without writing it to disk
     Play {
         #[command(flatten)]
-        one: One,
+        one: RecordingArgs,
         /// Command that plays WAV from standard input [default: play, aplay or ffplay]
         #[arg(long, value_name = "COMMAND")]
         player: Option<String>,
     },
     /// Show a recording's parts and gaps; exits 1 if a part was altered or the end is missing
-    Verify(One),
+    Verify(RecordingArgs),
 }
 
 #[derive(Args)]
@@ -75,7 +75,7 @@ pub(crate) struct Scope {
 }
 
 #[derive(Args)]
-pub(crate) struct One {
+pub(crate) struct RecordingArgs {
     /// Recording id: RE followed by 32 digits
     id: RecordingId,
     /// Private key of the recording store; repeat it if the key was rotated
@@ -162,7 +162,7 @@ impl Scope {
     }
 }
 
-impl One {
+impl RecordingArgs {
     async fn fetch(&self, connection: &Connection) -> Result<Fetched> {
         let keys = self.private_key.iter().map(|path| PrivateKey::read(path));
         let keys = keys.collect::<Result<Vec<_>>>()?;

@@ -1,4 +1,4 @@
-//! What a node refused, with what its details say (google.rpc): for people and for programs.
+//! A node's rejection with its google.rpc error details, as text and as JSON.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,8 +28,8 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
-    /// What meshctl refuses before a node does, in the same shape.
-    pub(crate) fn foreseen(code: Code, reason: &str, message: String, fix: &str) -> Self {
+    /// A rejection by meshctl itself, in the same format as a node's.
+    pub(crate) fn local(code: Code, reason: &str, message: String, fix: &str) -> Self {
         Self {
             reason: reason.into(),
             fix: Some(fix.into()),
@@ -40,7 +40,7 @@ impl Refusal {
     /// A `NOT_FOUND` for an object that the API can only list.
     pub(crate) fn not_found(kind: &str, id: &str) -> Self {
         let fix = format!("see `meshctl {kind}s list`");
-        Self::foreseen(Code::NotFound, "NOT_FOUND", format!("there is no {kind} {id}"), &fix)
+        Self::local(Code::NotFound, "NOT_FOUND", format!("there is no {kind} {id}"), &fix)
     }
 
     /// Replaces the API field that starts a validation message with the flag that set it, and drops
@@ -110,12 +110,12 @@ pub(crate) fn describe(status: &Status) -> String {
     }
     // The innermost cause says it: "Connection refused", "invalid peer certificate".
     let mut cause = std::error::Error::source(status);
-    let mut said = status.message().to_owned();
+    let mut message = status.message().to_owned();
     while let Some(error) = cause {
-        said = error.to_string();
+        message = error.to_string();
         cause = error.source();
     }
-    said
+    message
 }
 
 #[cfg(test)]
@@ -129,7 +129,7 @@ mod tests {
     fn a_validation_error_names_the_flag() {
         let print = |message: &str| {
             let mut refusal =
-                Refusal::foreseen(Code::InvalidArgument, "INVALID", message.into(), "correct it");
+                Refusal::local(Code::InvalidArgument, "INVALID", message.into(), "correct it");
             refusal.name_flags(&[("pop_id", "--wrong"), ("pop_ids", "--pop")]);
             refusal.to_string()
         };

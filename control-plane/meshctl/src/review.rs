@@ -1,4 +1,4 @@
-//! Warnings about a trunk or route that is written.
+//! Warnings about a trunk or route that is being written.
 
 use anyhow::Result;
 use proto::control::review_request::Subject;
@@ -10,23 +10,23 @@ use crate::connect::Mesh;
 use crate::refusal::Refusal;
 use crate::table::Printer;
 
-/// Asked before the write, while what it replaces is still there.
+/// Must run before the write, while the old version still exists.
 pub(crate) async fn ask(subject: Subject, mesh: &Mesh) -> Result<Vec<Warning>> {
     let ask = async |channel, request| RoutingClient::new(channel).review(request).await;
     match mesh.call(ReviewRequest { subject: Some(subject) }, ask).await {
         Ok(answer) => Ok(answer.warnings),
-        // An older node, or a caller who may write but not read: the write goes on without.
+        // With an older node, or without read permission, the write proceeds without warnings.
         Err(error) if error.is::<Refusal>() => Ok(Vec::new()),
         Err(error) => Err(error),
     }
 }
 
-/// Tells people, and gives what programs find in the answer.
-pub(crate) fn tell(warnings: Vec<Warning>, printer: &Printer) -> Vec<Value> {
-    let mut told = Vec::new();
+/// Prints the warnings, and returns them for the JSON output.
+pub(crate) fn print_warnings(warnings: Vec<Warning>, printer: &Printer) -> Vec<Value> {
+    let mut documents = Vec::new();
     for Warning { field, message, fix } in warnings {
-        printer.aside(&format!("warning: {message}\n  fix: {fix}"));
-        told.push(json!({ "field": field, "message": message, "fix": fix }));
+        printer.hint(&format!("warning: {message}\n  fix: {fix}"));
+        documents.push(json!({ "field": field, "message": message, "fix": fix }));
     }
-    told
+    documents
 }

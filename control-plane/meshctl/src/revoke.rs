@@ -1,4 +1,4 @@
-//! `meshctl pki revoke`, `pki revoked` and `pop remove`
+//! `meshctl pki revoke`, `pki revoked` and `pops delete`
 
 use std::time::SystemTime;
 

@@ -95,13 +95,13 @@ pub(crate) async fn run(command: Roles, mesh: &Mesh, printer: &Printer) -> Resul
         }
         Roles::Bind(bind) => {
             let ask = async |channel, request| AccessClient::new(channel).bind(request).await;
-            let said = format!("{} has role {}", bind.principal, bind.role);
-            done(&said, &mesh.call(binding(bind), ask).await?, printer)?;
+            let sentence = format!("{} has role {}", bind.principal, bind.role);
+            done(&sentence, &mesh.call(binding(bind), ask).await?, printer)?;
         }
         Roles::Unbind(bind) => {
             let ask = async |channel, request| AccessClient::new(channel).unbind(request).await;
-            let said = format!("{} has role {} no more", bind.principal, bind.role);
-            done(&said, &mesh.call(binding(bind), ask).await?, printer)?;
+            let sentence = format!("{} has role {} no more", bind.principal, bind.role);
+            done(&sentence, &mesh.call(binding(bind), ask).await?, printer)?;
         }
         Roles::Explain { principal, verb, resource } => {
             let request = ExplainRequest { principal, verb, resource };

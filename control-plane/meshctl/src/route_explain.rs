@@ -13,8 +13,8 @@ use crate::connect::Mesh;
 use crate::table::Printer;
 use crate::values::moment_ms;
 
-/// How long a POP may take to learn what was changed a moment ago.
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a POP may take to receive a recent change.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Args)]
@@ -44,20 +44,20 @@ pub(crate) async fn run(explain: Explain, mesh: &Mesh, printer: &Printer) -> Res
         at_ms: explain.at.unwrap_or_default(),
     };
     let began = Instant::now();
-    let mut wanted = None;
+    let mut min_revision = None;
     loop {
         let ask = async |channel, request| RoutingClient::new(channel).explain_route(request).await;
         let response = mesh.call(request.clone(), ask).await?;
-        wanted = wanted.or(response.header.map(|header| header.revision));
+        min_revision = min_revision.or(response.header.map(|header| header.revision));
         let answer = response.answer.unwrap_or_default();
         let document: Value =
             serde_json::from_str(&answer.document).context("the POP's answer is no JSON")?;
-        if document.get("revision").and_then(Value::as_u64) < wanted {
-            if began.elapsed() < TIMEOUT {
+        if document.get("revision").and_then(Value::as_u64) < min_revision {
+            if began.elapsed() < SYNC_TIMEOUT {
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }
-            printer.aside("this POP has yet to learn the latest changes: see `meshctl pops`");
+            printer.hint("this POP has yet to learn the latest changes: see `meshctl pops`");
         }
         printer.done(&document, &answer.words)?;
         let goes = document.get("refusal") == Some(&Value::Null);

@@ -106,7 +106,7 @@ async fn store(put: &PutRoute, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let answer = mesh.call(request, ask).await?;
     let revision = answer.header.unwrap_or_default().revision;
     let sentence = format!("route {} stored at revision {revision}", doc.id);
-    let warnings = review::tell(warnings, printer);
+    let warnings = review::print_warnings(warnings, printer);
     printer.done(&json!({ "route": doc, "revision": revision, "warnings": warnings }), &sentence)
 }
 

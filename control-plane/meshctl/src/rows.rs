@@ -12,7 +12,7 @@ use crate::refusal::Refusal;
 /// What may stand between cells, the most usual last.
 pub(crate) const SEPARATORS: &[u8] = b"|\t;,";
 
-/// Faults that one refusal spells out.
+/// The most errors that one message lists.
 const FAULTS_SHOWN: usize = 20;
 
 /// The name of a column without case, blanks and punctuation.
@@ -66,7 +66,7 @@ pub(crate) fn read(
     Ok(())
 }
 
-/// All that is wrong, so that a file is corrected in one go.
+/// All errors in a file, so that they can be corrected at once.
 #[derive(Default)]
 pub(crate) struct Faults {
     shown: Vec<String>,
@@ -91,6 +91,6 @@ impl Faults {
             self.shown.push(format!("and {} more", self.more));
         }
         let message = format!("nothing is changed:\n  {}", self.shown.join("\n  "));
-        Err(Refusal::foreseen(code, reason, message, fix).into())
+        Err(Refusal::local(code, reason, message, fix).into())
     }
 }

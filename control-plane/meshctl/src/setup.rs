@@ -1,7 +1,7 @@
-//! `meshctl setup`: makes a host what `meshctl init` planned for it.
+//! `meshctl setup`: installs what `meshctl init` generated for a host.
 //!
-//! The first hosts cannot join by token, because there is no mesh yet that would take one. Each
-//! gets a host file instead, which holds what a join would have brought.
+//! The first hosts cannot join by token, because no mesh exists yet. Each gets a host file instead, with what
+//! a join would have provided.
 
 use std::fs;
 use std::net::IpAddr;

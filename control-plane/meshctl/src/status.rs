@@ -1,5 +1,5 @@
-//! `meshctl status`: every member is asked, so that one that is missing shows. The endpoints only
-//! say where to begin.
+//! `meshctl status`: queries every member, so that a missing one is visible. The endpoints are only starting
+//! points.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -16,17 +16,17 @@ use crate::connect::Mesh;
 use crate::refusal::describe;
 use crate::table::Printer;
 
-/// A node that takes longer is as good as gone.
-const TIMEOUT: Duration = Duration::from_secs(3);
+/// A slower node counts as down.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// An address, and what came from there.
-type Found = (String, Result<StatusResponse, Status>);
+/// An address and its response.
+type NodeResponse = (String, Result<StatusResponse, Status>);
 
 #[derive(Serialize)]
 pub(crate) struct Document {
     cluster_id: String,
     leader_id: u64,
-    /// Whom leadership goes to when all is calm; 0: all are alike.
+    /// The preferred leader; 0 if all members have the same priority.
     preferred_id: u64,
     members: Vec<MemberDoc>,
     /// One for each member; the endpoints, if none of them names the members.
@@ -88,10 +88,10 @@ pub(crate) async fn run(mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
     Ok(if healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-async fn ask_all(mesh: &Mesh) -> Vec<Found> {
+async fn ask_all(mesh: &Mesh) -> Vec<NodeResponse> {
     let mut answers = Vec::new();
     for (address, channel) in mesh.nodes() {
-        // Asked all at once: several that are gone cost one wait.
+        // Queried concurrently, so that several dead nodes cost one timeout.
         answers.push((address.to_owned(), tokio::spawn(ask(channel))));
     }
     let mut found = Vec::new();
@@ -104,43 +104,44 @@ async fn ask_all(mesh: &Mesh) -> Vec<Found> {
 
 async fn ask(channel: Channel) -> Result<StatusResponse, Status> {
     let mut request = Request::new(StatusRequest {});
-    request.set_timeout(TIMEOUT);
+    request.set_timeout(STATUS_TIMEOUT);
     let mut client = AdminClient::new(channel);
-    match tokio::time::timeout(TIMEOUT, client.status(request)).await {
+    match tokio::time::timeout(STATUS_TIMEOUT, client.status(request)).await {
         Ok(answer) => Ok(answer?.into_inner()),
         Err(_) => Err(Status::deadline_exceeded("no answer in time")),
     }
 }
 
-/// The members without a vote. If the leader does not tell, all count as voters.
-async fn learners(mesh: &Mesh, found: &[Found]) -> Option<Vec<u64>> {
-    let leads = |one: &&Found| one.1.as_ref().is_ok_and(|answer| answer.role == "leader");
+/// Returns the non-voting members. Without the leader's answer, all count as voters.
+async fn learners(mesh: &Mesh, found: &[NodeResponse]) -> Option<Vec<u64>> {
+    let leads = |one: &&NodeResponse| one.1.as_ref().is_ok_and(|answer| answer.role == "leader");
     let (address, _) = found.iter().find(leads)?;
     let leader = mesh.at(std::slice::from_ref(address)).ok()?;
     let mut client = ClusterClient::new(leader.nodes().next()?.1);
-    let answer = tokio::time::timeout(TIMEOUT, client.list_members(ListMembersRequest::default()));
+    let answer =
+        tokio::time::timeout(STATUS_TIMEOUT, client.list_members(ListMembersRequest::default()));
     let members = answer.await.ok()?.ok()?.into_inner().members;
     let learners = members.iter().filter(|member| member.role() == MemberRole::Learner);
     Some(learners.map(|member| member.node_id).collect())
 }
 
 /// The answer of the leader, or else of the node that has come furthest.
-fn best(found: &[Found]) -> Option<&StatusResponse> {
+fn best(found: &[NodeResponse]) -> Option<&StatusResponse> {
     let answers = found.iter().filter_map(|(_, answer)| answer.as_ref().ok());
     answers.max_by_key(|answer| (answer.role == "leader", answer.applied_index))
 }
 
-fn id_of((_, answer): &Found) -> Option<u64> {
+fn id_of((_, answer): &NodeResponse) -> Option<u64> {
     Some(answer.as_ref().ok()?.header.as_ref()?.node_id)
 }
 
 /// The member's answer from whichever address, or else what came from its own.
-fn of_member<'a>(found: &'a [Found], member: &MemberDoc) -> Option<&'a Found> {
+fn of_member<'a>(found: &'a [NodeResponse], member: &MemberDoc) -> Option<&'a NodeResponse> {
     let answered = found.iter().find(|one| id_of(one) == Some(member.node_id));
     answered.or_else(|| found.iter().find(|(address, _)| *address == member.address))
 }
 
-fn document(found: &[Found], learners: &[u64]) -> Document {
+fn document(found: &[NodeResponse], learners: &[u64]) -> Document {
     let best = best(found);
     let leader = best.filter(|answer| answer.role == "leader");
     let members: Vec<MemberDoc> = best.map(members).unwrap_or_default();
@@ -165,7 +166,7 @@ fn document(found: &[Found], learners: &[u64]) -> Document {
     }
 }
 
-fn member_node(found: &[Found], member: &MemberDoc) -> NodeDoc {
+fn member_node(found: &[NodeResponse], member: &MemberDoc) -> NodeDoc {
     let missing = |why: &str| node(&(member.address.clone(), Err(Status::unavailable(why))));
     let shown = match of_member(found, member) {
         Some(one) if id_of(one).is_none_or(|id| id == member.node_id) => node(one),
@@ -198,7 +199,7 @@ fn preferred(members: &[MemberDoc]) -> u64 {
     }
 }
 
-fn node((address, answer): &Found) -> NodeDoc {
+fn node((address, answer): &NodeResponse) -> NodeDoc {
     let error = answer.as_ref().err().map(describe);
     let answer = answer.as_ref().ok();
     let header = answer.and_then(|answer| answer.header.as_ref());

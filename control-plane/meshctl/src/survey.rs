@@ -1,4 +1,4 @@
-//! Questions to all POPs at once. One that is silent hides no other, and is named.
+//! Concurrent queries to all POPs. A silent POP is reported and does not hide the others.
 
 use std::io::Write as _;
 
@@ -9,10 +9,10 @@ use proto::control::pops_client::PopsClient;
 use proto::control::{AskPopRequest, ListPopsRequest, ListPopsResponse, PopAnswer, PopQuestion};
 use serde::de::DeserializeOwned;
 
-use crate::connect::{LIST_BYTES_MAX, Mesh, Unreached};
+use crate::connect::{LIST_BYTES_MAX, Mesh, Unreachable};
 
-/// Living POPs and their regions. One that is neither heard nor given up may still carry calls: it is
-/// named on standard error.
+/// Returns the live POPs and their regions. An unreachable POP that is not fenced may still carry calls, so
+/// it is named on standard error.
 pub(crate) async fn pops(mesh: &Mesh) -> Result<Vec<(String, String)>> {
     let mut living = Vec::new();
     for entry in members(mesh).await?.pops {
@@ -20,9 +20,9 @@ pub(crate) async fn pops(mesh: &Mesh) -> Result<Vec<(String, String)>> {
         if entry.alive {
             living.push((pop.pop_id, pop.region));
         } else if !pop.fenced {
-            let said = format!("meshctl: {} is left out: no control node hears it", pop.pop_id);
-            // Nobody misses a line that could not be written.
-            let _ = writeln!(std::io::stderr(), "{said}");
+            let warning = format!("meshctl: {} is left out: no control node hears it", pop.pop_id);
+            // A failed write to standard error does not affect the outcome.
+            let _ = writeln!(std::io::stderr(), "{warning}");
         }
     }
     Ok(living)
@@ -46,7 +46,7 @@ pub(crate) async fn ask(mesh: &Mesh, pop: &str, about: About) -> Result<PopAnswe
 
 /// The document of one POP's answer.
 pub(crate) async fn read<T: DeserializeOwned>(mesh: &Mesh, pop: &str, about: About) -> Result<T> {
-    // An older node drops a question that it does not know, and then misses it.
+    // An older node drops a question that it does not know, then reports it as missing.
     let plain = |error: anyhow::Error| match error.to_string().contains("question is missing") {
         true => anyhow!("the control node is too old for this question: upgrade it"),
         false => error,
@@ -58,18 +58,18 @@ pub(crate) async fn read<T: DeserializeOwned>(mesh: &Mesh, pop: &str, about: Abo
 
 /// The documents of the POPs that answered, and why the others did not.
 pub(crate) struct Answers<T> {
-    pub(crate) said: Vec<(String, T)>,
+    pub(crate) replies: Vec<(String, T)>,
     pub(crate) missing: Vec<serde_json::Value>,
 }
 
 /// Puts one question to all living POPs. It fails only if none answers.
 pub(crate) async fn gather<T: DeserializeOwned>(mesh: &Mesh, about: &About) -> Result<Answers<T>> {
     let all = each(&pops(mesh).await?, async |pop| read::<T>(mesh, pop, about.clone()).await).await;
-    let is_answered = all.iter().any(|(_, said)| said.is_ok());
-    let mut answers = Answers { said: Vec::new(), missing: Vec::new() };
-    for (pop, said) in all {
-        match said {
-            Ok(said) => answers.said.push((pop, said)),
+    let is_answered = all.iter().any(|(_, reply)| reply.is_ok());
+    let mut answers = Answers { replies: Vec::new(), missing: Vec::new() };
+    for (pop, reply) in all {
+        match reply {
+            Ok(reply) => answers.replies.push((pop, reply)),
             Err(error) if is_answered => {
                 crate::table::note(&format!("{pop} is missing: {error:#}"));
                 answers
@@ -82,16 +82,16 @@ pub(crate) async fn gather<T: DeserializeOwned>(mesh: &Mesh, about: &About) -> R
     Ok(answers)
 }
 
-/// What each of these POPs says, in their order. Many silent ones take no longer than one.
+/// Returns each POP's answer, in order. Many silent POPs take no longer than one.
 pub(crate) async fn each<T>(
     pops: &[(String, String)],
     ask: impl AsyncFn(&str) -> Result<T>,
 ) -> Vec<(String, Result<T>)> {
     let answers = join_all(pops.iter().map(|(pop, _)| ask(pop))).await;
     // The control nodes have just listed the POPs, so the advice to start one would mislead.
-    let plain = |error: anyhow::Error| match error.is::<Unreached>() {
+    let plain = |error: anyhow::Error| match error.is::<Unreachable>() {
         true => anyhow!("it is silent"),
         false => error,
     };
-    pops.iter().zip(answers).map(|((pop, _), said)| (pop.clone(), said.map_err(plain))).collect()
+    pops.iter().zip(answers).map(|((pop, _), reply)| (pop.clone(), reply.map_err(plain))).collect()
 }

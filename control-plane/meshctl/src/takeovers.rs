@@ -1,4 +1,4 @@
-//! `meshctl takeovers`: calls of lost POPs whose peers are still to be called over.
+//! `meshctl takeovers`: calls of lost POPs that are still waiting for their re-INVITE.
 
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
@@ -41,18 +41,18 @@ pub(crate) struct Abort {
     all: bool,
 }
 
-/// Of one trunk.
+/// The pending takeovers of one trunk.
 #[derive(Deserialize)]
-struct Left {
+struct PendingTakeovers {
     trunk: String,
     legs: u64,
-    /// Until the last one has its turn; none: all were asked.
+    /// The time until the last re-INVITE is sent; `None` if all have been sent.
     seconds: Option<f64>,
 }
 
 #[derive(Deserialize)]
 struct Takeovers {
-    takeovers: Vec<Left>,
+    takeovers: Vec<PendingTakeovers>,
 }
 
 #[derive(Deserialize)]
@@ -63,25 +63,25 @@ struct Ended {
 pub(crate) async fn run(command: Takeover, mesh: &Mesh, printer: &Printer) -> Result<()> {
     match command {
         Takeover::List => list(mesh, printer).await,
-        Takeover::Abort(wanted) => abort(wanted, mesh, printer).await,
+        Takeover::Abort(args) => abort(args, mesh, printer).await,
     }
 }
 
-async fn ask(mesh: &Mesh, pop: &str) -> Result<Vec<Left>> {
+async fn ask(mesh: &Mesh, pop: &str) -> Result<Vec<PendingTakeovers>> {
     let answer = survey::ask(mesh, pop, About::Takeovers(TakeoversQuestion {})).await?;
-    let said: Takeovers = serde_json::from_str(&answer.document)
+    let reply: Takeovers = serde_json::from_str(&answer.document)
         .with_context(|| format!("the answer of {pop} is no list of takeovers"))?;
-    Ok(said.takeovers)
+    Ok(reply.takeovers)
 }
 
-/// One that was just lost hides no other.
+/// A POP that has just failed must not hide the others.
 async fn list(mesh: &Mesh, printer: &Printer) -> Result<()> {
     let mut documents = Vec::new();
     let mut rows = Vec::new();
-    for (pop, said) in survey::each(&pops(mesh).await?, async |pop| ask(mesh, pop).await).await {
-        match said {
+    for (pop, reply) in survey::each(&pops(mesh).await?, async |pop| ask(mesh, pop).await).await {
+        match reply {
             Ok(found) => {
-                for Left { trunk, legs, seconds } in found {
+                for PendingTakeovers { trunk, legs, seconds } in found {
                     let left = seconds.map_or("-".to_owned(), |seconds| format!("{seconds:.0}"));
                     rows.push(vec![pop.clone(), trunk.clone(), legs.to_string(), left]);
                     let left =
@@ -98,23 +98,23 @@ async fn list(mesh: &Mesh, printer: &Printer) -> Result<()> {
     printer.list(&documents, &["POP", "TRUNK", "LEGS LEFT", "S TO GO"], &rows)
 }
 
-/// At every POP that may have some; one that does not answer hides no other.
-async fn abort(wanted: Abort, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let pops: Vec<String> = match wanted.pop {
+/// Aborts at every POP that may have pending takeovers, even if some do not answer.
+async fn abort(args: Abort, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let pops: Vec<String> = match args.pop {
         Some(pop) => vec![pop],
         None => pops(mesh).await?.into_iter().map(|(pop, _)| pop).collect(),
     };
-    let trunk_id = wanted.trunk.unwrap_or_default();
+    let trunk_id = args.trunk.unwrap_or_default();
     let mut ended = 0;
     let mut silent = Vec::new();
     for pop_id in &pops {
         let request = AbortTakeoverRequest { pop_id: pop_id.clone(), trunk_id: trunk_id.clone() };
         let ask = async |channel, request| PopsClient::new(channel).abort_takeover(request).await;
         match mesh.call(request, ask).await {
-            Ok(said) => {
-                let document = said.answer.unwrap_or_default().document;
+            Ok(reply) => {
+                let document = reply.answer.unwrap_or_default().document;
                 match serde_json::from_str::<Ended>(&document) {
-                    Ok(said) => ended += said.ended,
+                    Ok(reply) => ended += reply.ended,
                     Err(_) => silent.push(format!("{pop_id}: does not say how many ended")),
                 }
             }

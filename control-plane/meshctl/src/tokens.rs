@@ -1,4 +1,4 @@
-//! `meshctl tokens`: lets a new machine in.
+//! `meshctl tokens`: join tokens for new hosts.
 
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;

@@ -12,12 +12,12 @@ use serde_json::Value;
 use crate::connect::{Mesh, new_request_id};
 use crate::table::Printer;
 
-/// Reserved for fiction: it rings at nobody's.
-const NOBODY: &str = "+12025550100";
-/// Between two questions how far the call is.
-const PAUSE: Duration = Duration::from_millis(250);
+/// A number reserved for fiction, which reaches nobody.
+const FICTITIOUS_NUMBER: &str = "+12025550100";
+/// The polling interval during the test call.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A POP ends a test within 45 s.
-const TIMEOUT: Duration = Duration::from_secs(75);
+const TEST_CALL_TIMEOUT: Duration = Duration::from_secs(75);
 
 #[derive(Args)]
 pub(crate) struct TestTrunk {
@@ -38,13 +38,13 @@ pub(crate) async fn run(test: TestTrunk, mesh: &Mesh, printer: &Printer) -> Resu
     let mut request = TestTrunkRequest {
         trunk_id: test.id,
         test_id: new_request_id(),
-        to: plain(test.to.as_deref().unwrap_or(NOBODY)),
+        to: plain(test.to.as_deref().unwrap_or(FICTITIOUS_NUMBER)),
         from: plain(&test.from.unwrap_or_default()),
         pop_id: test.pop.unwrap_or_default(),
         begun: false,
     };
     let began = Instant::now();
-    while began.elapsed() < TIMEOUT {
+    while began.elapsed() < TEST_CALL_TIMEOUT {
         let ask = async |channel, request| RoutingClient::new(channel).test_trunk(request).await;
         let response = mesh.call(request.clone(), ask).await?;
         request.pop_id = response.pop_id;
@@ -60,17 +60,17 @@ pub(crate) async fn run(test: TestTrunk, mesh: &Mesh, printer: &Printer) -> Resu
             Some("calling") if !request.begun => {
                 request.begun = true;
                 let whose = test.to.as_ref().map_or(" (nobody's: --to names a real one)", |_| "");
-                printer.aside(&format!("{} calls {}{whose}", request.pop_id, request.to));
+                printer.hint(&format!("{} calls {}{whose}", request.pop_id, request.to));
             }
             _ => {}
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     let what = if request.begun { "end the test" } else { "learn the trunk as it is now" };
     bail!("POP {} did not {what} in time: see `meshctl pops` and its log", request.pop_id)
 }
 
-/// A number without its separators. Whether it is one, the node says.
+/// Strips separators from a number. The node validates it.
 fn plain(typed: &str) -> String {
     typed.replace([' ', '-'], "")
 }

@@ -1,7 +1,7 @@
-//! `meshctl upgrade` restarts the nodes one by one, and stops at the first that does not come back well.
+//! `meshctl upgrade` restarts the nodes one by one, and stops at the first that does not come back healthy.
 //!
-//! The mesh has no way into its hosts, so the operator's own command does each restart. No progress is
-//! stored: a second run leaves out the nodes that have the version already.
+//! The mesh cannot log in to its hosts, so the operator's own command does each restart. No progress is
+//! stored: a second run skips the nodes that already have the version.
 
 use std::io::{Write as _, stderr};
 use std::process::Command;
@@ -90,7 +90,7 @@ pub(crate) async fn run(order: &Upgrade, mesh: &Mesh, printer: &Printer) -> Resu
     }
     for (done, step) in steps.iter().enumerate() {
         let Step { node, from, .. } = step;
-        // Nobody misses a line that could not be written.
+        // A failed write to standard error does not affect the outcome.
         let _ = writeln!(stderr(), "[{}/{}] {node}: {from} to {}", done + 1, steps.len(), order.to);
         let stopped = || format!("the upgrade stopped at {node}, and the same command resumes it");
         order.take(step, mesh).await.with_context(stopped)?;
@@ -113,7 +113,7 @@ impl Upgrade {
 
     fn plan_step(&self, node: &Node) -> Result<Step> {
         let Node { name, host, .. } = node;
-        // A node announces these itself, and must not get to run commands on the operator's computer.
+        // These values come from the node, which must not be able to run commands on the operator's machine.
         for word in [name, host] {
             let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || ".:-_".contains(c));
             ensure!(

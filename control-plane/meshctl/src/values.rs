@@ -203,7 +203,7 @@ impl Filter {
     }
 }
 
-/// What must still be true, or the write is refused.
+/// Preconditions of a write.
 #[derive(Args, Clone, Default)]
 pub(crate) struct Expected {
     /// Write only if the object still has this generation
@@ -225,9 +225,9 @@ impl Expected {
     }
 }
 
-/// What a tenant has shown for a number.
+/// The compliance records that a tenant presents for a number.
 #[derive(Args, Clone, Default)]
-pub(crate) struct Shown {
+pub(crate) struct ComplianceRefs {
     /// Id of the approved identity bundle
     #[arg(long, value_name = "RECORD")]
     pub(crate) bundle: Option<String>,
@@ -239,7 +239,7 @@ pub(crate) struct Shown {
     pub(crate) emergency_address: Option<String>,
 }
 
-impl Shown {
+impl ComplianceRefs {
     pub(crate) fn compliance(&self) -> Option<NumberCompliance> {
         let text = |given: &Option<String>| given.clone().unwrap_or_default();
         let shown = NumberCompliance {

@@ -1,5 +1,4 @@
-//! Where the voters of the control plane are: without a majority of them no POP is given up, and nobody
-//! takes its calls over.
+//! The regions of the control plane's voters. Without a quorum, no POP is fenced and no call fails over.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +22,7 @@ pub(crate) async fn voters(mesh: &Mesh) -> Result<Voters> {
     Ok(voters)
 }
 
-/// What it means if this region has so many of them that the others are no majority.
+/// Returns a warning if losing this region would leave no quorum.
 pub(crate) fn too_few_without(region: &str, voters: &Voters) -> Option<String> {
     let all = voters.values().sum::<usize>();
     let there = voters.get(region).copied()?;
@@ -51,8 +50,8 @@ mod tests {
         let spread = voters(&[("eu", 1), ("us", 1), ("ap", 1)]);
         assert_eq!(too_few_without("eu", &spread), None);
         let heavy = voters(&[("eu", 2), ("us", 1)]);
-        let said = too_few_without("eu", &heavy).unwrap();
-        assert!(said.contains("2 of 3 voters are there: 2 in eu, 1 in us"), "{said}");
+        let message = too_few_without("eu", &heavy).unwrap();
+        assert!(message.contains("2 of 3 voters are there: 2 in eu, 1 in us"), "{message}");
         assert_eq!(too_few_without("us", &heavy), None);
         assert_eq!(too_few_without("ap", &heavy), None, "it has none");
         assert!(too_few_without("us", &voters(&[("eu", 1), ("us", 1)])).is_some(), "half is none");

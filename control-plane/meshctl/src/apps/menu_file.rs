@@ -1,4 +1,4 @@
-//! A menu as people write it.
+//! The file format of IVR menus.
 
 use std::collections::BTreeMap;
 
@@ -65,7 +65,7 @@ impl From<Menu> for MenuFile {
 
 impl From<Step> for MenuStep {
     fn from(step: Step) -> Self {
-        let said = step.say.into_iter().map(|(language, say)| MenuPrompt {
+        let spoken = step.say.into_iter().map(|(language, say)| MenuPrompt {
             language,
             say,
             ..<_>::default()
@@ -77,7 +77,7 @@ impl From<Step> for MenuStep {
         });
         Self {
             name: String::new(),
-            prompts: said.chain(played).collect(),
+            prompts: spoken.chain(played).collect(),
             keys: step.keys.into_iter().map(|(digits, step)| MenuKey { digits, step }).collect(),
             language: step.language,
             hours: step.hours,
@@ -95,10 +95,10 @@ impl From<Step> for MenuStep {
 
 impl From<MenuStep> for Step {
     fn from(step: MenuStep) -> Self {
-        let (said, played): (Vec<_>, Vec<_>) =
+        let (spoken, played): (Vec<_>, Vec<_>) =
             step.prompts.into_iter().partition(|prompt| prompt.play.is_empty());
         Self {
-            say: said.into_iter().map(|prompt| (prompt.language, prompt.say)).collect(),
+            say: spoken.into_iter().map(|prompt| (prompt.language, prompt.say)).collect(),
             play: played.into_iter().map(|prompt| (prompt.language, prompt.play)).collect(),
             keys: step.keys.into_iter().map(|key| (key.digits, key.step)).collect(),
             language: step.language,
@@ -160,8 +160,8 @@ mod tests {
             ("seconds = 20", "keys.1 = \"main\"", "step sales: it has more than one"),
             ("Welcome", &"x".repeat(13 << 10), "more than 12 KiB"),
         ] {
-            let said = check_menu(&read(&example().replace(right, wrong))).expect_err(words);
-            assert!(said.contains(words), "{said}");
+            let spoken = check_menu(&read(&example().replace(right, wrong))).expect_err(words);
+            assert!(spoken.contains(words), "{spoken}");
         }
     }
 }

@@ -90,7 +90,7 @@ pub(crate) async fn run(command: Apps, mesh: &Mesh, printer: &Printer) -> Result
         }
         Apps::List { pages, read } => store::list(|_| true, pages, read, mesh, printer).await,
         Apps::Delete { name, write } => store::delete(&name, &write, mesh, printer).await,
-        Apps::Secret(asked) => print_secret(&asked, mesh, printer).await,
+        Apps::Secret(args) => print_secret(&args, mesh, printer).await,
         Apps::Tokens(command) => tokens::run(command, mesh, printer).await,
         Apps::Nodes(read) => crate::pops::list_app_nodes(read, mesh, printer).await,
     }
@@ -105,18 +105,18 @@ async fn put(args: AppArgs, mesh: &Mesh, printer: &Printer) -> Result<()> {
     args.settings.store(app, mesh, printer).await
 }
 
-async fn print_secret(asked: &Secret, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let mut app = store::fetch(&asked.name, true, mesh).await?.app.unwrap_or_default();
+async fn print_secret(args: &Secret, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let mut app = store::fetch(&args.name, true, mesh).await?.app.unwrap_or_default();
     let stored = app.secrets.len();
-    if asked.switch {
-        ensure!(stored > 1, "app {} has no next secret: make it with --next", asked.name);
+    if args.switch {
+        ensure!(stored > 1, "app {} has no next secret: make it with --next", args.name);
         app.secrets.remove(0);
-    } else if asked.next && stored == 1 {
+    } else if args.next && stored == 1 {
         app.secrets.push(store::make_secret()?);
     }
-    let secret = app.secrets.get(usize::from(asked.next)).cloned().unwrap_or_default();
+    let secret = app.secrets.get(usize::from(args.next)).cloned().unwrap_or_default();
     if app.secrets.len() != stored {
-        store::put(app, &asked.write, mesh).await?;
+        store::put(app, &args.write, mesh).await?;
     }
     printer.done(&json!({ "secret": secret }), &secret)
 }

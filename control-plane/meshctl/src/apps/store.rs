@@ -1,4 +1,4 @@
-//! Reading and writing an app, as its commands and those of menus do.
+//! Reading and writing apps, shared by `meshctl apps` and `meshctl menus`.
 
 use std::path::PathBuf;
 
@@ -70,7 +70,7 @@ impl Settings {
         if let Some(file) = &self.secret_file {
             app.secrets = vec![crate::text::read(file)?.trim().to_owned()];
         }
-        // A repetition must be the same request, and the first one has changed the etag.
+        // A retry must be the same request, but the first attempt has changed the etag.
         if self.write.request_id.is_some() {
             app.etag.clear();
         }
@@ -83,7 +83,7 @@ impl Settings {
         let is_new_program = app.etag == "0" && app.menu.is_none();
         let revision = put(app, &self.write, mesh).await?;
         if is_new_program {
-            printer.aside(&format!("`meshctl apps secret {name}` prints what signs its requests"));
+            printer.hint(&format!("`meshctl apps secret {name}` prints what signs its requests"));
         }
         let sentence = format!("app/{name} stored at revision {revision}");
         printer.done(&json!({ "app": document, "revision": revision }), &sentence)
@@ -128,7 +128,7 @@ pub(super) fn print_deleted(
 }
 
 pub(super) async fn list(
-    wanted: fn(&App) -> bool,
+    filter: fn(&App) -> bool,
     pages: Pages,
     read: Read,
     mesh: &Mesh,
@@ -140,7 +140,7 @@ pub(super) async fn list(
             AppsClient::new(channel).max_decoding_message_size(LIST_BYTES_MAX).list(request).await
         };
         let mut answer = mesh.call(request, ask).await?;
-        answer.apps.retain(wanted);
+        answer.apps.retain(filter);
         anyhow::Ok((answer.apps, answer.next_page_token))
     };
     let head = &["APP", "TENANT", "ANSWERS WITH", "DOMAIN"];

@@ -51,7 +51,7 @@ pub(crate) struct Create {
 
 pub(super) async fn run(command: Tokens, mesh: &Mesh, printer: &Printer) -> Result<()> {
     match command {
-        Tokens::Create(asked) => create(asked, mesh, printer).await,
+        Tokens::Create(args) => create(args, mesh, printer).await,
         Tokens::List { app } => {
             let tokens = fetch(&app, false, mesh).await?.tokens;
             let documents: Vec<_> = tokens.iter().map(document).collect();
@@ -66,8 +66,8 @@ pub(super) async fn run(command: Tokens, mesh: &Mesh, printer: &Printer) -> Resu
     }
 }
 
-async fn create(asked: Create, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let Create { app, principal, role, write } = asked;
+async fn create(args: Create, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let Create { app, principal, role, write } = args;
     let principal = principal.unwrap_or_else(|| format!("service/app-{app}"));
     anyhow::ensure!(
         principal.starts_with("service/") && !principal.contains('*'),

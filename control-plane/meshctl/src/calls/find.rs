@@ -19,7 +19,7 @@ use crate::survey::{self, Answers};
 use crate::table::{Printer, note, or_dash};
 use crate::values::duration_ms;
 
-/// Whoever reports a time is off by about so much.
+/// The tolerance of a search by time, since reported times are inexact.
 const AROUND_MS: u64 = 60_000;
 
 #[derive(Args)]
@@ -69,7 +69,7 @@ pub(super) struct Leg {
 }
 
 impl Leg {
-    /// An INVITE that was only challenged has no id but SIP's.
+    /// An INVITE that was only challenged has no call id, only its SIP Call-ID.
     pub(super) fn call(&self) -> &str {
         self.call_id.as_deref().unwrap_or(&self.sip_call_id)
     }
@@ -94,31 +94,32 @@ impl Leg {
 }
 
 #[derive(Deserialize)]
-struct Said {
+struct PopLegs {
     legs: Vec<Leg>,
     recorded: Vec<Leg>,
     unread_before: Option<String>,
 }
 
-/// What all POPs found.
-pub(super) struct Found {
+/// The combined search results of all POPs.
+pub(super) struct SearchResult {
     /// The legs of each call, the caller's first; the newest call is the last.
     pub(super) calls: Vec<Vec<Leg>>,
     pub(super) missing: Vec<serde_json::Value>,
     unread_before: Option<String>,
 }
 
-pub(super) async fn search(mesh: &Mesh, about: LegsQuestion) -> Result<Found> {
-    let Answers::<Said> { said, missing } = survey::gather(mesh, &About::Legs(about)).await?;
+pub(super) async fn search(mesh: &Mesh, about: LegsQuestion) -> Result<SearchResult> {
+    let Answers::<PopLegs> { replies, missing } = survey::gather(mesh, &About::Legs(about)).await?;
     let mut calls = BTreeMap::<_, Vec<Leg>>::new();
     let mut recorded = Vec::new();
     let mut unread_before = None;
-    for (_, said) in said {
-        said.legs
+    for (_, reply) in replies {
+        reply
+            .legs
             .into_iter()
             .for_each(|leg| calls.entry(leg.call().to_owned()).or_default().push(leg));
-        recorded.extend(said.recorded);
-        unread_before = unread_before.max(said.unread_before);
+        recorded.extend(reply.recorded);
+        unread_before = unread_before.max(reply.unread_before);
     }
     for leg in recorded {
         let known = calls.entry(leg.call().to_owned()).or_default();
@@ -134,7 +135,7 @@ pub(super) async fn search(mesh: &Mesh, about: LegsQuestion) -> Result<Found> {
         legs.sort_by_key(|leg| (leg.direction.clone(), leg.ended.is_none(), leg.ended.clone()));
     }
     calls.sort_by_key(|legs| legs.first().map(|leg| leg.started.clone()));
-    Ok(Found { calls, missing, unread_before })
+    Ok(SearchResult { calls, missing, unread_before })
 }
 
 /// Reads a time; without a zone it is UTC, and without a day the last such time.
@@ -170,13 +171,13 @@ pub(super) async fn run(find: Find, mesh: &Mesh, printer: &Printer) -> Result<()
         about.from_ms = about.from_ms.max(at.saturating_sub(AROUND_MS));
         about.until_ms = at + AROUND_MS;
     }
-    let Found { mut calls, missing, unread_before } = search(mesh, about).await?;
+    let SearchResult { mut calls, missing, unread_before } = search(mesh, about).await?;
     if let Some(time) = &unread_before {
         note(&format!("call records from before {time} were not searched"));
     }
     if calls.is_empty() {
-        // This is asked last, because a deleted trunk may still have calls. Who may not read
-        // trunks gets the general answer.
+        // Checked last, because a deleted trunk may still have calls. A caller who may not read trunks gets
+        // the generic message.
         if let Some(trunk) = find.trunk.as_deref().filter(|trunk| !trunk.is_empty())
             && let Err(error) = crate::trunks::fetch(trunk, mesh).await
             && error.downcast_ref().is_some_and(|why: &Refusal| why.has_reason("NOT_FOUND"))
@@ -187,7 +188,7 @@ pub(super) async fn run(find: Find, mesh: &Mesh, printer: &Printer) -> Result<()
     }
     if let Some(more) = calls.len().checked_sub(find.limit as usize) {
         calls.drain(..more);
-        printer.aside("there may be older ones: narrow the search, or raise --limit");
+        printer.hint("there may be older ones: narrow the search, or raise --limit");
     }
     let rows: Vec<_> = calls.iter().filter_map(|legs| to_row(legs)).collect();
     let calls: Vec<_> = calls

@@ -1,4 +1,4 @@
-//! `meshctl calls ladder`: the SIP messages of all legs of one call, and its sound, on one time axis.
+//! `meshctl calls ladder`: the SIP messages and audio quality of all legs of a call, on one time axis.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use proto::id::CallId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::find::{Found, Leg, search};
+use super::find::{Leg, SearchResult, search};
 use super::sound::Sound;
 use crate::connect::Mesh;
 use crate::survey;
@@ -53,12 +53,12 @@ impl Rung {
     }
 }
 
-/// Programs know a call by its CallSid.
+/// Apps identify a call by its CallSid.
 fn parse_id(text: &str) -> Option<String> {
     CallId::parse(text.strip_prefix("CA").unwrap_or(text)).map(|id| id.to_string())
 }
 
-async fn ask(mesh: &Mesh, text: &str) -> Result<Found> {
+async fn ask(mesh: &Mesh, text: &str) -> Result<SearchResult> {
     let limit = if parse_id(text).is_some() { PARTS_MAX } else { 2 };
     search(mesh, LegsQuestion { text: text.into(), limit, with_steps: true, ..<_>::default() })
         .await
@@ -66,7 +66,7 @@ async fn ask(mesh: &Mesh, text: &str) -> Result<Found> {
 
 /// Returns the id of the call that was named, or else of the newest.
 fn choose(calls: &[Vec<Leg>], wanted: &str) -> Option<String> {
-    // A call that an attended transfer made has no leg but those that joined it.
+    // A call created by an attended transfer has only the legs that joined it.
     let is_found = |id: &String| {
         calls.iter().flatten().any(|leg| leg.call() == id.as_str() || leg.joined.contains(id))
     };
@@ -118,7 +118,7 @@ pub(super) async fn run(wanted: &str, mesh: &Mesh, printer: &Printer) -> Result<
     printer.done(&document, text.trim_end())
 }
 
-/// A POP that handed a call over still tells its messages; one that died does not.
+/// A POP that handed a call over still reports its messages; one that died does not.
 fn has_lost_its_start(leg: &Leg, legs: &[Leg]) -> bool {
     let tells = |pop: &String| legs.iter().any(|one| one.pop == *pop && !one.steps.is_empty());
     leg.moved_from.as_ref().is_some_and(|pop| !tells(pop))

@@ -1,4 +1,4 @@
-//! `meshctl calls`, `meshctl drills preview`: calls as their POPs know them, and what would become of them.
+//! `meshctl calls` and `meshctl drills preview`: live calls, and the effect of a failure on them.
 
 mod find;
 mod ladder;
@@ -22,7 +22,7 @@ use crate::survey::{self, pops};
 use crate::table::{Printer, or_dash};
 use crate::voters::{too_few_without, voters};
 
-/// Calls that a POP is asked for at once.
+/// Calls per request to a POP.
 const PAGE: u32 = 500;
 
 #[derive(Subcommand)]
@@ -95,40 +95,40 @@ struct Half {
 struct Guardian {
     pop: String,
     fresh: bool,
-    /// Of what it has; POPs of an older version do not say.
+    /// The age of the standby's checkpoint; older POPs do not report it.
     #[serde(default)]
     capsule_age_seconds: Option<f64>,
-    /// By the carrier; `None`: its trunk does not say.
+    /// Whether the carrier accepts this POP; `None` if the trunk does not specify it.
     accepted: Option<bool>,
 }
 
-/// What becomes of a call.
+/// The effect of a failure on a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Fate {
+enum Impact {
     /// None of its halves is there.
     Untouched,
     Survives,
     /// It would move to these POPs, and no trunk says whether the carrier accepts them.
     OnlyIf(BTreeSet<String>),
-    /// One of those POPs has a half of it, and did not tell of that.
+    /// A failing POP has a half of the call but did not report it.
     Unknown,
-    /// No POP that is left has it, or the carrier does not accept the one that does.
+    /// No surviving POP has a checkpoint, or the carrier does not accept the one that does.
     Lost,
-    /// It is not answered yet: its caller has to call again, or the next candidate gets it.
+    /// Not answered yet: the caller must redial, or the next candidate gets the call.
     SettingUp,
 }
 
 #[derive(Deserialize)]
 struct Calls {
     calls: Vec<Half>,
-    /// Of a single call; older POPs do not say it.
+    /// Present only when one call was requested; older POPs do not report it.
     sound: Option<Sound>,
     next_page_token: Option<String>,
 }
 
-/// What the POPs that answered know.
+/// The calls reported by the POPs that answered.
 #[derive(Default)]
-struct Known {
+struct CallSurvey {
     halves: Vec<Half>,
     sounds: Vec<Sound>,
     missing: Vec<Missing>,
@@ -147,7 +147,8 @@ impl Missing {
     }
 }
 
-/// Who takes a half over. If the POP of the other half is lost too, those after it have both halves.
+/// Returns the POP that takes over a half. If the other half's POP is lost too, the standbys after it have
+/// both halves.
 fn successor<'a>(half: &'a Half, lost: &BTreeSet<&str>) -> Option<&'a Guardian> {
     let lives = |guardian: &&Guardian| !lost.contains(guardian.pop.as_str());
     let is_lost_peer = |one: &Guardian| Some(&one.pop) == half.peer.as_ref() && !lives(&one);
@@ -155,16 +156,16 @@ fn successor<'a>(half: &'a Half, lost: &BTreeSet<&str>) -> Option<&'a Guardian> 
     half.guardians.iter().skip(after).chain(&half.guardians).find(lives)
 }
 
-/// Halves of one call against the loss of these POPs.
-fn fate(halves: &[&Half], lost: &BTreeSet<&str>) -> Fate {
+/// Returns what the loss of these POPs does to the call with these halves.
+fn impact(halves: &[&Half], lost: &BTreeSet<&str>) -> Impact {
     let is_untold = |pop: &str| lost.contains(pop) && halves.iter().all(|half| half.pop != pop);
     let untold = halves.iter().any(|half| half.peer.as_deref().is_some_and(is_untold));
     let mut touched = halves.iter().filter(|half| lost.contains(half.pop.as_str())).peekable();
     if touched.peek().is_none() && !untold {
-        return Fate::Untouched;
+        return Impact::Untouched;
     }
     if halves.iter().any(|half| half.phase == "setting_up") {
-        return Fate::SettingUp;
+        return Impact::SettingUp;
     }
     let mut doubted = BTreeSet::new();
     for half in touched {
@@ -173,13 +174,13 @@ fn fate(halves: &[&Half], lost: &BTreeSet<&str>) -> Fate {
             Some(Guardian { fresh: true, accepted: None, pop, .. }) => {
                 _ = doubted.insert(pop.clone())
             }
-            _ => return Fate::Lost,
+            _ => return Impact::Lost,
         }
     }
     match (untold, doubted.is_empty()) {
-        (true, _) => Fate::Unknown,
-        (false, true) => Fate::Survives,
-        (false, false) => Fate::OnlyIf(doubted),
+        (true, _) => Impact::Unknown,
+        (false, true) => Impact::Survives,
+        (false, false) => Impact::OnlyIf(doubted),
     }
 }
 
@@ -193,7 +194,7 @@ pub(crate) async fn run(command: Call, mesh: &Mesh, printer: &Printer) -> Result
         Call::List { pop } => list(pop, mesh, printer).await,
         Call::Find(wanted) => find::run(wanted, mesh, printer).await,
         Call::Ladder { call } => ladder::run(&call, mesh, printer).await,
-        // Programs know a call by its CallSid.
+        // Apps identify a call by its CallSid.
         Call::Show { call } => show(call.strip_prefix("CA").unwrap_or(&call), mesh, printer).await,
     }
 }
@@ -210,7 +211,7 @@ pub(crate) async fn drill(command: Drill, mesh: &Mesh, printer: &Printer) -> Res
             let stuck = too_few_without(&region, &voters);
             (format!("region {region}"), of_region(&region), Some(region), Some(voters), stuck)
         }
-        // Control nodes stay.
+        // The control nodes are unaffected.
         Preview::PopLoss { pop } => {
             let known = pops.iter().any(|(id, _)| *id == pop);
             (format!("POP {pop}"), known.then_some(pop).into_iter().collect(), None, None, None)
@@ -219,22 +220,22 @@ pub(crate) async fn drill(command: Drill, mesh: &Mesh, printer: &Printer) -> Res
     if lost.is_empty() {
         bail!("there is no live POP in {what}: see `meshctl pops list`");
     }
-    let Known { halves, missing, .. } = all(mesh, &pops, "").await;
+    let CallSurvey { halves, missing, .. } = all(mesh, &pops, "").await;
     let nodes = living_nodes(mesh).await?;
     let loss = Loss::new(lost.iter().map(String::as_str).collect(), region.as_deref(), &nodes);
     let calls = by_call(&halves);
     let mut tally = Tally::default();
     let mut programs = Programs::new(&loss);
     for (call, halves) in &calls {
-        let fate = loss.judge(halves, stuck.is_none());
-        programs.count(halves, &fate);
-        match fate {
-            Fate::Untouched => tally.untouched += 1,
-            Fate::SettingUp => tally.setting_up += 1,
-            Fate::Unknown => tally.unknown += 1,
-            Fate::Survives => tally.survive += 1,
-            Fate::OnlyIf(pops) => *tally.only_if.entry(pops).or_default() += 1,
-            Fate::Lost => tally.lost.push(call),
+        let impact = loss.judge(halves, stuck.is_none());
+        programs.count(halves, &impact);
+        match impact {
+            Impact::Untouched => tally.untouched += 1,
+            Impact::SettingUp => tally.setting_up += 1,
+            Impact::Unknown => tally.unknown += 1,
+            Impact::Survives => tally.survive += 1,
+            Impact::OnlyIf(pops) => *tally.only_if.entry(pops).or_default() += 1,
+            Impact::Lost => tally.lost.push(call),
         }
     }
     let conditions =
@@ -253,7 +254,7 @@ pub(crate) async fn drill(command: Drill, mesh: &Mesh, printer: &Printer) -> Res
     words.extend(programs.words().into_iter().chain(stuck));
     words.extend(missing.iter().map(Missing::words));
     printer.done(&document, &words.join(" "))?;
-    // To a script, calls that nobody told of must not look safe.
+    // Unreported calls must not look safe to a script.
     if let Some(Missing { pop, .. }) = missing.iter().find(|one| lost.contains(one.pop.as_str())) {
         bail!("the preview is incomplete without {pop}: see `meshctl pops list`");
     }
@@ -302,19 +303,19 @@ fn by_call(halves: &[Half]) -> BTreeMap<&str, Vec<&Half>> {
 }
 
 /// The calls of one POP, oldest first, page after page.
-async fn ask(mesh: &Mesh, pop: &str, call: &str) -> Result<Known> {
-    let mut known = Known::default();
+async fn ask(mesh: &Mesh, pop: &str, call: &str) -> Result<CallSurvey> {
+    let mut known = CallSurvey::default();
     let mut next = Some(String::new());
     while let Some(after) = next {
         let about =
             CallsQuestion { call_id: call.to_owned(), page_size: PAGE, page_token: after.clone() };
         let answer = survey::ask(mesh, pop, About::Calls(about)).await?;
-        let said: Calls = serde_json::from_str(&answer.document)
+        let reply: Calls = serde_json::from_str(&answer.document)
             .with_context(|| format!("the answer of {pop} is no list of calls"))?;
-        // A control node of an older version drops the token, and all calls come once more.
-        known.halves.extend(said.calls.into_iter().filter(|half| half.call_id > after));
-        known.sounds.extend(said.sound);
-        next = said.next_page_token.filter(|token| *token > after);
+        // An older control node drops the page token, so all calls are returned again.
+        known.halves.extend(reply.calls.into_iter().filter(|half| half.call_id > after));
+        known.sounds.extend(reply.sound);
+        next = reply.next_page_token.filter(|token| *token > after);
     }
     known.halves.sort_by(|a, b| b.age_seconds.total_cmp(&a.age_seconds));
     known.halves.iter_mut().for_each(|half| pop.clone_into(&mut half.pop));
@@ -322,13 +323,13 @@ async fn ask(mesh: &Mesh, pop: &str, call: &str) -> Result<Known> {
     Ok(known)
 }
 
-async fn all(mesh: &Mesh, pops: &[(String, String)], call: &str) -> Known {
-    let mut known = Known::default();
-    for (pop, said) in survey::each(pops, async |pop| ask(mesh, pop, call).await).await {
-        match said {
-            Ok(said) => {
-                known.halves.extend(said.halves);
-                known.sounds.extend(said.sounds);
+async fn all(mesh: &Mesh, pops: &[(String, String)], call: &str) -> CallSurvey {
+    let mut known = CallSurvey::default();
+    for (pop, reply) in survey::each(pops, async |pop| ask(mesh, pop, call).await).await {
+        match reply {
+            Ok(reply) => {
+                known.halves.extend(reply.halves);
+                known.sounds.extend(reply.sounds);
             }
             Err(error) => known.missing.push(Missing { pop, error: format!("{error:#}") }),
         }
@@ -336,7 +337,7 @@ async fn all(mesh: &Mesh, pops: &[(String, String)], call: &str) -> Known {
     known
 }
 
-/// What keeps calls at a POP that is drained: a line for each reason and trunk.
+/// Returns why calls remain on a draining POP: one line per reason and trunk.
 pub(crate) async fn obstacles(mesh: &Mesh, pop: &str) -> Result<Vec<String>> {
     let mut kinds: BTreeMap<_, (usize, String)> = BTreeMap::new();
     for half in ask(mesh, pop, "").await?.halves {
@@ -366,7 +367,7 @@ fn guards(half: &Half) -> String {
     or_dash(half.guardians.iter().map(guardian).collect::<Vec<_>>().join(", "))
 }
 
-/// With the age of what each has.
+/// Lists the standby POPs with the age of their checkpoints.
 fn capsules(half: &Half) -> String {
     let guardian = |g: &Guardian| match (g.fresh, g.capsule_age_seconds) {
         (true, Some(age)) => format!("{} (capsule {age:.0} s old)", g.name()),
@@ -378,7 +379,7 @@ fn capsules(half: &Half) -> String {
 }
 
 async fn list(pop: Option<String>, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let Known { halves, missing, .. } = match pop {
+    let CallSurvey { halves, missing, .. } = match pop {
         Some(pop) => ask(mesh, &pop, "").await?,
         None => all(mesh, &pops(mesh).await?, "").await,
     };
@@ -408,8 +409,8 @@ async fn list(pop: Option<String>, mesh: &Mesh, printer: &Printer) -> Result<()>
     printer.list(&documents, &head, &rows)
 }
 
-/// What is known of a call and, while its program has it talk with somebody, of the call to that one.
-async fn find(mesh: &Mesh, pops: &[(String, String)], call: &str) -> Known {
+/// Finds a call and, while its app has bridged it to another party, the call to that party.
+async fn find(mesh: &Mesh, pops: &[(String, String)], call: &str) -> CallSurvey {
     let known = all(mesh, pops, call).await;
     match known.halves.iter().find(|half| half.call_id != call) {
         Some(dialled) => all(mesh, pops, &dialled.call_id).await,
@@ -419,7 +420,7 @@ async fn find(mesh: &Mesh, pops: &[(String, String)], call: &str) -> Known {
 
 async fn show(call: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let pops = pops(mesh).await?;
-    let Known { halves, sounds, missing } = find(mesh, &pops, call).await;
+    let CallSurvey { halves, sounds, missing } = find(mesh, &pops, call).await;
     let gaps: Vec<String> = missing.iter().map(Missing::words).collect();
     if halves.is_empty() && sounds.is_empty() {
         if !gaps.is_empty() {
@@ -465,19 +466,19 @@ async fn show(call: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
     }
     let mut fates = Vec::new();
     for (what, loss, stuck) in &losses {
-        let fate = loss.judge(&halves, stuck.is_none());
-        let word = match fate {
-            Fate::Untouched => "is not touched by",
-            Fate::Survives | Fate::OnlyIf(_) => "survives",
-            Fate::Unknown => "may or may not survive",
-            Fate::Lost => "does NOT survive",
-            Fate::SettingUp => "is not answered yet, and would be tried again or fail after",
+        let impact = loss.judge(&halves, stuck.is_none());
+        let word = match impact {
+            Impact::Untouched => "is not touched by",
+            Impact::Survives | Impact::OnlyIf(_) => "survives",
+            Impact::Unknown => "may or may not survive",
+            Impact::Lost => "does NOT survive",
+            Impact::SettingUp => "is not answered yet, and would be tried again or fail after",
         };
-        let doubted = if let Fate::OnlyIf(pops) = &fate { Some(pops) } else { None };
+        let doubted = if let Impact::OnlyIf(pops) = &impact { Some(pops) } else { None };
         let condition = doubted.map_or(String::new(), |pops| format!(" {}", only_if(pops)));
         words.push(format!("It {word} the loss of {what}{condition}."));
-        words.extend(stuck.clone().filter(|_| fate == Fate::Lost));
-        let survives = fate == Fate::Survives || doubted.is_some();
+        words.extend(stuck.clone().filter(|_| impact == Impact::Lost));
+        let survives = impact == Impact::Survives || doubted.is_some();
         fates.push(json!({ "loss_of": what, "survives": survives, "only_if_accepted": doubted }));
     }
     words.extend(sounds.iter().flat_map(Sound::words).chain(gaps));
@@ -521,22 +522,22 @@ mod tests {
         let mut half = half("fra1", "answered", &[("sin1", true), ("iad1", false)]);
         assert_eq!(capsules(&half), "sin1, iad1 (not yet)");
         half.guardians.iter_mut().for_each(|guardian| guardian.capsule_age_seconds = Some(12.3));
-        let said = "sin1 (capsule 12 s old), iad1 (outdated capsule, 12 s old)";
-        assert_eq!(capsules(&half), said);
+        let reply = "sin1 (capsule 12 s old), iad1 (outdated capsule, 12 s old)";
+        assert_eq!(capsules(&half), reply);
     }
 
     #[test]
     fn a_call_survives_if_the_first_guardian_that_is_left_has_it() {
         let a = half("fra1", "answered", &[("sin1", true), ("iad1", false)]);
         let b = half("sin1", "answered", &[("fra1", true), ("iad1", true)]);
-        let of = |lost: &[&str]| fate(&[&a, &b], &lost.iter().copied().collect());
-        assert_eq!(of(&["iad1"]), Fate::Untouched);
-        assert_eq!((of(&["fra1"]), of(&["sin1"])), (Fate::Survives, Fate::Survives));
-        assert_eq!(of(&["fra1", "sin1"]), Fate::Lost, "iad1 has not heard of one half yet");
-        assert_eq!(of(&["sin1", "iad1"]), Fate::Survives);
+        let of = |lost: &[&str]| impact(&[&a, &b], &lost.iter().copied().collect());
+        assert_eq!(of(&["iad1"]), Impact::Untouched);
+        assert_eq!((of(&["fra1"]), of(&["sin1"])), (Impact::Survives, Impact::Survives));
+        assert_eq!(of(&["fra1", "sin1"]), Impact::Lost, "iad1 has not heard of one half yet");
+        assert_eq!(of(&["sin1", "iad1"]), Impact::Survives);
         let alone = half("fra1", "answered", &[]);
-        assert_eq!(fate(&[&alone], &BTreeSet::from(["fra1"])), Fate::Lost);
+        assert_eq!(impact(&[&alone], &BTreeSet::from(["fra1"])), Impact::Lost);
         let rings = half("fra1", "setting_up", &[]);
-        assert_eq!(fate(&[&rings], &BTreeSet::from(["fra1"])), Fate::SettingUp);
+        assert_eq!(impact(&[&rings], &BTreeSet::from(["fra1"])), Impact::SettingUp);
     }
 }

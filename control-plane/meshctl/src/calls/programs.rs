@@ -1,4 +1,4 @@
-//! The programs of calls, and what a loss would do to them.
+//! The apps that control calls, and the effect of a failure on them.
 
 use std::collections::BTreeSet;
 
@@ -7,13 +7,13 @@ use proto::control::Pop;
 use proto::identity::certified_name;
 use serde::{Deserialize, Serialize};
 
-use super::{Fate, Half, fate};
+use super::{Half, Impact, impact};
 use crate::connect::Mesh;
 use crate::survey;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Program {
-    /// This differs from the id of the half while that talks with somebody whom the program dialled.
+    /// Differs from the half's id while the half is bridged to a party that the app dialed.
     call_id: String,
     pub(super) app: String,
     verb: String,
@@ -34,14 +34,14 @@ pub(super) async fn living_nodes(mesh: &Mesh) -> Result<Vec<Pop>> {
     Ok(living.filter_map(|entry| entry.pop).collect())
 }
 
-/// POPs that are lost at once, and the application nodes that are left then.
+/// POPs that fail together, and the app nodes that remain.
 pub(super) struct Loss<'a> {
     pops: BTreeSet<&'a str>,
     nodes_left: BTreeSet<&'a str>,
 }
 
 impl<'a> Loss<'a> {
-    /// A POP takes its child along, and a region all its nodes.
+    /// Losing a POP also loses its child app node; losing a region loses all its nodes.
     pub(super) fn new(pops: BTreeSet<&'a str>, region: Option<&str>, nodes: &'a [Pop]) -> Self {
         let left = nodes.iter().filter(|node| {
             Some(node.region.as_str()) != region && !pops.contains(certified_name(&node.pop_id))
@@ -50,12 +50,12 @@ impl<'a> Loss<'a> {
     }
 
     /// The fate of one call. A takeover needs a majority of the control nodes; a change of node does not.
-    pub(super) fn judge(&self, halves: &[&Half], has_majority: bool) -> Fate {
-        let fate = match fate(halves, &self.pops) {
-            Fate::Survives | Fate::OnlyIf(_) if !has_majority => Fate::Lost,
-            fate => fate,
+    pub(super) fn judge(&self, halves: &[&Half], has_majority: bool) -> Impact {
+        let impact = match impact(halves, &self.pops) {
+            Impact::Survives | Impact::OnlyIf(_) if !has_majority => Impact::Lost,
+            impact => impact,
         };
-        // Two people who talk need no node.
+        // A bridged call needs no app node.
         let is_heard = |half: &Half, program: &Program| program.call_id == half.call_id;
         let loses_node = |half: &&&Half| {
             half.program.as_ref().is_some_and(|program| {
@@ -64,10 +64,10 @@ impl<'a> Loss<'a> {
             })
         };
         match halves.iter().find(loses_node) {
-            Some(half) if half.phase == "setting_up" => Fate::SettingUp,
-            Some(_) if self.nodes_left.is_empty() => Fate::Lost,
-            Some(_) if fate == Fate::Untouched => Fate::Survives,
-            _ => fate,
+            Some(half) if half.phase == "setting_up" => Impact::SettingUp,
+            Some(_) if self.nodes_left.is_empty() => Impact::Lost,
+            Some(_) if impact == Impact::Untouched => Impact::Survives,
+            _ => impact,
         }
     }
 }
@@ -76,7 +76,7 @@ impl<'a> Loss<'a> {
 #[derive(Default, Serialize)]
 pub(super) struct Programs {
     calls: usize,
-    /// This includes those whose carrier has to accept another POP.
+    /// Includes calls that survive only if the carrier accepts another POP.
     survive: usize,
     lost: usize,
     nodes_left: usize,
@@ -87,11 +87,11 @@ impl Programs {
         Self { nodes_left: loss.nodes_left.len(), ..Self::default() }
     }
 
-    pub(super) fn count(&mut self, halves: &[&Half], fate: &Fate) {
+    pub(super) fn count(&mut self, halves: &[&Half], impact: &Impact) {
         if halves.iter().any(|half| half.program.is_some()) {
             self.calls += 1;
-            self.survive += usize::from(matches!(fate, Fate::Survives | Fate::OnlyIf(_)));
-            self.lost += usize::from(*fate == Fate::Lost);
+            self.survive += usize::from(matches!(impact, Impact::Survives | Impact::OnlyIf(_)));
+            self.lost += usize::from(*impact == Impact::Lost);
         }
     }
 
@@ -133,9 +133,9 @@ mod tests {
         });
         let loss =
             |pop, region, count: usize| Loss::new(BTreeSet::from([pop]), region, &nodes[..count]);
-        assert_eq!(loss("sin1", None, 1).judge(&[&menu], true), Fate::Untouched);
-        assert_eq!(loss("fra2", None, 2).judge(&[&menu], false), Fate::Survives);
-        assert_eq!(loss("fra2", None, 1).judge(&[&menu], true), Fate::Lost);
+        assert_eq!(loss("sin1", None, 1).judge(&[&menu], true), Impact::Untouched);
+        assert_eq!(loss("fra2", None, 2).judge(&[&menu], false), Impact::Survives);
+        assert_eq!(loss("fra2", None, 1).judge(&[&menu], true), Impact::Lost);
         let region = loss("fra1", Some("eu"), 2);
         let talk = Half { call_id: "dialled".into(), ..menu.clone() };
         let mut programs = Programs::new(&region);

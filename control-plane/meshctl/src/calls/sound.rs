@@ -1,4 +1,4 @@
-//! How a call sounds, as its POPs keep it, also for a while after its end.
+//! A call's audio quality, which POPs keep for a while after it ends.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -8,7 +8,7 @@ use serde_json::Value;
 pub(super) struct Sound {
     #[serde(default)]
     pub(super) pop: String,
-    /// When; none: it goes on.
+    /// The end time; `None` while the call is live.
     ended: Option<String>,
     cause: Option<String>,
     legs: Vec<Leg>,
@@ -19,15 +19,15 @@ struct Leg {
     /// `in`: of the caller; `out`: of the callee.
     leg: String,
     quality: Value,
-    /// Of 5 s each, or more where they are old.
+    /// Intervals of 5 s, or longer ones for older data.
     timeline: Vec<Value>,
 }
 
-/// A ladder shows the sound again when its MOS has changed by so much.
+/// The change in MOS at which a ladder shows the quality again.
 const AUDIBLE: f64 = 0.3;
 
 impl Sound {
-    /// When the voice from one side changed, in ns since the Unix epoch, and to what.
+    /// Returns each change in one direction's audio quality, with its time in ns since the Unix epoch.
     pub(super) fn changes(&self, direction: &str) -> Vec<(u64, String)> {
         let legs = self.legs.iter().filter(|leg| leg.leg == direction);
         let mut shown = f64::INFINITY;
@@ -74,7 +74,7 @@ mod tests {
     fn the_end_is_said_and_each_leg_that_was_measured() {
         let point = |end: &str, mos: Option<f64>| json!({ "end": end, "seconds": 5.0, "mos": mos });
         let points = [point("12:00:05Z", Some(4.41)), point("12:00:10Z", None)];
-        let said = json!({
+        let document = json!({
             "call_id": "c",
             "ended": "12:00:12Z",
             "cause": "caller_hung_up",
@@ -83,7 +83,7 @@ mod tests {
                 { "leg": "out", "quality": { "mos": 4.2 }, "timeline": [] },
             ],
         });
-        let mut sound: Sound = serde_json::from_value(said).unwrap();
+        let mut sound: Sound = serde_json::from_value(document).unwrap();
         sound.pop = "fra1".to_owned();
         let words = [
             "Over at fra1: 12:00:12Z, caller hung up.",

@@ -17,7 +17,7 @@ use crate::connect::{Mesh, options};
 use crate::values::{Address, Type};
 
 const DAY_MS: u64 = 86_400_000;
-/// What the state does without a policy.
+/// The control plane's default when there is no policy.
 const QUARANTINE_DAYS: u64 = 45;
 
 /// A line of the list.
@@ -53,10 +53,12 @@ pub(super) async fn run(asked: &Defaults, (mesh, printer): To<'_>) -> Result<()>
     printer.done(&json!({ "stored": stored, "policies": policies, "kept": kept }), &sentence)
 }
 
-/// How many were kept, stored, and policies among them.
+/// Returns how many entries were kept, how many were stored, and how many of those were policies.
 async fn apply(rules: Vec<Rule>, replace: bool, mesh: &Mesh) -> Result<(usize, usize, usize)> {
     let there = if replace { BTreeSet::new() } else { stored(mesh).await? };
-    let (mut kept, mut count, mut policies) = (0, 0, 0);
+    let mut kept = 0;
+    let mut count = 0;
+    let mut policies = 0;
     for rule in rules {
         if there.contains(&rule.key()) {
             kept += 1;

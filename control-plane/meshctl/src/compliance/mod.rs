@@ -1,4 +1,4 @@
-//! `meshctl compliance`: what countries ask for, and what tenants have shown.
+//! `meshctl compliance`: regulatory requirements and tenants' compliance records.
 
 mod args;
 mod defaults;
@@ -18,7 +18,7 @@ use crate::connect::{Mesh, options};
 use crate::table::{Printer, or_dash};
 use crate::values::{Address, EndUser, Read, Type};
 
-/// Where to ask, and where to print.
+/// The connection and the output.
 type To<'a> = (&'a Mesh, &'a Printer);
 
 pub(crate) async fn run(command: Compliance, mesh: &Mesh, printer: &Printer) -> Result<()> {
@@ -33,7 +33,7 @@ pub(crate) async fn run(command: Compliance, mesh: &Mesh, printer: &Printer) -> 
                 end_user_type: EndUser::of(end_user),
             };
             let ask = async |channel, r| ComplianceClient::new(channel).delete_requirement(r).await;
-            said("requirement deleted", &mesh.call(request, ask).await?, printer)
+            print_done("requirement deleted", &mesh.call(request, ask).await?, printer)
         }
         Compliance::Requirements(Requirements::List { country, read }) => {
             requirements(country, read, to).await
@@ -44,7 +44,7 @@ pub(crate) async fn run(command: Compliance, mesh: &Mesh, printer: &Printer) -> 
             let kind = Type::of(kind);
             let request = DeleteNumberPolicyRequest { options, country, r#type: kind };
             let ask = async |channel, r| ComplianceClient::new(channel).delete_policy(r).await;
-            said("policy deleted", &mesh.call(request, ask).await?, printer)
+            print_done("policy deleted", &mesh.call(request, ask).await?, printer)
         }
         Compliance::Policies(Policies::List { country, read }) => policies(country, read, to).await,
         Compliance::Records(command) => records::run(command, to).await,
@@ -52,7 +52,7 @@ pub(crate) async fn run(command: Compliance, mesh: &Mesh, printer: &Printer) -> 
     }
 }
 
-fn said(what: &str, answer: &WriteResponse, printer: &Printer) -> Result<()> {
+fn print_done(what: &str, answer: &WriteResponse, printer: &Printer) -> Result<()> {
     let revision = answer.header.as_ref().map_or(0, |header| header.revision);
     printer.done(&json!({ "revision": revision }), &format!("{what} at revision {revision}"))
 }
@@ -73,7 +73,7 @@ async fn put_requirement(put: PutRequirement, (mesh, printer): To<'_>) -> Result
     let expect = put.expected.expect();
     let request = PutRequirementRequest { options, requirement: Some(requirement), expect };
     let ask = async |channel, r| ComplianceClient::new(channel).put_requirement(r).await;
-    said("requirement stored", &mesh.call(request, ask).await?, printer)
+    print_done("requirement stored", &mesh.call(request, ask).await?, printer)
 }
 
 async fn requirements(country: String, read: Read, (mesh, printer): To<'_>) -> Result<()> {
@@ -108,7 +108,7 @@ fn show_requirements(found: &[Requirement], printer: &Printer) -> Result<()> {
     printer.list(&documents.collect::<Vec<_>>(), &head, &rows.collect::<Vec<_>>())
 }
 
-/// A rule without a type is about all.
+/// A rule without a type applies to all types.
 fn any(word: &str) -> String {
     if word == "-" { "any".into() } else { word.into() }
 }
@@ -125,7 +125,7 @@ async fn put_policy(put: PutPolicy, (mesh, printer): To<'_>) -> Result<()> {
     let expect = put.expected.expect();
     let request = PutNumberPolicyRequest { options, policy: Some(policy), expect };
     let ask = async |channel, r| ComplianceClient::new(channel).put_policy(r).await;
-    said("policy stored", &mesh.call(request, ask).await?, printer)
+    print_done("policy stored", &mesh.call(request, ask).await?, printer)
 }
 
 async fn policies(country: String, read: Read, (mesh, printer): To<'_>) -> Result<()> {
@@ -151,7 +151,7 @@ async fn policies(country: String, read: Read, (mesh, printer): To<'_>) -> Resul
     printer.list(&documents.collect::<Vec<_>>(), &head, &rows.collect::<Vec<_>>())
 }
 
-/// As it was given: "45d", "90m".
+/// Formats a duration as it would be typed: "45d", "90m".
 fn span(ms: u64) -> String {
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")];
     let unit = units.iter().find(|(unit, _)| ms > 0 && ms.is_multiple_of(*unit));

@@ -9,7 +9,7 @@ use proto::control::{
 use serde_json::{Value, json};
 
 use super::args::{PutRecord, Records};
-use super::{To, any, said};
+use super::{To, any, print_done};
 use crate::connect::options;
 use crate::table::{Layout, or_dash};
 use crate::values::{EndUser, Kind, Pages, Read, Status, Type, moment};
@@ -20,7 +20,7 @@ pub(super) async fn run(command: Records, (mesh, printer): To<'_>) -> Result<()>
         Records::Delete { id: record_id, write } => {
             let request = DeleteComplianceRecordRequest { options: options(&write), record_id };
             let ask = async |channel, r| ComplianceClient::new(channel).delete_record(r).await;
-            said("record deleted", &mesh.call(request, ask).await?, printer)
+            print_done("record deleted", &mesh.call(request, ask).await?, printer)
         }
         Records::Get { id: record_id, read } => {
             let read = read.options();
@@ -51,7 +51,7 @@ async fn store(put: PutRecord, (mesh, printer): To<'_>) -> Result<()> {
     let expect = put.expected.expect();
     let request = PutComplianceRecordRequest { options, record: Some(record), expect };
     let ask = async |channel, r| ComplianceClient::new(channel).put_record(r).await;
-    said("record stored", &mesh.call(request, ask).await?, printer)
+    print_done("record stored", &mesh.call(request, ask).await?, printer)
 }
 
 async fn list(tenant: &str, pages: Pages, read: Read, (mesh, printer): To<'_>) -> Result<()> {

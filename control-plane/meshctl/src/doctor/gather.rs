@@ -1,4 +1,4 @@
-//! Asking everybody for their facts. One control node that answers is enough, with or without a leader.
+//! Collects facts from all nodes. One reachable control node is enough, with or without a leader.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,28 +15,28 @@ use proto::control::routing_client::RoutingClient;
 use proto::control::{FactsQuestion, ListPopsRequest, ListRequest, ReadConsistency};
 use serde::Serialize;
 
-use crate::connect::{LIST_BYTES_MAX, Mesh, Unreached};
+use crate::connect::{LIST_BYTES_MAX, Mesh, Unreachable};
 use crate::pop_state::PopState;
 use crate::{status, survey};
 
 /// A control node gives a POP 3 s to answer.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const FACTS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// This is all that rules see, and all that a bundle holds.
+/// The only input of the rules, and the whole content of a support bundle.
 #[derive(Default, Serialize)]
 pub(super) struct Facts {
     pub(super) seconds: u32,
-    /// The facts of trunks are of this call only.
+    /// If set, the trunk facts cover only this call.
     pub(super) call: Option<String>,
     pub(super) has_quorum: bool,
     pub(super) members: Vec<Member>,
-    pub(super) pops: Vec<Site>,
-    /// Each trunk has its POPs.
+    pub(super) pops: Vec<PopStatus>,
+    /// The POPs of each trunk.
     pub(super) trunks: BTreeMap<String, Vec<String>>,
-    /// These of the trunks are accounts of phones.
+    /// The trunks that are phone accounts.
     pub(super) accounts: BTreeSet<String>,
     pub(super) changes: Vec<Change>,
-    /// This says who told nothing, and why.
+    /// Nodes that reported nothing, with the reason.
     pub(super) missing: BTreeMap<String, String>,
 }
 
@@ -44,7 +44,7 @@ pub(super) struct Facts {
 pub(super) struct Member {
     pub(super) name: String,
     pub(super) address: String,
-    /// There is none if it does not answer.
+    /// `None` if the node does not answer.
     pub(super) role: Option<String>,
     pub(super) version: String,
     pub(super) clock: Option<Offset>,
@@ -52,7 +52,7 @@ pub(super) struct Member {
 }
 
 #[derive(Default, Serialize)]
-pub(super) struct Site {
+pub(super) struct PopStatus {
     pub(super) name: String,
     pub(super) version: String,
     /// Unreachable or fenced.
@@ -63,13 +63,13 @@ pub(super) struct Site {
     pub(super) is_draining: bool,
     pub(super) sickness: Option<String>,
     pub(super) signs: String,
-    /// Its last heartbeat told of so many.
+    /// As of its last heartbeat.
     pub(super) calls: u32,
     pub(super) clock: Option<Offset>,
     pub(super) facts: Option<PopFacts>,
 }
 
-impl Site {
+impl PopStatus {
     pub(super) fn state(&self) -> String {
         let state = PopState {
             is_fenced: self.is_fenced,
@@ -83,7 +83,7 @@ impl Site {
     }
 }
 
-/// A tenant or trunk calls in a new way, and no operator has answered yet.
+/// Unusual traffic from a tenant or trunk that awaits an operator's decision.
 #[derive(Serialize)]
 pub(super) struct Change {
     pub(super) subject: String,
@@ -91,7 +91,7 @@ pub(super) struct Change {
     pub(super) is_surge: bool,
 }
 
-/// A clock is ahead of ours by something between these: it was read while we waited for the answer.
+/// Bounds on how far a clock is ahead of ours; it was read at some time during the request.
 #[derive(Clone, Copy, Default, Serialize)]
 pub(super) struct Offset {
     pub(super) least_ms: i64,
@@ -99,9 +99,9 @@ pub(super) struct Offset {
 }
 
 impl Offset {
-    fn of(told_ms: u64, asked_ms: i64) -> Self {
-        let told = i64::try_from(told_ms).unwrap_or(i64::MAX);
-        Self { least_ms: told - unix_ms(), most_ms: told - asked_ms }
+    fn of(reported_ms: u64, request_ms: i64) -> Self {
+        let report = i64::try_from(reported_ms).unwrap_or(i64::MAX);
+        Self { least_ms: report - unix_ms(), most_ms: report - request_ms }
     }
 }
 
@@ -117,7 +117,7 @@ pub(super) async fn gather(mesh: &Mesh, seconds: u32, call: Option<String>) -> R
     Ok(facts)
 }
 
-/// Returns what control nodes and POPs tell of themselves, and the control nodes that answer.
+/// Returns the facts that control nodes and POPs report, and the control nodes that answer.
 pub(super) async fn ask_nodes(
     mesh: &Mesh,
     seconds: u32,
@@ -125,7 +125,7 @@ pub(super) async fn ask_nodes(
 ) -> Result<(Facts, Mesh)> {
     let question = FactsQuestion { seconds, call_id: call.clone().unwrap_or_default() };
     let mut facts = Facts { seconds, call, ..Facts::default() };
-    let mesh = mesh.at(&ask_members(mesh, &mut facts).await?)?.hurried(TIMEOUT);
+    let mesh = mesh.at(&ask_members(mesh, &mut facts).await?)?.with_max_timeout(FACTS_TIMEOUT);
     let request = ListPopsRequest { consistency: ReadConsistency::Local.into(), read: None };
     let list = async |channel, request| {
         PopsClient::new(channel).max_decoding_message_size(LIST_BYTES_MAX).list(request).await
@@ -134,51 +134,51 @@ pub(super) async fn ask_nodes(
     let asked = facts.pops.iter_mut().map(|site| ask_pop(&mesh, site, question.clone()));
     let failures = join_all(asked).await;
     for (site, failure) in facts.pops.iter().zip(failures) {
-        // Whoever cordons a POP may also stop it.
+        // A cordoned POP may have been stopped on purpose.
         let failure = failure.filter(|_| !(site.is_lost && site.is_cordoned));
         facts.missing.extend(failure.map(|why| (site.name.clone(), why)));
     }
     Ok((facts, mesh))
 }
 
-/// Returns the addresses of those that answer, the one that knows most first.
+/// Returns the addresses of the members that answer, the most up to date first.
 async fn ask_members(mesh: &Mesh, facts: &mut Facts) -> Result<Vec<String>> {
-    let asked_ms = unix_ms();
+    let request_ms = unix_ms();
     let status = status::survey(mesh).await?;
     facts.has_quorum = status.healthy;
     let mut answering = Vec::new();
     for node in status.nodes {
         let name = node.node_id.map_or_else(|| node.address.clone(), |id| format!("control-{id}"));
-        let told: Option<ControlFacts> = serde_json::from_str(&node.facts).ok();
-        if told.is_none() {
+        let report: Option<ControlFacts> = serde_json::from_str(&node.facts).ok();
+        if report.is_none() {
             let why = node.error.unwrap_or_else(|| "its version tells no facts".into());
             facts.missing.insert(name.clone(), why);
         }
         if node.role.is_some() {
-            answering.push((told.is_none(), Reverse(node.applied_index), node.address.clone()));
+            answering.push((report.is_none(), Reverse(node.applied_index), node.address.clone()));
         }
         facts.members.push(Member {
             name,
             address: node.address,
             role: node.role,
             version: node.version.unwrap_or_default(),
-            clock: told.as_ref().map(|told| Offset::of(told.unix_ms, asked_ms)),
-            facts: told,
+            clock: report.as_ref().map(|report| Offset::of(report.unix_ms, request_ms)),
+            facts: report,
         });
     }
     if answering.is_empty() {
-        let said: Vec<_> =
+        let message: Vec<_> =
             facts.missing.iter().map(|(who, why)| format!("{who} ({why})")).collect();
-        return Err(Unreached::new(said.join(", ")).into());
+        return Err(Unreachable::new(message.join(", ")).into());
     }
     answering.sort();
     Ok(answering.into_iter().map(|(.., address)| address).collect())
 }
 
-fn site(entry: Entry) -> Site {
+fn site(entry: Entry) -> PopStatus {
     let pop = entry.pop.unwrap_or_default();
     let signs = entry.signs.unwrap_or_default();
-    Site {
+    PopStatus {
         is_lost: !entry.alive || pop.fenced,
         is_fenced: pop.fenced,
         is_cordoned: pop.cordoned,
@@ -196,29 +196,29 @@ fn site(entry: Entry) -> Site {
         calls: entry.calls,
         name: pop.pop_id,
         version: pop.version,
-        ..Site::default()
+        ..PopStatus::default()
     }
 }
 
-/// Returns why it tells nothing, if so. Without a quorum, a POP that is lost is still listed as alive.
-async fn ask_pop(mesh: &Mesh, site: &mut Site, question: FactsQuestion) -> Option<String> {
+/// Returns the reason if the POP reports nothing. Without a quorum, a lost POP is still listed as alive.
+async fn ask_pop(mesh: &Mesh, site: &mut PopStatus, question: FactsQuestion) -> Option<String> {
     if site.is_lost {
         return Some("the control nodes have given it up".into());
     }
-    let asked_ms = unix_ms();
+    let request_ms = unix_ms();
     let answer = survey::ask(mesh, &site.name, About::Facts(question)).await;
     match answer.and_then(|answer| Ok(serde_json::from_str::<PopFacts>(&answer.document)?)) {
-        Ok(told) => {
-            let left_out = told.trunks_left_out;
-            site.clock = Some(Offset::of(told.unix_ms, asked_ms));
-            site.facts = Some(told);
+        Ok(report) => {
+            let left_out = report.trunks_left_out;
+            site.clock = Some(Offset::of(report.unix_ms, request_ms));
+            site.facts = Some(report);
             (left_out > 0).then(|| {
                 format!(
                     "{left_out} quiet trunks found no room in its answer; use a shorter --since"
                 )
             })
         }
-        Err(why) if why.is::<Unreached>() => {
+        Err(why) if why.is::<Unreachable>() => {
             site.is_lost = true;
             Some("it answers through no control node".into())
         }

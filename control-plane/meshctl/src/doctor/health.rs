@@ -8,7 +8,7 @@ use mesh_host::diagnosis::Finding;
 use mesh_host::diagnosis::facts::Certificate;
 use serde_json::json;
 
-use super::gather::{Facts, Member, Site, gather};
+use super::gather::{Facts, Member, PopStatus, gather};
 use super::{Since, bytes, name_missing, place, rules, span};
 use crate::connect::Mesh;
 use crate::table::{Printer, or_dash, table};
@@ -40,7 +40,7 @@ pub(crate) async fn run(since: Since, mesh: &Mesh, printer: &Printer) -> Result<
 fn screen(facts: &Facts, findings: &[Finding]) -> String {
     let head = ["MEMBER", "ROLE", "VERSION", "CERTIFICATE", "DISK FREE", "SYNC", "BACKUP"];
     let mut text = section(&head, facts.members.iter().map(member).collect(), ROWS_MAX);
-    let mut pops: Vec<&Site> = facts.pops.iter().collect();
+    let mut pops: Vec<&PopStatus> = facts.pops.iter().collect();
     pops.sort_by_key(|site| !site.is_cordoned && !findings.iter().any(|one| one.node == site.name));
     let head = ["POP", "STATE", "VERSION", "CERTIFICATE", "DISK FREE", "CALLS"];
     text += &section(&head, pops.into_iter().map(pop).collect(), ROWS_MAX);
@@ -79,25 +79,26 @@ fn cell(value: Option<String>) -> String {
 fn member(member: &Member) -> Vec<String> {
     let role = member.role.as_deref().unwrap_or("silent");
     let mut row = vec![member.name.clone(), role.to_owned(), or_dash(&member.version)];
-    if let Some(told) = &member.facts {
+    if let Some(report) = &member.facts {
         row.extend([
-            cell(told.certificate.as_ref().map(left)),
-            cell(told.disk_free_bytes.map(bytes)),
-            cell(told.sync_ms.map(|ms| format!("{ms} ms"))),
-            told.backup_lag_seconds
+            cell(report.certificate.as_ref().map(left)),
+            cell(report.disk_free_bytes.map(bytes)),
+            cell(report.sync_ms.map(|ms| format!("{ms} ms"))),
+            report
+                .backup_lag_seconds
                 .map_or_else(|| "none".to_owned(), |lag| format!("{} ago", span(lag))),
         ]);
     }
     row
 }
 
-fn pop(site: &Site) -> Vec<String> {
+fn pop(site: &PopStatus) -> Vec<String> {
     let mut row = vec![site.name.clone(), site.state(), or_dash(&site.version)];
-    if let Some(told) = &site.facts {
+    if let Some(report) = &site.facts {
         row.extend([
-            cell(told.certificate.as_ref().map(left)),
-            cell(told.host.disk_free_bytes.map(bytes)),
-            format!("{}/{}", told.calls, told.calls_limit),
+            cell(report.certificate.as_ref().map(left)),
+            cell(report.host.disk_free_bytes.map(bytes)),
+            format!("{}/{}", report.calls, report.calls_limit),
         ]);
     }
     row

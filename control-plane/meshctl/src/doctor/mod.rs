@@ -49,12 +49,12 @@ fn seconds(text: &str) -> Result<u32, String> {
     seconds.and_then(|n| n.try_into().ok()).ok_or_else(|| "give 1s to 1h".to_owned())
 }
 
-pub(crate) async fn run(wanted: Doctor, mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
-    let call = wanted.subject.as_deref().and_then(CallId::parse).map(|id| id.to_string());
-    let facts = gather(mesh, wanted.since.seconds, call).await?;
+pub(crate) async fn run(args: Doctor, mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
+    let call = args.subject.as_deref().and_then(CallId::parse).map(|id| id.to_string());
+    let facts = gather(mesh, args.since.seconds, call).await?;
     let mut findings = rules::judge(&facts);
     let mut is_whole = facts.missing.is_empty();
-    if let Some(subject) = &wanted.subject {
+    if let Some(subject) = &args.subject {
         let nodes = nodes_of(subject, &facts)?;
         is_whole = !nodes.iter().any(|node| facts.missing.contains_key(*node));
         findings.retain(|one| match &one.trunk {
@@ -62,7 +62,7 @@ pub(crate) async fn run(wanted: Doctor, mesh: &Mesh, printer: &Printer) -> Resul
             _ => nodes.contains(&one.node.as_str()),
         });
     }
-    if let Some(path) = &wanted.bundle {
+    if let Some(path) = &args.bundle {
         let bundle =
             json!({ "meshctl": env!("CARGO_PKG_VERSION"), "findings": findings, "facts": facts });
         std::fs::write(path, format!("{bundle:#}\n"))
@@ -85,7 +85,7 @@ pub(crate) async fn run(wanted: Doctor, mesh: &Mesh, printer: &Printer) -> Resul
 fn nodes_of<'a>(subject: &str, facts: &'a Facts) -> Result<Vec<&'a str>> {
     let listed = facts.trunks.get(subject);
     let pops = facts.pops.iter().filter(|site| {
-        let mut trunks = site.facts.iter().flat_map(|told| told.trunks.keys());
+        let mut trunks = site.facts.iter().flat_map(|report| report.trunks.keys());
         site.name == subject
             || listed.is_some_and(|pops| pops.contains(&site.name))
             || trunks.any(|trunk| facts.call.is_some() || trunk == subject)

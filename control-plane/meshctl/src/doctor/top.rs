@@ -9,10 +9,10 @@ use clap::Args;
 use mesh_host::diagnosis::facts::{RATED, RATED_BAD, TrunkFacts};
 use serde_json::json;
 
-use super::gather::{Facts, Site, ask_nodes};
+use super::gather::{Facts, PopStatus, ask_nodes};
 use super::health::section;
 use super::{name_missing, rules, seconds};
-use crate::connect::{Mesh, Unreached};
+use crate::connect::{Mesh, Unreachable};
 use crate::table::Printer;
 
 /// Counts and shares are those of the last minute.
@@ -31,22 +31,22 @@ pub(crate) struct Top {
     rows: usize,
 }
 
-pub(crate) async fn run(wanted: Top, mesh: &Mesh, printer: &Printer) -> Result<()> {
+pub(crate) async fn run(args: Top, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let usual = if std::io::stdout().is_terminal() { u64::MAX } else { 1 };
-    for turn in 0..wanted.count.unwrap_or(usual) {
+    for turn in 0..args.count.unwrap_or(usual) {
         if turn > 0 {
-            tokio::time::sleep(Duration::from_secs(wanted.every.into())).await;
+            tokio::time::sleep(Duration::from_secs(args.every.into())).await;
         }
         let facts = match ask_nodes(mesh, SECONDS, None).await {
             Ok((facts, _)) => facts,
-            // Whoever watches an outage wants to see its end.
-            Err(why) if turn > 0 && why.is::<Unreached>() => {
+            // Keep running through an outage, so that its end is visible.
+            Err(why) if turn > 0 && why.is::<Unreachable>() => {
                 Facts { missing: [("all".to_owned(), why.to_string())].into(), ..Facts::default() }
             }
             Err(why) => return Err(why),
         };
         let document = json!({ "pops": facts.pops, "missing": facts.missing });
-        if !printer.screen(&document, &screen(&facts, wanted.rows))? {
+        if !printer.screen(&document, &screen(&facts, args.rows))? {
             break;
         }
     }
@@ -54,16 +54,16 @@ pub(crate) async fn run(wanted: Top, mesh: &Mesh, printer: &Printer) -> Result<(
 }
 
 fn screen(facts: &Facts, rows: usize) -> String {
-    let mut pops: Vec<&Site> = facts.pops.iter().collect();
+    let mut pops: Vec<&PopStatus> = facts.pops.iter().collect();
     pops.sort_by_key(|site| Reverse(site.calls));
     let head = ["POP", "STATE", "CALLS", "PORTS", "MEDIA BUSY", "BAD AUDIO", "UNGUARDED"];
     let mut text = section(&head, pops.into_iter().map(pop).collect(), rows);
     let mut trunks = Vec::new();
     for site in &facts.pops {
-        let all = site.facts.iter().flat_map(|told| &told.trunks);
-        trunks.extend(
-            all.map(|(id, told)| (Reverse((told.calls, told.attempts)), trunk(id, site, told))),
-        );
+        let all = site.facts.iter().flat_map(|report| &report.trunks);
+        trunks.extend(all.map(|(id, report)| {
+            (Reverse((report.calls, report.attempts)), trunk(id, site, report))
+        }));
     }
     trunks.sort();
     let head = ["TRUNK", "POP", "CALLS", "ATTEMPTS/MIN", "ANSWERED", "FAILED OUT", "SLOW OUT"];
@@ -84,16 +84,17 @@ fn share(part: u64, all: u64) -> String {
     part.saturating_mul(100).checked_div(all).map_or_else(|| "-".to_owned(), |n| format!("{n} %"))
 }
 
-fn pop(site: &Site) -> Vec<String> {
+fn pop(site: &PopStatus) -> Vec<String> {
     let mut row = vec![site.name.clone(), site.state()];
     match &site.facts {
-        Some(told) => row.extend([
-            format!("{}/{}", told.calls, told.calls_limit),
-            told.ports_limit
-                .map_or_else(|| "shared".to_owned(), |all| format!("{}/{all}", told.ports_used)),
-            format!("{} %", told.busy_percent),
-            share(told.count(RATED_BAD).count, told.count(RATED).count),
-            told.unguarded.to_string(),
+        Some(report) => row.extend([
+            format!("{}/{}", report.calls, report.calls_limit),
+            report
+                .ports_limit
+                .map_or_else(|| "shared".to_owned(), |all| format!("{}/{all}", report.ports_used)),
+            format!("{} %", report.busy_percent),
+            share(report.count(RATED_BAD).count, report.count(RATED).count),
+            report.unguarded.to_string(),
         ]),
         None if site.is_lost => {}
         None => row.push(site.calls.to_string()),
@@ -101,18 +102,18 @@ fn pop(site: &Site) -> Vec<String> {
     row
 }
 
-fn trunk(id: &str, site: &Site, told: &TrunkFacts) -> Vec<String> {
+fn trunk(id: &str, site: &PopStatus, report: &TrunkFacts) -> Vec<String> {
     vec![
         id.to_owned(),
         site.name.clone(),
-        if told.limit == 0 {
-            told.calls.to_string()
+        if report.limit == 0 {
+            report.calls.to_string()
         } else {
-            format!("{}/{}", told.calls, told.limit)
+            format!("{}/{}", report.calls, report.limit)
         },
-        told.attempts.to_string(),
-        share(told.answered, told.attempts),
-        share(told.failed, told.sent),
-        share(told.slow, told.sent),
+        report.attempts.to_string(),
+        share(report.answered, report.attempts),
+        share(report.failed, report.sent),
+        share(report.slow, report.sent),
     ]
 }

@@ -1,4 +1,4 @@
-//! The hosts of a new mesh: from flags, or by asking.
+//! The hosts of a new mesh, from flags or prompts.
 
 use std::io::{self, Write as _};
 use std::net::IpAddr;
@@ -53,7 +53,7 @@ pub(super) fn label(text: &str) -> Result<String> {
     PopId::new(text).map(|_| text.to_owned()).map_err(|error| anyhow!("\"{text}\" {error}"))
 }
 
-/// Refuses hosts that make no mesh together.
+/// Rejects a list of hosts that cannot form a mesh.
 pub(super) fn check(hosts: &[Host]) -> Result<()> {
     for (index, host) in hosts.iter().enumerate() {
         check_new(host, hosts.split_at(index).0)?;

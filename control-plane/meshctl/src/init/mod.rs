@@ -24,7 +24,7 @@ use crate::connect::default_config;
 use crate::setup::{HostFile, Node};
 use crate::table::Printer;
 
-/// Hosts whose signer gets the authority's key: with two, renewals go on when one is lost.
+/// How many hosts get the CA key. With two, renewals continue when one is lost.
 const ISSUERS: usize = 2;
 
 #[derive(Args)]

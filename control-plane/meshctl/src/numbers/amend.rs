@@ -11,7 +11,7 @@ use serde_json::json;
 use tonic::Code;
 
 use super::args::{Importing, Move};
-use super::batches::{self, Known};
+use super::batches::{self, ExistingRange};
 use super::entries::{Entry, Place, value};
 use super::typed::{self, Reading};
 use super::{To, client};
@@ -28,14 +28,15 @@ pub(super) async fn undo(
     (mesh, printer): To<'_>,
 ) -> Result<()> {
     let (_, known) = batches::compare(entries, mesh).await?;
-    let (ours, others): (Vec<Known>, Vec<Known>) = known.into_iter().partition(|known| {
-        known.standing == Standing::Alike && known.imported_ms >= how.since.unwrap_or_default()
-    });
+    let (ours, others): (Vec<ExistingRange>, Vec<ExistingRange>) =
+        known.into_iter().partition(|known| {
+            known.standing == Standing::Alike && known.imported_ms >= how.since.unwrap_or_default()
+        });
     if how.since.is_none() {
         refuse_several_imports(&ours)?;
     }
     let mut faults = Faults::default();
-    for Known { entry, .. } in ours.iter().filter(|known| known.touched) {
+    for ExistingRange { entry, .. } in ours.iter().filter(|known| known.touched) {
         faults.add(entry.line, format_args!("{}: is or was in use", entry.numbers()));
     }
     let fix =
@@ -56,8 +57,8 @@ pub(super) async fn undo(
     printer.done(&json!({ "removed": removed, "kept": kept }), &sentence)
 }
 
-/// A list may name numbers that were there before it, and those must not go unasked.
-fn refuse_several_imports(known: &[Known]) -> Result<()> {
+/// A list may include numbers from earlier imports, which must not be removed unless requested.
+fn refuse_several_imports(known: &[ExistingRange]) -> Result<()> {
     let mut imports = BTreeMap::<u64, u64>::new();
     for known in known {
         *imports.entry(known.imported_ms).or_default() += known.entry.count;
@@ -75,15 +76,15 @@ fn refuse_several_imports(known: &[Known]) -> Result<()> {
 }
 
 /// Moves a range, or all of a pool, to another pool.
-pub(super) async fn change_pool(asked: Move, (mesh, printer): To<'_>) -> Result<()> {
-    let how = Write { request_id: None, dry_run: asked.dry_run };
+pub(super) async fn change_pool(args: Move, (mesh, printer): To<'_>) -> Result<()> {
+    let how = Write { request_id: None, dry_run: args.dry_run };
     announce(&how);
-    ensure!(asked.from != asked.to, "--from and --to name the same pool");
-    let shelf = Shelf { pool: asked.from.clone(), ..Shelf::default() };
-    let ranges = match &asked.first {
+    ensure!(args.from != args.to, "--from and --to name the same pool");
+    let shelf = Shelf { pool: args.from.clone(), ..Shelf::default() };
+    let ranges = match &args.first {
         Some(first) => {
             let first = typed::number(first, Reading::default()).map_err(|what| anyhow!(what))?;
-            vec![(value(first.as_str()), asked.count)]
+            vec![(value(first.as_str()), args.count)]
         }
         None => ranges_on(&shelf, mesh).await?,
     };
@@ -93,17 +94,17 @@ pub(super) async fn change_pool(asked: Move, (mesh, printer): To<'_>) -> Result<
     let (_, known) = batches::compare(&entries, mesh).await?;
     let ours = known.into_iter().filter(|known| known.standing == Standing::Alike);
     let ours: Vec<Entry> = ours.map(|known| known.entry).collect();
-    ensure!(!ours.is_empty(), "pool {} has no such numbers: see `numbers blocks`", asked.from);
+    ensure!(!ours.is_empty(), "pool {} has no such numbers: see `numbers blocks`", args.from);
     let write = async |blocks: Vec<Block>| -> Result<u32> {
         let options = Some(options_of(&how, new_request_id()));
-        let pool = asked.to.clone();
+        let pool = args.to.clone();
         let ask = async |channel, request| client(channel).move_blocks(request).await;
         Ok(mesh.call(MoveBlocksRequest { options, blocks, pool }, ask).await?.changed)
     };
-    // Each touched number is an entry of its own, so no batch has more of them than a node takes.
+    // Each modified number is a separate entry, so batches stay within a node's limit.
     let moved = batches::send(batches::cut(&ours, PICK_MAX), "moved", write).await?;
     let named: u64 = entries.iter().map(|entry| entry.count).sum();
-    let sentence = format!("{moved} of {named} numbers moved to pool {}", asked.to);
+    let sentence = format!("{moved} of {named} numbers moved to pool {}", args.to);
     printer.done(&json!({ "moved": moved, "named": named }), &sentence)
 }
 

@@ -10,7 +10,7 @@ use super::typed;
 use crate::cli::Write;
 use crate::text;
 use crate::values::{
-    Expected, Filter, Pages, Read, Shown, State, Type, duration_ms, moment_ms, tag,
+    ComplianceRefs, Expected, Filter, Pages, Read, State, Type, duration_ms, moment_ms, tag,
 };
 
 /// Two of these are never used at once, so their size does not matter.
@@ -63,14 +63,14 @@ pub(crate) enum Numbers {
         #[arg(long)]
         tenant: String,
         #[command(flatten)]
-        shown: Shown,
+        shown: ComplianceRefs,
         #[command(flatten)]
         expected: Expected,
         #[command(flatten)]
         write: Write,
     },
     /// Reject a pending number and take it back
-    Reject(One),
+    Reject(NumberArgs),
     /// Release a number into quarantine
     Release {
         /// Number, such as +4930123456
@@ -96,7 +96,7 @@ pub(crate) enum Numbers {
         #[arg(long, value_name = "TENANT")]
         to: String,
         #[command(flatten)]
-        shown: Shown,
+        shown: ComplianceRefs,
         #[command(flatten)]
         expected: Expected,
         #[command(flatten)]
@@ -108,10 +108,10 @@ pub(crate) enum Numbers {
         #[arg(long)]
         reason: String,
         #[command(flatten)]
-        one: One,
+        one: NumberArgs,
     },
     /// Resume a suspended number
-    Resume(One),
+    Resume(NumberArgs),
     /// Change a number's trunks or tags
     #[command(alias = "update")]
     Set {
@@ -327,7 +327,7 @@ pub(crate) struct Allocate {
     #[arg(long, value_delimiter = ',', value_name = "KEY=VALUE,…", value_parser = tag)]
     pub(crate) tag: Vec<Tag>,
     #[command(flatten)]
-    pub(crate) shown: Shown,
+    pub(crate) shown: ComplianceRefs,
     #[command(flatten)]
     pub(crate) expected: Expected,
     #[command(flatten)]
@@ -406,7 +406,7 @@ pub(crate) enum Reservations {
 }
 
 #[derive(Args)]
-pub(crate) struct One {
+pub(crate) struct NumberArgs {
     /// Number, such as +4930123456
     #[arg(value_parser = typed::argument)]
     pub(crate) number: String,

@@ -15,7 +15,7 @@ use crate::connect::Mesh;
 /// A request stays far below what a control node takes.
 const BATCH_BYTES_MAX: usize = 512 * 1024;
 
-/// Entries that go on where the one before ended become one.
+/// Merges adjacent entries.
 pub(super) fn joined(mut entries: Vec<Entry>) -> Vec<Entry> {
     entries.dedup_by(|entry, before| {
         let joins = before.end() == entry.first && before.place == entry.place;
@@ -45,8 +45,8 @@ pub(super) fn cut(entries: &[Entry], most: usize) -> Vec<Vec<Block>> {
     batches
 }
 
-/// Numbers of one line that are in one block of the inventory; a touched one stands alone.
-pub(super) struct Known {
+/// The numbers of one input line that are in one inventory block; a modified number stands alone.
+pub(super) struct ExistingRange {
     pub(super) entry: Entry,
     pub(super) standing: Standing,
     pub(super) touched: bool,
@@ -54,7 +54,10 @@ pub(super) struct Known {
 }
 
 /// Splits entries, which are in order, into the numbers that are new and those that are not.
-pub(super) async fn compare(entries: &[Entry], mesh: &Mesh) -> Result<(Vec<Entry>, Vec<Known>)> {
+pub(super) async fn compare(
+    entries: &[Entry],
+    mesh: &Mesh,
+) -> Result<(Vec<Entry>, Vec<ExistingRange>)> {
     let mut runs = Vec::<KnownNumbers>::new();
     for blocks in cut(&joined(entries.to_vec()), IMPORT_MAX) {
         let mut request = CheckImportRequest { blocks, page_token: String::new() };
@@ -68,7 +71,8 @@ pub(super) async fn compare(entries: &[Entry], mesh: &Mesh) -> Result<(Vec<Entry
             }
         }
     }
-    let (mut new, mut known) = (Vec::new(), Vec::new());
+    let mut new = Vec::new();
+    let mut known = Vec::new();
     for entry in entries {
         let before = runs.partition_point(|run| value(&run.first) + run.count <= entry.first);
         let mut next = entry.first;
@@ -79,14 +83,20 @@ pub(super) async fn compare(entries: &[Entry], mesh: &Mesh) -> Result<(Vec<Entry
             let standing = run.standing();
             let touched = run.touched;
             let imported_ms = run.imported_ms;
-            known.push(Known { entry: entry.part(first, next), standing, touched, imported_ms });
+            known.push(ExistingRange {
+                entry: entry.part(first, next),
+                standing,
+                touched,
+                imported_ms,
+            });
         }
         new.extend((next < entry.end()).then(|| entry.part(next, entry.end())));
     }
     Ok((new, known))
 }
 
-/// Sends each batch by `write`, and adds up the numbers that were `done`: "imported", "moved".
+/// Sends each batch with `write` and totals the numbers. `done` is the verb for progress lines, such as
+/// "imported".
 pub(super) async fn send(
     batches: Vec<Vec<Block>>,
     done: &str,
@@ -107,7 +117,7 @@ pub(super) async fn send(
         numbers += u64::from(changed);
         if all > 1 && std::io::stderr().is_terminal() {
             let end = if at == all { "\n" } else { "" };
-            // Nobody misses a line of progress that could not be written.
+            // A failed write to standard error does not affect the outcome.
             let _ = write!(std::io::stderr(), "\r{numbers} numbers, batch {at} of {all}{end}");
         }
     }

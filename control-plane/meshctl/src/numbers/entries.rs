@@ -68,7 +68,7 @@ pub(super) struct Entries {
 }
 
 impl Entries {
-    /// Takes what a line came to.
+    /// Adds the result of parsing a line.
     pub(super) fn add(&mut self, line: Option<u64>, block: Result<Block, String>) {
         match block.and_then(|block| self.entry(line, block)) {
             Ok(entry) => self.entries.push(entry),

@@ -14,7 +14,7 @@ use sha2::{Digest, Sha256};
 use tonic::Code;
 
 use super::args::{Import, ImportBlock, Importing};
-use super::batches::{self, Known};
+use super::batches::{self, ExistingRange};
 use super::entries::{Entries, Entry};
 use super::sheet::{self, Defaults};
 use super::typed::{self, Reading};
@@ -100,7 +100,7 @@ async fn carry_out(
     }
     let given_id = how.write.request_id.as_ref();
     let (new, known, run) = if given_id.is_some() {
-        // To be answered as it was the first time, the request must be the same.
+        // A retry gets the original answer only if the request is identical.
         (entries, Vec::new(), run.to_owned())
     } else {
         match batches::compare(&entries, mesh).await {
@@ -143,10 +143,10 @@ fn is_too_old(error: &anyhow::Error) -> bool {
     error.downcast_ref::<Refusal>().is_some_and(|refusal| refusal.has_reason("UNKNOWN_METHOD"))
 }
 
-/// Numbers of which the inventory says something else than the import.
-fn refuse_conflicts(known: &[Known]) -> Result<()> {
+/// Rejects numbers whose details in the inventory differ from the import.
+fn refuse_conflicts(known: &[ExistingRange]) -> Result<()> {
     let mut faults = Faults::default();
-    for Known { entry, standing, .. } in known {
+    for ExistingRange { entry, standing, .. } in known {
         let what = match standing {
             Standing::Alike => continue,
             Standing::OtherPool => "in the inventory already, in another pool",

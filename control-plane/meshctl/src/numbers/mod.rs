@@ -11,7 +11,7 @@ pub(crate) mod typed;
 
 use anyhow::{Result, bail};
 pub(crate) use args::Numbers;
-use args::{Allocate, List, One, Range, Reservations, Reserve};
+use args::{Allocate, List, NumberArgs, Range, Reservations, Reserve};
 use proto::control::allocate_number_request::Which;
 use proto::control::numbers_client::NumbersClient;
 use proto::control::{
@@ -36,7 +36,7 @@ const PAGE: u32 = 1_000;
 /// Reservations of one page.
 const PAGE_SMALL: u32 = 100;
 
-/// Where to ask, and where to print.
+/// The connection and the output.
 type To<'a> = (&'a Mesh, &'a Printer);
 
 fn client(channel: Channel) -> NumbersClient<Channel> {
@@ -48,10 +48,10 @@ pub(crate) async fn run(command: Numbers, mesh: &Mesh, printer: &Printer) -> Res
     match command {
         Numbers::Import(import) => import::run(import, to).await,
         Numbers::ImportBlock(import) => import::run_block(import, to).await,
-        Numbers::Move(asked) => amend::change_pool(asked, to).await,
+        Numbers::Move(args) => amend::change_pool(args, to).await,
         Numbers::Blocks { filter, pages, read } => blocks(&filter, pages, read, to).await,
         Numbers::Pools(read) => pools(read, to).await,
-        Numbers::Allocate(allocate) => give(*allocate, to).await,
+        Numbers::Allocate(args) => allocate(*args, to).await,
         Numbers::Reclaim { number, tenant, to: trunks, write } => {
             let candidates = docs::candidates(&trunks)?;
             let options = options(&write);
@@ -60,14 +60,14 @@ pub(crate) async fn run(command: Numbers, mesh: &Mesh, printer: &Printer) -> Res
                 AllocateNumberRequest { options, tenant, which, candidates, ..<_>::default() };
             allocate_one(request, to).await
         }
-        Numbers::Reserve(reserve) => hold(reserve, to).await,
+        Numbers::Reserve(args) => reserve(args, to).await,
         Numbers::Reservations(command) => reservations(command, to).await,
         Numbers::Get { number, read } => {
             let request = GetNumberRequest { read: read.options(), e164: number, consistency: 0 };
             let ask = async |channel, request| client(channel).get(request).await;
             show::one(mesh.call(request, ask).await?.number, printer)
         }
-        Numbers::List(asked) => list(*asked, to).await,
+        Numbers::List(args) => list(*args, to).await,
         Numbers::Available { filter, prefix, count, read } => {
             let shelf = Some(filter.shelf());
             let pick = Some(NumberPick { shelf, prefix, count, ..<_>::default() });
@@ -91,7 +91,7 @@ pub(crate) async fn run(command: Numbers, mesh: &Mesh, printer: &Printer) -> Res
     }
 }
 
-/// What changes the state of a number that is there.
+/// Runs the subcommands that change an existing number's state.
 async fn change(command: Numbers, to: To<'_>) -> Result<()> {
     let (mesh, printer) = to;
     let number = match command {
@@ -102,7 +102,7 @@ async fn change(command: Numbers, to: To<'_>) -> Result<()> {
             let request = ActivateNumberRequest { options, e164, tenant, compliance, expect };
             mesh.call(request, async |channel, r| client(channel).activate(r).await).await?.number
         }
-        Numbers::Reject(One { number: e164, expected, write }) => {
+        Numbers::Reject(NumberArgs { number: e164, expected, write }) => {
             let options = options(&write);
             let expect = expected.expect();
             let request = RejectNumberRequest { options, e164, expect };
@@ -125,13 +125,13 @@ async fn change(command: Numbers, to: To<'_>) -> Result<()> {
             };
             mesh.call(request, async |channel, r| client(channel).transfer(r).await).await?.number
         }
-        Numbers::Suspend { reason, one: One { number: e164, expected, write } } => {
+        Numbers::Suspend { reason, one: NumberArgs { number: e164, expected, write } } => {
             let options = options(&write);
             let expect = expected.expect();
             let request = SuspendNumberRequest { options, e164, reason, expect };
             mesh.call(request, async |channel, r| client(channel).suspend(r).await).await?.number
         }
-        Numbers::Resume(One { number: e164, expected, write }) => {
+        Numbers::Resume(NumberArgs { number: e164, expected, write }) => {
             let options = options(&write);
             let expect = expected.expect();
             let request = ResumeNumberRequest { options, e164, expect };
@@ -192,17 +192,17 @@ async fn allocate_one(request: AllocateNumberRequest, (mesh, printer): To<'_>) -
 }
 
 /// Allocates: a single one with the plain request, several with the batch.
-async fn give(asked: Allocate, to: To<'_>) -> Result<()> {
-    let candidates = docs::candidates(&asked.to)?;
-    let mut filter = asked.filter.clone();
-    filter.pool = asked.any.clone().or(filter.pool);
-    let pick = pick(asked.numbers, &filter, asked.prefix, asked.count)?;
-    let options = options(&asked.write);
-    let tenant = asked.tenant;
-    let tags = asked.tag;
-    let compliance = asked.shown.compliance();
-    let expect = asked.expected.expect();
-    if asked.reservation.is_none() && pick.e164.len() <= 1 && pick.count <= 1 {
+async fn allocate(args: Allocate, to: To<'_>) -> Result<()> {
+    let candidates = docs::candidates(&args.to)?;
+    let mut filter = args.filter.clone();
+    filter.pool = args.any.clone().or(filter.pool);
+    let pick = pick(args.numbers, &filter, args.prefix, args.count)?;
+    let options = options(&args.write);
+    let tenant = args.tenant;
+    let tags = args.tag;
+    let compliance = args.shown.compliance();
+    let expect = args.expected.expect();
+    if args.reservation.is_none() && pick.e164.len() <= 1 && pick.count <= 1 {
         let which = Some(match pick.e164.first() {
             Some(e164) => Which::E164(e164.clone()),
             None => Which::Any(pick),
@@ -214,7 +214,7 @@ async fn give(asked: Allocate, to: To<'_>) -> Result<()> {
     if expect.is_some() {
         bail!("--if-generation and --if-etag are about one number: allocate one");
     }
-    let reservation_id = asked.reservation.unwrap_or_default();
+    let reservation_id = args.reservation.unwrap_or_default();
     let named = !reservation_id.is_empty() && pick.e164.is_empty();
     let pick = (!named).then_some(pick);
     let request = BatchAllocateRequest {
@@ -240,11 +240,11 @@ fn pick(e164: Vec<String>, filter: &Filter, prefix: String, count: u32) -> Resul
     Ok(NumberPick { e164, shelf, prefix, count })
 }
 
-async fn hold(asked: Reserve, (mesh, printer): To<'_>) -> Result<()> {
-    let pick = Some(pick(asked.numbers, &asked.filter, asked.prefix, asked.count)?);
-    let options = options(&asked.write);
-    let tenant = asked.tenant;
-    let duration_ms = asked.duration.unwrap_or_default();
+async fn reserve(args: Reserve, (mesh, printer): To<'_>) -> Result<()> {
+    let pick = Some(pick(args.numbers, &args.filter, args.prefix, args.count)?);
+    let options = options(&args.write);
+    let tenant = args.tenant;
+    let duration_ms = args.duration.unwrap_or_default();
     let request = ReserveNumbersRequest { options, tenant, pick, duration_ms };
     let ask = async |channel, request| client(channel).reserve(request).await;
     show::reservation(mesh.call(request, ask).await?.reservation, printer)
@@ -299,23 +299,23 @@ async fn list_reservations(
     printer.paged(pages, PAGE_SMALL, show::RESERVATIONS, fetch).await
 }
 
-async fn list(asked: List, (mesh, printer): To<'_>) -> Result<()> {
-    let shelf = asked.filter.shelf();
-    let pages = asked.pages;
+async fn list(args: List, (mesh, printer): To<'_>) -> Result<()> {
+    let shelf = args.filter.shelf();
+    let pages = args.pages;
     let fetch = async |page_size: u32, page_token: String| {
         let request = ListNumbersRequest {
-            read: asked.read.options(),
+            read: args.read.options(),
             pool: shelf.pool.clone(),
-            state: State::of(asked.state),
+            state: State::of(args.state),
             page_size,
             page_token,
             country: shelf.country.clone(),
             area: shelf.area.clone(),
             r#type: shelf.r#type,
             carrier: shelf.carrier.clone(),
-            prefix: asked.prefix.clone(),
-            tenant: asked.tenant.clone(),
-            tag: asked.tag.clone(),
+            prefix: args.prefix.clone(),
+            tenant: args.tenant.clone(),
+            tag: args.tag.clone(),
             consistency: 0,
         };
         let ask = async |channel, request| client(channel).list(request).await;

@@ -1,7 +1,7 @@
-//! Tables of numbers as spreadsheets save them.
+//! Number lists in CSV, as spreadsheets save them.
 //!
-//! The head tells the separator. Whatever is left out is said, and a row whose cells may have
-//! slipped into other columns is refused.
+//! The header row determines the separator. Anything skipped is reported, and a row whose cells may have
+//! shifted into other columns is rejected.
 
 use anyhow::{Result, bail};
 use csv::StringRecord;
@@ -14,7 +14,7 @@ use crate::rows::{self, SEPARATORS, cells, word};
 use crate::table::note;
 use crate::values::{Type, tag};
 
-/// Lines among which the head is looked for.
+/// How many lines are searched for the header row.
 const HEAD_WITHIN: usize = 20;
 const COLUMNS: &str = "number, count, last, pool, country, area, type, carrier, tags";
 
@@ -79,7 +79,7 @@ pub(super) fn read(text: &str, defaults: &Defaults, entries: &mut Entries) -> Re
         }
         entries.add(Some(line), block);
     })?;
-    // A separator at the end of every row is a habit; in some rows only, an empty cell was pushed out.
+    // A trailing separator on every row is harmless; on only some rows, it means that cells have shifted.
     if let Some((line, what)) = first_wide.filter(|_| !all_wide) {
         entries.add(Some(line), Err(what));
     }
@@ -98,7 +98,7 @@ struct Head {
 impl Head {
     fn find(text: &str, defaults: &Defaults) -> Result<Self> {
         let found = text.lines().zip(1..=HEAD_WITHIN).find_map(|(text, line)| {
-            // Of equals the last one wins, so a single column is read with commas.
+            // The last candidate wins a tie, so a single column is read with commas.
             let heads = SEPARATORS.iter().map(|by| Self::of(text, line, *by, &defaults.ignored));
             heads.filter(|head| head.has(Column::Number)).max_by_key(|head| head.columns.len())
         });
@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn what_is_wrong_names_line_and_cause() {
-        for (text, said) in [
+        for (text, message) in [
             ("number,count\n@0,2,500\n", "line 2: 3 cells"),
             ("number,count,\n@0,2,500\n", "line 2: 3 cells"),
             ("number,count,tags\n@0,2,500,\n", "line 2: 4 cells"),
@@ -307,9 +307,9 @@ mod tests {
             ("@0\n", "line 1: there is no head"),
             ("number,first\n", "twice"),
         ] {
-            let [text, said] = [text, said].map(|text| text.replace('@', "+49699000900"));
+            let [text, message] = [text, message].map(|text| text.replace('@', "+49699000900"));
             let found = parse(&text).unwrap_err().to_string();
-            assert!(found.contains(&said), "{text}: {found}");
+            assert!(found.contains(&message), "{text}: {found}");
         }
     }
 }

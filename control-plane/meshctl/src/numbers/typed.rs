@@ -49,7 +49,7 @@ pub(super) fn number(text: &str, reading: Reading<'_>) -> Result<E164, String> {
 
 fn read(text: &str, reading: Reading<'_>) -> Result<E164, String> {
     let text = ascii(text).to_ascii_lowercase();
-    // Spreadsheets are told by '+49… or ="+49…" that a cell is text.
+    // Spreadsheets mark a cell as text with '+49… or ="+49…".
     let text = text.trim_matches(['\'', '"', '=', '<', '>']);
     let text = text.strip_prefix("tel:").unwrap_or(text).trim_start_matches([' ', '(']);
     if text.contains("e+") {
@@ -212,8 +212,8 @@ mod tests {
             ("+49 69 90009123²", "", "no telephone number"),
             ("+1 202 555", "", "length"),
         ] {
-            let said = of(text, country);
-            assert!(said.contains(cause) && said.contains(text), "{text}: {said}");
+            let message = of(text, country);
+            assert!(message.contains(cause) && message.contains(text), "{text}: {message}");
         }
     }
 

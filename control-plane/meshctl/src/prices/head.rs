@@ -1,4 +1,4 @@
-//! The head of a price list: which column is which, and what the lines above it say.
+//! The header of a rate deck: the meaning of its columns, and the settings in the lines above it.
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
@@ -9,7 +9,7 @@ use crate::numbers::typed::{ascii, is_digits};
 use crate::rows::{SEPARATORS, cells, word};
 use crate::table::note;
 
-/// Lines among which the head is looked for.
+/// How many lines are searched for the header row.
 const HEAD_WITHIN: usize = 100;
 
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq)]
@@ -84,12 +84,12 @@ impl Column {
 
 /// The value of `--column`.
 #[derive(Clone)]
-pub(super) struct Named {
+pub(super) struct ColumnMapping {
     column: Column,
     name: String,
 }
 
-impl Named {
+impl ColumnMapping {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let (kind, name) = text.split_once('=').ok_or("write it like price='Peak rate'")?;
         Ok(Self { column: Column::from_str(kind, true)?, name: word(name) })
@@ -106,7 +106,7 @@ pub(super) struct Head {
 }
 
 impl Head {
-    pub(super) fn find(text: &str, named: &[Named]) -> Result<Self> {
+    pub(super) fn find(text: &str, named: &[ColumnMapping]) -> Result<Self> {
         let found = text.lines().zip(1..=HEAD_WITHIN).find_map(|(text, line)| {
             let heads = SEPARATORS.iter().map(|by| Self::of(text, line, *by, named));
             heads.filter(Self::suffices).max_by_key(|head| head.columns.len())
@@ -120,7 +120,7 @@ impl Head {
         if let Some(at) = head.preamble.iter().position(|row| head.has_rate(row)) {
             bail!("line {}: a rate stands above the head: move line {} up", at + 1, head.line);
         }
-        for Named { name, .. } in named {
+        for ColumnMapping { name, .. } in named {
             let is_there = head.names.iter().any(|known| word(known) == *name);
             ensure!(is_there, "line {}: no column is {name:?}: correct --column", head.line);
         }
@@ -140,7 +140,7 @@ impl Head {
         Ok(head)
     }
 
-    fn of(text: &str, line: usize, separator: u8, named: &[Named]) -> Self {
+    fn of(text: &str, line: usize, separator: u8, named: &[ColumnMapping]) -> Self {
         let names = cells(text, separator);
         let column = |name: &str| {
             let given = named.iter().find(|named| named.name == word(name));

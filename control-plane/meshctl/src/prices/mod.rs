@@ -122,7 +122,7 @@ pub(crate) fn check(file: &File, printer: &Printer) -> Result<()> {
 }
 
 async fn import(list: PriceList, write: &Write, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    // A node would turn a very large one down without saying what to do.
+    // A node would reject a very large deck without a useful message.
     list.check().map_err(Error::msg)?;
     let summary = list.summarize();
     let request = PutPricesRequest { options: options(write), list: Some(list) };

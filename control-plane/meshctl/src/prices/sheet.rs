@@ -1,4 +1,4 @@
-//! From a carrier's table to a price list: all of it, or all that is wrong with it.
+//! Parses a carrier's CSV into a rate deck, or reports all of its errors.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use tonic::Code;
 
 use super::cells::{self, Increment};
 use super::dates::{Calendar, DateOrder, Period};
-use super::head::{Column, Head, Named, names_cents};
+use super::head::{Column, ColumnMapping, Head, names_cents};
 use crate::numbers::typed::is_digits;
 use crate::rows::{self, Faults, word};
 use crate::table::note;
@@ -22,7 +22,7 @@ const RATES_MAX: usize = LIST_BYTES_MAX / 2;
 const BLOCKED: [&str; 4] = ["blocked", "block", "barred", "gesperrt"];
 const REMOVED: [&str; 6] = ["removed", "remove", "deleted", "delete", "closed", "terminated"];
 
-/// What a file may leave open.
+/// Settings that a file may omit.
 #[derive(Args)]
 pub(super) struct Reading {
     /// Currency, such as EUR [default: from the file]
@@ -45,8 +45,8 @@ pub(super) struct Reading {
     decimal_mark: Option<String>,
     /// Meaning of a column: prefix, country, area, price, fee, currency, first, increment, from, until,
     /// status or ignore
-    #[arg(long, value_name = "KIND=NAME", value_parser = Named::parse)]
-    column: Vec<Named>,
+    #[arg(long, value_name = "KIND=NAME", value_parser = ColumnMapping::parse)]
+    column: Vec<ColumnMapping>,
     /// Use the highest price if a prefix and date have several, as with origin-based rates
     #[arg(long)]
     highest: bool,
@@ -198,9 +198,10 @@ impl<'a> Sheet<'a> {
 
     fn rates(&self, row: &StringRecord) -> Result<Vec<Rate>, String> {
         let cell = |column| self.head.cell(row, column);
-        let said = [Column::Status, Column::Price].map(|column| cell(column).to_lowercase());
-        let says = |words: &[&str]| said.iter().any(|said| words.contains(&said.as_str()));
-        let (blocked, removed) = (says(&BLOCKED), says(&REMOVED));
+        let labels = [Column::Status, Column::Price].map(|column| cell(column).to_lowercase());
+        let says = |words: &[&str]| labels.iter().any(|labels| words.contains(&labels.as_str()));
+        let blocked = says(&BLOCKED);
+        let removed = says(&REMOVED);
         let amount = |column| match cell(column).as_str() {
             "" | "-" if column == Column::Fee => Ok(Amount(0)),
             text => cells::amount(text, self.mark).map(|Amount(amount)| {
@@ -231,7 +232,7 @@ impl<'a> Sheet<'a> {
             price => price?,
         };
         if removed && terms.valid_until_ms == 0 {
-            // It ends as it begins: until then the list before counts, from then on no rate does.
+            // The rate ends when it starts: the previous deck applies until then, and no rate afterwards.
             terms.valid_until_ms = terms.valid_from_ms + 1;
         }
         let prefixes = self.prefixes(row)?.into_iter();

@@ -70,7 +70,7 @@ fn every_way_to_write_a_list_gives_the_same_rates() {
 
 #[test]
 fn terms_are_read_and_doubts_are_settled_by_other_rows_or_flags() {
-    for (text, flags, said) in [
+    for (text, flags, message) in [
         ("NPANXX,Rate,Setup fee\n201-555,$0.004,0.01\n", "", "1201555 0.004+0.01 USD 60/60"),
         ("code,rate,valid to\n49,1,2027-01-31\n", "", "- 2027-02-01T00:00:00Z"),
         ("code,rate,valid to\n49,1,9999-12-31\n", "", "- 9999-"),
@@ -90,13 +90,13 @@ fn terms_are_read_and_doubts_are_settled_by_other_rows_or_flags() {
         ("code,rate\n49,1\n49,3\n49,2\n", "--highest", "49 3.00+"),
     ] {
         let found = rates(text, &format!("--currency USD {flags}"));
-        assert!(found.contains(said), "{text}: {found}");
+        assert!(found.contains(message), "{text}: {found}");
     }
 }
 
 #[test]
 fn what_is_wrong_or_ambiguous_names_line_and_fix() {
-    for (text, said) in [
+    for (text, message) in [
         ("49,0.01\n", "--column prefix"),
         ("code,rate/sec\n49,0.01\n", "--column price"),
         ("code,rate,price\n49,1,2\n", "mean the same"),
@@ -123,6 +123,6 @@ fn what_is_wrong_or_ambiguous_names_line_and_fix() {
         ("code,rate\n49,1\n49,2\n", "line 3: +49 has another rate in line 2"),
     ] {
         let found = rates(text, "");
-        assert!(found.contains(said), "{text}: {found}");
+        assert!(found.contains(message), "{text}: {found}");
     }
 }

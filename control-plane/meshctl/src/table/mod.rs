@@ -5,10 +5,10 @@ mod paged;
 use std::io::{self, Write};
 
 use anyhow::Result;
+pub(crate) use paged::Layout;
 use serde::Serialize;
 
 use crate::cli::Output;
-pub(crate) use paged::Layout;
 
 /// Prints in the chosen form.
 pub(crate) struct Printer(Output);
@@ -18,12 +18,13 @@ impl Printer {
         Self(output)
     }
 
-    /// One of many screens, or `document` as one line of JSON. Tells whether somebody still reads.
+    /// Redraws the screen, or prints `document` as one line of JSON. Returns whether the output is still
+    /// open.
     pub(crate) fn screen(&self, document: &impl Serialize, text: &str) -> Result<bool> {
         let clear = if io::IsTerminal::is_terminal(&io::stdout()) { "\x1b[H\x1b[J" } else { "" };
         match self.0 {
-            Output::Json => is_read(format!("{}\n", serde_json::to_string(document)?).as_bytes()),
-            Output::Table => is_read(format!("{clear}{text}\n").as_bytes()),
+            Output::Json => try_print(format!("{}\n", serde_json::to_string(document)?).as_bytes()),
+            Output::Table => try_print(format!("{clear}{text}\n").as_bytes()),
         }
     }
 
@@ -48,19 +49,19 @@ impl Printer {
         }
     }
 
-    /// One of many: its words, or a line of JSON. Tells whether somebody still reads.
+    /// Prints one item of a stream, as text or a line of JSON. Returns whether the output is still open.
     pub(crate) fn stream(&self, document: &impl Serialize, words: &str) -> Result<bool> {
         let line = match self.0 {
             Output::Json => serde_json::to_string(document)?,
             Output::Table => words.to_owned(),
         };
-        is_read((line + "\n").as_bytes())
+        try_print((line + "\n").as_bytes())
     }
 
-    /// A remark for people, on standard error; programs get none.
-    pub(crate) fn aside(&self, remark: &str) {
+    /// Prints a hint on standard error, unless the output is JSON.
+    pub(crate) fn hint(&self, remark: &str) {
         if matches!(self.0, Output::Table) {
-            // Nobody misses a line that could not be written.
+            // A failed write to standard error does not affect the outcome.
             let _ = writeln!(io::stderr(), "meshctl: {remark}");
         }
     }
@@ -71,14 +72,14 @@ impl Printer {
         self.raw(&text)
     }
 
-    /// As it is. A reader that has seen enough (`| head`) is no error.
+    /// Prints the bytes unchanged. A closed pipe (`| head`) is not an error.
     pub(crate) fn raw(&self, bytes: &[u8]) -> Result<()> {
-        is_read(bytes).map(drop)
+        try_print(bytes).map(drop)
     }
 }
 
-/// Prints, and tells whether somebody still reads.
-pub(crate) fn is_read(bytes: &[u8]) -> Result<bool> {
+/// Prints, and returns whether the output is still open.
+pub(crate) fn try_print(bytes: &[u8]) -> Result<bool> {
     let mut out = io::stdout().lock();
     match out.write_all(bytes).and_then(|()| out.flush()) {
         Ok(()) => Ok(true),
@@ -87,9 +88,9 @@ pub(crate) fn is_read(bytes: &[u8]) -> Result<bool> {
     }
 }
 
-/// Says something beside the answer, whose shape programs rely on.
+/// Prints on standard error, since scripts rely on the format of standard output.
 pub(crate) fn note(sentence: &str) {
-    // Nobody misses a line that could not be written.
+    // A failed write to standard error does not affect the outcome.
     let _ = writeln!(io::stderr(), "meshctl: {sentence}");
 }
 

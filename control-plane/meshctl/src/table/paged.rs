@@ -3,7 +3,7 @@
 use anyhow::Result;
 use serde::Serialize;
 
-use super::{Printer, aligned, is_read, note};
+use super::{Printer, aligned, note, try_print};
 use crate::cli::Output;
 use crate::values::Pages;
 
@@ -32,7 +32,7 @@ impl Printer {
         let mut token = String::new();
         let mut widths = vec![0; layout.head.len()];
         loop {
-            // A token does not promise more entries: one beyond the limit does.
+            // A page token does not prove that more entries exist; an entry beyond the limit does.
             let size = pages.next(printed + chunk.len(), page_max).max(1);
             let (page, next) = fetch(size, token).await?;
             token = next;
@@ -56,7 +56,7 @@ impl Printer {
             };
             printed += chunk.len();
             chunk.clear();
-            if !is_read(text.as_bytes())? {
+            if !try_print(text.as_bytes())? {
                 return Ok(());
             }
             if is_cut {

@@ -1,4 +1,4 @@
-//! `meshctl trunks show` and `trunks unknown`: how a trunk does at each POP, and who knocks without one.
+//! `meshctl trunks show` and `trunks unknown`: a trunk's statistics per POP, and sources that match no trunk.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -18,11 +18,11 @@ type Counts = BTreeMap<String, u64>;
 #[derive(Serialize, Deserialize)]
 struct Figures {
     pop: String,
-    /// The figures reach so far back.
+    /// The period that the statistics cover.
     seconds: u32,
     health: Standing,
     registration: Option<Standing>,
-    directions: Vec<Way>,
+    directions: Vec<DirectionStats>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -32,7 +32,7 @@ struct Standing {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Way {
+struct DirectionStats {
     direction: String,
     calls: u64,
     outcomes: Counts,
@@ -42,7 +42,7 @@ struct Way {
     post_dial_delay_p95_seconds: Option<f64>,
 }
 
-impl Way {
+impl DirectionStats {
     fn to_row(&self, pop: &str) -> Vec<String> {
         let attempts: u64 = self.outcomes.values().sum();
         let ratio = (100 * self.outcomes.get("answered").unwrap_or(&0)).checked_div(attempts);
@@ -73,9 +73,9 @@ pub(super) async fn show(id: &str, since_ms: u64, mesh: &Mesh, printer: &Printer
     let trunk = super::fetch(id, mesh).await?;
     let seconds = u32::try_from(since_ms / 1_000).unwrap_or(u32::MAX);
     let about = About::Trunk(TrunkQuestion { trunk_id: id.to_owned(), seconds });
-    let Answers::<Figures> { said, missing } = gather(mesh, &about).await?;
-    let is_used = |way: &Way| way.calls > 0 || !way.causes.is_empty();
-    let mut pops: Vec<_> = said.into_iter().map(|(_, figures)| figures).collect();
+    let Answers::<Figures> { replies, missing } = gather(mesh, &about).await?;
+    let is_used = |stats: &DirectionStats| stats.calls > 0 || !stats.causes.is_empty();
+    let mut pops: Vec<_> = replies.into_iter().map(|(_, figures)| figures).collect();
     pops.retain(|at| {
         trunk.pop_ids.contains(&at.pop)
             || at.registration.is_some()
@@ -85,7 +85,7 @@ pub(super) async fn show(id: &str, since_ms: u64, mesh: &Mesh, printer: &Printer
     let mut text = String::new();
     let mut rows = Vec::new();
     for Figures { pop, seconds, health, registration, directions } in &pops {
-        let calls: u64 = directions.iter().map(|way| way.calls).sum();
+        let calls: u64 = directions.iter().map(|stats| stats.calls).sum();
         let limit = limit.map_or("no limit".into(), |limit| format!("limit {limit}"));
         let finding = &health.finding;
         text += &format!(
@@ -94,7 +94,7 @@ pub(super) async fn show(id: &str, since_ms: u64, mesh: &Mesh, printer: &Printer
         text.extend(
             registration.iter().map(|it| format!("  registration: {}: {}\n", it.state, it.finding)),
         );
-        rows.extend(directions.iter().map(|way| way.to_row(pop)));
+        rows.extend(directions.iter().map(|stats| stats.to_row(pop)));
     }
     let head = [
         "POP",
@@ -125,11 +125,11 @@ struct Source {
 }
 
 pub(super) async fn list_unknown(limit: usize, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let Answers::<Vec<Source>> { said, missing } =
+    let Answers::<Vec<Source>> { replies, missing } =
         gather(mesh, &About::Sources(SourcesQuestion {})).await?;
     let mut sources = Vec::new();
-    for (pop, heard) in said {
-        sources.extend(heard.into_iter().map(|source| Source { pop: pop.clone(), ..source }));
+    for (pop, reported) in replies {
+        sources.extend(reported.into_iter().map(|source| Source { pop: pop.clone(), ..source }));
     }
     // Scanners must not hide a carrier's new address.
     sources.sort_by_key(|source| Reverse((source.nearest_trunk.is_some(), source.last.clone())));

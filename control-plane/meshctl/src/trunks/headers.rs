@@ -66,7 +66,7 @@ pub(super) async fn run(trial: &TryHeaders, mesh: &Mesh, printer: &Printer) -> R
         let call = Outgoing { caller: Some(&trial.caller), called: &trial.called, passed: &passed };
         apply_out(&rules(id, trial, mesh).await?, &mut headers, call);
         rows.extend(effects("out", &[before, passed.clone()].concat(), &headers, &passed));
-        printer.aside("if the caller withholds the number, rules with {caller} are skipped, and only a trusted trunk gets passed headers");
+        printer.hint("if the caller withholds the number, rules with {caller} are skipped, and only a trusted trunk gets passed headers");
     }
     let document = |[direction, effect, header]: &[String; 3]| json!({ "direction": direction, "effect": effect, "header": header });
     let documents: Vec<_> = rows.iter().map(document).collect();

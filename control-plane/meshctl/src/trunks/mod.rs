@@ -78,7 +78,7 @@ pub(crate) async fn fetch(id: &str, mesh: &Mesh) -> Result<Trunk> {
     let found = mesh.call(request, ask).await?.trunks.pop().filter(|trunk| trunk.trunk_id == id);
     let mut trunk = found.ok_or_else(|| {
         let message = format!("there is no trunk {id}");
-        Refusal::foreseen(Code::NotFound, "NOT_FOUND", message, "`meshctl trunks list` names them")
+        Refusal::local(Code::NotFound, "NOT_FOUND", message, "`meshctl trunks list` names them")
     })?;
     hide_passwords(&mut trunk);
     Ok(trunk)
@@ -137,7 +137,7 @@ async fn store(put: &PutTrunk, mesh: &Mesh, printer: &Printer) -> Result<()> {
     report(trunk, answer, warnings, printer)
 }
 
-/// Writes by the method that an older node refuses; by the other it would drop the profile.
+/// Writes with the RPC that older nodes reject; with the other one they would silently drop the profile.
 pub(crate) async fn update(
     options: Option<WriteOptions>,
     trunk: Trunk,
@@ -163,7 +163,7 @@ fn report(
     let doc = TrunkDoc::from(trunk);
     let revision = answer.header.unwrap_or_default().revision;
     let sentence = format!("trunk {} stored at revision {revision}", doc.id);
-    let warnings = review::tell(warnings, printer);
+    let warnings = review::print_warnings(warnings, printer);
     printer.done(&json!({ "trunk": doc, "revision": revision, "warnings": warnings }), &sentence)
 }
 

@@ -1,4 +1,4 @@
-//! `meshctl trunks set`: reads a trunk, changes it, and writes it if nobody else has meanwhile.
+//! `meshctl trunks set`: a read-modify-write that retries after concurrent changes.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -19,7 +19,7 @@ use crate::refusal::Refusal;
 use crate::review;
 use crate::table::Printer;
 
-/// So often another writer may come between the read and the write.
+/// Attempts before giving up on concurrent writers.
 const TRIES: u32 = 16;
 
 /// Lists that allow everything while they are empty.
@@ -51,7 +51,7 @@ pub(crate) struct SetTrunk {
 
 pub(super) async fn run(change: &SetTrunk, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let settings = with_files(&change.settings)?;
-    // A request id stands for one content, and the next try would have another.
+    // A request id is tied to one content, and a retry would have different content.
     let mut tries = if change.write.request_id.is_some() { 1 } else { TRIES };
     let is_overtaken = |refusal: &Refusal| refusal.has_reason("ETAG_MISMATCH");
     loop {
@@ -104,7 +104,7 @@ pub(crate) fn with_files(settings: &[String]) -> Result<Vec<String>> {
     settings.iter().map(read).collect()
 }
 
-/// A key that is repeated adds to its list: no word of a command undoes another unnoticed.
+/// A repeated key adds to its list, so that no argument silently overrides another.
 pub(crate) fn apply(trunk: &mut Trunk, settings: &[String]) -> Result<()> {
     let mut seen = BTreeSet::new();
     for setting in settings {
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn adding_to_a_list_never_allows_less_nor_taking_out_more() {
-        for (stored, change, said) in [
+        for (stored, change, message) in [
             ("codecs=", "codecs+=G729", "only that entry"),
             ("identity.allowed_callers=+49", "identity.allowed_callers-=+49", "last entry"),
             ("codecs=", "codecs=PCMA codecs+=G729", "taken"),
@@ -160,7 +160,7 @@ mod tests {
             let settings = Vec::from_iter(change.split(' ').map(String::from));
             apply(&mut after, &settings).unwrap();
             let error = check_lists(before, after, &settings).err().map(|error| error.to_string());
-            assert!(error.as_deref().unwrap_or("taken").contains(said), "{change}: {error:?}");
+            assert!(error.as_deref().unwrap_or("taken").contains(message), "{change}: {error:?}");
         }
     }
 }

@@ -8,14 +8,14 @@ use proto::symptom::Symptom;
 
 /// One call in so many makes a pattern.
 const COMMON: u64 = 20;
-/// A symptom is mended when it has stayed away so many times longer than it used to.
-const MENDED: u64 = 5;
-/// So many calls that end within so many seconds of the same age were ended by a timer.
+/// A symptom counts as fixed once it has been absent for this multiple of its usual interval.
+const FIXED_AFTER_INTERVALS: u64 = 5;
+/// This many calls ending within `ALIKE_SECONDS` of the same duration indicate a timer.
 const ALIKE_MIN: usize = 3;
 const ALIKE_SECONDS: u64 = 1;
 const NAMED_MAX: usize = 3;
 
-/// These are the calls of one trunk at one POP.
+/// The calls of one trunk at one POP.
 pub(super) struct Calls<'a> {
     pub(super) id: &'a str,
     pub(super) trunk: &'a TrunkFacts,
@@ -177,12 +177,14 @@ impl Calls<'_> {
         self.seen(symptom).map_or(0, |seen| seen.count)
     }
 
-    /// Makes the finding if the symptom showed at least so often, and is not mended.
+    /// Returns the finding if the symptom occurred often enough and is not fixed.
     fn often(&self, symptom: Symptom, least: u64, finding: Finding) -> Option<Finding> {
         let seen = self.seen(symptom)?;
         let examined = self.trunk.examined;
         let gap = examined.saturating_sub(seen.calls_since).checked_div(seen.count)?.max(1);
-        if self.only.is_none() && (seen.count < least || seen.calls_since / MENDED >= gap) {
+        if self.only.is_none()
+            && (seen.count < least || seen.calls_since / FIXED_AFTER_INTERVALS >= gap)
+        {
             return None;
         }
         let evidence =
@@ -192,7 +194,7 @@ impl Calls<'_> {
         Some(with_cases(finding.because(share), &seen.cases.iter().collect::<Vec<_>>()))
     }
 
-    /// Makes the finding if the peer hangs up at one age on most calls that reach it. People do not.
+    /// Returns the finding if the peer hangs up most calls at the same duration, which people do not do.
     fn alike(
         &self,
         symptom: Symptom,

@@ -19,7 +19,8 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
         found.push(Finding::new("no_quorum", sentence, fix).because(evidence));
     }
     for member in &facts.members {
-        let mut own = member.facts.as_ref().map(|told| control(told, facts)).unwrap_or_default();
+        let mut own =
+            member.facts.as_ref().map(|report| control(report, facts)).unwrap_or_default();
         if member.role.is_none() {
             let fix = "On its host: systemctl status control-plane; control-plane check";
             let why = facts.missing.get(&member.name).map_or("", String::as_str);
@@ -55,10 +56,10 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
     found
 }
 
-fn control(told: &ControlFacts, facts: &Facts) -> Vec<Finding> {
-    let mut found = certificate(told.certificate.as_ref(), facts);
-    let election = told.election_ms;
-    if let Some(sync) = told.sync_ms.filter(|sync| election > 0 && *sync >= election / 4) {
+fn control(report: &ControlFacts, facts: &Facts) -> Vec<Finding> {
+    let mut found = certificate(report.certificate.as_ref(), facts);
+    let election = report.election_ms;
+    if let Some(sync) = report.sync_ms.filter(|sync| election > 0 && *sync >= election / 4) {
         let fix = "Give node.data_dir a local SSD of its own; until then raise timers.election.";
         let finding =
             Finding::new("control_disk_slow", "Its disk is too slow for it to lead.", fix);
@@ -68,14 +69,14 @@ fn control(told: &ControlFacts, facts: &Facts) -> Vec<Finding> {
             )),
         );
     }
-    if told.disk_is_low {
+    if report.disk_is_low {
         let sentence = "Its disk is nearly full, so the mesh refuses what makes its data grow.";
         let finding = Finding::new("disk_low", sentence, "Make room on the disk of node.data_dir.");
         found.push(
-            finding.because(format!("{} are free", bytes(told.disk_free_bytes.unwrap_or(0)))),
+            finding.because(format!("{} are free", bytes(report.disk_free_bytes.unwrap_or(0)))),
         );
     }
-    if let Some(lag) = told.backup_lag_seconds.filter(|_| told.backup_is_late) {
+    if let Some(lag) = report.backup_lag_seconds.filter(|_| report.backup_is_late) {
         let fix = "See in its log why backup.target cannot be written.";
         let finding = Finding::new("backup_late", "A restore would lose changes.", fix);
         found.push(finding.because(format!("the archive has not been whole for {}", span(lag))));
@@ -83,14 +84,15 @@ fn control(told: &ControlFacts, facts: &Facts) -> Vec<Finding> {
     found
 }
 
-pub(super) fn certificate(told: Option<&Certificate>, facts: &Facts) -> Vec<Finding> {
-    let Some(told) = told else { return Vec::new() };
-    let left = format!("it is valid for {} more", span(told.left_seconds.max(0).unsigned_abs()));
-    let mut found: Vec<Finding> = told.obstacle.iter().cloned().map(host::unwritable).collect();
-    // A member that tells nothing may be the one that issues.
+pub(super) fn certificate(report: Option<&Certificate>, facts: &Facts) -> Vec<Finding> {
+    let Some(report) = report else { return Vec::new() };
+    let left = format!("it is valid for {} more", span(report.left_seconds.max(0).unsigned_abs()));
+    let mut found: Vec<Finding> = report.obstacle.iter().cloned().map(host::unwritable).collect();
+    // A member that reported nothing may be the one that issues certificates.
     let mut members = facts.members.iter().map(|member| member.facts.as_ref());
-    let nobody_issues = members.all(|told| told.is_some_and(|told| !told.issues_certificates));
-    if told.renews_itself && nobody_issues && told.left_seconds < 365 * DAY {
+    let nobody_issues =
+        members.all(|report| report.is_some_and(|report| !report.issues_certificates));
+    if report.renews_itself && nobody_issues && report.left_seconds < 365 * DAY {
         let fix = "Give a control node [ca], or replace the file in time: meshctl pki issue";
         found.push(Finding::new(
             "certificate_will_not_renew",
@@ -98,9 +100,9 @@ pub(super) fn certificate(told: Option<&Certificate>, facts: &Facts) -> Vec<Find
             fix,
         ));
     }
-    // One that renews itself does so with a third of its time left, however short that is.
-    let overdue = if told.renews_itself { told.lifetime_seconds / 4 } else { i64::MAX };
-    if told.left_seconds < overdue.min(14 * DAY) {
+    // A self-renewing certificate renews with a third of its lifetime left, however short that is.
+    let overdue = if report.renews_itself { report.lifetime_seconds / 4 } else { i64::MAX };
+    if report.left_seconds < overdue.min(14 * DAY) {
         let fix = "Replace its files, which needs no restart: meshctl pki issue";
         found.push(Finding::new(
             "certificate_ending",
@@ -111,7 +113,7 @@ pub(super) fn certificate(told: Option<&Certificate>, facts: &Facts) -> Vec<Find
     found.into_iter().map(|one| one.because(left.clone())).collect()
 }
 
-/// The middle one of all clocks is taken to be right. That of the operator's machine is one of them.
+/// Takes the median of all clocks, including that of the operator's machine, as correct.
 fn clocks(facts: &Facts) -> Vec<Finding> {
     let members = facts.members.iter().filter_map(|member| Some((&member.name, member.clock?)));
     let nodes = members.chain(facts.pops.iter().filter_map(|site| Some((&site.name, site.clock?))));

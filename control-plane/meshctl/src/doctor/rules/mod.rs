@@ -1,4 +1,4 @@
-//! Facts in, findings out. No rule asks anybody or reads a clock. docs/guides/troubleshooting.md states each one in words.
+//! Pure rules from facts to findings: no I/O and no clock. docs/guides/troubleshooting.md describes each one.
 
 mod calls;
 mod mesh;
@@ -13,7 +13,7 @@ use mesh_host::diagnosis::Finding;
 
 use super::gather::Facts;
 
-/// Returns all findings, those that hurt the most calls first.
+/// Returns all findings, those that affect the most calls first.
 pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
     let mut findings = mesh::judge(facts);
     for site in &facts.pops {

@@ -6,13 +6,13 @@ use mesh_host::diagnosis::{Finding, host};
 use super::calls::Calls;
 use super::{mesh, trunk};
 use crate::doctor::bytes;
-use crate::doctor::gather::{Facts, Site};
+use crate::doctor::gather::{Facts, PopStatus};
 
 /// Fewer dropped packets are less than a second of one call.
 const DROPS_MIN: u64 = 50;
 const DISK_LOW_BYTES: u64 = 256 << 20;
 
-pub(super) fn judge(site: &Site, facts: &Facts) -> Vec<Finding> {
+pub(super) fn judge(site: &PopStatus, facts: &Facts) -> Vec<Finding> {
     let mut found = Vec::new();
     if site.is_lost && !site.is_cordoned {
         let fix = format!(
@@ -28,8 +28,8 @@ pub(super) fn judge(site: &Site, facts: &Facts) -> Vec<Finding> {
             Finding::new("pop_sick", "Its host serves it badly.", fix).hurting(site.calls.into());
         found.push(finding.because(sickness.clone()).because(site.signs.clone()));
     }
-    let Some(told) = &site.facts else { return found };
-    for (id, of) in &told.trunks {
+    let Some(report) = &site.facts else { return found };
+    for (id, of) in &report.trunks {
         let is_account = facts.accounts.contains(id);
         let only = facts.call.as_deref();
         let mut own = Calls { id, trunk: of, is_account, only }.judge(site.is_cordoned);
@@ -37,26 +37,26 @@ pub(super) fn judge(site: &Site, facts: &Facts) -> Vec<Finding> {
         found.extend(own.into_iter().map(|one| one.of_trunk(id)));
     }
     if facts.call.is_none() {
-        blame_own_ports(told, &mut found);
+        blame_own_ports(report, &mut found);
     }
-    found.extend(host::judge(&told.host, told.count(CONNTRACK_DROPS)));
-    found.extend(mesh::certificate(told.certificate.as_ref(), facts));
-    found.extend(capacity(told));
-    found.extend(sound(told));
-    found.extend(risks(told, facts));
+    found.extend(host::judge(&report.host, report.count(CONNTRACK_DROPS)));
+    found.extend(mesh::certificate(report.certificate.as_ref(), facts));
+    found.extend(capacity(report));
+    found.extend(sound(report));
+    found.extend(risks(report, facts));
     found
 }
 
 /// If nearly all trunks are silent, the fault is not theirs.
-fn blame_own_ports(told: &PopFacts, found: &mut Vec<Finding>) {
+fn blame_own_ports(report: &PopFacts, found: &mut Vec<Finding>) {
     let silent = found.iter().filter(|one| one.code == "no_audio").count();
-    let talking = told.trunks.values().filter(|trunk| trunk.calls + trunk.answered > 0).count();
+    let talking = report.trunks.values().filter(|trunk| trunk.calls + trunk.answered > 0).count();
     if silent < 2 || silent * 4 < talking * 3 {
         return;
     }
     let fix = format!(
         "Open UDP {} in its firewall and security group; behind NAT, set [media] advertise.",
-        told.media_ports
+        report.media_ports
     );
     let mut closed = Finding::new("rtp_ports_closed", "No media reaches this POP.", &fix)
         .because(format!("{silent} of {} trunks with calls are silent", talking.max(silent)))
@@ -70,18 +70,18 @@ fn blame_own_ports(told: &PopFacts, found: &mut Vec<Finding>) {
     found.push(closed);
 }
 
-fn capacity(told: &PopFacts) -> Vec<Finding> {
+fn capacity(report: &PopFacts) -> Vec<Finding> {
     let mut found = Vec::new();
-    let taken = told.count("media_bind_failed").count;
+    let taken = report.count("media_bind_failed").count;
     let ports = format!(
         "{} of {} pairs in {} are in use; {taken} could not be opened",
-        told.ports_used,
-        told.ports_limit.unwrap_or(0),
-        told.media_ports
+        report.ports_used,
+        report.ports_limit.unwrap_or(0),
+        report.media_ports
     );
     let load = format!(
         "{} of {} calls, its busiest media thread at {} %",
-        told.calls, told.calls_limit, told.busy_percent
+        report.calls, report.calls_limit, report.busy_percent
     );
     let widen = "Widen [media] ports, or use shared_port. If ports could not be opened, see who has \
                  them (ss -uanp) and raise LimitNOFILE.";
@@ -107,7 +107,7 @@ fn capacity(told: &PopFacts) -> Vec<Finding> {
             &load,
         ),
     ] {
-        if let Some(refused) = told.counted.get(counter) {
+        if let Some(refused) = report.counted.get(counter) {
             found.push(
                 finding
                     .because(evidence.clone())
@@ -117,22 +117,23 @@ fn capacity(told: &PopFacts) -> Vec<Finding> {
         }
     }
     let is_near = |used: usize, limit: usize| limit > 0 && used >= limit - limit / 10;
-    if found.is_empty() && is_near(told.ports_used, told.ports_limit.unwrap_or(0)) {
+    if found.is_empty() && is_near(report.ports_used, report.ports_limit.unwrap_or(0)) {
         found.push(
             Finding::new("media_ports_used_up", "Few media ports are left.", widen).because(ports),
         );
-    } else if found.is_empty() && is_near(told.calls, told.calls_limit) {
+    } else if found.is_empty() && is_near(report.calls, report.calls_limit) {
         found.push(Finding::new("near_capacity", "It will soon refuse calls.", grow).because(load));
     }
     found
 }
 
-fn sound(told: &PopFacts) -> Vec<Finding> {
+fn sound(report: &PopFacts) -> Vec<Finding> {
     let mut found = Vec::new();
     for (counter, sockets) in
         [("media_socket_full", "media"), ("overlay_socket_full", "the overlay")]
     {
-        let Some(drops) = told.counted.get(counter).filter(|drops| drops.count >= DROPS_MIN) else {
+        let Some(drops) = report.counted.get(counter).filter(|drops| drops.count >= DROPS_MIN)
+        else {
             continue;
         };
         let fix = "sysctl -w net.core.rmem_max=16777216, and restart the POP. If it is that high already, the POP lacks CPU.";
@@ -143,19 +144,19 @@ fn sound(told: &PopFacts) -> Vec<Finding> {
                 fix,
             )
             .because(format!("{} packets at the sockets of {sockets}", drops.count))
-            .because(format!("net.core.rmem_max is {}", told.host.rmem_max))
-            .hurting(drops.count.min(told.calls as u64))
+            .because(format!("net.core.rmem_max is {}", report.host.rmem_max))
+            .hurting(drops.count.min(report.calls as u64))
             .last_seen(drops.last_seconds_ago),
         );
     }
-    let bad = told.count(RATED_BAD);
-    let rated = told.count(RATED).count;
+    let bad = report.count(RATED_BAD);
+    let rated = report.count(RATED).count;
     if bad.count >= 12 && bad.count >= rated / 10 {
         let fix = "meshctl calls list, then meshctl calls show ID: it tells the carrier's side from the path between POPs.";
         found.push(
             Finding::new("poor_audio", "Much of the sound that it receives is bad.", fix)
                 .because(format!("{} of {rated} intervals of 5 s have a MOS below 3.6", bad.count))
-                .hurting(bad.count.saturating_mul(told.calls as u64).div_ceil(rated.max(1)))
+                .hurting(bad.count.saturating_mul(report.calls as u64).div_ceil(rated.max(1)))
                 .last_seen(bad.last_seconds_ago),
         );
     }
@@ -163,16 +164,16 @@ fn sound(told: &PopFacts) -> Vec<Finding> {
 }
 
 /// Callers may not notice these yet.
-fn risks(told: &PopFacts, facts: &Facts) -> Vec<Finding> {
+fn risks(report: &PopFacts, facts: &Facts) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut add = |code: &'static str, sentence: &str, fix: &str, evidence: Vec<String>| {
         if !evidence.is_empty() {
             found.push(Finding { evidence, ..Finding::new(code, sentence, fix) });
         }
     };
-    // A few are always on their way to a guardian, and a mesh of one POP has none by design.
-    if told.unguarded > told.calls / 10 && facts.pops.len() > 1 {
-        let evidence = vec![format!("{} halves of calls have no guardian", told.unguarded)];
+    // A few checkpoints are always in transit to a standby, and a single-POP mesh has no standby.
+    if report.unguarded > report.calls / 10 && facts.pops.len() > 1 {
+        let evidence = vec![format!("{} halves of calls have no guardian", report.unguarded)];
         add(
             "calls_unguarded",
             "Calls would end with this POP.",
@@ -180,18 +181,18 @@ fn risks(told: &PopFacts, facts: &Facts) -> Vec<Finding> {
             evidence,
         );
     }
-    if told.view_is_stale {
+    if report.view_is_stale {
         let (fix, evidence) =
             ("See in its log why its watch fails.", "no control node feeds its view");
         add("view_stale", "It routes by old data.", fix, vec![evidence.to_owned()]);
     }
-    if let Some(free) = told.host.disk_free_bytes.filter(|free| *free < DISK_LOW_BYTES) {
+    if let Some(free) = report.host.disk_free_bytes.filter(|free| *free < DISK_LOW_BYTES) {
         let fix = "Make room on the disk of [pop] data_dir.";
         let evidence = format!("{} are free", bytes(free));
         add("disk_low", "Call records will soon find no room.", fix, vec![evidence]);
     }
     let living =
-        facts.pops.iter().filter(|site| !site.is_lost && told.unreached.contains(&site.name));
+        facts.pops.iter().filter(|site| !site.is_lost && report.unreached.contains(&site.name));
     let unreached = living.map(|site| format!("no link to {}", site.name)).collect();
     let fix = "Open the UDP port of [overlay] between them; meshctl paths list";
     add("link_down", "It cannot reach other POPs that live.", fix, unreached);
@@ -200,9 +201,9 @@ fn risks(told: &PopFacts, facts: &Facts) -> Vec<Finding> {
         "bgp_feed_down",
         "An upstream would fail without warning.",
         fix,
-        told.silent_routers.clone(),
+        report.silent_routers.clone(),
     );
     let fix = "Replace the files of [[sip.certificate]].";
-    add("certificate_ending", "Carriers will refuse TLS.", fix, told.sip_certificates.clone());
+    add("certificate_ending", "Carriers will refuse TLS.", fix, report.sip_certificates.clone());
     found
 }

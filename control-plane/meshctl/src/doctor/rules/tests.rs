@@ -5,14 +5,18 @@ use std::collections::BTreeSet;
 use serde_json::{Value, from_value, json};
 
 use super::judge;
-use crate::doctor::gather::{Facts, Member, Offset, Site};
+use crate::doctor::gather::{Facts, Member, Offset, PopStatus};
 
 fn mesh(control: Value, pop: Value) -> Facts {
-    let (role, facts) = (Some("leader".to_owned()), Some(from_value(control).unwrap()));
+    let role = Some("leader".to_owned());
+    let facts = Some(from_value(control).unwrap());
     let member = Member { name: "control-1".into(), role, facts, ..Member::default() };
-    let site =
-        Site { name: "fra1".into(), facts: Some(from_value(pop).unwrap()), ..Site::default() };
-    let other = Site { name: "iad1".into(), ..Site::default() };
+    let site = PopStatus {
+        name: "fra1".into(),
+        facts: Some(from_value(pop).unwrap()),
+        ..PopStatus::default()
+    };
+    let other = PopStatus { name: "iad1".into(), ..PopStatus::default() };
     Facts { has_quorum: true, members: vec![member], pops: vec![site, other], ..Facts::default() }
 }
 
@@ -128,7 +132,8 @@ fn a_control_node_is_judged_by_disk_backup_and_certificate() {
 fn neither_a_slow_answer_nor_the_operators_clock_is_held_against_a_node() {
     let mut facts = mesh(json!({}), json!({}));
     let clock = |least_ms, most_ms| Some(Offset { least_ms, most_ms });
-    (facts.members[0].clock, facts.pops[0].clock) = (clock(60_000, 60_010), clock(60_000, 63_000));
+    facts.members[0].clock = clock(60_000, 60_010);
+    facts.pops[0].clock = clock(60_000, 63_000);
     assert_eq!(codes(&facts), "");
     facts.members[0].clock = clock(-5, 5);
     assert_eq!(judge(&facts).iter().map(|one| &*one.node).collect::<Vec<_>>(), ["fra1"]);

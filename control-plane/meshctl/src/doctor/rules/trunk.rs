@@ -1,12 +1,12 @@
-//! Rules about how a trunk stands with one POP.
+//! Rules about one trunk at one POP.
 
 use mesh_host::diagnosis::Finding;
 use mesh_host::diagnosis::facts::{Reflection, TrunkFacts, is_private};
 
-/// Fewer attempts say nothing of a trunk.
+/// Fewer attempts are not significant.
 const ATTEMPTS_MIN: u64 = 10;
 
-/// Adds to what its calls have shown. What is only an effect of that is left out.
+/// Adds to the findings from the trunk's calls, omitting those that are only their effects.
 pub(super) fn judge(id: &str, trunk: &TrunkFacts, found: &mut Vec<Finding>) {
     if let Some(echo) = &trunk.reflection {
         found.extend(
@@ -79,12 +79,12 @@ fn addresses(id: &str, echo: &Reflection) -> Option<Finding> {
     let seen = echo.seen.filter(|seen| Some(*seen) != echo.local)?;
     let mut tables = Vec::new();
     let mut evidence = vec![format!("it sees us at {seen}")];
-    for (table, place, told) in
+    for (table, place, report) in
         [("[sip]", "Contact", &echo.told_sip), ("[media]", "SDP", &echo.told_media)]
     {
-        if told.trim_matches(['[', ']']).parse().is_ok_and(|ip| is_private(ip) && ip != seen) {
+        if report.trim_matches(['[', ']']).parse().is_ok_and(|ip| is_private(ip) && ip != seen) {
             tables.push(table);
-            evidence.push(format!("our {place} names {told}"));
+            evidence.push(format!("our {place} names {report}"));
         }
     }
     let fix = format!(
@@ -119,7 +119,7 @@ fn failures(id: &str, trunk: &TrunkFacts) -> Option<Finding> {
     })
 }
 
-/// These are calls from the trunk that the mesh turned down.
+/// Reports inbound calls from the trunk that the mesh rejected.
 fn refusals(id: &str, trunk: &TrunkFacts) -> Vec<Finding> {
     let mut found = Vec::new();
     for (cause, refused) in &trunk.causes {
