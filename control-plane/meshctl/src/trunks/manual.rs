@@ -86,7 +86,7 @@ are written. Of several values the first is the default; a number that is 0 has 
     fn the_page_of_options_is_that_of_the_schema() {
         let mut page = HEAD.to_owned();
         let help = "Made from public documents, not certified by the vendors. Each fact has its \
-                    source in [proto/data/profiles](../proto/data/profiles).";
+                    source in [proto/data/profiles](../../proto/data/profiles).";
         page += &table("Profiles by name", help, named::ALL.iter().map(Entry::of_profile));
         let help = "Where the peer is, and its accounts. `trunks put` has flags for these.";
         page += &table("Basics", help, settings::BASIC.iter().map(Entry::of_setting));
