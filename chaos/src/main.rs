@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-use chaos::demo::{self, Screen};
-use chaos::{drill, lab, live};
+use chaos::screen::Screen;
+use chaos::{demo, drill, lab, live};
 use clap::{Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -17,7 +17,7 @@ struct Cli {
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Three regions, calls with a human voice, a control node killed, and a verdict
+    /// Loses one of three regions under live calls, and reports how many survive
     Demo(demo::Options),
     /// Lists the drills
     Drills,

@@ -1,25 +1,24 @@
-//! `chaos demo`: a mesh of three regions, calls with a human voice across it, a control node
-//! killed in the middle, and the verdict in words.
+//! `chaos demo`: the drill `region-loss` with few calls and a result in plain English, then a mesh
+//! for softphones to call.
 
+mod busy;
 mod next;
 mod plan;
-mod stage;
-mod table;
-mod verdict;
+mod sandbox;
+mod summary;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::Args;
-use stage::Stage;
+use sandbox::Sandbox;
 
-use crate::drill;
+use crate::drill::{self, Drill};
 use crate::lab::{self, Topology};
-pub use crate::screen::Screen;
-use crate::wan::Profile;
+use crate::screen::Screen;
 
-/// What the demo can be told.
+/// Options of `chaos demo`.
 #[derive(Args, Debug, Clone)]
 pub struct Options {
     /// End after the verdict, also on a terminal
@@ -28,7 +27,7 @@ pub struct Options {
     /// Calls to place
     #[arg(long, value_name = "N", default_value_t = 24)]
     pub calls: u16,
-    /// How long each call talks
+    /// How long each call talks: half before the outage, half after it
     #[arg(long, value_name = "SECONDS", default_value_t = 20)]
     pub seconds: u16,
     /// One-way delay between any two POPs
@@ -52,29 +51,44 @@ pub struct Options {
 }
 
 impl Options {
-    fn topology(&self) -> Result<Topology> {
+    /// Scales a built-in drill to these options.
+    fn drill(&self, name: &str) -> Result<Drill> {
         ensure!((1..=200).contains(&self.calls), "--calls: 1 to 200");
         ensure!((6..=600).contains(&self.seconds), "--seconds: 6 to 600");
         ensure!((0.0..=100.0).contains(&self.loss_percent), "--loss-percent: 0 to 100");
-        let bin_dir = self.bin_dir.clone().map_or_else(lab::bin_dir, Ok)?;
-        let profile = Profile {
-            delay: Duration::from_millis(self.delay_ms.into()),
-            jitter: Duration::from_millis(self.jitter_ms.into()),
-            loss: self.loss_percent / 100.0,
-            ..Profile::default()
-        };
-        Ok(Topology {
-            wan: Some(profile),
-            apps: lab::Apps { children: vec!["fra1".into()], ..<_>::default() },
+        let talk = Duration::from_secs(self.seconds.into());
+        let mut drill = drill::find(name)?;
+        drill.mesh.rtt = Duration::from_millis(self.delay_ms.into()) * 2;
+        drill.mesh.jitter = Duration::from_millis(self.jitter_ms.into());
+        drill.mesh.loss = self.loss_percent / 100.0;
+        drill.load.calls = self.calls.into();
+        drill.load.new = None;
+        drill.verdict.new_calls = None;
+        // The demo needs no other programs.
+        drill.load.sipp = 0;
+        drill.load.baresip = 0;
+        for fault in &mut drill.faults {
+            fault.at = talk / 2;
+        }
+        drill.verdict.two_way = talk / 2;
+        drill.abort.longer_than += talk;
+        Ok(drill)
+    }
+
+    fn settings(&self) -> Result<drill::Settings> {
+        Ok(drill::Settings {
             seed: self.seed,
+            repeat: 1,
+            together: 1,
             keep_dir: self.keep_dir.clone(),
-            ..Topology::three_regions(&bin_dir)
+            bin_dir: self.bin_dir.clone().map_or_else(lab::bin_dir, Ok)?,
+            from: None,
         })
     }
 }
 
-/// Lines that somebody types.
-fn keys() -> tokio::sync::mpsc::Receiver<String> {
+/// Reads standard input line by line.
+fn input_lines() -> tokio::sync::mpsc::Receiver<String> {
     let (typed, keys) = tokio::sync::mpsc::channel(4);
     // A plain thread: a blocking read on the runtime would hold up its end.
     std::thread::spawn(move || {
@@ -86,75 +100,75 @@ fn keys() -> tokio::sync::mpsc::Receiver<String> {
     keys
 }
 
-/// A drill with few calls: what is lost, and what they hear of it.
-async fn lose(name: &str, options: &Options, screen: &mut Screen) -> Result<()> {
-    let mut drill = drill::find(name)?;
-    drill::shorten(&mut drill);
-    drill.load.calls = 24;
-    drill.load.new = None;
-    // The demo needs no other programs.
-    drill.load.sipp = 0;
-    drill.load.baresip = 0;
-    drill.verdict.new_calls = None;
-    let bin_dir = options.bin_dir.clone().map_or_else(lab::bin_dir, Ok)?;
-    let settings = drill::Settings {
-        seed: options.seed,
-        repeat: 1,
-        together: 1,
-        keep_dir: None,
-        bin_dir,
-        from: None,
-    };
-    let outcome = drill::perform(drill, &settings, screen).await?;
-    let told =
-        outcome.rows.iter().filter(|row| row.name.contains("calls") || row.name.contains("hear"));
-    screen.line(if outcome.holds() { "The calls survived." } else { "Not all calls survived." });
-    told.for_each(|row| screen.line(&format!("  {:55} {}", row.name, row.figure())));
-    screen.line("");
-    Ok(())
-}
-
-/// Runs the demo; true if the calls were good. Dropping the future ends and cleans everything.
+/// Runs the demo; true if the drill met its targets. Dropping the future stops and removes everything.
 pub async fn run(options: &Options, screen: &mut Screen) -> Result<bool> {
-    let topology = options.topology()?;
-    let mut stage = Stage::open(&topology, screen).await?;
-    let talk = Duration::from_secs(options.seconds.into());
-    let facts = stage.perform(options.calls.into(), talk, screen).await?;
-    let verdict = verdict::judge(&facts);
-    screen.line("");
-    screen.line(if verdict.is_good() { "VERDICT: good." } else { "VERDICT: not good." });
-    verdict.lines.iter().for_each(|line| screen.line(&format!("  {line}")));
-    verdict.complaints.iter().take(20).for_each(|why| screen.line(&format!("  NOT GOOD: {why}")));
-    if verdict.complaints.len() > 20 {
-        screen.line(&format!("  … and {} more.", verdict.complaints.len() - 20));
-    }
-    screen.line("");
+    let drill = options.drill("region-loss")?;
+    let settings = options.settings()?;
+    let Options { calls, delay_ms, jitter_ms, loss_percent, .. } = options;
+    screen.line(&format!(
+        "Voxmesh demo: three regions (eu, us, ap), as processes on this machine.\n\
+         Each has a point of presence (POP), which carries calls, and a control node.\n\
+         Simulated WAN: {delay_ms} ms one way, up to {jitter_ms} ms of jitter, {loss_percent} % loss.\n\
+         {calls} calls carry recorded speech both ways. After {} s, all of region eu stops\n\
+         responding, and the other regions have to take over its calls.\n",
+        drill.first_fault().as_secs()
+    ));
+    let passed = run_drill(drill, &settings, screen).await?;
     if !options.once && screen.is_terminal() {
-        stage.heal(screen).await?;
-        next::call_in(stage.mesh()).iter().for_each(|line| screen.line(line));
-        screen.line("");
-        next::real_mesh(stage.mesh()).iter().for_each(|line| screen.line(line));
-        screen.line("");
-        let mut keys = keys();
-        loop {
-            screen.line("r and Enter: a region falls silent under 24 calls, in a mesh of its own.");
-            screen.line("p and Enter: a POP is killed under 24 calls. Enter or Ctrl-C: the end.");
-            match stage.attend(&mut keys).await?.trim() {
-                "p" => lose("pop-kill", options, screen).await?,
-                "r" => lose("region-loss", options, screen).await?,
-                _ => break,
-            }
-        }
+        run_sandbox(options, screen).await?;
     } else {
         screen.line(
-            "Next: on a terminal, without --once, the mesh stays up, and any softphone may call in.",
+            "On a terminal and without --once, the demo also lets you call in with a softphone.",
         );
-        screen.line("");
-        next::real_mesh(stage.mesh()).iter().for_each(|line| screen.line(line));
     }
     if let Some(dir) = &options.keep_dir {
         screen.line(&format!("Kept: {}", dir.display()));
     }
-    stage.close().await.context("the mesh did not end as it should")?;
-    Ok(verdict.is_good())
+    screen.line("Next: docs/tutorial.md shows how to set up a mesh of your own.");
+    Ok(passed)
+}
+
+async fn run_drill(drill: Drill, settings: &drill::Settings, screen: &mut Screen) -> Result<bool> {
+    let (outcome, warning) = busy::monitor(Box::pin(drill::perform(drill, settings, screen))).await;
+    screen.line("");
+    if let Ok(outcome) = &outcome {
+        for run in &outcome.runs {
+            screen.line(&summary::lines(&run.calls, &outcome.rows).join("\n"));
+        }
+        screen.line("");
+    }
+    // Also after an error: on a busy machine the calls may not even come up.
+    if let Some(warning) = warning {
+        screen.line(&warning);
+        screen.line("");
+    }
+    Ok(outcome?.holds())
+}
+
+/// Keeps a mesh up for softphones, and runs further drills on request.
+async fn run_sandbox(options: &Options, screen: &mut Screen) -> Result<()> {
+    let settings = drill::Settings { keep_dir: None, ..options.settings()? };
+    let topology = Topology {
+        wan: Some(options.drill("region-loss")?.mesh.wan()),
+        apps: lab::Apps { children: vec!["fra1".into()], ..<_>::default() },
+        seed: options.seed,
+        keep_dir: options.keep_dir.as_ref().map(|dir| dir.join("sandbox")),
+        ..Topology::three_regions(&settings.bin_dir)
+    };
+    let mut sandbox = Sandbox::start(&topology).await?;
+    for lines in [next::call_in(&sandbox.mesh), next::addresses(&sandbox.mesh)] {
+        screen.line(&lines.join("\n"));
+        screen.line("");
+    }
+    let mut input = input_lines();
+    loop {
+        screen.line("Type r to lose a region again or p to kill a POP, each in a separate mesh,");
+        screen.line("then press Enter. Enter alone or Ctrl-C ends the demo.");
+        let name = match sandbox.serve(&mut input).await?.trim() {
+            "p" => "pop-kill",
+            "r" => "region-loss",
+            _ => return sandbox.close().await,
+        };
+        run_drill(options.drill(name)?, &settings, screen).await?;
+    }
 }

@@ -5,11 +5,11 @@ use pop_media::codec::Codec;
 use super::plan;
 use crate::lab::{Mesh, Node};
 
-/// How to call in while the mesh goes on.
+/// How to call in while the sandbox is up.
 pub(super) fn call_in(mesh: &Mesh) -> Vec<String> {
     let sites = mesh.sites();
     let mut lines = vec![
-        "The mesh goes on. Call in with any softphone on this machine: no account, no password,"
+        "A new mesh is up. Call in with any softphone on this machine: no account, no password,"
             .into(),
         "no registration, UDP, source address 127.0.0.1. The number's last digit is the codec of"
             .into(),
@@ -46,27 +46,6 @@ pub(super) fn call_in(mesh: &Mesh) -> Vec<String> {
     ));
     lines.push(format!("    less {}/log/*.log", mesh.dir().display()));
     lines
-}
-
-/// How to make a mesh that stays.
-pub(super) fn real_mesh(mesh: &Mesh) -> Vec<String> {
-    let bin = mesh.bin_dir().display();
-    [
-        "A real mesh: the same programs, one machine each (deploy/*.toml say what to fill in).",
-        "",
-        "    meshctl pki init --mesh mymesh --out pki",
-        "    meshctl pki issue --ca pki --kind control --name 1 --region eu --ip 192.0.2.11 --out pki",
-        "    meshctl pki issue --ca pki --kind pop --name fra1 --region eu --ip 192.0.2.1 --out pki",
-        "    meshctl pki issue --ca pki --kind operator --name anna --region eu --out pki",
-        "    control-plane check --config /etc/voxmesh/control-plane.toml   and then without check",
-        "    pop-node check --config /etc/voxmesh/pop-node.toml             and then without check",
-        "    meshctl trunks put --help     and routes, numbers: what the demo did through the API",
-        "",
-    ]
-    .into_iter()
-    .map(ToOwned::to_owned)
-    .chain([format!("The programs are in {bin}.")])
-    .collect()
 }
 
 fn meshctl(mesh: &Mesh) -> String {

@@ -1,13 +1,12 @@
-//! Who calls whom: regions, numbers, trunks, routes and codecs of the demo.
+//! The dial plan of the sandbox: numbers, trunks, routes and codecs.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use pop_media::codec::Codec;
 use proto::control::{Route, RouteCandidate, Transport, Trunk};
 
-use crate::endpoint::{Dial, Reply};
+use crate::endpoint::Reply;
 use crate::lab::{SIP_PORT, Site};
 
 /// Numbers of one region. All are possible numbers; the German and American ones are kept for
@@ -55,21 +54,9 @@ pub(super) fn called(base: &str, codec: Codec) -> String {
     format!("{base}0{index}")
 }
 
-/// The codec that a called number's phone speaks.
-pub(super) fn spoken(number: &str) -> Option<Codec> {
-    let digit = number.chars().last()?.to_digit(10)?;
-    Codec::ALL.into_iter().nth(digit as usize)
-}
-
 /// The inventory numbers that are allocated, so that calls to them go by owner.
 pub(super) fn owned(site: usize) -> impl Iterator<Item = String> {
     Codec::ALL.into_iter().map(move |codec| called(numbers(site).owned, codec))
-}
-
-/// Which site a number belongs to.
-pub(super) fn site_of(number: &str) -> Option<usize> {
-    let digits = number.strip_prefix('+')?;
-    NUMBERS.iter().position(|n| digits.starts_with(n.prefix))
 }
 
 /// The trunk to the carrier beside a POP.
@@ -133,51 +120,8 @@ pub(super) fn replies(site: usize) -> BTreeMap<String, Reply> {
         .collect()
 }
 
-/// One call of the plan.
-#[derive(Debug, Clone)]
-pub(super) struct Planned {
-    /// Position of the calling region.
-    pub(super) from: usize,
-    /// Position of the called region.
-    #[cfg(test)]
-    pub(super) to: usize,
-    pub(super) dial: Dial,
-}
-
-/// `count` calls between different regions: all pairs of regions and of codecs in turn, every
-/// other one to a number of our inventory.
-pub(super) fn calls(sites: &[Site], count: usize, talk: Duration) -> Vec<Planned> {
-    let all = sites.len().max(1);
-    let call = |n: usize| {
-        let from = n % all;
-        let to = (from + 1 + (n / all) % all.saturating_sub(1).max(1)) % all;
-        let pick = |n: usize| Codec::ALL.into_iter().cycle().nth(n % 4).unwrap_or(Codec::Pcmu);
-        let (offered, spoken) = (pick(n), pick(n / 4));
-        let base = if n.is_multiple_of(2) { numbers(to).owned } else { numbers(to).carrier };
-        let proxy = sites.get(from).map(|s| s.sip);
-        let dial = Dial {
-            proxy: proxy.unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], SIP_PORT))),
-            from: format!("{}{:02}", numbers(from).carrier, 10 + n % 90),
-            to: called(base, spoken),
-            codecs: vec![offered],
-            talk: Some(talk),
-            digits: if n.is_multiple_of(3) { "1#".into() } else { String::new() },
-            srtp: false,
-        };
-        Planned {
-            from,
-            #[cfg(test)]
-            to,
-            dial,
-        }
-    };
-    (0..count).map(call).collect()
-}
-
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
     fn sites() -> Vec<Site> {
@@ -198,27 +142,15 @@ mod tests {
         for number in inventory(&sites()) {
             proto::e164::E164::parse(&number).unwrap();
         }
-        for call in calls(&sites(), 200, Duration::from_secs(1)) {
-            proto::e164::E164::parse(&call.dial.from).unwrap();
-            proto::e164::E164::parse(&call.dial.to).unwrap();
+        for number in (0..3).flat_map(|site| replies(site).into_keys()) {
+            proto::e164::E164::parse(&number).unwrap();
         }
     }
 
     #[test]
-    fn calls_cover_all_pairs_of_regions_and_codecs_and_never_stay_at_home() {
-        let calls = calls(&sites(), 48, Duration::from_secs(1));
-        assert!(calls.iter().all(|c| c.from != c.to));
-        let regions: BTreeSet<_> = calls.iter().map(|c| (c.from, c.to)).collect();
-        assert_eq!(regions.len(), 6);
-        let codecs: BTreeSet<_> =
-            calls.iter().map(|c| (c.dial.codecs[0], c.dial.to.clone().pop())).collect();
-        assert_eq!(codecs.len(), 16);
-    }
-
-    #[test]
     fn every_called_number_has_a_phone() {
-        for call in calls(&sites(), 48, Duration::from_secs(1)) {
-            assert!(replies(call.to).contains_key(&call.dial.to), "{call:?}");
+        for site in 0..3 {
+            assert!(owned(site).all(|number| replies(site).contains_key(&number)), "{site}");
         }
     }
 }

@@ -200,6 +200,12 @@ impl Fault {
         Ok(())
     }
 
+    /// Whether it kills or silences a POP, alone or with its region.
+    pub(super) const fn loses_pop(&self) -> bool {
+        matches!(self.verb, Verb::Kill | Verb::Silence)
+            && matches!(self.target, Target::Pop(_) | Target::Region(_) | Target::RegionOfLeader)
+    }
+
     /// Returns the cuts that flapping consists of; any other fault is its only part.
     pub(super) fn parts(&self) -> Vec<Self> {
         let (Verb::Flap, Some(lasts)) = (self.verb, self.lasts) else { return vec![self.clone()] };
@@ -245,6 +251,7 @@ mod tests {
         Regions {
             regions: vec![region("eu", "fra1"), region("us", "iad1"), region("ap", "sin1")],
             rtt: Duration::ZERO,
+            jitter: Duration::ZERO,
             loss: 0.0,
             upstreams: 2,
             carriers: <_>::default(),

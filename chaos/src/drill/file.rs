@@ -14,6 +14,7 @@ use super::carriers::{Carriers, RawCarrier};
 use super::fault::{Fault, Target, Verb};
 use super::sick::{RawWhole, Whole};
 use super::words::{duration, percent};
+use crate::wan::Profile;
 
 /// POPs of a drill; the lab's addresses hold no more.
 const POPS_MAX: usize = 9;
@@ -32,8 +33,10 @@ pub struct Drill {
     pub title: String,
     /// What it shows, and why.
     pub about: String,
-    /// POPs defend themselves against sick hosts, as they do outside the lab.
+    /// POPs detect sick hosts, as they do outside the lab. On by default if a POP is lost.
     pub sickness: bool,
+    /// POPs shed new calls under overload, as they do outside the lab. On if a POP is lost.
+    pub shedding: bool,
     /// What is built.
     pub mesh: Regions,
     /// Who talks.
@@ -53,12 +56,21 @@ pub struct Regions {
     pub regions: Vec<Region>,
     /// Round trip between POPs.
     pub rtt: Duration,
+    /// Upper bound of the extra delay of each packet; zero in drill files.
+    pub jitter: Duration,
     /// Share of overlay datagrams lost, 0.0 to 1.0.
     pub loss: f64,
     /// Upstreams of each POP.
     pub upstreams: u8,
     /// The settings of trunks.
     pub carriers: Carriers,
+}
+
+impl Regions {
+    /// Returns the WAN's behaviour in each direction.
+    pub(crate) fn wan(&self) -> Profile {
+        Profile { jitter: self.jitter, loss: self.loss, ..Profile::delayed(self.rtt / 2) }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -226,8 +238,7 @@ pub struct Limits {
 struct RawDrill {
     title: String,
     about: String,
-    #[serde(default)]
-    sickness: bool,
+    sickness: Option<bool>,
     mesh: RawMesh,
     load: RawLoad,
     fault: Vec<RawFault>,
@@ -403,12 +414,13 @@ impl RawDrill {
         // Lines of a file are no lines of a page.
         let about = self.about.split_whitespace().collect::<Vec<_>>().join(" ");
         let title = self.title;
-        let sickness = self.sickness;
+        let loses_pop = faults.iter().any(Fault::loses_pop);
         Ok(Drill {
             name: name.to_owned(),
             title,
             about,
-            sickness,
+            sickness: self.sickness.unwrap_or(loses_pop),
+            shedding: loses_pop,
             mesh,
             load,
             faults,
@@ -450,6 +462,7 @@ impl RawMesh {
         Ok(Regions {
             regions,
             rtt: duration(&self.rtt).context("rtt")?,
+            jitter: Duration::ZERO,
             loss: self.loss.map_or(Ok(0.0), |loss| percent(&loss)).context("loss")? / 100.0,
             upstreams,
             carriers: Carriers::read(&self.carrier, &pops)?,

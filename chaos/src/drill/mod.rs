@@ -39,19 +39,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use clap::Args;
-use tokio::sync::Mutex;
-
 pub(crate) use cast::provision;
+use clap::Args;
 pub use file::Drill;
 pub(crate) use hands::Hands;
 pub use report::write;
+use tokio::sync::Mutex;
+use verdict::{Row, Run};
 pub(crate) use words::{duration, percent};
 
 use crate::lab::{self, Topology};
 use crate::screen::Screen;
-use crate::wan::Profile;
-use verdict::{Row, Run};
 
 /// The drills that are compiled in: name, text.
 const BUILT_IN: [(&str, &str); 23] = [
@@ -292,6 +290,8 @@ async fn lane(
             .as_ref()
             .map(|dir| if several { dir.join(format!("run-{number}")) } else { dir.clone() });
         let mut topology = topology(&drill.mesh, settings, seed, keep_dir);
+        topology.sickness = drill.sickness;
+        topology.shedding = drill.shedding;
         topology.phones = drill.load.phones.is_some();
         topology.sip_tls |= topology.phones;
         let around =
@@ -327,7 +327,6 @@ pub(crate) fn topology(
         .iter()
         .flat_map(|r| std::iter::repeat_n(r.name.clone(), usize::from(r.control)))
         .collect();
-    let wan = Profile { loss: mesh.loss, ..Profile::delayed(mesh.rtt / 2) };
     let pop = |region: &file::Region| {
         let name = region.name.clone();
         region.pops.clone().into_iter().map(move |pop| (pop, name.clone()))
@@ -338,7 +337,7 @@ pub(crate) fn topology(
         apps: lab::Apps { hosts: hosts.collect(), ..<_>::default() },
         control,
         pops: regions.iter().flat_map(pop).collect(),
-        wan: Some(wan),
+        wan: Some(mesh.wan()),
         upstreams: mesh.upstreams,
         seed,
         sip_tls: mesh.carriers.need_tls(),
@@ -410,6 +409,17 @@ mod tests {
             let flows: BTreeSet<usize> = calls.iter().map(|call| *call as usize % all).collect();
             assert_eq!(flows.len(), all, "{kind:?}: {calls:?}");
         }
+    }
+
+    #[test]
+    fn drills_that_lose_a_pop_run_with_the_shipped_defences() {
+        let defences = |drill: Drill| (drill.sickness, drill.shedding);
+        for name in ["pop-kill", "pop-silent", "region-loss", "region-loss-leader", "app-pop-kill"]
+        {
+            assert_eq!(defences(find(name).unwrap()), (true, true), "{name}");
+        }
+        assert_eq!(defences(find("pop-starved").unwrap()), (true, false));
+        assert_eq!(defences(find("control-plane-gone").unwrap()), (false, false));
     }
 
     #[test]

@@ -45,7 +45,7 @@ impl RawWhole {
 }
 
 pub(super) fn prepare(topology: &Topology, drill: &Drill) -> Result<Mesh> {
-    let mut mesh = Mesh::prepare(&Topology { sickness: drill.sickness, ..topology.clone() })?;
+    let mut mesh = Mesh::prepare(topology)?;
     for fault in &drill.faults {
         if let (Verb::JumpClock, Target::Pop(pop)) = (fault.verb, &fault.target) {
             Ailment::prepare_clock(&mut mesh, &Node::pop(pop))?;

@@ -71,6 +71,8 @@ pub struct Topology {
     pub bgp: Option<Routers>,
     /// POPs look for signs of sickness. On one busy machine they would find some.
     pub sickness: bool,
+    /// POPs shed new calls under overload. On a shared machine, other work can cause that.
+    pub shedding: bool,
     /// Where programs run.
     pub apps: Apps,
     /// Where `control-plane` and `pop-node` are.
@@ -101,6 +103,7 @@ impl Topology {
             heirs: Vec::new(),
             bgp: None,
             sickness: false,
+            shedding: false,
             apps: Apps::default(),
             bin_dir: bin_dir.to_owned(),
             keep_dir: None,

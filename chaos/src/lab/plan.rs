@@ -189,6 +189,7 @@ impl<'a> Plan<'a> {
     }
 
     fn member(&self, node: Node, admin: SocketAddr, program: &str, config: &Path) -> Member {
+        let switch = |is_on| if is_on { "on" } else { "off" }.to_owned();
         let recipe = Recipe {
             name: node.to_string(),
             program: self.topology.bin_dir.join(program),
@@ -197,12 +198,8 @@ impl<'a> Plan<'a> {
             env: vec![
                 ("VOXMESH_LOG".into(), self.topology.log.clone()),
                 ("NO_COLOR".into(), "1".into()),
-                (
-                    "VOXMESH_SICKNESS".into(),
-                    if self.topology.sickness { "on" } else { "off" }.into(),
-                ),
-                // A lab shares its machine, and would refuse calls whenever something else runs.
-                ("VOXMESH_SHED".into(), "off".into()),
+                ("VOXMESH_SICKNESS".into(), switch(self.topology.sickness)),
+                ("VOXMESH_SHED".into(), switch(self.topology.shedding)),
             ],
             log: self.dir.join("log").join(format!("{node}.log")),
         };
