@@ -7,7 +7,7 @@
 //! - [`peers`]: phones and test tools of others, as children of ours.
 //! - [`speech`]: the voice, and the proof that it arrived.
 //! - [`demo`]: all of it in one command.
-//! - [`live`]: a mesh that stays up, to be changed and hurt by hand.
+//! - [`live`]: a mesh that stays up, for changing links and injecting faults by hand.
 //! - [`drill`]: a fault under calls, written down in a file, and whether the calls survived it.
 
 pub mod demo;

@@ -73,21 +73,26 @@ pub struct Likeness {
 /// well under 0.7 for another.
 pub fn likeness(sound: &[i16], reference: &[i16]) -> Likeness {
     let heard = envelope(sound);
-    let told = envelope(reference);
-    if heard.len() < STEPS_MIN || told.is_empty() || flat(&heard) {
+    let reference = envelope(reference);
+    if heard.len() < STEPS_MIN || reference.is_empty() || flat(&heard) {
         return Likeness::default();
     }
-    let whole = best(&heard, &told, 0, told.len());
+    let whole = best(&heard, &reference, 0, reference.len());
     let mut found = Vec::new();
     for (index, window) in heard.chunks(WINDOW).enumerate() {
-        let expected = told.len() + whole.shift + index * WINDOW - SLIP_MAX;
-        let spoken: Vec<f64> =
-            told.iter().cycle().skip(expected + SLIP_MAX).take(window.len()).copied().collect();
+        let expected = reference.len() + whole.shift + index * WINDOW - SLIP_MAX;
+        let spoken: Vec<f64> = reference
+            .iter()
+            .cycle()
+            .skip(expected + SLIP_MAX)
+            .take(window.len())
+            .copied()
+            .collect();
         // Pauses look like anything; so does the short rest at the end.
         if window.len() < STEPS_MIN || flat(&spoken) {
             continue;
         }
-        found.push(best(window, &told, expected, 2 * SLIP_MAX));
+        found.push(best(window, &reference, expected, 2 * SLIP_MAX));
     }
     let shifts = || found.iter().map(|f| f.shift);
     let slip = shifts().max().unwrap_or(0) - shifts().min().unwrap_or(0);
@@ -101,16 +106,16 @@ pub fn likeness(sound: &[i16], reference: &[i16]) -> Likeness {
 }
 
 /// An alignment: `shift` steps after where the search began.
-struct Found {
+struct Alignment {
     correlation: f64,
     shift: usize,
 }
 
-fn best(heard: &[f64], told: &[f64], from: usize, count: usize) -> Found {
+fn best(heard: &[f64], reference: &[f64], from: usize, count: usize) -> Alignment {
     (0..count)
-        .map(|shift| Found { correlation: correlation(heard, told, from + shift), shift })
+        .map(|shift| Alignment { correlation: correlation(heard, reference, from + shift), shift })
         .max_by(|a, b| a.correlation.total_cmp(&b.correlation))
-        .unwrap_or(Found { correlation: 0.0, shift: 0 })
+        .unwrap_or(Alignment { correlation: 0.0, shift: 0 })
 }
 
 /// Loudness of each step in dB over a floor of about −60 dBov, so that codec noise in pauses
@@ -131,10 +136,10 @@ fn flat(envelope: &[f64]) -> bool {
     variance / (envelope.len() as f64) < 4.0
 }
 
-fn correlation(heard: &[f64], told: &[f64], from: usize) -> f64 {
+fn correlation(heard: &[f64], reference: &[f64], from: usize) -> f64 {
     let n = heard.len() as f64;
     let (mut a, mut b, mut aa, mut bb, mut ab) = (0.0, 0.0, 0.0, 0.0, 0.0);
-    for (x, y) in heard.iter().zip(told.iter().cycle().skip(from % told.len().max(1))) {
+    for (x, y) in heard.iter().zip(reference.iter().cycle().skip(from % reference.len().max(1))) {
         a += x;
         b += y;
         aa += x * x;
@@ -166,9 +171,9 @@ mod tests {
 
     #[test]
     fn the_same_speech_is_recognised_wherever_it_begins() {
-        let told = english();
-        let heard: Vec<i16> = told.iter().cycle().skip(24_000).take(64_000).copied().collect();
-        let found = likeness(&heard, &told);
+        let reference = english();
+        let heard: Vec<i16> = reference.iter().cycle().skip(24_000).take(64_000).copied().collect();
+        let found = likeness(&heard, &reference);
         assert!(found.correlation > 0.999, "{found:?}");
         assert_eq!(found.offset_ms, 3_000);
         // Half as loud, noisy, and between two steps.
@@ -178,39 +183,40 @@ mod tests {
             .skip(37)
             .map(|s| s / 2 + i16::try_from(rng.below(60)).unwrap() - 30)
             .collect();
-        assert!(likeness(&heard, &told).correlation > 0.95);
+        assert!(likeness(&heard, &reference).correlation > 0.95);
     }
 
     #[test]
     fn silence_tone_and_strangers_are_not_recognised() {
-        let told = english();
-        assert_eq!(likeness(&vec![0; 80_000], &told).correlation, 0.0);
+        let reference = english();
+        assert_eq!(likeness(&vec![0; 80_000], &reference).correlation, 0.0);
         let tone: Vec<i16> = (0..80_000).map(|n| if n % 16 < 8 { 4_000 } else { -4_000 }).collect();
-        assert_eq!(likeness(&tone, &told).correlation, 0.0);
+        assert_eq!(likeness(&tone, &reference).correlation, 0.0);
         let spanish = samples(Voice::Spanish, 8_000).unwrap();
-        let stranger = likeness(&spanish, &told).correlation;
+        let stranger = likeness(&spanish, &reference).correlation;
         assert!(stranger < 0.7, "{stranger}");
-        assert_eq!(likeness(&told[..8_000], &told).correlation, 0.0);
+        assert_eq!(likeness(&reference[..8_000], &reference).correlation, 0.0);
     }
 
     #[test]
     fn a_moved_playout_is_still_the_voice() {
-        let told = english();
-        let mut heard: Vec<i16> = told.iter().chain(&told).take(100_000).copied().collect();
+        let reference = english();
+        let mut heard: Vec<i16> =
+            reference.iter().chain(&reference).take(100_000).copied().collect();
         heard.drain(30_000..30_800);
         heard.splice(60_000..60_000, vec![0; 1_600]);
-        let found = likeness(&heard, &told);
+        let found = likeness(&heard, &reference);
         assert!(found.correlation > 0.85, "{found:?}");
         assert!((100..=300).contains(&found.slip_ms), "{found:?}");
     }
 
     #[test]
     fn chopped_speech_is_not_taken_for_whole() {
-        let told = english();
-        let mut heard = told.clone();
+        let reference = english();
+        let mut heard = reference.clone();
         for second in heard.chunks_mut(3_200) {
             second[..1_600].fill(0);
         }
-        assert!(likeness(&heard, &told).correlation < 0.8);
+        assert!(likeness(&heard, &reference).correlation < 0.8);
     }
 }

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use crate::drill::figures::percentile;
-use crate::drill::verdict::{Account, Row};
+use crate::drill::verdict::{CallResult, Row};
 
 /// Says how many calls survived, how long their audio was interrupted, and which targets were missed.
-pub(super) fn lines(calls: &[Account], rows: &[Row]) -> Vec<String> {
-    let (affected, others): (Vec<&Account>, Vec<&Account>) =
+pub(super) fn lines(calls: &[CallResult], rows: &[Row]) -> Vec<String> {
+    let (affected, others): (Vec<&CallResult>, Vec<&CallResult>) =
         calls.iter().partition(|call| call.touched);
-    let survivors = |calls: &[&Account]| calls.iter().filter(|c| c.fate.lost.is_none()).count();
+    let survivors = |calls: &[&CallResult]| calls.iter().filter(|c| c.fate.lost.is_none()).count();
     let mut lines = vec![
         format!("{} of {} calls survived.", survivors(&affected) + survivors(&others), calls.len()),
         format!(
@@ -46,20 +46,20 @@ pub(super) fn lines(calls: &[Account], rows: &[Row]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::drill::figures::{Fate, Lost};
+    use crate::drill::figures::{AudioResult, Lost};
     use crate::drill::file::Kind;
     use crate::drill::verdict::Bound;
 
-    fn call(touched: bool, gap_ms: u64, lost: Option<Lost>) -> Account {
+    fn call(touched: bool, gap_ms: u64, lost: Option<Lost>) -> CallResult {
         let gap = Duration::from_millis(gap_ms);
-        Account {
+        CallResult {
             from: String::new(),
             to: String::new(),
             flow: String::new(),
             kind: Kind::Plain,
             touched,
-            fate: Fate { gap, silent: gap, whole: gap, lost },
-            farewell: None,
+            fate: AudioResult { gap, silent: gap, whole: gap, lost },
+            bye_error: None,
             moves: 0,
             ends: Vec::new(),
             stale: 0,

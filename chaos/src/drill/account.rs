@@ -1,4 +1,4 @@
-//! From what two agents reported of each call to what became of it.
+//! Combines the reports of a call's two agents into the call's result.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,14 +7,14 @@ use anyhow::Result;
 use pop_media::codec::Codec;
 use proto::time::Instant;
 
-use super::briefs::{Placed, since};
-use super::cast::Cast;
-use super::figures::{self, Ear, Fate, Lost, Watch};
+use super::agents::Agents;
+use super::external_peers::PeerResult;
+use super::figures::{self, Arrivals, AudioResult, Lost, Watch};
 use super::file::{Drill, Flow};
-use super::guests::Visit;
 use super::records;
-use super::timeline::Happened;
-use super::verdict::{Account, Event, Run};
+use super::short_calls::{PlacedCall, since};
+use super::timeline::TimelineEntry;
+use super::verdict::{CallResult, Event, Run};
 use crate::endpoint::{Bye, End, Hold, Report, Side};
 use crate::quality;
 use crate::wan::Profile;
@@ -26,11 +26,11 @@ pub(super) const BEFORE: u32 = 3;
 #[derive(Clone, Copy)]
 pub(super) struct Observed<'a> {
     pub(super) drill: &'a Drill,
-    pub(super) cast: &'a Cast,
+    pub(super) agents: &'a Agents,
     pub(super) reports: &'a [Report],
     pub(super) faults: &'a [Instant],
     pub(super) led: Option<&'a str>,
-    pub(super) guests: &'a [Visit],
+    pub(super) external_peers: &'a [PeerResult],
     pub(super) end: Instant,
 }
 
@@ -61,28 +61,32 @@ impl Observed<'_> {
 }
 
 /// The accounts of all calls; records, events and logs come after.
-pub(super) fn run(seen: &Observed<'_>, flows: &[Flow], briefs: &[Placed]) -> Result<Run> {
+pub(super) fn run(
+    observed: &Observed<'_>,
+    flows: &[Flow],
+    short_calls: &[PlacedCall],
+) -> Result<Run> {
     let mut run = Run::default();
-    let mut ears: Vec<[Ear; 2]> = Vec::new();
+    let mut ears: Vec<[Arrivals; 2]> = Vec::new();
     for (call, flow) in (0..).zip(flows) {
-        let (from, to) = seen.cast.numbers(flow, call)?;
-        let sides = [Side::Caller, Side::Callee].map(|side| seen.side(side, &from, &to));
-        let touched = seen.touches(flow);
+        let (from, to) = observed.agents.numbers(flow, call)?;
+        let sides = [Side::Caller, Side::Callee].map(|side| observed.side(side, &from, &to));
+        let touched = observed.touches(flow);
         let [caller, callee] = sides;
         let heard = match (caller, callee) {
             (Some(caller), Some(callee)) => heard(caller, callee),
-            _ => [Ear::new(), Ear::new()],
+            _ => [Arrivals::new(), Arrivals::new()],
         };
-        let ended = sides.iter().any(|side| side.is_none_or(|r| r.ended < seen.end));
-        let fate = figures::fate([&heard[0], &heard[1]], ended, seen.watch());
+        let ended = sides.iter().any(|side| side.is_none_or(|r| r.ended < observed.end));
+        let fate = figures::fate([&heard[0], &heard[1]], ended, observed.watch());
         let moves = sides.iter().flatten().flat_map(|r| &r.moves);
-        run.calls.push(Account {
+        run.calls.push(CallResult {
             flow: format!("{} > {}", flow.from, flow.to),
-            kind: seen.cast.kind(call),
+            kind: observed.agents.kind(call),
             touched,
-            farewell: farewell(&fate, caller, callee),
+            bye_error: bye_error(&fate, caller, callee),
             moves: moves.filter(|m| m.answer == 200).count(),
-            ends: ends(caller, callee, seen),
+            ends: ends(caller, callee, observed),
             stale: sides.iter().flatten().flat_map(|r| &r.stale).count(),
             fate,
             from,
@@ -92,49 +96,51 @@ pub(super) fn run(seen: &Observed<'_>, flows: &[Flow], briefs: &[Placed]) -> Res
             ears.push(heard);
         }
     }
-    run.calls.extend(seen.guests.iter().map(|guest| guest.account.clone()));
-    let guests = seen.guests.iter().filter(|guest| guest.account.touched);
+    run.calls.extend(observed.external_peers.iter().map(|peer| peer.account.clone()));
+    let external_peers = observed.external_peers.iter().filter(|peer| peer.account.touched);
     let ears = ears.iter().map(|[a, b]| [a, b]);
-    let both: Vec<[&Ear; 2]> = ears.chain(guests.map(|guest| [&guest.ear; 2])).collect();
-    let codec = seen.drill.load.codec;
-    let profile = Profile::delayed(seen.drill.mesh.rtt / 2);
-    run.seconds = figures::seconds(&both, seen.watch(), BEFORE, |loss| mos(codec, loss, &profile));
-    for placed in briefs {
-        let numbers = seen.cast.numbers(&placed.flow, placed.call)?;
-        let excuse = |placed, ended| seen.excuses(placed, ended);
-        run.briefs.push(placed.judge(seen.reports, seen.fault(), excuse, &numbers));
+    let both: Vec<[&Arrivals; 2]> = ears.chain(external_peers.map(|peer| [&peer.ear; 2])).collect();
+    let codec = observed.drill.load.codec;
+    let profile = Profile::delayed(observed.drill.mesh.rtt / 2);
+    run.seconds =
+        figures::seconds(&both, observed.watch(), BEFORE, |loss| mos(codec, loss, &profile));
+    for placed in short_calls {
+        let numbers = observed.agents.numbers(&placed.flow, placed.call)?;
+        let excuse = |placed, ended| observed.excuses(placed, ended);
+        run.short_calls.push(placed.judge(observed.reports, observed.fault(), excuse, &numbers));
     }
     Ok(run)
 }
 
 /// How each side ended, if not as the drill wanted it.
-fn ends(caller: Option<&Report>, callee: Option<&Report>, seen: &Observed<'_>) -> Vec<String> {
+fn ends(caller: Option<&Report>, callee: Option<&Report>, observed: &Observed<'_>) -> Vec<String> {
     [("caller", caller), ("callee", callee)]
         .into_iter()
         .filter_map(|(who, report)| {
             let Some(report) = report else { return Some(format!("{who}: no report")) };
-            let at = since(report.ended, seen.fault()) as f64 / 1e3;
-            let early = report.ended < seen.end;
+            let at = since(report.ended, observed.fault()) as f64 / 1e3;
+            let early = report.ended < observed.end;
             early.then(|| format!("{who}: {:?}, {:?} at {at:.2} s", report.end, report.bye))
         })
         .collect()
 }
 
 /// What each side heard of the other.
-fn heard(caller: &Report, callee: &Report) -> [Ear; 2] {
+fn heard(caller: &Report, callee: &Report) -> [Arrivals; 2] {
     let (Some(a), Some(b)) = (&caller.diary, &callee.diary) else {
-        return [Ear::new(), Ear::new()];
+        return [Arrivals::new(), Arrivals::new()];
     };
-    let (a, b) = (a.voice(b.spoke), b.voice(a.spoke));
-    [on_hold(&a, &b, caller.hold), on_hold(&b, &a, callee.hold)]
+    let at_caller = a.voice(b.spoke);
+    let at_callee = b.voice(a.spoke);
+    [on_hold(&at_caller, &at_callee, caller.hold), on_hold(&at_callee, &at_caller, callee.hold)]
 }
 
-/// What counts of an ear whose side has the other on hold: meanwhile only the other one can hear. A
+/// The arrivals that count for a side that has the other on hold: meanwhile only the other one can hear. A
 /// call that is never taken back has a deaf side.
-fn on_hold(ear: &Ear, other: &Ear, hold: Option<Hold>) -> Ear {
+fn on_hold(ear: &Arrivals, other: &Arrivals, hold: Option<Hold>) -> Arrivals {
     let Some(Hold { from, until: Some(until) }) = hold else { return ear.clone() };
     let held = |at: &&Instant| (from..until).contains(*at);
-    let mut all: Ear = ear.iter().filter(|at| !held(at)).copied().collect();
+    let mut all: Arrivals = ear.iter().filter(|at| !held(at)).copied().collect();
     all.extend(other.iter().filter(held));
     all.sort_unstable();
     all
@@ -145,7 +151,11 @@ pub(super) fn mos(codec: Codec, loss: f64, profile: &Profile) -> f64 {
 }
 
 /// What is wrong with the end of a preserved call.
-fn farewell(fate: &Fate, caller: Option<&Report>, callee: Option<&Report>) -> Option<String> {
+fn bye_error(
+    fate: &AudioResult,
+    caller: Option<&Report>,
+    callee: Option<&Report>,
+) -> Option<String> {
     if fate.lost.is_some_and(|lost| lost == Lost::Ended) {
         return None;
     }
@@ -173,34 +183,35 @@ fn farewell(fate: &Fate, caller: Option<&Report>, callee: Option<&Report>) -> Op
 
 /// Complaints about records of calls that were answered.
 pub(super) fn records(
-    seen: &Observed<'_>,
+    observed: &Observed<'_>,
     flows: &[Flow],
-    briefs: &[Placed],
+    short_calls: &[PlacedCall],
     data: &Path,
     pops: &[String],
 ) -> Result<Vec<String>> {
-    let book = records::read(data, pops)?;
+    let index = records::read(data, pops)?;
     let mut answered = Vec::new();
     for (call, flow) in (0..).zip(flows) {
-        answered.push((seen.cast.numbers(flow, call)?.0, 1));
+        answered.push((observed.agents.numbers(flow, call)?.0, 1));
     }
-    answered.extend(seen.guests.iter().map(|guest| (guest.account.from.clone(), 1)));
-    for placed in briefs.iter().filter(|placed| placed.answered.is_some()) {
-        answered.push((seen.cast.numbers(&placed.flow, placed.call)?.0, placed.tries.len()));
+    answered.extend(observed.external_peers.iter().map(|peer| (peer.account.from.clone(), 1)));
+    for placed in short_calls.iter().filter(|placed| placed.answered.is_some()) {
+        answered.push((observed.agents.numbers(&placed.flow, placed.call)?.0, placed.tries.len()));
     }
-    Ok(records::complaints(&book, answered.iter().map(|(from, tries)| (from.as_str(), *tries))))
+    Ok(records::complaints(&index, answered.iter().map(|(from, tries)| (from.as_str(), *tries))))
 }
 
 /// Puts what happened, and re-INVITEs, on the clock of the fault.
-pub(super) fn events(run: &mut Run, seen: &Observed<'_>, notes: Vec<Happened>) {
-    let fault = seen.fault();
-    let note = |h: Happened| Event { at_ms: since(h.at, fault), who: h.who, what: h.what };
+pub(super) fn events(run: &mut Run, observed: &Observed<'_>, notes: Vec<TimelineEntry>) {
+    let fault = observed.fault();
+    let note = |h: TimelineEntry| Event { at_ms: since(h.at, fault), who: h.who, what: h.what };
     run.events = notes.into_iter().map(note).collect();
     let mut moves: Vec<(Instant, std::net::IpAddr, u16)> = Vec::new();
-    for report in seen.reports {
+    for report in observed.reports {
         moves.extend(report.moves.iter().map(|m| (m.at, m.from.ip(), m.answer)));
     }
-    for (report, stale) in seen.reports.iter().flat_map(|r| r.stale.iter().map(move |s| (r, s))) {
+    for (report, stale) in observed.reports.iter().flat_map(|r| r.stale.iter().map(move |s| (r, s)))
+    {
         run.events.push(Event {
             at_ms: since(stale.at, fault),
             who: "carriers".into(),
@@ -226,7 +237,7 @@ mod tests {
     #[test]
     fn a_side_on_hold_is_judged_by_the_one_that_hears() {
         let ms = Instant::from_millis;
-        let ear = |spans: &[(u64, u64)]| -> Ear {
+        let ear = |spans: &[(u64, u64)]| -> Arrivals {
             spans.iter().flat_map(|(from, to)| (*from..*to).step_by(20)).map(ms).collect()
         };
         let hold = |until: Option<u64>| Some(Hold { from: ms(1_000), until: until.map(ms) });

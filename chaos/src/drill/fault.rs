@@ -1,5 +1,4 @@
-//! What is done to a mesh: verbs and their targets, and which calls they touch. Pure; `stage` does
-//! it.
+//! Faults: their verbs and targets, and which calls they affect. Pure; `injector` applies them.
 
 use std::fmt;
 use std::time::Duration;
@@ -165,7 +164,7 @@ impl fmt::Display for Target {
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.verb, self.target)?;
-        self.lasts.map_or(Ok(()), |lasts| write!(f, " for {}", super::words::short(lasts)))
+        self.lasts.map_or(Ok(()), |lasts| write!(f, " for {}", super::units::short(lasts)))
     }
 }
 
@@ -280,14 +279,14 @@ mod tests {
         ] {
             assert_eq!(Target::parse(what, &mesh()).unwrap().to_string(), what);
         }
-        for (what, cure) in [
+        for (what, hint) in [
             ("pop nowhere", "fra1, iad1, sin1"),
             ("region mars", "eu, us, ap"),
             ("upstream fra1/2", "counted from 0"),
             ("everything", "write pop NAME"),
         ] {
             let why = Target::parse(what, &mesh()).unwrap_err().to_string();
-            assert!(why.contains(cure), "{what}: {why}");
+            assert!(why.contains(hint), "{what}: {why}");
         }
     }
 

@@ -1,5 +1,5 @@
-//! What was heard becomes figures: silences, when both sides hear again, percentiles, a histogram,
-//! calls alive and MOS second by second. Pure: instants in, numbers out.
+//! Statistics from packet arrival times: audio gaps, recovery times, percentiles, a histogram, and
+//! live calls and MOS for each second. Pure.
 
 use std::time::Duration;
 
@@ -20,11 +20,11 @@ const WHOLE_PACKETS: usize = 200;
 const WHOLE_TIME: Duration = Duration::from_millis(4_030);
 
 /// When one side heard the other's voice, packet by packet, in order.
-pub type Ear = Vec<Instant>;
+pub type Arrivals = Vec<Instant>;
 
 /// What became of one call.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Fate {
+pub struct AudioResult {
     /// Longest time between two packets at either side, from just before the fault to the end.
     pub gap: Duration,
     /// Longest time in which not both sides heard the other; zero: no silence at all.
@@ -73,7 +73,7 @@ pub struct Watch {
 }
 
 /// Judges a call by what its two sides heard; `ended`: a side ended before the drill hung up.
-pub fn fate(ears: [&Ear; 2], ended: bool, watch: Watch) -> Fate {
+pub fn fate(ears: [&Arrivals; 2], ended: bool, watch: Watch) -> AudioResult {
     let gap = ears.iter().map(|ear| longest_gap(ear, watch)).max().unwrap_or_default();
     let mut silences: Vec<(Instant, Instant)> =
         ears.iter().flat_map(|ear| gaps(ear, watch)).filter(|(a, b)| *b - *a > SILENCE).collect();
@@ -82,11 +82,11 @@ pub fn fate(ears: [&Ear; 2], ended: bool, watch: Watch) -> Fate {
     let silent = episodes.iter().map(|(from, to)| *to - *from).max().unwrap_or_default();
     let long = episodes.iter().rev().find(|(from, to)| *to - *from > BLIP);
     let back = long.map_or(watch.fault, |(_, to)| *to);
-    // Short silences before the time that counts are told by the figures.
+    // Short silences before the time that counts show in the figures.
     let listened = back.max(Instant::from_nanos(
         watch.end.as_nanos().saturating_sub(watch.two_way.as_nanos().try_into().unwrap_or(0)),
     ));
-    let at_end = |ear: &&Ear| {
+    let at_end = |ear: &&Arrivals| {
         let before = ear.partition_point(|at| *at < watch.end);
         let last = before.checked_sub(1).and_then(|i| ear.get(i));
         last.is_none_or(|last| watch.end - *last > BLIP)
@@ -104,10 +104,10 @@ pub fn fate(ears: [&Ear; 2], ended: bool, watch: Watch) -> Fate {
     };
     let whole =
         ears.iter().map(|ear| whole_from(ear, watch) - watch.fault).max().unwrap_or_default();
-    Fate { gap, silent, whole, lost }
+    AudioResult { gap, silent, whole, lost }
 }
 
-fn whole_from(ear: &Ear, watch: Watch) -> Instant {
+fn whole_from(ear: &Arrivals, watch: Watch) -> Instant {
     let after = ear.get(ear.partition_point(|at| *at < watch.fault)..).unwrap_or_default();
     let whole = after.windows(WHOLE_PACKETS).find_map(|packets| {
         let first = *packets.first()?;
@@ -119,7 +119,7 @@ fn whole_from(ear: &Ear, watch: Watch) -> Instant {
 }
 
 /// Times between two packets that end after the fault, and the one that goes on at the end.
-fn gaps(ear: &Ear, watch: Watch) -> Vec<(Instant, Instant)> {
+fn gaps(ear: &Arrivals, watch: Watch) -> Vec<(Instant, Instant)> {
     let first = ear.partition_point(|at| *at < watch.fault);
     // Whoever heard nothing before is silent since the fault.
     let mut last = first.checked_sub(1).and_then(|i| ear.get(i)).copied().unwrap_or(watch.fault);
@@ -132,7 +132,7 @@ fn gaps(ear: &Ear, watch: Watch) -> Vec<(Instant, Instant)> {
     found
 }
 
-fn longest_gap(ear: &Ear, watch: Watch) -> Duration {
+fn longest_gap(ear: &Arrivals, watch: Watch) -> Duration {
     gaps(ear, watch).into_iter().map(|(from, to)| to - from).max().unwrap_or_default()
 }
 
@@ -149,7 +149,7 @@ fn merge(silences: &[(Instant, Instant)]) -> Vec<(Instant, Instant)> {
 }
 
 /// Share of the packets spoken in this time that were heard.
-fn share(ear: &Ear, from: Instant, to: Instant) -> f64 {
+fn share(ear: &Arrivals, from: Instant, to: Instant) -> f64 {
     let heard = ear.iter().filter(|at| (from..to).contains(at)).count();
     let spoken = (to - from).as_secs_f64() / PTIME.as_secs_f64();
     if spoken < 1.0 { 0.0 } else { heard as f64 / spoken }
@@ -170,7 +170,7 @@ pub struct Second {
 
 /// Second by second, `before` the fault to the end of the watch; `mos` of a share of lost packets.
 pub fn seconds(
-    calls: &[[&Ear; 2]],
+    calls: &[[&Arrivals; 2]],
     watch: Watch,
     before: u32,
     mos: impl Fn(f64) -> f64,
@@ -207,7 +207,7 @@ pub fn seconds(
         .collect()
 }
 
-fn count(ear: &Ear, begin: Instant, whole: usize, step: Duration) -> Vec<u32> {
+fn count(ear: &Arrivals, begin: Instant, whole: usize, step: Duration) -> Vec<u32> {
     let mut counts = vec![0; whole];
     for at in ear.iter().filter(|at| **at >= begin) {
         let second = (*at - begin).as_nanos() / step.as_nanos();
@@ -254,7 +254,7 @@ mod tests {
     }
 
     /// Packets every 20 ms in these spans of ms.
-    fn ear(spans: &[(u64, u64)]) -> Ear {
+    fn ear(spans: &[(u64, u64)]) -> Arrivals {
         spans.iter().flat_map(|(from, to)| (*from..*to).step_by(20)).map(ms).collect()
     }
 
@@ -265,17 +265,17 @@ mod tests {
         Instant::from_millis(n)
     }
 
-    fn judge(a: &[(u64, u64)], b: &[(u64, u64)]) -> Fate {
+    fn judge(a: &[(u64, u64)], b: &[(u64, u64)]) -> AudioResult {
         fate([&ear(a), &ear(b)], false, WATCH)
     }
 
     #[test]
     fn a_call_is_not_whole_while_it_comes_in_bursts_or_with_holes() {
         let sent = || (0..30_000).step_by(20);
-        let bursts: Ear =
+        let bursts: Arrivals =
             sent().map(|at| ms(if at < 15_000 { at / 500 * 500 + 500 } else { at })).collect();
-        let holes: Ear = sent().filter(|at| *at > 15_000 || at % 200 != 0).map(ms).collect();
-        let clean: Ear = sent().map(ms).collect();
+        let holes: Arrivals = sent().filter(|at| *at > 15_000 || at % 200 != 0).map(ms).collect();
+        let clean: Arrivals = sent().map(ms).collect();
         let whole = |ear| fate([&clean, ear], false, WATCH).whole.as_millis();
         assert_eq!([whole(&clean), whole(&bursts), whole(&holes)], [0, 5_000, 4_620]);
     }
@@ -323,7 +323,7 @@ mod tests {
         let ears = [&ear(&all), &ear(&all)];
         assert_eq!(fate(ears, true, WATCH).lost, Some(Lost::Ended));
         // Each second packet only, but never 200 ms without one.
-        let thin: Ear = (0..30_000).step_by(40).map(ms).collect();
+        let thin: Arrivals = (0..30_000).step_by(40).map(ms).collect();
         assert_eq!(fate([&thin, &thin], false, WATCH).lost, Some(Lost::Thin));
     }
 

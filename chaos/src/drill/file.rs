@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::carriers::{Carriers, RawCarrier};
 use super::fault::{Fault, Target, Verb};
 use super::sick::{RawWhole, Whole};
-use super::words::{duration, percent};
+use super::units::{duration, percent};
 use crate::wan::Profile;
 
 /// POPs of a drill; the lab's addresses hold no more.
@@ -21,7 +21,7 @@ const POPS_MAX: usize = 9;
 /// Calls of a drill; an endpoint holds 2,000.
 const CALLS_MAX: u32 = 1_500;
 /// Calls to sipp, and to baresip: each is a process.
-const GUESTS_MAX: u8 = 20;
+const EXTERNAL_PEERS_MAX: u8 = 20;
 /// Stands in a flow for the menu that the drill itself serves.
 pub const MENU: &str = "app/menu";
 
@@ -201,7 +201,7 @@ pub struct Abort {
     pub silent_for: Duration,
 }
 
-/// What has to hold at the end; `None`: told, not judged.
+/// What has to hold at the end; `None`: reported, not judged.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Targets {
     /// Share of calls with a leg where the fault is that are preserved, in percent.
@@ -384,7 +384,7 @@ impl RawDrill {
         let pops: BTreeSet<&str> =
             mesh.regions.iter().flat_map(|r| &r.pops).map(String::as_str).collect();
         let load = self.load.checked(&pops).context("[load]")?;
-        let has_guests = load.sipp + load.baresip > 0;
+        let has_external_peers = load.sipp + load.baresip > 0;
         if let Some(pop) = &load.phones {
             ensure!(
                 pops.contains(pop.as_str()),
@@ -392,12 +392,12 @@ impl RawDrill {
             );
             let has_menu = load.flows.iter().any(|flow| flow.to == MENU);
             ensure!(
-                !has_guests && !has_menu,
+                !has_external_peers && !has_menu,
                 "[load]: phones: only without sipp, baresip and menus"
             );
         }
         ensure!(
-            !has_guests || !mesh.carriers.need_tls(),
+            !has_external_peers || !mesh.carriers.need_tls(),
             "[load]: sipp, baresip: only where no carrier has TLS"
         );
         ensure!(!self.fault.is_empty(), "[[fault]]: a drill without a fault shows nothing");
@@ -502,7 +502,7 @@ impl RawLoad {
         let comparable = shares.transcoded == 0.0 || matches!(codec, Codec::Pcmu | Codec::Pcma);
         ensure!(comparable, "transcoded: only with codec = \"PCMU\" or \"PCMA\"");
         for (name, count) in [("sipp", self.sipp), ("baresip", self.baresip)] {
-            ensure!(count <= GUESTS_MAX, "{name} = {count}: 0 to {GUESTS_MAX}");
+            ensure!(count <= EXTERNAL_PEERS_MAX, "{name} = {count}: 0 to {EXTERNAL_PEERS_MAX}");
         }
         let new = self.new.map(|new| -> Result<NewCalls> {
             let fits = (0.1..=100.0).contains(&new.per_second);

@@ -1,52 +1,52 @@
 //! Drills: a fault under calls, written down in a file, and whether the calls survived it.
 //!
 //! - [`file`] reads a drill, [`fault`] is what can be done to a mesh;
-//! - `stage` builds the mesh in the lab, places the calls, does it, and watches;
+//! - `runner` builds the mesh in the lab, places the calls, does it, and watches;
 //! - `menus` does the same for callers who are in a menu;
-//! - [`figures`] turns what ears heard into silences and percentiles, [`verdict`] compares them with
+//! - [`figures`] turns packet arrivals into audio gaps and percentiles, [`verdict`] compares them with
 //!   the targets; both are pure;
 //! - `report` writes a page and JSON.
 //!
-//! What counts is what is heard: see [`crate::endpoint::diary`]. A lost call stays in all
+//! What counts is what is heard: see [`crate::endpoint::packet_log`]. A lost call stays in all
 //! percentiles, with the silence until the end.
 //!
 //! Not here yet: delay between POPs and control nodes (the lab's WAN carries the overlay only), and
 //! hosts that lose power under their kernel (a silent host is a stopped process).
 
 mod account;
-mod briefs;
+mod agents;
 pub mod carriers;
-mod cast;
+mod external_peers;
 pub mod fault;
 pub mod figures;
 pub mod file;
-mod guests;
-mod hands;
+mod injector;
 mod menus;
 mod phones;
 mod records;
 mod report;
 mod restart;
+mod runner;
+mod short_calls;
 pub mod sick;
-mod stage;
 mod svg;
 mod timeline;
 mod turn;
+mod units;
 pub mod verdict;
-mod words;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+pub(crate) use agents::provision;
 use anyhow::{Context, Result, ensure};
-pub(crate) use cast::provision;
 use clap::Args;
 pub use file::Drill;
-pub(crate) use hands::Hands;
+pub(crate) use injector::FaultInjector;
 pub use report::write;
 use tokio::sync::Mutex;
+pub(crate) use units::{duration, percent};
 use verdict::{Row, Run};
-pub(crate) use words::{duration, percent};
 
 use crate::lab::{self, Topology};
 use crate::screen::Screen;
@@ -81,12 +81,12 @@ const BUILT_IN: [(&str, &str); 23] = [
 /// Runs at once: each is a mesh and its calls.
 pub const TOGETHER_MAX: u8 = 3;
 /// Beyond what a drill allows itself, for starting, placing calls and cleaning up.
-const AROUND: Duration = Duration::from_secs(180);
+const SETUP_ALLOWANCE: Duration = Duration::from_secs(180);
 /// What `--quick` leaves of the time calls are listened to afterwards, and of long faults.
 const QUICK_TWO_WAY: Duration = Duration::from_secs(10);
 const QUICK_FAULT: Duration = Duration::from_secs(30);
 
-/// What `chaos run` can be told.
+/// Options of `chaos run`.
 #[derive(Args, Debug, Clone)]
 pub struct Options {
     /// A drill of `chaos drills`, or a file
@@ -229,7 +229,7 @@ pub struct Settings {
     pub from: Option<PathBuf>,
 }
 
-/// Runs a drill, as often as told. An error: it could not be run, and shows nothing.
+/// Runs a drill, `settings.repeat` times. An error means that it could not be run, not that calls were lost.
 pub async fn perform(drill: Drill, settings: &Settings, screen: &mut Screen) -> Result<Outcome> {
     let upgrades = drill.faults.iter().any(|step| step.verb == fault::Verb::Upgrade);
     match settings.from {
@@ -294,14 +294,14 @@ async fn lane(
         topology.shedding = drill.shedding;
         topology.phones = drill.load.phones.is_some();
         topology.sip_tls |= topology.phones;
-        let around =
-            stage::Surroundings { topology: &topology, seed, bin_dir: &settings.bin_dir, label };
-        let limit = drill.abort.longer_than + AROUND;
+        let context =
+            runner::RunContext { topology: &topology, seed, bin_dir: &settings.bin_dir, label };
+        let limit = drill.abort.longer_than + SETUP_ALLOWANCE;
         let turn = turn::Turn::wait(gate).await;
         let run = tokio::time::timeout(limit, async {
             match drill.has_menu() {
-                true => Box::pin(menus::run(drill, &around, screen)).await,
-                false => stage::run(drill, &around, turn, screen).await,
+                true => Box::pin(menus::run(drill, &context, screen)).await,
+                false => runner::run(drill, &context, turn, screen).await,
             }
         });
         let run = run.await.with_context(|| format!("not over after {limit:?}"))??;
@@ -312,7 +312,7 @@ async fn lane(
 
 /// One node after the other, as an operator would; nobody watches.
 pub(crate) async fn restart(mesh: &mut lab::Mesh, nodes: &[lab::Node]) -> Result<()> {
-    restart::all(mesh, nodes, &timeline::Notes::default(), &mut Screen::none()).await
+    restart::all(mesh, nodes, &timeline::Timeline::default(), &mut Screen::none()).await
 }
 
 /// What the lab builds for such a mesh.

@@ -11,18 +11,18 @@ use pop_sip::sip::digest::Credentials;
 use proto::control::{PhoneKind, Route, RouteCandidate};
 use proto::profile;
 
-use super::cast::{BRIEF_FROM, CALLED, CALLING, numbered};
+use super::agents::{CALLED, CALLING, SHORT_CALLS_FROM, numbered};
 use super::file::Load;
 use crate::endpoint::register::Account;
 use crate::lab::{Mesh, Site};
 
 const PBX: &str = "pbx";
 const PASSWORD: &str = "only-for-the-drill";
-const TIMEOUT: Duration = Duration::from_secs(30);
+const REGISTER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns where the phone of a call reaches a POP.
 pub(super) fn server(site: &Site, call: u32) -> SocketAddr {
-    if call < BRIEF_FROM && call % 2 == 1 { site.phones_tls() } else { site.phones() }
+    if call < SHORT_CALLS_FROM && call % 2 == 1 { site.phones_tls() } else { site.phones() }
 }
 
 /// Returns the accounts of the office; none if the drill has no phones.
@@ -48,8 +48,11 @@ pub(super) fn accounts(mesh: &Mesh, load: &Load) -> Vec<Account> {
                 [CALLED, CALLING].map(|base| numbered(base, home, call)),
             )
         });
-    let pbx =
-        account(PBX.to_owned(), BRIEF_FROM, [CALLED, CALLING].map(|base| format!("{base}{home}")));
+    let pbx = account(
+        PBX.to_owned(),
+        SHORT_CALLS_FROM,
+        [CALLED, CALLING].map(|base| format!("{base}{home}")),
+    );
     desks.chain([pbx]).collect()
 }
 
@@ -80,10 +83,10 @@ pub(super) async fn provision(mesh: &Mesh, load: &Load) -> Result<()> {
             .put_route(Route { route_id: name, prefix, candidates, policy: None })
             .await?;
     }
-    mesh.in_view(revision, TIMEOUT).await
+    mesh.in_view(revision, REGISTER_TIMEOUT).await
 }
 
 pub(super) async fn wait_until_registered(mesh: &Mesh, load: &Load) -> Result<()> {
     let Some(home) = &load.phones else { return Ok(()) };
-    mesh.site(home)?.wait_for_phones(accounts(mesh, load).len(), TIMEOUT).await
+    mesh.site(home)?.wait_for_phones(accounts(mesh, load).len(), REGISTER_TIMEOUT).await
 }

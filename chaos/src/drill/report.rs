@@ -1,5 +1,4 @@
-//! What a drill showed: words for the screen, JSON, and a page that needs nothing else. Pure, but
-//! for writing files.
+//! A drill's report as text, JSON and a self-contained HTML page. Pure, except for writing files.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -10,8 +9,8 @@ use serde_json::{Value, json};
 use super::Outcome;
 use super::figures::{BARS_MS, histogram};
 use super::svg::{self, escape};
-use super::verdict::{Account, Bound, Row, reasons};
-use super::words::short;
+use super::units::short;
+use super::verdict::{Bound, CallResult, Row, reasons};
 
 /// Rows of long tables that a page shows.
 const SHOWN: usize = 60;
@@ -45,15 +44,18 @@ pub(super) fn words(outcome: &Outcome) -> Vec<String> {
         lines.push(format!("    {count} calls ({}): {}", kind.words(), lost.words()));
     }
     let complaints = outcome.runs.iter().flat_map(|run| {
-        let farewells = run.calls.iter().filter_map(|call| {
-            call.farewell.as_ref().map(|why| format!("{} to {}: {why}", call.from, call.to))
+        let bye_errors = run.calls.iter().filter_map(|call| {
+            call.bye_error.as_ref().map(|why| format!("{} to {}: {why}", call.from, call.to))
         });
-        let wrong = run.briefs.iter().filter(|b| !b.excused).filter_map(|brief| {
-            let at = brief.placed_ms as f64 / 1e3;
-            brief.wrong.as_ref().map(|why| format!("new call {} at {at:.1} s: {why}", brief.flow))
+        let wrong = run.short_calls.iter().filter(|b| !b.excused).filter_map(|short_call| {
+            let at = short_call.placed_ms as f64 / 1e3;
+            short_call
+                .wrong
+                .as_ref()
+                .map(|why| format!("new call {} at {at:.1} s: {why}", short_call.flow))
         });
         let wrong = wrong.chain(run.flaws.iter().map(|flaw| flaw.words.clone()));
-        run.records.iter().cloned().chain(run.twice.iter().cloned()).chain(farewells).chain(wrong)
+        run.records.iter().cloned().chain(run.twice.iter().cloned()).chain(bye_errors).chain(wrong)
     });
     let complaints: Vec<String> = complaints.collect();
     lines.extend(complaints.iter().take(12).map(|line| format!("    {line}")));
@@ -76,12 +78,12 @@ pub(super) fn json(outcome: &Outcome) -> Value {
             "at_least": least, "at_most": most, "holds": row.holds(),
         })
     };
-    let call = |call: &Account| {
+    let call = |call: &CallResult| {
         json!({
             "from": call.from, "to": call.to, "flow": call.flow, "kind": call.kind.words(),
             "touched": call.touched,
             "gap_ms": call.fate.gap.as_millis(), "silent_ms": call.fate.silent.as_millis(),
-            "lost": call.fate.lost.map(|lost| lost.words()), "farewell": call.farewell,
+            "lost": call.fate.lost.map(|lost| lost.words()), "farewell": call.bye_error,
             "moves": call.moves, "ends": call.ends, "late_requests": call.stale,
         })
     };
@@ -97,8 +99,8 @@ pub(super) fn json(outcome: &Outcome) -> Value {
                 .iter()
                 .map(|s| json!({ "at": s.at, "alive": s.alive, "heard": s.heard, "mos": s.mos }))
                 .collect();
-            let briefs: Vec<Value> = run
-                .briefs
+            let short_calls: Vec<Value> = run
+                .short_calls
                 .iter()
                 .map(|b| {
                     let set_up = b.set_up.map(|t| t.as_millis());
@@ -109,7 +111,7 @@ pub(super) fn json(outcome: &Outcome) -> Value {
                 })
                 .collect();
             json!({
-                "calls": run.calls.iter().map(call).collect::<Vec<_>>(), "new_calls": briefs,
+                "calls": run.calls.iter().map(call).collect::<Vec<_>>(), "new_calls": short_calls,
                 "records": run.records, "twice": run.twice, "crashed": run.crashed,
                 "seconds": seconds, "events": events,
                 "flaws": run.flaws.iter().map(|flaw| &flaw.words).collect::<Vec<_>>(),
@@ -206,14 +208,14 @@ fn headline(html: &mut String, outcome: &Outcome) {
         .filter(|row| !row.holds())
         .map(|row| format!("{}: {}, not {}", row.name, row.figure(), row.bound()))
         .collect();
-    let said = match (failed.is_empty(), outcome.rows.first()) {
+    let summary = match (failed.is_empty(), outcome.rows.first()) {
         (true, Some(row)) => format!("{}: {}", row.name, row.figure()),
         _ => failed.join("; "),
     };
     let _ok = write!(
         html,
         "<div class='verdict {class}'><b>{word}</b><span>{}</span></div>",
-        escape(&said)
+        escape(&summary)
     );
 }
 
@@ -270,17 +272,17 @@ fn charts(html: &mut String, outcome: &Outcome) {
 }
 
 fn lost(html: &mut String, outcome: &Outcome) {
-    let calls: Vec<&Account> = outcome
+    let calls: Vec<&CallResult> = outcome
         .runs
         .iter()
         .flat_map(|run| &run.calls)
-        .filter(|call| call.fate.lost.is_some() || call.farewell.is_some())
+        .filter(|call| call.fate.lost.is_some() || call.bye_error.is_some())
         .collect();
     let others: Vec<String> = outcome
         .runs
         .iter()
         .flat_map(|run| {
-            let wrong = run.briefs.iter().filter(|b| !b.excused).filter_map(|b| {
+            let wrong = run.short_calls.iter().filter(|b| !b.excused).filter_map(|b| {
                 let at = b.placed_ms as f64 / 1e3;
                 b.wrong.as_ref().map(|why| format!("new call {} at {at:.1} s: {why}", b.flow))
             });
@@ -304,7 +306,7 @@ fn lost(html: &mut String, outcome: &Outcome) {
         );
         for call in calls.iter().take(SHOWN) {
             let what = call.fate.lost.map(|lost| lost.words().to_owned());
-            let mut what = what.or_else(|| call.farewell.clone()).unwrap_or_default();
+            let mut what = what.or_else(|| call.bye_error.clone()).unwrap_or_default();
             call.ends.iter().for_each(|end| what = format!("{what}; {end}"));
             let _ok = write!(
                 html,

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-use super::timeline::Notes;
+use super::timeline::Timeline;
 use crate::lab::process::Signal;
 use crate::lab::{Mesh, Node, admin};
 use crate::peers::eventually;
@@ -24,7 +24,7 @@ const HANGS_UP: &str = "0.1.0";
 pub(super) async fn all(
     mesh: &mut Mesh,
     nodes: &[Node],
-    notes: &Notes,
+    notes: &Timeline,
     screen: &mut Screen,
 ) -> Result<()> {
     for node in nodes {
@@ -39,7 +39,7 @@ pub(super) async fn upgrade(
     mesh: &mut Mesh,
     nodes: &[Node],
     bin_dir: &Path,
-    notes: &Notes,
+    notes: &Timeline,
     screen: &mut Screen,
 ) -> Result<()> {
     for node in nodes {
@@ -66,7 +66,7 @@ pub(super) async fn upgrade(
 }
 
 /// As `systemctl restart` does it; returns when the node is back in the mesh.
-async fn again(mesh: &mut Mesh, node: &Node, notes: &Notes) -> Result<()> {
+async fn again(mesh: &mut Mesh, node: &Node, notes: &Timeline) -> Result<()> {
     keep_up(mesh, node, notes).await?;
     notes.add("drill", format!("{node} is stopped and started again"));
     if mesh.is_running(node) {
@@ -92,9 +92,9 @@ async fn again(mesh: &mut Mesh, node: &Node, notes: &Notes) -> Result<()> {
 }
 
 /// Waits while another POP cannot keep up: it would get more calls, and might be taken for lost.
-async fn keep_up(mesh: &Mesh, node: &Node, notes: &Notes) -> Result<()> {
+async fn keep_up(mesh: &Mesh, node: &Node, notes: &Timeline) -> Result<()> {
     let deadline = Instant::now() + DRAIN_TIMEOUT;
-    let mut told = false;
+    let mut is_reported = false;
     loop {
         // Without a quorum nobody knows, and this restart may be what brings it back.
         let pops = mesh.client().pops().await.unwrap_or_default().pops;
@@ -104,7 +104,7 @@ async fn keep_up(mesh: &Mesh, node: &Node, notes: &Notes) -> Result<()> {
         };
         let words = format!("{node} waits: {} cannot keep up", pop.pop_id);
         ensure!(Instant::now() < deadline, "{words}, for {DRAIN_TIMEOUT:?} now");
-        if !std::mem::replace(&mut told, true) {
+        if !std::mem::replace(&mut is_reported, true) {
             notes.add("drill", words);
         }
         tokio::time::sleep(Duration::from_millis(250)).await;

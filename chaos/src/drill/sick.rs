@@ -1,5 +1,5 @@
-//! What drills with a sick host need beside the others. Their calls are never silent for long, so it is asked
-//! when they are whole again.
+//! Additions for drills with a sick host. Their calls are degraded rather than silent, so the
+//! measure is the time until audio is free of gaps and loss ("whole") again.
 
 use std::time::{Duration, SystemTime};
 
@@ -9,17 +9,17 @@ use serde::Deserialize;
 use super::fault::{Target, Verb};
 use super::figures::percentile;
 use super::file::Drill;
-use super::records::Book;
+use super::records::RecordIndex;
 use super::timeline::{day_ms, stamped};
+use super::units::{duration, percent};
 use super::verdict::{Bound, Flaw, Row, Run, none};
-use super::words::{duration, percent};
 use crate::endpoint::Report;
 use crate::lab::ailment::Ailment;
 use crate::lab::{Mesh, Node, Topology};
 
-/// This is how the row of [`Whole`] begins.
+/// The start of the name of the row for [`Whole`].
 pub const WHOLE: &str = "calls are whole again";
-const RESTLESS: &str = "sides that were moved more than once";
+const MOVED_TWICE: &str = "sides that were moved more than once";
 const MISDATED: &str = "records dated in the future";
 const DAY_MS: u128 = 86_400_000;
 
@@ -54,15 +54,15 @@ pub(super) fn prepare(topology: &Topology, drill: &Drill) -> Result<Mesh> {
     Ok(mesh)
 }
 
-pub(super) fn flaws(reports: &[Report], book: &Book) -> Vec<Flaw> {
+pub(super) fn flaws(reports: &[Report], index: &RecordIndex) -> Vec<Flaw> {
     let restless =
         reports.iter().filter(|side| side.moves.iter().filter(|m| m.answer == 200).count() > 1);
     let now = day_ms(SystemTime::now());
     let is_ahead =
         |time: &&String| stamped(time).is_none_or(|at| (now + DAY_MS - at) % DAY_MS > DAY_MS / 2);
-    let misdated = book.values().flat_map(|written| &written.ended).filter(is_ahead);
+    let misdated = index.values().flat_map(|written| &written.ended).filter(is_ahead);
     restless
-        .map(|side| Flaw { row: RESTLESS, words: side.to.clone() })
+        .map(|side| Flaw { row: MOVED_TWICE, words: side.to.clone() })
         .chain(misdated.map(|time| Flaw { row: MISDATED, words: time.clone() }))
         .collect()
 }
@@ -80,5 +80,5 @@ pub(super) fn rows(runs: &[Run], whole: Whole) -> [Row; 3] {
     let count = |row| {
         none(row, runs.iter().flat_map(|run| &run.flaws).filter(|flaw| flaw.row == row).count())
     };
-    [whole, count(RESTLESS), count(MISDATED)]
+    [whole, count(MOVED_TWICE), count(MISDATED)]
 }

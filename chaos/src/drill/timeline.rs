@@ -1,4 +1,4 @@
-//! What the mesh says of itself during a drill: the control plane's list of POPs, metrics and logs.
+//! The timeline of a drill, from the control plane's list of POPs, metrics and logs.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,53 +15,57 @@ use crate::lab::admin;
 use crate::lab::provision::Client;
 
 /// Pause between two looks at the list of POPs, and at one node's metrics.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// Events kept; a drill that tells more tells too much.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Events kept; later ones are dropped.
 const EVENTS_MAX: usize = 2_000;
 /// Lines of logs kept.
 const LINES_MAX: usize = 400;
 /// Metrics whose name holds one of these tell how calls move.
-const TELLING: [&str; 9] =
+const FAILOVER_METRICS: [&str; 9] =
     ["adopt", "capsule", "claim", "cordon", "drain", "expired", "fenced", "guardian", "takeover"];
 
 /// Something that happened, on the clock of all agents.
 #[derive(Debug, Clone)]
-pub(super) struct Happened {
+pub(super) struct TimelineEntry {
     pub(super) at: Instant,
     pub(super) who: String,
     pub(super) what: String,
 }
 
-/// The notes; cheap to share.
+/// The entries so far; cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Notes(Arc<Mutex<Vec<Happened>>>);
+pub(super) struct Timeline(Arc<Mutex<Vec<TimelineEntry>>>);
 
-impl Notes {
+impl Timeline {
     pub(super) fn add(&self, who: &str, what: impl Into<String>) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if all.len() < EVENTS_MAX {
-            all.push(Happened { at: endpoint::now(), who: who.to_owned(), what: what.into() });
+            all.push(TimelineEntry { at: endpoint::now(), who: who.to_owned(), what: what.into() });
         }
     }
 
-    pub(super) fn all(&self) -> Vec<Happened> {
+    pub(super) fn all(&self) -> Vec<TimelineEntry> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-/// Looks until it is dropped.
+/// Polls the mesh until it is dropped.
 #[derive(Debug)]
-pub(super) struct Lookout(Vec<JoinHandle<()>>);
+pub(super) struct Monitor(Vec<JoinHandle<()>>);
 
-impl Drop for Lookout {
+impl Drop for Monitor {
     fn drop(&mut self) {
         self.0.iter().for_each(JoinHandle::abort);
     }
 }
 
-impl Lookout {
+impl Monitor {
     /// Looks at the control plane through this client, and at these nodes' metrics.
-    pub(super) fn start(client: Client, nodes: Vec<(String, SocketAddr)>, notes: &Notes) -> Self {
+    pub(super) fn start(
+        client: Client,
+        nodes: Vec<(String, SocketAddr)>,
+        notes: &Timeline,
+    ) -> Self {
         let mut tasks = vec![tokio::spawn(control_plane(client, notes.clone()))];
         for (node, address) in nodes {
             tasks.push(tokio::spawn(metrics(node, address, notes.clone())));
@@ -70,19 +74,19 @@ impl Lookout {
     }
 }
 
-async fn control_plane(client: Client, notes: Notes) {
-    let mut known: BTreeMap<String, String> = BTreeMap::new();
+async fn control_plane(client: Client, notes: Timeline) {
+    let mut previous: BTreeMap<String, String> = BTreeMap::new();
     loop {
         if let Ok(list) = client.pops().await {
             for entry in &list.pops {
                 let Some((pop, state)) = described(entry) else { continue };
-                match known.insert(pop.clone(), state.clone()) {
+                match previous.insert(pop.clone(), state.clone()) {
                     Some(before) if before != state => notes.add(&pop, state),
                     _ => {}
                 }
             }
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -104,29 +108,29 @@ fn described(entry: &Entry) -> Option<(String, String)> {
     Some((pop.pop_id.clone(), format!("{}, epoch {}", words.join(", "), pop.epoch)))
 }
 
-async fn metrics(node: String, address: SocketAddr, notes: Notes) {
-    let mut known: BTreeMap<String, f64> = BTreeMap::new();
+async fn metrics(node: String, address: SocketAddr, notes: Timeline) {
+    let mut previous: BTreeMap<String, f64> = BTreeMap::new();
     loop {
         if let Ok(text) = admin::get(address, "/metrics").await {
-            for (name, value) in telling(&text) {
-                let before = known.insert(name.clone(), value);
+            for (name, value) in failover_metrics(&text) {
+                let before = previous.insert(name.clone(), value);
                 if before.is_some_and(|before| before.to_bits() != value.to_bits()) {
                     notes.add(&node, format!("{name} {value}"));
                 }
             }
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Samples whose name tells how calls move.
-fn telling(text: &str) -> Vec<(String, f64)> {
+fn failover_metrics(text: &str) -> Vec<(String, f64)> {
     let sample = |line: &str| {
         let (name, value) = line.rsplit_once(' ')?;
         let bare = name.split('{').next()?;
         // Ages and sizes change all the time.
         let moves = !bare.contains("seconds") && !bare.contains("bytes");
-        let tells = TELLING.iter().any(|word| bare.contains(word)) && moves;
+        let tells = FAILOVER_METRICS.iter().any(|word| bare.contains(word)) && moves;
         tells.then(|| Some((name.to_owned(), value.parse().ok()?)))?
     };
     text.lines().filter(|line| !line.starts_with('#')).filter_map(sample).collect()
@@ -144,7 +148,7 @@ pub(super) fn logged(dir: &Path, since: SystemTime) -> Vec<String> {
             let Some(at) = stamped(line).filter(|at| *at >= since) else { continue };
             let lower = line.to_ascii_lowercase();
             let tells = line.contains("WARN") || line.contains("ERROR");
-            if tells || TELLING.iter().any(|word| lower.contains(word)) {
+            if tells || FAILOVER_METRICS.iter().any(|word| lower.contains(word)) {
                 let after = (at - since) as f64 / 1e3;
                 let words = line.split_once(' ').map_or(line, |(_, words)| words).trim();
                 found.push((at, format!("{after:8.2} s  {node}: {words}")));
@@ -185,7 +189,7 @@ mod tests {
     fn only_what_tells_of_moving_calls_is_taken_from_metrics() {
         let text = "# HELP pop_adopted_calls_total x\npop_adopted_calls_total 7\n\
                     pop_calls_active 3\npop_capsule_age_seconds 0.3\npop_fenced 1\n";
-        let found = telling(text);
+        let found = failover_metrics(text);
         let names: Vec<&str> = found.iter().map(|(name, _)| name.as_str()).collect();
         assert_eq!(names, ["pop_adopted_calls_total", "pop_fenced"]);
     }

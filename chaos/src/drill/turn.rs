@@ -1,4 +1,5 @@
-//! Runs that overlap take turns: one builds its mesh, is hurt or hangs up while the others listen.
+//! Scheduling of overlapping runs: only one at a time starts its mesh, injects a fault or hangs up.
+//! The others only measure audio meanwhile.
 
 use tokio::sync::{Mutex, MutexGuard};
 

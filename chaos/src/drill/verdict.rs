@@ -1,14 +1,14 @@
-//! Facts against targets: the rows of a report, and whether all hold. Pure.
+//! Compares measurements with targets, which gives the rows of a report. Pure.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::figures::{Fate, Lost, Second, percentile};
+use super::figures::{AudioResult, Lost, Second, percentile};
 use super::file::{Kind, Limits, Targets};
 
 /// One call that was up when the fault came.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Account {
+pub struct CallResult {
     /// Calling number.
     pub from: String,
     /// Called number.
@@ -20,26 +20,26 @@ pub struct Account {
     /// It has a leg where the fault is.
     pub touched: bool,
     /// What became of it.
-    pub fate: Fate,
+    pub fate: AudioResult,
     /// What is wrong with its end; `None`: a BYE of one side was answered with a 2xx and reached
     /// the other.
-    pub farewell: Option<String>,
+    pub bye_error: Option<String>,
     /// Re-INVITEs that its sides followed.
     pub moves: usize,
     /// Sides that ended before the drill hung up, and how.
     pub ends: Vec<String>,
-    /// Requests of somebody who did not know that the call had moved.
+    /// Requests from a POP that did not know that the call had moved.
     pub stale: usize,
 }
 
 /// One call of those that come and go.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Brief {
+pub struct ShortCall {
     /// When it was placed, after the fault; before it: negative.
     pub placed_ms: i64,
-    /// Where it had to go, and by which way in.
+    /// Where it had to go, and through which POP.
     pub flow: String,
-    /// Until the answer, over all ways in that were tried.
+    /// Until the answer, over all POPs that were tried.
     pub set_up: Option<Duration>,
     /// What is wrong with it; `None`: answered, heard and ended well.
     pub wrong: Option<String>,
@@ -69,9 +69,9 @@ pub struct Flaw {
 #[derive(Debug, Clone, Default)]
 pub struct Run {
     /// Calls that were up.
-    pub calls: Vec<Account>,
+    pub calls: Vec<CallResult>,
     /// Calls that came and went.
-    pub briefs: Vec<Brief>,
+    pub short_calls: Vec<ShortCall>,
     /// Calls without exactly one record that is billed.
     pub records: Vec<String>,
     /// Calls that two POPs held at once at the end.
@@ -97,7 +97,7 @@ pub struct Row {
     pub ours: f64,
     /// Of figure and target.
     pub unit: &'static str,
-    /// What it has to reach; `None`: only told.
+    /// What it has to reach; `None`: only reported.
     pub target: Option<Bound>,
 }
 
@@ -149,8 +149,10 @@ fn number(value: f64) -> String {
 
 /// The rows of one or more runs of the same drill.
 pub fn rows(runs: &[Run], targets: &Targets) -> Vec<Row> {
-    let touched: Vec<&Account> = runs.iter().flat_map(|r| &r.calls).filter(|c| c.touched).collect();
-    let others: Vec<&Account> = runs.iter().flat_map(|r| &r.calls).filter(|c| !c.touched).collect();
+    let touched: Vec<&CallResult> =
+        runs.iter().flat_map(|r| &r.calls).filter(|c| c.touched).collect();
+    let others: Vec<&CallResult> =
+        runs.iter().flat_map(|r| &r.calls).filter(|c| !c.touched).collect();
     let kept = touched.iter().filter(|c| c.fate.lost.is_none()).count();
     let mut rows = vec![
         Row {
@@ -177,7 +179,7 @@ pub fn rows(runs: &[Run], targets: &Targets) -> Vec<Row> {
     let ended = runs.iter().flat_map(|r| &r.calls).filter(|c| c.fate.lost.is_none());
     rows.push(none(
         "preserved calls that could not be ended by a BYE",
-        ended.filter(|c| c.farewell.is_some()).count(),
+        ended.filter(|c| c.bye_error.is_some()).count(),
     ));
     let count = |of: fn(&Run) -> usize| runs.iter().map(of).sum::<usize>();
     rows.push(none("calls without exactly one record", count(|r| r.records.len())));
@@ -191,7 +193,8 @@ pub fn rows(runs: &[Run], targets: &Targets) -> Vec<Row> {
 }
 
 fn new_calls(rows: &mut Vec<Row>, runs: &[Run], targets: &Targets) {
-    let counted: Vec<&Brief> = runs.iter().flat_map(|r| &r.briefs).filter(|b| !b.excused).collect();
+    let counted: Vec<&ShortCall> =
+        runs.iter().flat_map(|r| &r.short_calls).filter(|b| !b.excused).collect();
     if counted.is_empty() && targets.new_calls.is_none() {
         return;
     }
@@ -251,16 +254,16 @@ fn limits(rows: &mut Vec<Row>, name: &str, mut values: Vec<Duration>, limits: &L
 mod tests {
     use super::*;
 
-    fn account(silent_ms: u64, lost: Option<Lost>) -> Account {
+    fn account(silent_ms: u64, lost: Option<Lost>) -> CallResult {
         let silent = Duration::from_millis(silent_ms);
-        Account {
+        CallResult {
             from: "+1".into(),
             to: "+2".into(),
             flow: "fra1 > sin1".into(),
             touched: true,
             kind: Kind::Plain,
-            fate: Fate { gap: silent, silent, whole: silent, lost },
-            farewell: None,
+            fate: AudioResult { gap: silent, silent, whole: silent, lost },
+            bye_error: None,
             moves: 1,
             ends: Vec::new(),
             stale: 0,
@@ -278,7 +281,7 @@ mod tests {
     }
 
     fn good() -> Run {
-        let brief = Brief {
+        let short_call = ShortCall {
             placed_ms: 4_000,
             flow: String::new(),
             set_up: Some(Duration::from_millis(230)),
@@ -287,7 +290,7 @@ mod tests {
         };
         Run {
             calls: (0..200).map(|n| account(1_000 + n, None)).collect(),
-            briefs: vec![brief],
+            short_calls: vec![short_call],
             ..Run::default()
         }
     }
@@ -315,7 +318,7 @@ mod tests {
     #[test]
     fn calls_that_a_fault_spares_show_what_the_machine_did() {
         let mut run = good();
-        run.calls.push(Account { touched: false, ..account(440, None) });
+        run.calls.push(CallResult { touched: false, ..account(440, None) });
         let rows = rows(&[run], &targets());
         let name = "longest gap of calls that it does not touch, max";
         let machine = rows.iter().find(|row| row.name == name).unwrap();
@@ -328,16 +331,16 @@ mod tests {
     fn every_flaw_fails_its_row() {
         fails(|r| (0..2).for_each(|n| r.calls[n].fate.lost = Some(Lost::Ended)), "preserved");
         fails(
-            |r| r.calls.push(Account { touched: false, ..account(0, Some(Lost::Ended)) }),
+            |r| r.calls.push(CallResult { touched: false, ..account(0, Some(Lost::Ended)) }),
             "touch",
         );
         fails(|r| (0..3).for_each(|n| r.calls[n].fate.silent = Duration::from_secs(9)), "p99");
-        fails(|r| r.calls[5].farewell = Some("481".into()), "BYE");
+        fails(|r| r.calls[5].bye_error = Some("481".into()), "BYE");
         fails(|r| r.records.push("+1: no record".into()), "record");
         fails(|r| r.twice.push("+1".into()), "two POPs");
         fails(|r| r.calls[9].stale = 1, "disturbed");
         fails(|r| r.crashed.push("fra1".into()), "processes");
-        fails(|r| r.briefs[0].wrong = Some("503".into()), "new calls");
+        fails(|r| r.short_calls[0].wrong = Some("503".into()), "new calls");
     }
 
     #[test]
@@ -355,10 +358,10 @@ mod tests {
     #[test]
     fn calls_under_way_at_a_fault_are_excused_and_not_counted() {
         let mut run = good();
-        run.briefs.push(Brief {
+        run.short_calls.push(ShortCall {
             wrong: Some("silent".into()),
             excused: true,
-            ..run.briefs[0].clone()
+            ..run.short_calls[0].clone()
         });
         let rows = rows(&[run], &targets());
         assert!(rows.iter().all(Row::holds), "{rows:?}");

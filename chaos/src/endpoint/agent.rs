@@ -19,11 +19,11 @@ use super::listener::{Listener, Packet};
 use super::register::Line;
 use super::report::{End, Side};
 use super::secure::Secure;
-use super::session::{Agreed, Ours};
+use super::session::{LocalSession, NegotiatedSession};
 use super::sound::Sound;
 use super::talker::Talker;
 use super::tls::{LISTENER, Tls};
-use super::{Board, Config, Dial, tape};
+use super::{Config, Dial, SharedState, tape};
 use crate::rng::Rng;
 use crate::speech::Voice;
 
@@ -61,7 +61,7 @@ pub(super) struct Shell {
     pub(super) by_dialog: BTreeMap<DialogId, u64>,
     pub(super) lines: Vec<Line>,
     inbox: Receiver<Order>,
-    board: Arc<Mutex<Board>>,
+    shared: Arc<Mutex<SharedState>>,
     rng: Rng,
     keys: KeySource,
     pub(super) next_incoming: u64,
@@ -73,7 +73,7 @@ impl Shell {
     pub(super) fn new(
         config: Config,
         inbox: Receiver<Order>,
-        board: Arc<Mutex<Board>>,
+        shared: Arc<Mutex<SharedState>>,
     ) -> Result<(Self, Waker)> {
         tape::warm_up()?;
         let poll = Poll::new().context("no epoll instance")?;
@@ -109,7 +109,7 @@ impl Shell {
             by_server: BTreeMap::new(),
             by_dialog: BTreeMap::new(),
             inbox,
-            board,
+            shared,
             rng,
             next_incoming: 1,
             shown: Self::now(),
@@ -182,7 +182,7 @@ impl Shell {
                         self.endpoint.handle_message(flow, bytes, now);
                         self.drain(now);
                     } else {
-                        self.hear(number, bytes, now);
+                        self.handle_rtp(number, bytes, now);
                     }
                 }
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => return false,
@@ -212,7 +212,7 @@ impl Shell {
         }
     }
 
-    fn hear(&mut self, number: u64, bytes: &[u8], now: Instant) {
+    fn handle_rtp(&mut self, number: u64, bytes: &[u8], now: Instant) {
         let media = self.calls.get_mut(&number).and_then(|call| call.media.as_mut());
         let Some(media) = media else { return };
         let opened = media.secure.as_mut().map(|secure| secure.open(bytes).unwrap_or_default());
@@ -296,7 +296,7 @@ impl Shell {
 
     pub(super) fn media(
         &mut self,
-        agreed: Agreed,
+        agreed: NegotiatedSession,
         key: &MasterKey,
         digits: &str,
         voice: Voice,
@@ -325,7 +325,7 @@ impl Shell {
     }
 
     /// What the far side says will be written down.
-    pub(super) fn keep_diary(&mut self, number: u64) {
+    pub(super) fn start_packet_log(&mut self, number: u64) {
         if !self.config.diary {
             return;
         }
@@ -337,7 +337,7 @@ impl Shell {
         let transcoded = self.config.transcoded.contains(own);
         let sound = transcoded.then(|| Sound::new(voice, codec)).transpose();
         match tape::index(voice, codec).and_then(|index| Ok((index, sound?))) {
-            Ok((index, sound)) => media.listener.keep_diary(index, sound),
+            Ok((index, sound)) => media.listener.start_packet_log(index, sound),
             Err(why) => tracing::error!(error = %why, "no diary"),
         }
     }
@@ -349,12 +349,12 @@ impl Shell {
         self.by_server.retain(|_, n| *n != number);
         self.by_dialog.retain(|_, n| *n != number);
         let finished = call.finish(end, now);
-        let mut board = self.lock();
+        let mut shared = self.lock();
         if call.side == Side::Caller {
-            board.open = board.open.saturating_sub(1);
+            shared.open = shared.open.saturating_sub(1);
         }
-        board.live.retain(|live| live.number != number);
-        board.finished.push(finished);
+        shared.live.retain(|live| live.number != number);
+        shared.finished.push(finished);
     }
 
     fn show(&mut self, now: Instant) {
@@ -365,8 +365,8 @@ impl Shell {
         self.lock().live = self.calls.values().filter_map(|call| call.live(now)).collect();
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Board> {
-        self.board.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> std::sync::MutexGuard<'_, SharedState> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A socket for media, and how it is described; `secure`: encrypted or not, if that is decided.
@@ -374,13 +374,13 @@ impl Shell {
         &mut self,
         number: u64,
         secure: Option<bool>,
-    ) -> Result<(UdpSocket, Ours)> {
+    ) -> Result<(UdpSocket, LocalSession)> {
         let mut socket = even_port(self.config.address.ip(), &mut self.rng)?;
         let token = Token(usize::try_from(number)?);
         self.poll.registry().register(&mut socket, token, Interest::READABLE)?;
         let local = socket.local_addr()?;
         let key = self.keys.next(Profile::AesCm128HmacSha1Tag80);
-        Ok((socket, Ours { local, key, secure, holds: false, version: 0 }))
+        Ok((socket, LocalSession { local, key, secure, holds: false, version: 0 }))
     }
 }
 

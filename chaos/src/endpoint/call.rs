@@ -11,7 +11,7 @@ use proto::time::Instant;
 use super::listener::{Listener, Statistics};
 use super::report::{Bye, End, Finished, Heard, Hold, Live, Move, Report, Side, Stale};
 use super::secure::Secure;
-use super::session::{Agreed, Ours};
+use super::session::{LocalSession, NegotiatedSession};
 use super::talker::Talker;
 use crate::speech::Voice;
 
@@ -36,7 +36,7 @@ pub(super) struct Ringing {
     pub(super) tx: ServerTx,
     pub(super) invite: Request,
     pub(super) dialog: Dialog,
-    pub(super) agreed: Agreed,
+    pub(super) agreed: NegotiatedSession,
     pub(super) answer: String,
     pub(super) answer_at: Instant,
 }
@@ -44,7 +44,7 @@ pub(super) struct Ringing {
 /// Both directions of the sound.
 #[derive(Debug)]
 pub(super) struct Media {
-    pub(super) agreed: Agreed,
+    pub(super) agreed: NegotiatedSession,
     pub(super) talker: Talker,
     pub(super) listener: Listener,
     /// `None`: it is plain.
@@ -71,7 +71,7 @@ impl Media {
     }
 
     /// Goes on as agreed on now.
-    fn follow(&mut self, agreed: Agreed) {
+    fn follow(&mut self, agreed: NegotiatedSession) {
         self.talker.follow(&agreed);
         self.listener.follow(agreed.payload_type, agreed.event_type);
         if let (Some(secure), Some(theirs)) = (&mut self.secure, &agreed.key) {
@@ -83,7 +83,7 @@ impl Media {
 
 /// A re-INVITE of ours that is not answered yet.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Asked {
+pub(super) struct PendingReinvite {
     pub(super) tx: ClientTx,
     pub(super) cseq: u32,
 }
@@ -102,8 +102,8 @@ pub(super) struct Call {
     pub(super) talk: Option<Duration>,
     pub(super) digits: String,
     pub(super) rtp: UdpSocket,
-    pub(super) ours: Ours,
-    pub(super) asked: Option<Asked>,
+    pub(super) ours: LocalSession,
+    pub(super) pending_reinvite: Option<PendingReinvite>,
     pub(super) hold: Option<Hold>,
     pub(super) media: Option<Media>,
     /// What the far side speaks with.
@@ -170,7 +170,7 @@ impl Call {
         let mut talked = Duration::ZERO;
         let mut diary = None;
         if let Some(media) = &mut self.media {
-            diary = media.listener.take_diary(media.talker.spoke());
+            diary = media.listener.take_packet_log(media.talker.spoke());
             let (s, ended) = media.last.unwrap_or_default();
             talked = ended - media.since;
             heard = Heard {
@@ -239,7 +239,7 @@ impl Call {
         let State::Up { dialog, .. } = &mut self.state else {
             return (Some(self.refuse(request, 491)), None);
         };
-        if self.asked.is_some() {
+        if self.pending_reinvite.is_some() {
             // Glare (RFC 3261 §14.2).
             return (Some(self.refuse(request, 491)), None);
         }
@@ -259,8 +259,8 @@ impl Call {
     }
 
     /// Whether this is the re-INVITE of ours that is under way.
-    pub(super) fn is_asked(&self, tx: ClientTx) -> bool {
-        self.asked.is_some_and(|asked| asked.tx == tx)
+    pub(super) fn is_pending_reinvite(&self, tx: ClientTx) -> bool {
+        self.pending_reinvite.is_some_and(|pending_reinvite| pending_reinvite.tx == tx)
     }
 
     pub(super) fn is_holding(&self) -> bool {
@@ -273,7 +273,7 @@ impl Call {
         response: &Response,
         now: Instant,
     ) -> Option<Request> {
-        let asked = self.asked.take()?;
+        let pending_reinvite = self.pending_reinvite.take()?;
         let agreed = self.ours.agreed(&response.body).ok().filter(|_| response.is_success());
         match (agreed, self.media.as_mut()) {
             (Some(agreed), Some(media)) => {
@@ -290,6 +290,6 @@ impl Call {
             return None;
         }
         dialog.update_from_response(response);
-        Some(dialog.ack(asked.cseq))
+        Some(dialog.ack(pending_reinvite.cseq))
     }
 }

@@ -1,7 +1,7 @@
-//! The ear: what arrives of one RTP stream, measured as RFC 3550 Appendix A says.
+//! The receiver of one RTP stream, with the statistics of RFC 3550 Appendix A.
 //!
-//! It keeps the payloads and decodes them only at the end, so that listening to many calls costs
-//! little while they run.
+//! It keeps the payloads and decodes them only at the end, so that many calls cost little while they
+//! run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use proto::time::Instant;
 
-use super::diary::{Diary, Entry, Spoke};
+use super::packet_log::{Entry, PacketLog, TalkStart};
 use super::sound::Sound;
 use super::tape::Index;
 
@@ -88,7 +88,7 @@ struct Source {
     transit: Option<i64>,
 }
 
-/// The ear of one call.
+/// The RTP receiver of one call.
 #[derive(Debug)]
 pub(super) struct Listener {
     payload_type: u8,
@@ -112,7 +112,7 @@ pub(super) struct Listener {
     diary: Option<Writing>,
 }
 
-/// A diary that is being written.
+/// A packet log that is being written.
 #[derive(Debug)]
 struct Writing {
     index: Arc<Index>,
@@ -151,14 +151,14 @@ impl Listener {
     }
 
     /// Writes down each packet from now on; `sound`: of a call that is transcoded.
-    pub(super) fn keep_diary(&mut self, index: Arc<Index>, sound: Option<Sound>) {
+    pub(super) fn start_packet_log(&mut self, index: Arc<Index>, sound: Option<Sound>) {
         self.diary = Some(Writing { index, entries: Vec::new(), sound, last_voice: None });
     }
 
-    /// The diary so far; the far side's voice is the one of its index.
-    pub(super) fn take_diary(&mut self, spoke: Spoke) -> Option<Diary> {
+    /// The packet log so far; the far side's voice is the one of its index.
+    pub(super) fn take_packet_log(&mut self, spoke: TalkStart) -> Option<PacketLog> {
         let diary = self.diary.take()?;
-        Some(Diary { heard: diary.entries, index: diary.index, sound: diary.sound, spoke })
+        Some(PacketLog { heard: diary.entries, index: diary.index, sound: diary.sound, spoke })
     }
 
     /// When a packet of the expected voice was last heard.
@@ -195,14 +195,14 @@ impl Listener {
         if let Some(diary) = &mut self.diary {
             if let Some(sound) = &mut diary.sound {
                 // Whether it was the voice is found out when the call is over.
-                sound.hear(packet.payload, now);
+                sound.handle_rtp(packet.payload, now);
                 diary.last_voice = Some(now);
                 return;
             }
             let places = diary.index.places(packet.payload);
             let place = places.first().copied();
             diary.last_voice = place.map(|_| now).or(diary.last_voice);
-            if diary.entries.len() < Diary::ENTRIES_MAX {
+            if diary.entries.len() < PacketLog::ENTRIES_MAX {
                 diary.entries.push(Entry { at: now, place });
             }
             return;
@@ -253,9 +253,9 @@ impl Listener {
     fn sequence(&mut self, packet: &Packet<'_>) -> Option<i64> {
         if let Some(source) = self.source.as_mut().filter(|s| s.ssrc == packet.ssrc) {
             match source.take(packet.sequence) {
-                Taken::New(sequence) => return Some(sequence),
-                Taken::Again => return None,
-                Taken::Jump => {}
+                SequenceUpdate::New(sequence) => return Some(sequence),
+                SequenceUpdate::Again => return None,
+                SequenceUpdate::Jump => {}
             }
         }
         self.earlier_lost += self.source.as_ref().map_or(0, Source::lost);
@@ -298,18 +298,18 @@ impl Listener {
     }
 }
 
-enum Taken {
+enum SequenceUpdate {
     New(i64),
     Again,
     Jump,
 }
 
 impl Source {
-    fn take(&mut self, sequence: u16) -> Taken {
+    fn take(&mut self, sequence: u16) -> SequenceUpdate {
         #[allow(clippy::cast_possible_truncation, reason = "the low 16 bits are meant")]
         let step = i64::from(sequence.wrapping_sub(self.highest as u16).cast_signed());
         if step.abs() > MAX_DROPOUT {
-            return Taken::Jump;
+            return SequenceUpdate::Jump;
         }
         let extended = self.highest + step;
         if step > 0 {
@@ -318,16 +318,16 @@ impl Source {
             self.highest = extended;
         } else {
             let Some(bit) = 1u128.checked_shl(u32::try_from(-step).unwrap_or(u32::MAX)) else {
-                return Taken::Again;
+                return SequenceUpdate::Again;
             };
             if self.window & bit != 0 {
-                return Taken::Again;
+                return SequenceUpdate::Again;
             }
             self.window |= bit;
             self.base = self.base.min(extended);
         }
         self.received += 1;
-        Taken::New(extended)
+        SequenceUpdate::New(extended)
     }
 
     fn lost(&self) -> u64 {

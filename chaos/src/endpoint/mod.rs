@@ -9,10 +9,10 @@
 
 mod agent;
 mod call;
-pub mod diary;
 mod listener;
 #[cfg(test)]
 mod moved_tests;
+pub mod packet_log;
 pub mod prompts;
 pub mod register;
 mod report;
@@ -103,7 +103,7 @@ pub struct Config {
     pub reinvites: BTreeMap<String, Reinvite>,
     /// Write down when each packet was heard, in place of the sound.
     pub diary: bool,
-    /// Calls in which it has one of these numbers are transcoded: the diary compares their sound. One side
+    /// Calls in which it has one of these numbers are transcoded: the packet log compares their sound. One side
     /// speaks PCMU, the other PCMA.
     pub transcoded: BTreeSet<String>,
     /// Far sides say back what they hear: the voice to be heard is this side's own.
@@ -165,14 +165,14 @@ pub struct Agent {
     address: SocketAddr,
     orders: Sender<Order>,
     waker: Waker,
-    board: Arc<Mutex<Board>>,
+    shared: Arc<Mutex<SharedState>>,
     next: AtomicU64,
     thread: Option<JoinHandle<()>>,
 }
 
 /// What the thread shows to the handle.
 #[derive(Debug, Default)]
-struct Board {
+struct SharedState {
     live: Vec<Live>,
     finished: Vec<Finished>,
     /// Calls ordered and not finished.
@@ -183,9 +183,9 @@ impl Agent {
     /// Binds the address and starts the thread.
     pub fn start(config: Config) -> Result<Self> {
         let address = config.address;
-        let board = Arc::new(Mutex::new(Board::default()));
+        let shared = Arc::new(Mutex::new(SharedState::default()));
         let (orders, inbox) = channel();
-        let (mut shell, waker) = agent::Shell::new(config, inbox, Arc::clone(&board))
+        let (mut shell, waker) = agent::Shell::new(config, inbox, Arc::clone(&shared))
             .with_context(|| format!("the endpoint at {address} cannot start"))?;
         let thread = std::thread::Builder::new()
             .name(format!("endpoint {address}"))
@@ -193,7 +193,7 @@ impl Agent {
             .context("no thread for an endpoint")?;
         let next = AtomicU64::new(1);
         let thread = Some(thread);
-        Ok(Self { address, orders, waker, board, next, thread })
+        Ok(Self { address, orders, waker, shared, next, thread })
     }
 
     /// Its SIP address.
@@ -231,7 +231,7 @@ impl Agent {
         self.order(Order::HangUpAll);
     }
 
-    /// Ends all calls without a word: their reports say that they were given up.
+    /// Ends all calls without a BYE: their reports say that they were given up.
     pub fn give_up(&self) {
         self.order(Order::GiveUp);
     }
@@ -248,8 +248,8 @@ impl Agent {
 
     /// Calls of ours that are over and not yet reported: how many, and how many of them badly.
     pub fn over(&self) -> (usize, usize) {
-        let board = self.lock();
-        let mine = board.finished.iter().filter(|f| f.report.side == Side::Caller);
+        let shared = self.lock();
+        let mine = shared.finished.iter().filter(|f| f.report.side == Side::Caller);
         mine.fold((0, 0), |(all, bad), f| {
             (all + 1, bad + usize::from(f.report.end != End::Completed))
         })
@@ -273,8 +273,8 @@ impl Agent {
         let _woken = self.waker.wake();
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Board> {
-        self.board.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> std::sync::MutexGuard<'_, SharedState> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use super::*;
 
 /// One who speaks SIP by hand, with a socket for media.
-struct Hand {
+struct ManualPeer {
     phone: &'static str,
     sip: UdpSocket,
     rtp: UdpSocket,
 }
 
-impl Hand {
+impl ManualPeer {
     fn new(ip: &str, phone: &'static str) -> Self {
         let bind = |port| {
             let socket = UdpSocket::bind((ip, port)).unwrap();
@@ -96,7 +96,8 @@ fn a_call_that_moves_goes_on_where_it_says() {
     const PHONE: &str = "127.0.218.2:5060";
     let phone =
         Agent::start(Config { diary: true, ..Config::new(PHONE.parse().unwrap()) }).unwrap();
-    let (first, second) = (Hand::new("127.0.217.2", PHONE), Hand::new("127.0.219.2", PHONE));
+    let (first, second) =
+        (ManualPeer::new("127.0.217.2", PHONE), ManualPeer::new("127.0.219.2", PHONE));
     let tag = first.call();
     // An old CSeq moves nothing (RFC 3261 §12.2.2).
     second.send("INVITE", 1, &tag, "old");
@@ -127,7 +128,8 @@ fn a_phone_may_refuse_to_move_and_a_refused_bye_is_no_good_end() {
     let reinvite = Reinvite::RefuseOnce(491);
     let config = Config { reinvite, ..Config::new(PHONE.parse().unwrap()) };
     let phone = Agent::start(config).unwrap();
-    let (first, second) = (Hand::new("127.0.217.3", PHONE), Hand::new("127.0.219.3", PHONE));
+    let (first, second) =
+        (ManualPeer::new("127.0.217.3", PHONE), ManualPeer::new("127.0.219.3", PHONE));
     let tag = first.call();
     second.send("INVITE", 2, &tag, "move");
     second.until("SIP/2.0 491");

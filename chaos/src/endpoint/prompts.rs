@@ -1,12 +1,12 @@
-//! Prompts for programs to play, cut from the voice that a caller's diary knows. So each packet that
-//! is heard says which prompt it is of.
+//! Prompts for voice applications to play. They are cut from the voice that a caller's packet log
+//! recognises, so each received packet identifies its prompt.
 
 use std::io::Cursor;
 
 use anyhow::{Result, ensure};
 use pop_media::codec::{Codec, alaw_decode};
 
-use super::diary::{Diary, Entry};
+use super::packet_log::{Entry, PacketLog};
 use super::tape;
 use crate::speech::Voice;
 
@@ -64,7 +64,7 @@ impl Prompts {
     }
 
     /// The prompts that were heard, in order; repetitions in a row count once.
-    pub fn heard(&self, diary: &Diary) -> Vec<usize> {
+    pub fn heard(&self, diary: &PacketLog) -> Vec<usize> {
         let mut heard: Vec<_> =
             diary.heard.iter().filter_map(|entry| self.identify(entry)).collect();
         heard.dedup();

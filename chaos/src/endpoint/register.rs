@@ -84,7 +84,7 @@ impl Shell {
 
     fn send_register(&mut self, index: usize, mut request: Request, now: Instant) {
         let Some(line) = self.lines.get_mut(index) else { return };
-        line.cseq = line.cseq + 1;
+        line.cseq += 1;
         line.due = now + RETRY;
         request
             .headers
@@ -109,9 +109,9 @@ impl Shell {
         let line = self.lines.get_mut(index)?;
         let (_, request) = line.sent.take()?;
         let cnonce = self.endpoint.new_token();
-        match response
-            .and_then(|asked| digest::authorize(&request, asked, &line.account.login, &cnonce))
-        {
+        match response.and_then(|challenge| {
+            digest::authorize(&request, challenge, &line.account.login, &cnonce)
+        }) {
             Some(again) => self.send_register(index, again, now),
             None => match response.and_then(refresh_after) {
                 Some(time) => line.due = now + time,

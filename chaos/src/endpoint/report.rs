@@ -1,4 +1,4 @@
-//! What an agent tells about a call when it is over.
+//! An agent's report of a finished call.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use pop_media::codec::Codec;
 use proto::time::Instant;
 
-use super::diary::Diary;
+use super::packet_log::PacketLog;
 use super::tape;
 use crate::speech::{self, Likeness, Voice};
 
@@ -69,7 +69,7 @@ pub struct Report {
     /// While it had the far side on hold.
     pub hold: Option<Hold>,
     /// What was heard packet by packet, if [`super::Config::diary`] asked for it.
-    pub diary: Option<Diary>,
+    pub diary: Option<PacketLog>,
 }
 
 /// When a side had the other on hold.
@@ -163,7 +163,7 @@ pub struct Live {
     pub jitter: Duration,
     /// Longest time between two packets.
     pub longest_gap: Duration,
-    /// When the far side's voice was last heard, if there is a diary.
+    /// When the far side's voice was last heard, if there is a packet log.
     pub last_voice: Option<Instant>,
     /// It has the far side on hold, and hears nothing.
     pub holding: bool,
@@ -185,8 +185,8 @@ impl Finished {
         }
         if let Some(codec) = report.codec {
             report.heard.sound = tape::play(codec, &self.payloads)?;
-            let told = speech::samples(self.expect, tape::RATE_HZ)?;
-            report.heard.likeness = speech::likeness(&report.heard.sound, &told);
+            let reference = speech::samples(self.expect, tape::RATE_HZ)?;
+            report.heard.likeness = speech::likeness(&report.heard.sound, &reference);
         }
         Ok(report)
     }

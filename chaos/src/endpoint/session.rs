@@ -16,7 +16,7 @@ const SECURE: &str = "RTP/SAVP";
 
 /// What offer and answer agreed on.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Agreed {
+pub(super) struct NegotiatedSession {
     pub(super) codec: Codec,
     pub(super) payload_type: u8,
     pub(super) event_type: Option<u8>,
@@ -27,9 +27,9 @@ pub(super) struct Agreed {
     pub(super) key: Option<MasterKey>,
 }
 
-/// This side of a session.
+/// The local side of a session.
 #[derive(Debug, Clone)]
-pub(super) struct Ours {
+pub(super) struct LocalSession {
     pub(super) local: SocketAddr,
     /// For media that is encrypted (RFC 4568).
     pub(super) key: MasterKey,
@@ -41,7 +41,7 @@ pub(super) struct Ours {
     pub(super) version: u32,
 }
 
-impl Ours {
+impl LocalSession {
     /// An offer of these codecs, in this order.
     pub(super) fn offer(&mut self, codecs: &[Codec]) -> String {
         let formats: Vec<_> = codecs.iter().map(|c| (*c, c.offered_payload_type())).collect();
@@ -49,7 +49,7 @@ impl Ours {
     }
 
     /// An offer of what is agreed on.
-    pub(super) fn offer_again(&mut self, agreed: &Agreed) -> String {
+    pub(super) fn offer_again(&mut self, agreed: &NegotiatedSession) -> String {
         self.propose(&[(agreed.codec, agreed.payload_type)], agreed.event_type)
     }
 
@@ -65,7 +65,7 @@ impl Ours {
         &mut self,
         offer: &[u8],
         accept: &[Codec],
-    ) -> Result<(Agreed, String), String> {
+    ) -> Result<(NegotiatedSession, String), String> {
         let offered = read(offer)?;
         let (codec, payload_type) = *offered
             .formats
@@ -84,14 +84,14 @@ impl Ours {
         let remote = offered.remote;
         let wanted = offered.hears;
         let key = crypto.map(|crypto| crypto.key);
-        let agreed = Agreed { codec, payload_type, event_type, remote, wanted, key };
+        let agreed = NegotiatedSession { codec, payload_type, event_type, remote, wanted, key };
         let formats = [(codec, payload_type)];
         let text = self.write(&formats, offered.event_type, ours.as_ref(), direction);
         Ok((agreed, text))
     }
 
     /// What the far side's answer to our offer means.
-    pub(super) fn agreed(&self, answer: &[u8]) -> Result<Agreed, String> {
+    pub(super) fn agreed(&self, answer: &[u8]) -> Result<NegotiatedSession, String> {
         let answer = read(answer)?;
         let first = answer.formats.first();
         let (codec, payload_type) = *first.ok_or("the answer has no codec of ours")?;
@@ -99,7 +99,7 @@ impl Ours {
         let event_type = answer.event_type;
         let remote = answer.remote;
         let wanted = answer.hears;
-        Ok(Agreed { codec, payload_type, event_type, remote, wanted, key })
+        Ok(NegotiatedSession { codec, payload_type, event_type, remote, wanted, key })
     }
 
     /// The line with the far side's key that goes with ours; an error if encryption is not as it
@@ -221,13 +221,13 @@ mod tests {
 
     use super::*;
 
-    fn ours(local: &str, key: u8) -> Ours {
+    fn ours(local: &str, key: u8) -> LocalSession {
         let key = MasterKey::new(Profile::AesCm128HmacSha1Tag80, &[key; 30]).unwrap();
         let local = local.parse().unwrap();
-        Ours { local, key, secure: None, holds: false, version: 0 }
+        LocalSession { local, key, secure: None, holds: false, version: 0 }
     }
 
-    fn pair() -> (Ours, Ours) {
+    fn pair() -> (LocalSession, LocalSession) {
         (ours("127.0.1.2:4000", 7), ours("127.0.2.2:5000", 8))
     }
 

@@ -11,7 +11,7 @@ use pop_sip::sip::{
 use proto::time::Instant;
 
 use super::agent::Shell;
-use super::call::{Asked, Call, Ringing, State};
+use super::call::{Call, PendingReinvite, Ringing, State};
 use super::report::{Bye, End, MOVES_MAX, Move, Side, Stale};
 use super::{Dial, Reinvite, Reply};
 
@@ -67,7 +67,7 @@ impl Shell {
             digits: dial.digits,
             rtp,
             ours,
-            asked: None,
+            pending_reinvite: None,
             hold: None,
             media: None,
             expect: self.expected(self.config.voice),
@@ -89,8 +89,9 @@ impl Shell {
     }
 
     fn request(&mut self, tx: ServerTx, flow: Flow, request: &Request, now: Instant) {
-        let known = DialogId::of_request(request).and_then(|id| self.by_dialog.get(&id).copied());
-        match (&request.method, known) {
+        let call_number =
+            DialogId::of_request(request).and_then(|id| self.by_dialog.get(&id).copied());
+        match (&request.method, call_number) {
             (Method::Invite, None) if !request.is_in_dialog() => {
                 if let Err(status) = self.invited(tx, flow, request, now) {
                     self.endpoint.respond(tx, Response::to_request(request, status), now);
@@ -229,7 +230,7 @@ impl Shell {
             digits: String::new(),
             rtp,
             ours,
-            asked: None,
+            pending_reinvite: None,
             hold: None,
             media: None,
             expect: self.expected(self.config.voice.other()),
@@ -261,7 +262,7 @@ impl Shell {
             call.answered = Some(now);
             call.media = media;
         }
-        self.keep_diary(number);
+        self.start_packet_log(number);
         self.endpoint.respond(tx, response, now);
     }
 
@@ -301,7 +302,7 @@ impl Shell {
                 };
                 self.finish(number, end, now);
             }
-            State::Up { dialog, .. } if call.is_asked(tx) && response.is_final() => {
+            State::Up { dialog, .. } if call.is_pending_reinvite(tx) && response.is_final() => {
                 let next = dialog.next_hop().socket_addr().unwrap_or(call.peer);
                 let flow = self.config.flow_to(next);
                 if let Some(ack) = call.handle_reinvite_answer(response, now) {
@@ -316,7 +317,7 @@ impl Shell {
     pub(super) fn hold(&mut self, number: u64, holds: bool, now: Instant) {
         let Some(call) = self.calls.get_mut(&number) else { return };
         let (State::Up { dialog, .. }, Some(media), None) =
-            (&mut call.state, &call.media, call.asked)
+            (&mut call.state, &call.media, call.pending_reinvite)
         else {
             return;
         };
@@ -326,7 +327,7 @@ impl Shell {
         let next = dialog.next_hop().socket_addr().unwrap_or(call.peer);
         let cseq = dialog.local_cseq;
         if let Ok(tx) = self.endpoint.request(request, self.config.flow_to(next), now) {
-            call.asked = Some(Asked { tx, cseq });
+            call.pending_reinvite = Some(PendingReinvite { tx, cseq });
             self.by_client.insert(tx, number);
         }
     }
@@ -361,7 +362,7 @@ impl Shell {
                 if let Some(call) = self.calls.get_mut(&number) {
                     call.media = media;
                 }
-                self.keep_diary(number);
+                self.start_packet_log(number);
             }
             Err(why) => {
                 self.hang_up(number, now);
@@ -372,8 +373,9 @@ impl Shell {
 
     fn handle_client_failure(&mut self, tx: ClientTx, reason: FailReason, now: Instant) {
         let Some(number) = self.by_client.get(&tx).copied() else { return };
-        if let Some(call) = self.calls.get_mut(&number).filter(|call| call.is_asked(tx)) {
-            call.asked = None;
+        if let Some(call) = self.calls.get_mut(&number).filter(|call| call.is_pending_reinvite(tx))
+        {
+            call.pending_reinvite = None;
             call.ours.holds = call.is_holding();
         }
         let end = match (self.calls.get(&number).map(|c| &c.state), reason) {

@@ -1,9 +1,9 @@
-//! What an ear heard of a call whose two codecs differ. Between G.711 laws the waveform survives, but
-//! no payload does, and packets begin anywhere in those that were said: playout takes pitch periods out
-//! and puts some in.
+//! Recognises the far side's voice in a transcoded call. Conversion between G.711 laws keeps the
+//! waveform but changes every payload, and packet boundaries shift because playout removes and inserts
+//! pitch periods.
 //!
-//! A packet counts as heard if it is the waveform that the far side spoke at most
-//! [`Diary::LATE`] before, and later than what was heard last; or quiet where the far side was.
+//! A packet counts as heard if it matches the waveform that the far side sent at most
+//! [`PacketLog::LATE`] before, and after the last match; or if it is quiet where the far side was.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use pop_media::codec::{Codec, alaw_decode, ulaw_decode};
 use proto::time::Instant;
 
-use super::diary::{Diary, Spoke};
+use super::packet_log::{PacketLog, TalkStart};
 use super::tape::RATE_HZ;
 use crate::speech::{self, Voice};
 
@@ -37,30 +37,31 @@ const SPARING: u32 = 8;
 pub struct Sound {
     law: fn(u8) -> i16,
     /// Whole frames, as on the tape.
-    told: Arc<[f32]>,
+    reference: Arc<[f32]>,
     heard: Vec<(Instant, Bytes)>,
 }
 
 impl Sound {
-    /// An ear for this voice; `codec` is what arrives, PCMU or PCMA.
+    /// A detector for this voice; `codec` is what arrives, PCMU or PCMA.
     pub(super) fn new(voice: Voice, codec: Codec) -> Result<Self> {
         ensure!(matches!(codec, Codec::Pcmu | Codec::Pcma), "{codec:?} keeps no waveform");
         let law = if codec == Codec::Pcma { alaw_decode } else { ulaw_decode };
         let samples = speech::samples(voice, RATE_HZ)?;
         let whole = samples.len() / FRAME * FRAME;
-        let told = samples.iter().take(whole).map(|sample| f32::from(*sample)).collect();
-        Ok(Self { law, told, heard: Vec::new() })
+        let reference = samples.iter().take(whole).map(|sample| f32::from(*sample)).collect();
+        Ok(Self { law, reference, heard: Vec::new() })
     }
 
-    pub(super) fn hear(&mut self, payload: &[u8], at: Instant) {
-        if self.heard.len() < Diary::ENTRIES_MAX {
+    pub(super) fn handle_rtp(&mut self, payload: &[u8], at: Instant) {
+        if self.heard.len() < PacketLog::ENTRIES_MAX {
             self.heard.push((at, Bytes::copy_from_slice(payload)));
         }
     }
 
-    /// When what `mouth` said was heard.
-    pub fn voice(&self, mouth: Spoke) -> Vec<Instant> {
-        let mut search = Search { told: &self.told, mouth, expected: None, next: 0, failures: 0 };
+    /// When what `talker` said was heard.
+    pub fn voice(&self, talker: TalkStart) -> Vec<Instant> {
+        let mut search =
+            Search { reference: &self.reference, talker, expected: None, next: 0, failures: 0 };
         let heard = self.heard.iter().filter(|(at, payload)| {
             let sound: Vec<f32> = payload.iter().map(|b| f32::from((self.law)(*b))).collect();
             search.finds(&sound, *at)
@@ -69,11 +70,11 @@ impl Sound {
     }
 }
 
-/// Follows a voice through what was heard. Places are samples since the mouth began.
+/// Follows a voice through what was heard. Places are samples since the talker began.
 #[derive(Debug)]
 struct Search<'a> {
-    told: &'a [f32],
-    mouth: Spoke,
+    reference: &'a [f32],
+    talker: TalkStart,
     /// Where the next packet begins if nothing is lost, stretched or shortened, and when it comes.
     expected: Option<(u64, Instant)>,
     /// Before this all was heard.
@@ -83,8 +84,9 @@ struct Search<'a> {
 
 impl Search<'_> {
     fn finds(&mut self, sound: &[f32], at: Instant) -> bool {
-        let newest = samples(at + Diary::EARLY - self.mouth.from);
-        let oldest = newest.saturating_sub(samples(Diary::LATE + Diary::EARLY)).max(self.next);
+        let newest = samples(at + PacketLog::EARLY - self.talker.from);
+        let oldest =
+            newest.saturating_sub(samples(PacketLog::LATE + PacketLog::EARLY)).max(self.next);
         let expected = self.expected.map(|(place, since)| {
             // After a silence the voice goes on where it is by now.
             let missed = (samples(at - since) / FRAME as u64).saturating_sub(1);
@@ -117,32 +119,33 @@ impl Search<'_> {
 
     /// The place in this range that sounds most like it, if it is alike enough.
     fn best(&self, sound: &[f32], from: u64, to: u64, alike: f32) -> Option<u64> {
-        let said = self.said(from, usize::try_from(to.checked_sub(from)?).ok()? + sound.len());
+        let spoken = self.spoken(from, usize::try_from(to.checked_sub(from)?).ok()? + sound.len());
         let energy: f32 = sound.iter().map(|x| x * x).sum();
         let score = |there: &[f32]| {
-            let (mut both, mut theirs) = (0.0, 1.0);
+            let mut both = 0.0;
+            let mut theirs = 1.0;
             for (x, y) in sound.iter().zip(there) {
                 both += x * y;
                 theirs += y * y;
             }
             both / (energy * theirs).sqrt()
         };
-        let places = (from..).zip(said.windows(sound.len().max(1)).map(score));
+        let places = (from..).zip(spoken.windows(sound.len().max(1)).map(score));
         let (place, best) = places.max_by(|a, b| a.1.total_cmp(&b.1))?;
         (best >= alike).then_some(place)
     }
 
-    /// Whether the mouth was quiet about there.
+    /// Whether the talker was quiet about there.
     fn is_quiet(&self, place: u64, length: usize) -> bool {
-        let said = self.said(place.saturating_sub(2 * NEAR), length + 4 * NEAR as usize);
-        said.windows(length.max(1)).step_by(40).any(|there| rms(there) <= 2.0 * QUIET)
+        let spoken = self.spoken(place.saturating_sub(2 * NEAR), length + 4 * NEAR as usize);
+        spoken.windows(length.max(1)).step_by(40).any(|there| rms(there) <= 2.0 * QUIET)
     }
 
-    fn said(&self, from: u64, length: usize) -> Vec<f32> {
-        let begin = u64::from(self.mouth.frame) * FRAME as u64 + from;
-        let begin = begin.checked_rem(self.told.len() as u64).unwrap_or(0);
+    fn spoken(&self, from: u64, length: usize) -> Vec<f32> {
+        let begin = u64::from(self.talker.frame) * FRAME as u64 + from;
+        let begin = begin.checked_rem(self.reference.len() as u64).unwrap_or(0);
         let begin = usize::try_from(begin).unwrap_or(0);
-        self.told.iter().cycle().skip(begin).take(length).copied().collect()
+        self.reference.iter().cycle().skip(begin).take(length).copied().collect()
     }
 }
 
@@ -165,35 +168,35 @@ mod tests {
     use super::*;
     use crate::endpoint::tape;
 
-    const MOUTH: Spoke = Spoke { from: Instant::from_millis(1_000), frame: 450 };
+    const TALKER: TalkStart = TalkStart { from: Instant::from_millis(1_000), frame: 450 };
 
-    /// Twelve seconds said by [`MOUTH`] in PCMU, as samples.
-    fn said(voice: Voice) -> Vec<i16> {
+    /// Twelve seconds said by [`TALKER`] in PCMU, as samples.
+    fn spoken(voice: Voice) -> Vec<i16> {
         let frames = tape::frames(voice, Codec::Pcmu).unwrap();
-        let frames = frames.iter().cycle().skip(MOUTH.frame.into()).take(600);
+        let frames = frames.iter().cycle().skip(TALKER.frame.into()).take(600);
         frames.flat_map(|frame| frame.iter().map(|byte| ulaw_decode(*byte))).collect()
     }
 
-    /// How many packets of this are heard as what [`MOUTH`] said, `late` ms after it.
+    /// How many packets of this are heard as what [`TALKER`] said, `late` ms after it.
     fn heard(sound: &[i16], late: u64) -> usize {
         let mut ear = Sound::new(Voice::English, Codec::Pcma).unwrap();
         for (number, packet) in (0..).zip(sound.chunks_exact(FRAME)) {
             let payload: Vec<u8> = packet.iter().map(|sample| alaw_encode(*sample)).collect();
-            ear.hear(&payload, MOUTH.from + Duration::from_millis(number * 20 + late));
+            ear.handle_rtp(&payload, TALKER.from + Duration::from_millis(number * 20 + late));
         }
-        ear.voice(MOUTH).len()
+        ear.voice(TALKER).len()
     }
 
     #[test]
     fn a_transcoded_voice_is_heard_however_its_packets_are_cut() {
-        let said = said(Voice::English);
-        assert!(heard(&said, 0) >= 585, "{}", heard(&said, 0));
+        let spoken = spoken(Voice::English);
+        assert!(heard(&spoken, 0) >= 585, "{}", heard(&spoken, 0));
         // Playout took 5 ms out each second.
         let shortened: Vec<i16> =
-            said.chunks(8_000).flat_map(|s| &s[..s.len() - 40]).copied().collect();
+            spoken.chunks(8_000).flat_map(|s| &s[..s.len() - 40]).copied().collect();
         assert!(heard(&shortened, 300) >= 570, "{}", heard(&shortened, 300));
         // Half a second was lost, and then it comes by a longer way.
-        let mut later = said.clone();
+        let mut later = spoken.clone();
         later.splice(40_000..44_000, vec![0; 5_000]);
         let all = heard(&later, 50);
         assert!((545..=590).contains(&all), "{all}");
@@ -201,10 +204,10 @@ mod tests {
 
     #[test]
     fn what_is_late_or_another_voice_or_said_again_is_not_heard() {
-        let english = said(Voice::English);
+        let english = spoken(Voice::English);
         let late = heard(&english, 3_000);
         assert!(late < 150, "{late}");
-        let stranger = heard(&said(Voice::Spanish), 50);
+        let stranger = heard(&spoken(Voice::Spanish), 50);
         assert!(stranger < 150, "{stranger}");
         let stuck: Vec<i16> = english[16_000..16_800].repeat(100);
         let stuck = heard(&stuck, 2_050);

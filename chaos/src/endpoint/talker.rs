@@ -1,4 +1,4 @@
-//! The mouth: a voice, packet by packet, and digits between its words.
+//! The sender of one RTP stream: speech, and DTMF digits in between.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use proto::time::Instant;
 
-use super::diary::Spoke;
-use super::session::Agreed;
+use super::packet_log::TalkStart;
+use super::session::NegotiatedSession;
 use crate::rng::Rng;
 
 /// Time between packets.
@@ -19,12 +19,12 @@ const PAUSE_PACKETS: u32 = 25;
 const EVENT_PACKETS: u16 = 5;
 const EVENT_REPEATS: u16 = 2;
 
-/// The mouth of one call.
+/// The RTP sender of one call.
 #[derive(Debug)]
 pub(super) struct Talker {
     tape: Arc<[Bytes]>,
     frame: usize,
-    spoke: Spoke,
+    spoke: TalkStart,
     payload_type: u8,
     event_type: Option<u8>,
     ssrc: u32,
@@ -46,12 +46,17 @@ struct Event {
 }
 
 impl Talker {
-    pub(super) fn new(agreed: &Agreed, tape: Arc<[Bytes]>, rng: &mut Rng, now: Instant) -> Self {
+    pub(super) fn new(
+        agreed: &NegotiatedSession,
+        tape: Arc<[Bytes]>,
+        rng: &mut Rng,
+        now: Instant,
+    ) -> Self {
         let [a, b, c, d, e, f, g, h] = rng.next_u64().to_be_bytes();
         Self {
             tape,
             frame: 0,
-            spoke: Spoke { from: now, frame: 0 },
+            spoke: TalkStart { from: now, frame: 0 },
             payload_type: agreed.payload_type,
             event_type: agreed.event_type,
             ssrc: u32::from_be_bytes([a, b, c, d]),
@@ -82,7 +87,7 @@ impl Talker {
         self.sent
     }
 
-    /// Begins anywhere on the tape: who is mistaken for another is found out.
+    /// Begins anywhere on the tape: audio of another call then fails to match.
     pub(super) fn scatter(&mut self, rng: &mut Rng) {
         self.frame = usize::try_from(rng.below(self.tape.len() as u64)).unwrap_or(0);
         self.spoke.frame = u16::try_from(self.frame).unwrap_or(0);
@@ -95,12 +100,12 @@ impl Talker {
     }
 
     /// When it began, and where on the tape.
-    pub(super) const fn spoke(&self) -> Spoke {
+    pub(super) const fn spoke(&self) -> TalkStart {
         self.spoke
     }
 
     /// Payload types from now on: the far side may give others in a new offer.
-    pub(super) fn follow(&mut self, agreed: &Agreed) {
+    pub(super) fn follow(&mut self, agreed: &NegotiatedSession) {
         self.payload_type = agreed.payload_type;
         self.event_type = agreed.event_type;
     }
@@ -172,7 +177,7 @@ mod tests {
 
     #[test]
     fn what_is_said_is_heard_with_its_digits() {
-        let agreed = Agreed {
+        let agreed = NegotiatedSession {
             codec: Codec::Pcmu,
             payload_type: 0,
             event_type: Some(101),
@@ -181,18 +186,18 @@ mod tests {
             key: None,
         };
         let tape: Arc<[Bytes]> = (0..10u8).map(|n| Bytes::from(vec![n; 160])).collect();
-        let mut mouth = Talker::new(&agreed, tape, &mut Rng::new(1), Instant::ZERO);
-        mouth.dial("12#x");
+        let mut talker = Talker::new(&agreed, tape, &mut Rng::new(1), Instant::ZERO);
+        talker.dial("12#x");
         let mut ear = Listener::new(0, Some(101), 8_000, Instant::ZERO);
         let mut now = Instant::ZERO;
         while now < Instant::from_millis(5_000) {
-            while let Some(bytes) = mouth.poll_packet(now) {
+            while let Some(bytes) = talker.poll_packet(now) {
                 ear.handle_packet(&Packet::parse(&bytes).unwrap(), now);
             }
             now += Duration::from_millis(5);
         }
         let s = ear.statistics(now);
-        assert_eq!((mouth.sent(), s.received, s.lost), (250, 250, 0));
+        assert_eq!((talker.sent(), s.received, s.lost), (250, 250, 0));
         assert_eq!((ear.digits(), s.jitter), ("12#", Duration::ZERO));
         assert_eq!(s.longest_gap, PTIME);
     }

@@ -142,13 +142,13 @@ mod tests {
     fn every_codec_carries_the_voice_and_the_ear_knows_it() {
         for codec in Codec::ALL {
             for voice in [Voice::English, Voice::Spanish] {
-                let told = speech::samples(voice, RATE_HZ).unwrap();
+                let reference = speech::samples(voice, RATE_HZ).unwrap();
                 let frames = frames(voice, codec).unwrap();
                 assert!(frames.len() >= 490, "{codec:?}: {}", frames.len());
                 let payloads: Vec<_> = frames.iter().cloned().map(Some).collect();
                 let sound = play(codec, &payloads).unwrap();
-                assert!(sound.len().abs_diff(told.len()) < 400, "{codec:?}: {}", sound.len());
-                let likeness = speech::likeness(&sound, &told);
+                assert!(sound.len().abs_diff(reference.len()) < 400, "{codec:?}: {}", sound.len());
+                let likeness = speech::likeness(&sound, &reference);
                 assert!(likeness.correlation > 0.95, "{codec:?} {voice:?}: {likeness:?}");
                 let other = speech::samples(voice.other(), RATE_HZ).unwrap();
                 let stranger = speech::likeness(&sound, &other);
@@ -164,8 +164,8 @@ mod tests {
             let lossy: Vec<_> =
                 (0..).zip(frames.iter()).map(|(n, f)| (n % 20 != 7).then(|| f.clone())).collect();
             let sound = play(codec, &lossy).unwrap();
-            let told = speech::samples(Voice::English, RATE_HZ).unwrap();
-            let likeness = speech::likeness(&sound, &told);
+            let reference = speech::samples(Voice::English, RATE_HZ).unwrap();
+            let likeness = speech::likeness(&sound, &reference);
             assert!(likeness.correlation > 0.85, "{codec:?}: {likeness:?}");
         }
     }

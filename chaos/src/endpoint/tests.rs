@@ -1,4 +1,4 @@
-//! Two agents, no mesh between them: the instrument, measured on itself.
+//! Tests of the measurements themselves: two agents with no mesh between them.
 
 use std::time::Instant;
 

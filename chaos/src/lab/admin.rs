@@ -1,4 +1,4 @@
-//! A node's admin port, asked over plain HTTP/1.1.
+//! An HTTP/1.1 client for a node's admin port.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -8,13 +8,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-const TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// A status page of thousands of calls fits.
 const ANSWER_BYTES_MAX: u64 = 16 << 20;
 
 /// GETs a path; the body of a 200, else an error.
 pub async fn get(address: SocketAddr, path: &str) -> Result<String> {
-    let answer = timeout(TIMEOUT, exchange(address, path))
+    let answer = timeout(REQUEST_TIMEOUT, exchange(address, path))
         .await
         .with_context(|| format!("http://{address}{path} does not answer"))??;
     let (head, body) = answer.split_once("\r\n\r\n").context("an answer without a head")?;

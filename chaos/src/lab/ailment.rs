@@ -1,4 +1,4 @@
-//! What makes the host of one node sick. Each ailment lasts until it is dropped.
+//! Faults that make the host of one node sick. Each lasts until it is dropped.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use crate::peers::check_installed;
 
 const STOPPED: Duration = Duration::from_millis(450);
 const RUNNING: Duration = Duration::from_millis(50);
-/// These threads of a POP write call records, and time the disk.
+/// The threads of a POP that write call records and time the disk.
 const WRITERS: [&str; 2] = ["cdr", "disk"];
 
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub enum Ailment {
     Starved(Sender<()>),
     /// A program does it for as long as it runs.
     Tool(Child),
-    /// This file says how far the clock is ahead.
+    /// The file that holds the clock's offset.
     Clock(PathBuf),
 }
 
@@ -33,16 +33,16 @@ impl Ailment {
         let pid = Pid::from_raw(pid(mesh, node)?.cast_signed()).context("no process id")?;
         // Unlike the id, this never comes to mean another process.
         let process = pidfd_open(pid, PidfdFlags::empty())?;
-        let (cure, cured) = channel::<()>();
+        let (stop, stopped) = channel::<()>();
         std::thread::spawn(move || {
             let goes_on = |signal, time| {
                 pidfd_send_signal(&process, signal).is_ok()
-                    && cured.recv_timeout(time) == Err(RecvTimeoutError::Timeout)
+                    && stopped.recv_timeout(time) == Err(RecvTimeoutError::Timeout)
             };
             while goes_on(Signal::STOP, STOPPED) && goes_on(Signal::CONT, RUNNING) {}
             let _gone = pidfd_send_signal(&process, Signal::CONT);
         });
-        Ok(Self::Starved(cure))
+        Ok(Self::Starved(stop))
     }
 
     /// A tenth of the datagrams to and from the POP's address is lost. The kernel removes the rules with the
@@ -91,11 +91,11 @@ impl Ailment {
             }
         }
         let mut strace = strace.stdin(Stdio::null()).stderr(Stdio::piped()).spawn()?;
-        let said =
-            strace.stderr.as_mut().and_then(|said| BufReader::new(said).lines().next()?.ok());
+        let stderr =
+            strace.stderr.as_mut().and_then(|stderr| BufReader::new(stderr).lines().next()?.ok());
         let ailment = Self::Tool(strace);
-        let said = said.unwrap_or_default();
-        ensure!(said.ends_with("attached"), "{said}: run this drill as root");
+        let stderr = stderr.unwrap_or_default();
+        ensure!(stderr.ends_with("attached"), "{stderr}: run this drill as root");
         Ok(ailment)
     }
 

@@ -98,7 +98,7 @@ impl Mesh {
         &self.apps
     }
 
-    /// One of them.
+    /// A short call and its attempts.
     pub fn app(&self, id: &str) -> Result<&AppSite> {
         self.apps
             .iter()

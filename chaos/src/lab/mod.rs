@@ -522,14 +522,14 @@ impl Mesh {
 
     /// Runs `meshctl` as the operator, against all control nodes; what it printed.
     pub async fn meshctl(&self, args: &[&str]) -> Result<String> {
-        said(self.meshctl_command(args), args).await
+        run_meshctl(self.meshctl_command(args), args).await
     }
 
     /// The same, to be awaited without the mesh.
     pub fn meshctl_later(&self, args: &[&str]) -> impl Future<Output = Result<String>> + use<> {
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
         let command = self.meshctl_command(&args);
-        async move { said(command, &args).await }
+        async move { run_meshctl(command, &args).await }
     }
 
     /// The same as a command, for who wants its exit code.
@@ -566,14 +566,14 @@ impl Mesh {
     }
 }
 
-async fn said(
+async fn run_meshctl(
     mut command: tokio::process::Command,
     args: &[impl AsRef<str> + std::fmt::Debug],
 ) -> Result<String> {
     let output = command.output().await?;
-    let said = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    anyhow::ensure!(output.status.success(), "meshctl {args:?}: {}", said(&output.stderr));
-    Ok(said(&output.stdout))
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    anyhow::ensure!(output.status.success(), "meshctl {args:?}: {}", text(&output.stderr));
+    Ok(text(&output.stdout))
 }
 
 impl Drop for Mesh {

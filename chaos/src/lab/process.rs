@@ -1,7 +1,7 @@
-//! One child process: its log, its death.
+//! A child process and its log.
 //!
-//! A child never outlives us: it is killed when dropped, and [`kill_all`] serves the ways out that
-//! drop nothing (a panic aborts).
+//! A child never outlives us: it is killed when dropped, and [`kill_all`] covers exits that run no
+//! destructors (a panic aborts).
 
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
@@ -81,7 +81,7 @@ impl Process {
         if self.ended.is_none()
             && let Ok(Some(status)) = self.child.try_wait()
         {
-            self.bury(status);
+            self.record_exit(status);
         }
         self.ended
     }
@@ -112,7 +112,7 @@ impl Process {
         }
         let _gone = self.child.kill();
         if let Ok(status) = self.child.wait() {
-            self.bury(status);
+            self.record_exit(status);
         }
     }
 
@@ -162,7 +162,7 @@ impl Process {
         Ok(Duration::from_millis(ticks * 10))
     }
 
-    fn bury(&mut self, status: ExitStatus) {
+    fn record_exit(&mut self, status: ExitStatus) {
         self.ended = Some(status);
         note(|living| living.remove(&self.child.id().cast_signed()));
     }

@@ -1,7 +1,7 @@
 //! A client of the control plane's public API, as an operator's tool would be.
 //!
 //! Every write carries one request id through all its attempts, so that a write whose outcome got
-//! lost with a node takes effect once. Attempts go round the nodes until the patience ends.
+//! lost with a node takes effect once. Attempts go round the nodes until the timeout.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -27,9 +27,9 @@ use tonic::{Code, Status};
 use super::pki::Files;
 
 /// How long one call goes on trying.
-pub const TIMEOUT: Duration = Duration::from_secs(20);
+pub const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long one attempt may take before the next node is asked.
-const ATTEMPT: Duration = Duration::from_millis(1_500);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1_500);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The client. Cheap to share by reference.
@@ -59,7 +59,7 @@ impl Client {
                 let endpoint = Endpoint::from_shared(format!("https://{address}"))?
                     .tls_config(tls.clone())?
                     .connect_timeout(Duration::from_secs(1))
-                    .timeout(ATTEMPT);
+                    .timeout(ATTEMPT_TIMEOUT);
                 Ok(endpoint.connect_lazy())
             })
             .collect::<Result<Vec<_>>>()?;
@@ -67,13 +67,13 @@ impl Client {
         Ok(Self {
             nodes,
             favourite: AtomicUsize::new(0),
-            timeout: TIMEOUT,
+            timeout: RETRY_TIMEOUT,
             requests: AtomicU64::new(0),
             prefix: format!("lab-{}-{nanos:x}", std::process::id()),
         })
     }
 
-    /// The same client with another patience.
+    /// The same client with another timeout.
     pub fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self

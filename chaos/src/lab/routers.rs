@@ -122,7 +122,8 @@ impl Edge {
 
     /// `announce`, which it runs, and the upstream.
     fn exabgp(&self, announce: &str) -> Result<Process> {
-        let (own, upstream) = (address(0), address(1));
+        let own = address(0);
+        let upstream = address(1);
         let text = format!(
             "process announce {{\n  run {announce};\n  encoder text;\n}}\n\
              neighbor {upstream} {{\n  router-id {own};\n  local-address {own};\n  \

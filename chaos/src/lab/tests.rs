@@ -1,4 +1,4 @@
-//! The lab with nodes that are shell scripts: what it promises whatever the nodes do.
+//! Tests of the lab's process handling, with shell scripts in place of the nodes.
 
 use std::os::unix::fs::PermissionsExt;
 

@@ -1,4 +1,4 @@
-//! A lab as it stands in a file: mesh, ways that are different, routers. Pure.
+//! The file that describes a lab: mesh, link overrides and routers. Pure.
 
 use anyhow::{Context, Result, bail};
 use serde::Deserialize;
@@ -14,13 +14,13 @@ pub struct Lab {
     /// Regions, POPs, and what lies between.
     pub mesh: Regions,
     /// Ways that are different, both directions.
-    pub links: Vec<Way>,
+    pub links: Vec<LinkOverride>,
     /// A POP with routers that tell it of its upstreams.
     pub bgp: Option<Bgp>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Way {
+pub struct LinkOverride {
     /// Its ends.
     pub between: [(String, Option<u8>); 2],
     /// What is different.
@@ -81,7 +81,7 @@ impl Lab {
 }
 
 impl RawLink {
-    fn checked(self, mesh: &Regions) -> Result<Way> {
+    fn checked(self, mesh: &Regions) -> Result<LinkOverride> {
         let [a, b] = self.between;
         let between = [end(&a, mesh).context("between")?, end(&b, mesh).context("between")?];
         if between[0].0 == between[1].0 {
@@ -90,7 +90,7 @@ impl RawLink {
         let quality: Quality = self.quality.try_into()?;
         // Complains of what is no quantity.
         quality.change(crate::wan::Profile::default())?;
-        Ok(Way { between, quality })
+        Ok(LinkOverride { between, quality })
     }
 }
 

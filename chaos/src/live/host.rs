@@ -1,4 +1,4 @@
-//! Holds the mesh of a lab, and does what it is told on its socket.
+//! The process that owns a lab's mesh and serves requests on its socket.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
@@ -13,7 +13,7 @@ use super::file::Lab;
 use super::order::{Answer, Order, Quality, end};
 use super::{Up, show};
 use crate::drill::fault::{Fault, Target, Verb};
-use crate::drill::{self, Hands};
+use crate::drill::{self, FaultInjector};
 use crate::lab::routers::{self, Edge};
 use crate::lab::{self, BMP_PORT, Mesh, Routers};
 use crate::screen::Screen;
@@ -34,7 +34,7 @@ struct Host {
     // Dropped in this order: routers go before the directory of the mesh.
     edge: Option<Edge>,
     mesh: Mesh,
-    hands: Hands,
+    injector: FaultInjector,
     crashed: BTreeSet<String>,
 }
 
@@ -43,7 +43,7 @@ pub(super) async fn run(up: &Up, path: &Path, screen: &mut Screen) -> Result<()>
     let lab = read(&up.what)?;
     let socket = Socket::bind(path).await?;
     let mut host = Host::start(lab, up).await?;
-    show::words(&host.mesh, &host.hands).iter().for_each(|line| screen.line(line));
+    show::words(&host.mesh, &host.injector).iter().for_each(|line| screen.line(line));
     host.hints(path).iter().for_each(|line| screen.line(line));
     loop {
         tokio::select! {
@@ -92,7 +92,7 @@ impl Host {
         });
         let mut mesh = Mesh::start(&topology).await?;
         drill::provision(&mesh, &lab.mesh.carriers).await?;
-        let hands = Hands::new(&topology);
+        let injector = FaultInjector::new(&topology);
         let edge = match &lab.bgp {
             Some(bgp) => {
                 let station = (mesh.site(&bgp.pop)?.sip.ip(), BMP_PORT).into();
@@ -106,10 +106,10 @@ impl Host {
             None => None,
         };
         mesh.check()?;
-        let host = Self { lab, edge, mesh, hands, crashed: BTreeSet::new() };
+        let host = Self { lab, edge, mesh, injector, crashed: BTreeSet::new() };
         for way in &host.lab.links {
             let [(a, a_number), (b, b_number)] = &way.between;
-            let ends = host.hands.ways(&host.mesh, a, *a_number, Some((b, *b_number)));
+            let ends = host.injector.directions(&host.mesh, a, *a_number, Some((b, *b_number)));
             host.set(ends, &way.quality, false)?;
         }
         Ok(host)
@@ -167,8 +167,8 @@ impl Host {
     async fn carry_out(&mut self, order: Order) -> Result<Answer> {
         match order {
             Order::Show => Ok(Answer {
-                lines: show::words(&self.mesh, &self.hands),
-                facts: show::facts(&self.mesh, &self.hands),
+                lines: show::words(&self.mesh, &self.injector),
+                facts: show::facts(&self.mesh, &self.injector),
                 ..Answer::default()
             }),
             Order::Link { from, to, one_way, quality } => {
@@ -179,7 +179,7 @@ impl Host {
                 let from = end(&from, &self.lab.mesh)?;
                 let to = (to != "all").then(|| end(&to, &self.lab.mesh)).transpose()?;
                 let to = to.as_ref().map(|(pop, number)| (pop.as_str(), *number));
-                let ends = self.hands.ways(&self.mesh, &from.0, from.1, to);
+                let ends = self.injector.directions(&self.mesh, &from.0, from.1, to);
                 ensure!(!ends.is_empty(), "there is no way from {} to itself", from.0);
                 let lines = self.set(ends, &quality, one_way)?;
                 Ok(Answer { lines, ..Answer::default() })
@@ -218,8 +218,8 @@ impl Host {
         let lasts = (verb == Verb::Pause).then_some(Duration::ZERO);
         let fault = Fault { at: Duration::ZERO, verb, target, lasts };
         fault.check(&self.lab.mesh)?;
-        let led = self.hands.leader_region(&self.mesh).await;
-        let nodes = self.hands.nodes(&self.mesh, &fault.target, led.as_deref()).await;
+        let led = self.injector.leader_region(&self.mesh).await;
+        let nodes = self.injector.nodes(&self.mesh, &fault.target, led.as_deref()).await;
         match (verb, undo) {
             (Verb::Drain, _) => {
                 for node in &nodes {
@@ -230,7 +230,7 @@ impl Host {
             (Verb::Upgrade, _) => bail!("only a drill can upgrade: chaos run upgrade --from DIR"),
             (Verb::Restart, true) => bail!("a restart cannot be taken back"),
             (Verb::Restart, false) => drill::restart(&mut self.mesh, &nodes).await?,
-            _ => self.hands.strike(&mut self.mesh, verb, &fault.target, &nodes, undo)?,
+            _ => self.injector.inject(&mut self.mesh, verb, &fault.target, &nodes, undo)?,
         }
         let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
         let names = if names.is_empty() { what.to_owned() } else { names.join(", ") };

@@ -1,5 +1,5 @@
 //! A mesh that stays up: `chaos lab`. One command brings it up, others look at it, change what lies
-//! between its POPs and hurt its nodes, one takes it down with nothing left. It needs no rights: each node has a loopback
+//! between its POPs and inject faults, one takes it down with nothing left. It needs no rights: each node has a loopback
 //! address of its own, and what lies between them is UDP fronts ([`wan`](crate::wan)), not namespaces.
 //!
 //! - [`file`] reads what is built, [`order`] is what can be asked of it; both are pure;
@@ -24,7 +24,7 @@ use crate::screen::Screen;
 /// A status of nine POPs with four upstreams each fits.
 const ANSWER_BYTES_MAX: u64 = 4 << 20;
 /// A rolling restart of a large mesh takes its time.
-const TIMEOUT: Duration = Duration::from_secs(900);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// What `chaos lab` can be told.
 #[derive(Args, Debug, Clone)]
@@ -141,5 +141,5 @@ pub async fn ask(socket: &std::path::Path, order: &Order) -> Result<Answer> {
         ensure!(!line.is_empty(), "the lab ended before it answered");
         serde_json::from_str(&line).context("the lab answers what this version cannot read")
     };
-    tokio::time::timeout(TIMEOUT, exchange).await.context("the lab does not answer")?
+    tokio::time::timeout(ANSWER_TIMEOUT, exchange).await.context("the lab does not answer")?
 }

@@ -1,4 +1,4 @@
-//! What can be asked of a lab that is up, and how it answers: one line of JSON each. Pure.
+//! Requests to a running lab and its responses: one line of JSON each. Pure.
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;

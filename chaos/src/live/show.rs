@@ -1,12 +1,12 @@
-//! A lab in words, and as JSON.
+//! A lab's status as text and as JSON.
 
 use serde_json::{Value, json};
 
-use crate::drill::Hands;
+use crate::drill::FaultInjector;
 use crate::lab::{Mesh, Node};
 use crate::wan::{Counters, Profile};
 
-struct Way {
+struct Direction {
     from: String,
     to: String,
     profile: Profile,
@@ -14,20 +14,20 @@ struct Way {
 }
 
 /// Nodes and ways, for people.
-pub(super) fn words(mesh: &Mesh, hands: &Hands) -> Vec<String> {
+pub(super) fn words(mesh: &Mesh, injector: &FaultInjector) -> Vec<String> {
     let mut lines = vec![format!("{:<11} {:<8} addresses", "node", "state")];
     for node in mesh.nodes() {
         let state = if mesh.is_running(node) { "runs" } else { "is down" };
         lines.push(format!("{:<11} {state:<8} {}", node.to_string(), addresses(mesh, node)));
     }
-    let ways = ways(mesh, hands);
-    if ways.is_empty() {
+    let directions = directions(mesh, injector);
+    if directions.is_empty() {
         return lines;
     }
     let head = ["delay", "jitter", "reorder", "loss", "burst", "rate", "packets", "lost"];
     lines.push(String::new());
     lines.push(format!("{:<17}{}", "way", head.map(|word| format!("{word:>10}")).concat()));
-    for Way { from, to, profile, counters } in ways {
+    for Direction { from, to, profile, counters } in directions {
         let cells = [
             format!("{} ms", profile.delay.as_millis()),
             format!("{} ms", profile.jitter.as_millis()),
@@ -66,7 +66,7 @@ fn addresses(mesh: &Mesh, node: &Node) -> String {
 }
 
 /// The same for programs.
-pub(super) fn facts(mesh: &Mesh, hands: &Hands) -> Value {
+pub(super) fn facts(mesh: &Mesh, injector: &FaultInjector) -> Value {
     let node = |node: &Node| {
         let admin = mesh.admin(node).ok().map(|admin| admin.to_string());
         let mut facts = json!({
@@ -81,7 +81,7 @@ pub(super) fn facts(mesh: &Mesh, hands: &Hands) -> Value {
         }
         facts
     };
-    let way = |way: Way| {
+    let way = |way: Direction| {
         let profile = way.profile;
         let counters = way.counters;
         json!({
@@ -95,16 +95,16 @@ pub(super) fn facts(mesh: &Mesh, hands: &Hands) -> Value {
     json!({
         "dir": mesh.dir().display().to_string(),
         "nodes": mesh.nodes().map(node).collect::<Vec<_>>(),
-        "ways": ways(mesh, hands).into_iter().map(way).collect::<Vec<_>>(),
+        "ways": directions(mesh, injector).into_iter().map(way).collect::<Vec<_>>(),
     })
 }
 
 /// All ways, each direction.
-fn ways(mesh: &Mesh, hands: &Hands) -> Vec<Way> {
+fn directions(mesh: &Mesh, injector: &FaultInjector) -> Vec<Direction> {
     let Some(wan) = mesh.wan() else { return Vec::new() };
     let pops = mesh.sites().iter();
-    let ends = pops.flat_map(|site| hands.ways(mesh, &site.id, None, None));
-    let way = |(from, to): (String, String)| Way {
+    let ends = pops.flat_map(|site| injector.directions(mesh, &site.id, None, None));
+    let way = |(from, to): (String, String)| Direction {
         profile: wan.profile(&from, &to),
         counters: wan.counters(&from, &to),
         from,

@@ -261,8 +261,8 @@ impl Baresip {
     pub fn speaks(&self, codec: &str) -> bool {
         let log = self.log();
         ["encoder", "decoder"].iter().all(|which| {
-            let said = format!("audio: Set audio {which}: ");
-            let last = log.rsplit_once(&said).map(|(_, last)| last.starts_with(codec));
+            let prefix = format!("audio: Set audio {which}: ");
+            let last = log.rsplit_once(&prefix).map(|(_, last)| last.starts_with(codec));
             last == Some(true)
         })
     }

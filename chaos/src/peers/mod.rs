@@ -1,4 +1,4 @@
-//! Phones and test tools of others as children of ours: they must understand us, too.
+//! Third-party phones and test tools, run as child processes to check interoperability.
 
 pub mod baresip;
 pub mod sipp;

@@ -16,7 +16,7 @@ pub enum Scenario {
     Uac,
     /// sipp's own callee (`-sn uas`).
     Uas,
-    /// This one, in XML.
+    /// A scenario in XML.
     Text(&'static str),
 }
 

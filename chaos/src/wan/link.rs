@@ -12,7 +12,7 @@ use crate::rng::Rng;
 /// How much later a packet comes that others overtake.
 const OVERTAKEN_BY: Duration = Duration::from_millis(5);
 
-/// How bad the way is.
+/// The impairments of a link.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Profile {
     /// One-way delay each packet gets.
@@ -21,7 +21,7 @@ pub struct Profile {
     pub jitter: Duration,
     /// Share of packets, 0.0 to 1.0, that come 5 ms later still: those behind overtake them.
     pub reorder: f64,
-    /// Share of packets lost, 0.0 to 1.0. 1.0 cuts the way.
+    /// Share of packets lost, 0.0 to 1.0. 1.0 cuts the link.
     pub loss: f64,
     /// Mean length of a loss burst in packets; up to 1.0: losses are independent.
     /// (Gilbert model, as in RFC 3611 §4.7.2's bursts and gaps.)
@@ -47,12 +47,12 @@ impl Default for Profile {
 }
 
 impl Profile {
-    /// A clean way with this one-way delay.
+    /// A clean link with this one-way delay.
     pub fn delayed(delay: Duration) -> Self {
         Self { delay, ..Self::default() }
     }
 
-    /// A way that carries nothing.
+    /// A link that carries nothing.
     pub fn cut() -> Self {
         Self { loss: 1.0, ..Self::default() }
     }
@@ -67,7 +67,7 @@ pub enum DropReason {
     Overflow,
 }
 
-/// What the way did so far.
+/// Packet counts of a link.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Packets that came in.
@@ -164,7 +164,7 @@ impl<T> Link<T> {
         self.profile
     }
 
-    /// The way gets better or worse. Packets under way arrive as they would have.
+    /// Changes the profile. Packets in flight arrive as they would have.
     pub fn set_profile(&mut self, profile: Profile) {
         self.profile = profile;
     }

@@ -65,7 +65,7 @@ struct State {
 }
 
 impl Net {
-    /// Makes so many sites; every way begins with `profile`.
+    /// Makes so many sites; every link begins with `profile`.
     pub fn start(sites: usize, profile: Profile, seed: u64) -> Result<Self> {
         if sites > SITES_MAX {
             bail!("a network holds at most {SITES_MAX} sites");
@@ -297,8 +297,8 @@ fn ip(arguments: &[&str]) -> Result<()> {
     if output.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    bail!("ip {} (as root?): {}", arguments.join(" "), said.trim())
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    bail!("ip {} (as root?): {}", arguments.join(" "), stderr.trim())
 }
 
 #[cfg(test)]
@@ -341,8 +341,8 @@ mod tests {
                 ["netns", "exec", &net.sites()[0].namespace, "timeout", "1", "bash", "-c", &dial];
             let begun = std::time::Instant::now();
             let output = Command::new("ip").args(dial).output().unwrap();
-            let said = String::from_utf8_lossy(&output.stderr).into_owned();
-            (said.contains("refused"), begun.elapsed())
+            let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+            (stderr.contains("refused"), begun.elapsed())
         };
         let (heard, after) = refused();
         assert!(heard && after >= Duration::from_millis(60), "{heard} {after:?}");

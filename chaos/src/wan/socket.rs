@@ -86,7 +86,7 @@ impl Shared {
 }
 
 impl Wan {
-    /// Binds all fronts and starts the thread. Every way begins with `profile`.
+    /// Binds all fronts and starts the thread. Every link begins with `profile`.
     pub fn start(fronts: &[Front], profile: Profile, seed: u64) -> Result<Self> {
         let poll = Poll::new().context("no epoll instance for the WAN")?;
         let waker = Waker::new(poll.registry(), WAKE).context("no waker for the WAN")?;

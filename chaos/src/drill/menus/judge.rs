@@ -1,4 +1,4 @@
-//! What a caller heard, what the program was asked and what was recorded, against his script. Pure.
+//! Checks a call's prompts, webhook requests and recording against the caller's script. Pure.
 
 use std::time::Duration;
 
@@ -38,12 +38,12 @@ pub(super) struct Evidence<'a> {
 impl Evidence<'_> {
     pub(super) fn find_flaws(&self) -> Vec<Flaw> {
         let Self { script, prompts, requests, .. } = self;
-        let asked: Vec<_> =
+        let requested: Vec<_> =
             requests.iter().map(|one| format!("{} {}", one.path, one.field("Digits"))).collect();
-        let has_code = asked.contains(&format!("/code {}", script.code().concat()));
+        let has_code = requested.contains(&format!("/code {}", script.code().concat()));
         let is_repeated =
             |one: &Request| requests.iter().filter(|other| other.path == one.path).count() > 1;
-        let found = [
+        let checks = [
             (
                 PROMPT,
                 (*prompts != [GREETING, script.choice(), THANKS])
@@ -51,14 +51,18 @@ impl Evidence<'_> {
             ),
             (
                 KEYS,
-                (!has_code)
-                    .then(|| format!("typed {:?}, but the program got {asked:?}", script.code())),
+                (!has_code).then(|| {
+                    format!("typed {:?}, but the program got {requested:?}", script.code())
+                }),
             ),
-            (STEPS, requests.iter().any(is_repeated).then(|| format!("the program got {asked:?}"))),
+            (
+                STEPS,
+                requests.iter().any(is_repeated).then(|| format!("the program got {requested:?}")),
+            ),
             (RECORDING, self.check_recording().err()),
         ];
         let from = script.calling_number();
-        found
+        checks
             .into_iter()
             .filter_map(|(row, words)| Some(Flaw { row, words: format!("{from}: {}", words?) }))
             .collect()
@@ -100,12 +104,12 @@ mod tests {
     use super::*;
 
     /// The rows that a call of 10 s fails, which lost its POP for 2 s, after `change`.
-    fn failed(asked: &[(&str, &str)], change: fn(&mut Evidence<'_>)) -> Vec<&'static str> {
+    fn failed(requested: &[(&str, &str)], change: fn(&mut Evidence<'_>)) -> Vec<&'static str> {
         let mut samples = vec![1_000; 160_000];
         samples[64_000..96_000].fill(0);
         let gaps = vec![Gap { from_ms: 4_000, to_ms: 6_000, channel: 0, cause: Cause::Unheard }];
         let format = Format { encoding: Encoding::Narrow, channels: 2 };
-        let requests = asked.iter().map(|&(path, keys)| Request {
+        let requests = requested.iter().map(|&(path, keys)| Request {
             path: path.into(),
             body: format!("Digits={keys}").into(),
         });

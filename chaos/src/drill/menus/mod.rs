@@ -1,4 +1,4 @@
-//! One run of a drill whose callers are in a menu, and on record, when the fault comes.
+//! One run of a drill whose callers are in an IVR menu, and being recorded, when the fault comes.
 
 pub(super) mod judge;
 mod program;
@@ -18,12 +18,12 @@ use tokio::time::sleep;
 use self::judge::Evidence;
 use self::program::{NUMBER, Script, THANKS};
 use super::fault::Target;
-use super::figures::{self, Ear, Watch};
+use super::figures::{self, Arrivals, Watch};
 use super::file::{Drill, Flow, Kind, MENU};
-use super::hands::Hands;
-use super::stage::{Surroundings, held_twice};
-use super::verdict::{Account, Event, Run};
-use super::{account, briefs, cast, records, timeline};
+use super::injector::FaultInjector;
+use super::runner::{RunContext, held_twice};
+use super::verdict::{CallResult, Event, Run};
+use super::{account, agents, records, short_calls, timeline};
 use crate::endpoint::prompts::{CODEC, Prompts};
 use crate::endpoint::{self, Agent, Bye, Config, Dial, Report};
 use crate::lab::web::{Request, WebServer};
@@ -33,7 +33,7 @@ use crate::wan::Profile;
 
 const TICK: Duration = Duration::from_millis(100);
 /// For each thing that all callers do.
-const TIMEOUT: Duration = Duration::from_secs(20);
+const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 /// What was under way has arrived after this.
 const IN_FLIGHT: Duration = Duration::from_millis(500);
 /// Two keys take this long to press.
@@ -45,7 +45,7 @@ struct Caller {
     number: u64,
 }
 
-struct Stage<'a> {
+struct Runner<'a> {
     drill: &'a Drill,
     flow: &'a Flow,
     // Dropped in this order: the endpoint goes before the mesh that it calls through.
@@ -64,24 +64,24 @@ struct Stage<'a> {
 /// Runs it once. Dropping the future ends and cleans everything.
 pub(super) async fn run(
     drill: &Drill,
-    around: &Surroundings<'_>,
+    context: &RunContext<'_>,
     screen: &mut Screen,
 ) -> Result<Run> {
-    let mut stage = Stage::open(drill, around).await?;
-    stage.enter_menu().await?;
-    screen.line(&format!("  {}{} callers are in the menu", around.label, stage.callers.len()));
+    let mut runner = Runner::open(drill, context).await?;
+    runner.enter_menu().await?;
+    screen.line(&format!("  {}{} callers are in the menu", context.label, runner.callers.len()));
     sleep(drill.first_fault()).await;
-    stage.find_displaced().await?;
+    runner.find_displaced().await?;
     let fault = endpoint::now();
     let wall = SystemTime::now();
-    stage.strike(around, fault, screen).await?;
-    stage.await_prompts(drill.abort.silent_for, |script| !script.is_typing()).await;
+    runner.inject(context, fault, screen).await?;
+    runner.await_prompts(drill.abort.silent_for, |script| !script.is_typing()).await;
     sleep(drill.verdict.two_way + IN_FLIGHT * 2).await;
     let watch = Watch { fault, end: endpoint::now(), two_way: drill.verdict.two_way };
-    stage.run.twice = held_twice(&stage.mesh).await;
-    stage.leave_menu().await;
-    stage.judge(watch).await?;
-    let Stage { mut mesh, mut run, .. } = stage;
+    runner.run.twice = held_twice(&runner.mesh).await;
+    runner.leave_menu().await;
+    runner.judge(watch).await?;
+    let Runner { mut mesh, mut run, .. } = runner;
     run.crashed.extend(mesh.check().err().map(|why| why.to_string()));
     run.logs = timeline::logged(&mesh.dir().join("log"), wall);
     tokio::task::spawn_blocking(move || mesh.stop_all(Duration::from_secs(2))).await?;
@@ -97,12 +97,12 @@ async fn until(timeout: Duration, is_true: impl Fn() -> bool) -> bool {
     is_true()
 }
 
-impl<'a> Stage<'a> {
-    async fn open(drill: &'a Drill, around: &Surroundings<'_>) -> Result<Self> {
+impl<'a> Runner<'a> {
+    async fn open(drill: &'a Drill, context: &RunContext<'_>) -> Result<Self> {
         let flow = drill.load.flows.first().context("no flow")?;
         let prompts = Prompts::cut(THANKS + 1)?;
         let key = PrivateKey::generate()?;
-        let mesh = Mesh::start(around.topology).await?;
+        let mesh = Mesh::start(context.topology).await?;
         let carrier = mesh.site(&flow.from)?.carrier;
         let served = prompts.clone();
         let web = WebServer::start(
@@ -127,9 +127,9 @@ impl<'a> Stage<'a> {
         let prefix = NUMBER.replace('+', "");
         let candidates = vec![RouteCandidate::new(MENU, 0, 1)];
         client.put_route(Route { route_id: name(), prefix, candidates, policy: None }).await?;
-        cast::provision(&mesh, &drill.mesh.carriers).await?;
+        agents::provision(&mesh, &drill.mesh.carriers).await?;
         let config = Config::new(SocketAddr::new(carrier, SIP_PORT));
-        let agent = Agent::start(Config { seed: around.seed, diary: true, ..config })?;
+        let agent = Agent::start(Config { seed: context.seed, diary: true, ..config })?;
         let (callers, displaced, run) = Default::default();
         Ok(Self {
             drill,
@@ -183,8 +183,8 @@ impl<'a> Stage<'a> {
     /// Until all who are still there have come to this page and hear its prompt.
     async fn await_step(&self, path: &str) -> bool {
         let count = || self.web.posts().iter().filter(|post| post.path == path).count() as u64;
-        until(TIMEOUT, || count() >= self.agent.open()).await
-            && self.await_prompts(TIMEOUT, |_| true).await
+        until(STEP_TIMEOUT, || count() >= self.agent.open()).await
+            && self.await_prompts(STEP_TIMEOUT, |_| true).await
     }
 
     /// Until each of these callers who is still there has heard a prompt that was sent from now on.
@@ -212,21 +212,21 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    async fn strike(
+    async fn inject(
         &mut self,
-        around: &Surroundings<'_>,
+        context: &RunContext<'_>,
         first: Instant,
         screen: &mut Screen,
     ) -> Result<()> {
-        let mut hands = Hands::new(around.topology);
+        let mut injector = FaultInjector::new(context.topology);
         for fault in &self.drill.faults {
             let due = fault.at.saturating_sub(self.drill.first_fault());
             sleep(due.saturating_sub(endpoint::now() - first)).await;
-            let at_ms = briefs::since(endpoint::now(), first);
-            let nodes = hands.nodes(&self.mesh, &fault.target, None).await;
-            hands.strike(&mut self.mesh, fault.verb, &fault.target, &nodes, false)?;
+            let at_ms = short_calls::since(endpoint::now(), first);
+            let nodes = injector.nodes(&self.mesh, &fault.target, None).await;
+            injector.inject(&mut self.mesh, fault.verb, &fault.target, &nodes, false)?;
             self.run.events.push(Event { at_ms, who: "drill".into(), what: fault.to_string() });
-            screen.line(&format!("  {}{fault}", around.label));
+            screen.line(&format!("  {}{fault}", context.label));
         }
         Ok(())
     }
@@ -238,9 +238,9 @@ impl<'a> Stage<'a> {
         }
         self.await_step("/code").await;
         self.agent.hang_up_all();
-        until(TIMEOUT, || self.agent.open() == 0).await;
+        until(STEP_TIMEOUT, || self.agent.open() == 0).await;
         self.agent.give_up();
-        until(TIMEOUT, || self.agent.open() == 0).await;
+        until(STEP_TIMEOUT, || self.agent.open() == 0).await;
     }
 
     /// The recordings, once they and the call records are all stored, or nobody waits any more.
@@ -248,12 +248,12 @@ impl<'a> Stage<'a> {
         let pops: Vec<_> = self.mesh.sites().iter().map(|site| site.id.clone()).collect();
         let numbers: Vec<_> =
             self.callers.iter().map(|caller| caller.script.calling_number()).collect();
-        let deadline = endpoint::now() + TIMEOUT;
+        let deadline = endpoint::now() + STEP_TIMEOUT;
         let mut parts = 0;
         loop {
-            let book = records::read(&self.mesh.dir().join("data"), &pops)?;
+            let index = records::read(&self.mesh.dir().join("data"), &pops)?;
             self.run.records =
-                records::complaints(&book, numbers.iter().map(|from| (from.as_str(), 1)));
+                records::complaints(&index, numbers.iter().map(|from| (from.as_str(), 1)));
             let listed = self.store.list(None).await?;
             let ended = listed.iter().filter(|one| one.length_ms.is_some()).count();
             // The second recorder may be slower than the first.
@@ -299,7 +299,7 @@ impl<'a> Stage<'a> {
             let counted = diary.heard.iter().filter(|entry| {
                 script.is_typing() || self.prompts.identify(entry) == Some(script.choice())
             });
-            let ear: Ear = counted.map(|entry| entry.at).collect();
+            let ear: Arrivals = counted.map(|entry| entry.at).collect();
             let account =
                 self.write_account(report, &ear, lost_pop || self.displaced.contains(&call), watch);
             let mut recordings = Vec::new();
@@ -330,16 +330,22 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    fn write_account(&self, report: &Report, ear: &Ear, touched: bool, watch: Watch) -> Account {
+    fn write_account(
+        &self,
+        report: &Report,
+        ear: &Arrivals,
+        touched: bool,
+        watch: Watch,
+    ) -> CallResult {
         let is_clean = matches!(report.bye, Some(Bye::Sent(Some(200..300))));
-        Account {
+        CallResult {
             from: report.from.clone(),
             to: report.to.clone(),
             flow: format!("{} > {MENU}", self.flow.from),
             kind: Kind::Plain,
             touched,
             fate: figures::fate([ear; 2], report.ended < watch.end, watch),
-            farewell: (!is_clean).then(|| format!("{:?}, BYE {:?}", report.end, report.bye)),
+            bye_error: (!is_clean).then(|| format!("{:?}, BYE {:?}", report.end, report.bye)),
             moves: report.moves.iter().filter(|one| one.answer == 200).count(),
             ends: Vec::new(),
             stale: report.stale.len(),

@@ -1,5 +1,5 @@
-//! The menu of the drills, and what each caller does in it: he hears a greeting, chooses one of three
-//! prompts, types a code of his own, and is thanked.
+//! The IVR menu of the drills, and each caller's script: listen to a greeting, choose one of three
+//! prompts, type a unique code, and get a closing prompt.
 
 use crate::endpoint::prompts::Prompts;
 use crate::lab::web::Request;

@@ -58,7 +58,7 @@ mod tests {
 
     #[test]
     fn durations_are_short() {
-        let said = [83, 2_412, 600_000].map(|ms| short(Duration::from_millis(ms)));
-        assert_eq!(said, ["83 ms", "2.41 s", "10.0 min"]);
+        let texts = [83, 2_412, 600_000].map(|ms| short(Duration::from_millis(ms)));
+        assert_eq!(texts, ["83 ms", "2.41 s", "10.0 min"]);
     }
 }

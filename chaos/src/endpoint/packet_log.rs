@@ -1,4 +1,4 @@
-//! What an ear heard, packet by packet, and whether that was what the far side said just then.
+//! A log of received packets, and whether each carried what the far side had just sent.
 //!
 //! A packet counts as heard only if its payload is exactly a frame of the far side's voice, and one
 //! that the far side spoke a moment before: an old recording, silence, noise or the voice of
@@ -22,29 +22,29 @@ pub struct Entry {
     pub place: Option<u16>,
 }
 
-/// Since when somebody speaks, and from which place of the tape on.
+/// When a side began to speak, and at which frame of the tape.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Spoke {
+pub struct TalkStart {
     /// When the first packet was due.
     pub from: Instant,
     /// Its place.
     pub frame: u16,
 }
 
-/// What an ear heard, and what the mouth beside it said.
+/// What one side received, and when it began to send.
 #[derive(Debug, Clone)]
-pub struct Diary {
-    /// In order of arrival; at most [`Diary::ENTRIES_MAX`].
+pub struct PacketLog {
+    /// In order of arrival; at most [`PacketLog::ENTRIES_MAX`].
     pub heard: Vec<Entry>,
     /// Of the voice that was to be heard.
     pub index: Arc<Index>,
     /// In place of `heard`, if the call is transcoded.
     pub sound: Option<Sound>,
     /// What this side itself spoke.
-    pub spoke: Spoke,
+    pub spoke: TalkStart,
 }
 
-impl Diary {
+impl PacketLog {
     /// Entries kept: 20 minutes.
     pub const ENTRIES_MAX: usize = 60_000;
     /// What is later than this is of no use in a conversation.
@@ -52,18 +52,18 @@ impl Diary {
     /// How much earlier than spoken a packet may seem to be: senders catch up.
     pub(super) const EARLY: Duration = Duration::from_millis(60);
 
-    /// When what `mouth` said was heard: arrivals of packets that it spoke at most
-    /// [`Diary::LATE`] before, each place once.
-    pub fn voice(&self, mouth: Spoke) -> Vec<Instant> {
+    /// When what `talker` said was heard: arrivals of packets that it spoke at most
+    /// [`PacketLog::LATE`] before, each place once.
+    pub fn voice(&self, talker: TalkStart) -> Vec<Instant> {
         if let Some(sound) = &self.sound {
-            return sound.voice(mouth);
+            return sound.voice(talker);
         }
         let mut heard = Vec::with_capacity(self.heard.len());
         // Each is heard once: a copy is nothing new.
         let mut next = 0;
         for entry in &self.heard {
             let Some(place) = entry.place else { continue };
-            if let Some(spoken) = self.spoken(place, entry.at, mouth, next) {
+            if let Some(spoken) = self.spoken(place, entry.at, talker, next) {
                 next = spoken + 1;
                 heard.push(entry.at);
             }
@@ -71,17 +71,17 @@ impl Diary {
         heard
     }
 
-    /// Number of the first packet of `mouth`, from `next` on, that can be this place of the tape
+    /// Number of the first packet of `talker`, from `next` on, that can be this place of the tape
     /// when it is heard at `at`.
-    fn spoken(&self, place: u16, at: Instant, mouth: Spoke, next: u64) -> Option<u64> {
+    fn spoken(&self, place: u16, at: Instant, talker: TalkStart, next: u64) -> Option<u64> {
         let length = u64::from(self.index.length()).max(1);
         let steps = |d: Duration| u64::try_from(d.as_nanos() / PTIME.as_nanos()).unwrap_or(0);
         // The packet that would be heard at once.
-        let newest = steps(at + Self::EARLY - mouth.from);
+        let newest = steps(at + Self::EARLY - talker.from);
         let oldest = newest.saturating_sub(steps(Self::LATE + Self::EARLY));
         let places = self.index.alike(place);
         (oldest.max(next)..=newest).find(|number| {
-            let there = (u64::from(mouth.frame) + number) % length;
+            let there = (u64::from(talker.frame) + number) % length;
             places.iter().any(|place| u64::from(*place) == there)
         })
     }
@@ -99,50 +99,50 @@ mod tests {
         Instant::from_millis(n)
     }
 
-    /// A mouth that began at 1,000 ms with frame 490 of 500 or so, and an ear that hears it `late`.
-    fn diary(late: u64, count: u64) -> (Diary, Spoke) {
+    /// A talker that began at 1,000 ms with frame 490 of about 500, and a log that receives it `late`.
+    fn diary(late: u64, count: u64) -> (PacketLog, TalkStart) {
         let index = tape::index(Voice::English, Codec::Pcmu).unwrap();
         let frames = tape::frames(Voice::English, Codec::Pcmu).unwrap();
-        let mouth = Spoke { from: ms(1_000), frame: 490 };
+        let talker = TalkStart { from: ms(1_000), frame: 490 };
         let heard = (0..count).map(|n| {
             let frame = (490 + n as usize) % frames.len();
             let place = index.places(&frames[frame]).first().copied();
             Entry { at: ms(1_000 + n * 20 + late), place }
         });
-        (Diary { heard: heard.collect(), index, sound: None, spoke: mouth }, mouth)
+        (PacketLog { heard: heard.collect(), index, sound: None, spoke: talker }, talker)
     }
 
     #[test]
     fn what_is_spoken_now_is_heard_also_over_the_end_of_the_tape() {
         for late in [0, 70, 900] {
-            let (diary, mouth) = diary(late, 200);
-            assert!(diary.voice(mouth).len() >= 195, "{late}: {}", diary.voice(mouth).len());
+            let (diary, talker) = diary(late, 200);
+            assert!(diary.voice(talker).len() >= 195, "{late}: {}", diary.voice(talker).len());
         }
     }
 
     #[test]
     fn what_is_late_or_of_another_call_or_of_no_tape_is_not_heard() {
-        let (diary, mouth) = diary(50, 200);
-        let voice = diary.voice(mouth).len();
+        let (diary, talker) = diary(50, 200);
+        let voice = diary.voice(talker).len();
         // Pauses look alike, so some packets of another place are taken for right ones.
-        let other = Spoke { frame: 200, ..mouth };
+        let other = TalkStart { frame: 200, ..talker };
         assert!(diary.voice(other).len() * 4 < voice, "{}", diary.voice(other).len());
-        let (late, mouth) = self::diary(3_000, 200);
-        assert!(late.voice(mouth).len() * 4 < voice, "{}", late.voice(mouth).len());
-        let noise = Diary {
+        let (late, talker) = self::diary(3_000, 200);
+        assert!(late.voice(talker).len() * 4 < voice, "{}", late.voice(talker).len());
+        let noise = PacketLog {
             heard: diary.heard.iter().map(|e| Entry { place: None, ..*e }).collect(),
             ..diary
         };
-        assert_eq!(noise.voice(mouth), []);
+        assert_eq!(noise.voice(talker), []);
     }
 
     #[test]
     fn a_copy_is_nothing_new() {
-        let (mut diary, mouth) = diary(50, 100);
-        let once = diary.voice(mouth).len();
+        let (mut diary, talker) = diary(50, 100);
+        let once = diary.voice(talker).len();
         let stuck = diary.heard[40];
         diary.heard.truncate(41);
         diary.heard.extend((0..50).map(|n| Entry { at: stuck.at + PTIME * n, ..stuck }));
-        assert!(once >= 95 && diary.voice(mouth).len() <= 45, "{}", diary.voice(mouth).len());
+        assert!(once >= 95 && diary.voice(talker).len() <= 45, "{}", diary.voice(talker).len());
     }
 }

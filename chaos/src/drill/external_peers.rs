@@ -1,7 +1,7 @@
-//! Calls whose far end is not ours: sipp and baresip, beside the POPs where the faults are.
+//! Calls from our agents to third-party software, sipp and baresip, beside the POPs that fail.
 //!
-//! Each is called by an endpoint of ours. sipp says back what it hears, so what comes back was heard
-//! both ways; baresip speaks a recording, and writes down what it hears.
+//! sipp echoes its audio, so an echo proves both directions. baresip plays a file and records what it
+//! receives.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -13,11 +13,11 @@ use proto::control::{Route, RouteCandidate, Transport, Trunk};
 use proto::time::Instant;
 
 use super::account::Observed;
-use super::cast::Cast;
-use super::figures::{self, Ear, Lost};
+use super::agents::Agents;
+use super::figures::{self, Arrivals, Lost};
 use super::file::{Drill, Flow, Kind, Load};
-use super::verdict::Account;
-use crate::endpoint::diary::Spoke;
+use super::verdict::CallResult;
+use crate::endpoint::packet_log::TalkStart;
 use crate::endpoint::{self, Agent, Bye, Config, Dial, End, Live, Report, tape};
 use crate::lab::{Mesh, SIP_PORT};
 use crate::peers::baresip::{Baresip, Phone, SILENCE_BEFORE, SPEECH};
@@ -26,14 +26,14 @@ use crate::peers::{check_installed, eventually, read_wav};
 use crate::speech::{Voice, likeness, samples};
 
 /// Numbers of these calls begin here.
-const GUESTS_FROM: u32 = 2_000_000;
+const EXTERNAL_CALLS_FROM: u32 = 2_000_000;
 /// Their addresses beside a POP, and ports of who calls them, begin here.
 const FIRST_HOST: u8 = 100;
 const FIRST_PORT: u16 = 5_100;
 /// First RTP port of a hundred of each baresip.
 const FIRST_RTP_PORT: u16 = 40_000;
 /// How long until a call is up, and until it has ended.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// By how much baresip's first packet may be late against its recording.
 const BEGINS_LATE: Duration = Duration::from_millis(300);
 /// What of baresip's recording must be the caller's voice.
@@ -44,26 +44,26 @@ const DEAF_MAX: Duration = Duration::from_secs(10);
 
 /// One of these calls.
 #[derive(Debug)]
-pub(super) struct Guest {
+pub(super) struct ExternalPeer {
     flow: Flow,
     from: String,
     to: String,
     caller: Agent,
     number: u64,
-    far: Far,
+    far: PeerProcess,
 }
 
 #[derive(Debug)]
-enum Far {
+enum PeerProcess {
     Sipp(Box<Running>),
     Baresip(Box<Baresip>),
 }
 
 /// What became of one.
 #[derive(Debug)]
-pub(super) struct Visit {
-    pub(super) account: Account,
-    pub(super) ear: Ear,
+pub(super) struct PeerResult {
+    pub(super) account: CallResult,
+    pub(super) ear: Arrivals,
 }
 
 /// Fails in words if a program that the load needs is missing.
@@ -78,7 +78,11 @@ pub(super) fn check(load: &Load) -> Result<()> {
 }
 
 /// Starts all, calls them, and waits until each is heard.
-pub(super) async fn invite(mesh: &Mesh, cast: &Cast, drill: &Drill) -> Result<Vec<Guest>> {
+pub(super) async fn connect(
+    mesh: &Mesh,
+    agents: &Agents,
+    drill: &Drill,
+) -> Result<Vec<ExternalPeer>> {
     // Calls whose callee's POP is hit are those that move the guest.
     let there = |flow: &&Flow| {
         let there = Flow { from: flow.to.clone(), to: flow.to.clone() };
@@ -88,54 +92,57 @@ pub(super) async fn invite(mesh: &Mesh, cast: &Cast, drill: &Drill) -> Result<Ve
     let flows = if hit.is_empty() { drill.load.flows.iter().collect() } else { hit };
     let baresip = (0..drill.load.baresip).map(|_| Kind::Baresip);
     let kinds = (0..drill.load.sipp).map(|_| Kind::Sipp).chain(baresip);
-    let mut guests = Vec::new();
+    let mut external_peers = Vec::new();
     for ((number, kind), flow) in (0..).zip(kinds).zip(flows.into_iter().cycle()) {
-        let guest = Guest::invite(mesh, cast, drill, number, kind, flow).await;
-        guests.push(guest.with_context(|| format!("{} cannot be called", kind.words()))?);
+        let peer = ExternalPeer::connect(mesh, agents, drill, number, kind, flow).await;
+        external_peers.push(peer.with_context(|| format!("{} cannot be called", kind.words()))?);
     }
-    eventually("sipp and baresip are heard", TIMEOUT, async || {
-        Ok((guests.iter().all(|g| g.caller.live().iter().any(is_heard))).then_some(()))
+    eventually("sipp and baresip are heard", CALL_TIMEOUT, async || {
+        Ok((external_peers.iter().all(|g| g.caller.live().iter().any(is_heard))).then_some(()))
     })
     .await?;
-    Ok(guests)
+    Ok(external_peers)
 }
 
 fn is_heard(live: &Live) -> bool {
     let now = endpoint::now();
-    live.last_voice.is_some_and(|at| now - at < super::stage::HEARS)
+    live.last_voice.is_some_and(|at| now - at < super::runner::AUDIO_MAX_AGE)
 }
 
 /// Whether all that are still there are heard.
-pub(super) fn are_heard(guests: &[Guest]) -> bool {
-    guests.iter().flat_map(|guest| guest.caller.live()).all(|live| is_heard(&live))
+pub(super) fn are_heard(external_peers: &[ExternalPeer]) -> bool {
+    external_peers.iter().flat_map(|peer| peer.caller.live()).all(|live| is_heard(&live))
 }
 
 /// Hangs all up; what became of them.
-pub(super) async fn farewell(guests: Vec<Guest>, seen: &Observed<'_>) -> Result<Vec<Visit>> {
-    guests.iter().for_each(|guest| guest.caller.hang_up(guest.number));
-    let deadline = endpoint::now() + TIMEOUT;
-    let mut visits = Vec::new();
-    for guest in guests {
-        visits.push(guest.farewell(seen, deadline).await?);
+pub(super) async fn hang_up(
+    external_peers: Vec<ExternalPeer>,
+    observed: &Observed<'_>,
+) -> Result<Vec<PeerResult>> {
+    external_peers.iter().for_each(|peer| peer.caller.hang_up(peer.number));
+    let deadline = endpoint::now() + CALL_TIMEOUT;
+    let mut results = Vec::new();
+    for peer in external_peers {
+        results.push(peer.hang_up(observed, deadline).await?);
     }
-    Ok(visits)
+    Ok(results)
 }
 
-impl Guest {
-    async fn invite(
+impl ExternalPeer {
+    async fn connect(
         mesh: &Mesh,
-        cast: &Cast,
+        agents: &Agents,
         drill: &Drill,
         number: u8,
         kind: Kind,
         flow: &Flow,
     ) -> Result<Self> {
-        let (from, to) = cast.numbers(flow, GUESTS_FROM + u32::from(number))?;
+        let (from, to) = agents.numbers(flow, EXTERNAL_CALLS_FROM + u32::from(number))?;
         let host = beside(mesh.site(&flow.to)?.carrier, FIRST_HOST + number);
         provision(mesh, &format!("{}-{number}", kind.words()), host, flow, &to).await?;
         let dir = mesh.dir().join("guests").join(number.to_string());
         let far = if kind == Kind::Sipp {
-            Far::Sipp(Box::new(sipp(host, &dir)?))
+            PeerProcess::Sipp(Box::new(sipp(host, &dir)?))
         } else {
             let rtp_port = FIRST_RTP_PORT + 100 * u16::from(number);
             let times = drill.abort.longer_than.as_secs() / SPEECH.as_secs() + 2;
@@ -143,7 +150,7 @@ impl Guest {
             let voice = Voice::Spanish;
             let times = usize::try_from(times)?;
             let phone = Phone { number: &to, voice, times, ..phone };
-            Far::Baresip(Box::new(phone.start(&dir).await?))
+            PeerProcess::Baresip(Box::new(phone.start(&dir).await?))
         };
         let site = mesh.site(&flow.from)?;
         let echoed = kind == Kind::Sipp;
@@ -164,39 +171,41 @@ impl Guest {
         Ok(Self { flow: flow.clone(), from, to, caller, number, far })
     }
 
-    async fn farewell(self, seen: &Observed<'_>, deadline: Instant) -> Result<Visit> {
+    async fn hang_up(self, observed: &Observed<'_>, deadline: Instant) -> Result<PeerResult> {
         // Who is slow takes the others' time, but what has come is always read.
-        let left = || (deadline - endpoint::now()).max(TIMEOUT / 20);
+        let left = || (deadline - endpoint::now()).max(CALL_TIMEOUT / 20);
         let report = self.report(left()).await?;
         let (kind, far) = match self.far {
-            Far::Sipp(sipp) => (Kind::Sipp, ended(*sipp, left()).await),
-            Far::Baresip(phone) => (Kind::Baresip, hung_up(*phone, report.talked, left()).await),
+            PeerProcess::Sipp(sipp) => (Kind::Sipp, ended(*sipp, left()).await),
+            PeerProcess::Baresip(phone) => {
+                (Kind::Baresip, hung_up(*phone, report.talked, left()).await)
+            }
         };
         let ear = ear(&report, kind);
-        let early = report.ended < seen.end;
-        let mut fate = figures::fate([&ear, &ear], early, seen.watch());
+        let early = report.ended < observed.end;
+        let mut fate = figures::fate([&ear, &ear], early, observed.watch());
         if far.as_ref().is_ok_and(|hears| !hears) {
             fate.lost = fate.lost.or(Some(Lost::Silent));
         }
         let end = format!("the caller's end: {:?}, {:?}", report.end, report.bye);
-        let farewell = match (&report.end, report.bye, far) {
+        let bye_error = match (&report.end, report.bye, far) {
             (End::Completed, Some(Bye::Sent(Some(_))), Ok(_)) => None,
             (End::Completed, Some(Bye::Sent(Some(_))), Err(why)) => Some(format!("{why:#}")),
             _ => Some(end.clone()),
         };
-        let account = Account {
-            touched: seen.touches(&self.flow),
+        let account = CallResult {
+            touched: observed.touches(&self.flow),
             flow: format!("{} > {}", self.flow.from, self.flow.to),
             from: self.from,
             to: self.to,
             kind,
-            farewell: farewell.filter(|_| !early),
+            bye_error: bye_error.filter(|_| !early),
             moves: report.moves.iter().filter(|m| m.answer == 200).count(),
             ends: early.then_some(end).into_iter().collect(),
             stale: report.stale.len(),
             fate,
         };
-        Ok(Visit { account, ear })
+        Ok(PeerResult { account, ear })
     }
 
     /// The caller's report; a call whose BYE nobody answers is given up.
@@ -206,7 +215,7 @@ impl Guest {
             return Ok(report);
         }
         self.caller.give_up();
-        eventually("the call is given up", TIMEOUT, report).await
+        eventually("the call is given up", CALL_TIMEOUT, report).await
     }
 }
 
@@ -240,7 +249,7 @@ async fn provision(mesh: &Mesh, id: &str, host: IpAddr, flow: &Flow, to: &str) -
         .client()
         .put_route(Route { route_id: format!("to-{id}"), prefix, candidates, policy: None })
         .await?;
-    mesh.in_view(revision, TIMEOUT).await
+    mesh.in_view(revision, CALL_TIMEOUT).await
 }
 
 fn sipp(host: IpAddr, dir: &Path) -> Result<Running> {
@@ -250,17 +259,17 @@ fn sipp(host: IpAddr, dir: &Path) -> Result<Running> {
 }
 
 /// What the caller heard of the far end.
-fn ear(report: &Report, kind: Kind) -> Ear {
-    let Some(diary) = &report.diary else { return Ear::new() };
+fn ear(report: &Report, kind: Kind) -> Arrivals {
+    let Some(diary) = &report.diary else { return Arrivals::new() };
     if kind == Kind::Sipp {
         return diary.voice(diary.spoke);
     }
     let first = report.answered.zip(report.heard.first_packet).map(|(at, after)| at + after);
     let from = first.map(|first| first + SILENCE_BEFORE.saturating_sub(BEGINS_LATE));
-    from.map(|from| diary.voice(Spoke { from, frame: 0 })).unwrap_or_default()
+    from.map(|from| diary.voice(TalkStart { from, frame: 0 })).unwrap_or_default()
 }
 
-/// sipp took the BYE. What it heard, it said.
+/// sipp accepted the BYE. Its echo already shows what it received.
 async fn ended(sipp: Running, timeout: Duration) -> Result<bool> {
     let outcome = sipp.finish(timeout).await?;
     let counts = (outcome.successful, outcome.failed, outcome.unexpected);

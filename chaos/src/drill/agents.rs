@@ -1,7 +1,7 @@
-//! Who plays in a drill: the carrier beside each POP, its numbers, trunks and routes.
+//! The simulated carrier beside each POP, with its numbers, trunks and routes.
 //!
-//! Each call has numbers of its own on both sides, so that what two ears, two agents and any POP's
-//! records say of it can be put together.
+//! Each call has unique calling and called numbers, by which both agents' reports and the POPs' call
+//! records are matched.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -21,11 +21,11 @@ use crate::lab::{Mesh, Site};
 
 /// All agents and what they reported so far.
 #[derive(Debug)]
-pub(super) struct Cast {
+pub(super) struct Agents {
     agents: Vec<Agent>,
     sites: Vec<Site>,
     carriers: Carriers,
-    /// The POP beside which phones play.
+    /// The POP beside which phones replace the carrier.
     phones: Option<String>,
     codec: Codec,
     shares: Shares,
@@ -37,7 +37,7 @@ pub(super) const CALLED: &str = "+4930";
 /// Calling numbers, likewise.
 pub(super) const CALLING: &str = "+4931";
 /// Numbers of calls that come and go begin here.
-pub(super) const BRIEF_FROM: u32 = 1_000_000;
+pub(super) const SHORT_CALLS_FROM: u32 = 1_000_000;
 
 pub(super) fn numbered(base: &str, site: usize, call: u32) -> String {
     format!("{base}{site}{call:07}")
@@ -46,7 +46,7 @@ pub(super) fn numbered(base: &str, site: usize, call: u32) -> String {
 /// Whether a called number is of a call that stays.
 pub(super) fn is_standing(to: &str) -> bool {
     let digits = to.len().checked_sub(7).and_then(|at| to.get(at..));
-    digits.and_then(|digits| digits.parse::<u32>().ok()).is_some_and(|n| n < BRIEF_FROM)
+    digits.and_then(|digits| digits.parse::<u32>().ok()).is_some_and(|n| n < SHORT_CALLS_FROM)
 }
 
 /// Numbers of one carrier that refuse the first re-INVITE.
@@ -70,7 +70,7 @@ fn replies(load: &Load, site: usize) -> BTreeMap<String, Reply> {
     transcoded(load, site).map(|[called, _]| (called, reply.clone())).collect()
 }
 
-impl Cast {
+impl Agents {
     pub(super) fn start(mesh: &Mesh, drill: &Drill, seed: u64) -> Result<Self> {
         let carriers = &drill.mesh.carriers;
         let agent = |(position, site): (usize, &Site)| {
@@ -139,7 +139,7 @@ impl Cast {
 
     /// What is special about a call.
     pub(super) fn kind(&self, call: u32) -> Kind {
-        if call < BRIEF_FROM { self.shares.kind(call) } else { Kind::Plain }
+        if call < SHORT_CALLS_FROM { self.shares.kind(call) } else { Kind::Plain }
     }
 
     /// Puts the far side of a call of this number at the agent beside a POP on hold, or takes it back.
@@ -180,13 +180,13 @@ impl Cast {
         Ok(all)
     }
 
-    /// Ways in for a caller beside a POP, as SRV records would list them: its own POP, others of
+    /// Entry POPs for a caller beside a POP, as SRV records would list them: its own POP, others of
     /// the region, others.
-    pub(super) fn ways_in(&self, pop: &str) -> Vec<String> {
+    pub(super) fn entry_pops(&self, pop: &str) -> Vec<String> {
         let region = self.sites.iter().find(|s| s.id == pop).map(|s| s.region.clone());
-        let mut ways: Vec<&Site> = self.sites.iter().collect();
-        ways.sort_by_key(|site| (site.id != pop, Some(&site.region) != region.as_ref()));
-        ways.into_iter().map(|site| site.id.clone()).collect()
+        let mut directions: Vec<&Site> = self.sites.iter().collect();
+        directions.sort_by_key(|site| (site.id != pop, Some(&site.region) != region.as_ref()));
+        directions.into_iter().map(|site| site.id.clone()).collect()
     }
 }
 
@@ -242,7 +242,7 @@ mod tests {
 
     #[test]
     fn every_call_has_possible_numbers_of_its_own() {
-        for (site, call) in [(0, 0), (8, 1_499), (3, BRIEF_FROM + 72_000)] {
+        for (site, call) in [(0, 0), (8, 1_499), (3, SHORT_CALLS_FROM + 72_000)] {
             for base in [CALLED, CALLING] {
                 proto::e164::E164::parse(&numbered(base, site, call)).unwrap();
             }

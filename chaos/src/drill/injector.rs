@@ -1,4 +1,4 @@
-//! What a fault does to a running mesh: for drills, and for the lab that stays up.
+//! Fault injection into a running mesh, for drills and `chaos lab`.
 
 use std::collections::BTreeMap;
 
@@ -10,24 +10,24 @@ use crate::lab::process::Signal;
 use crate::lab::{Mesh, Node, Topology};
 use crate::wan::Profile;
 
-/// What must be known of the mesh to hurt it, and to heal it again.
+/// Injects faults and undoes them.
 #[derive(Debug)]
-pub(crate) struct Hands {
+pub(crate) struct FaultInjector {
     /// Upstreams of each POP.
     upstreams: u8,
     /// Region of each control node, by id from 1.
     control: Vec<String>,
-    /// What the ways that are cut were like.
+    /// The profiles of cut links, to restore them.
     before: BTreeMap<(String, String), Profile>,
-    ailments: Vec<(Verb, Node, Ailment)>,
+    host_faults: Vec<(Verb, Node, Ailment)>,
 }
 
-impl Hands {
+impl FaultInjector {
     /// For a mesh that was built so.
     pub(crate) fn new(topology: &Topology) -> Self {
         let upstreams = topology.upstreams;
         let control = topology.control.clone();
-        Self { upstreams, control, before: BTreeMap::new(), ailments: Vec::new() }
+        Self { upstreams, control, before: BTreeMap::new(), host_faults: Vec::new() }
     }
 
     /// The nodes that a target means now; `led` is the region of the leader.
@@ -62,7 +62,7 @@ impl Hands {
 
     /// Kills, pauses, silences or cuts; or takes it back. What takes time (drain, restart) is not
     /// done here.
-    pub(crate) fn strike(
+    pub(crate) fn inject(
         &mut self,
         mesh: &mut Mesh,
         verb: Verb,
@@ -89,15 +89,15 @@ impl Hands {
                 Ok(())
             }
             (Verb::Starve | Verb::LosePackets | Verb::SlowDisk | Verb::JumpClock, _) => {
-                self.ailments.retain(|(of, node, _)| *of != verb || !nodes.contains(node));
+                self.host_faults.retain(|(of, node, _)| *of != verb || !nodes.contains(node));
                 for node in nodes.iter().filter(|_| !undo) {
-                    let ailment = match verb {
+                    let host_fault = match verb {
                         Verb::Starve => Ailment::starve(mesh, node),
                         Verb::LosePackets => Ailment::lose_packets(mesh, node),
                         Verb::SlowDisk => Ailment::slow_disk(mesh, node),
                         _ => Ailment::jump_clock(mesh, node),
                     };
-                    self.ailments.push((verb, node.clone(), ailment?));
+                    self.host_faults.push((verb, node.clone(), host_fault?));
                 }
                 Ok(())
             }
@@ -109,7 +109,7 @@ impl Hands {
     /// Nothing reaches or leaves the overlay of a POP (or one upstream of it), or all does again.
     fn shut(&mut self, mesh: &Mesh, pop: &str, only: Option<u8>, over: bool) {
         let Some(wan) = mesh.wan() else { return };
-        let both = self.ways(mesh, pop, only, None);
+        let both = self.directions(mesh, pop, only, None);
         let both = both.into_iter().flat_map(|(a, b)| [(a.clone(), b.clone()), (b, a)]);
         for (from, to) in both {
             let way = (from.clone(), to.clone());
@@ -125,8 +125,8 @@ impl Hands {
         }
     }
 
-    /// Names of the ends of all ways from a POP (or one upstream of it) to others, or to one.
-    pub(crate) fn ways(
+    /// Names both ends of all links from a POP (or one upstream of it) to others, or to one.
+    pub(crate) fn directions(
         &self,
         mesh: &Mesh,
         pop: &str,
@@ -140,8 +140,9 @@ impl Hands {
         let others = mesh.sites().iter().filter(|site| wanted(&site.id));
         others
             .flat_map(|other| {
-                let ways = of(only).flat_map(|a| of(to.and_then(|to| to.1)).map(move |b| (a, b)));
-                ways.map(|(a, b)| (name(pop, a), name(&other.id, b))).collect::<Vec<_>>()
+                let directions =
+                    of(only).flat_map(|a| of(to.and_then(|to| to.1)).map(move |b| (a, b)));
+                directions.map(|(a, b)| (name(pop, a), name(&other.id, b))).collect::<Vec<_>>()
             })
             .collect()
     }

@@ -1,6 +1,6 @@
-//! Calls that come and go during a drill, by callers that follow SRV records: a way in that does
-//! not answer, or says 503, is left for the next one (RFC 3263 §4.3), sooner than a transaction
-//! would end.
+//! Short calls that are placed throughout a drill. Callers fail over as with SRV records: if a POP
+//! does not respond, or responds with 503, they try the next one (RFC 3263 §4.3) without waiting for
+//! the transaction to time out.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,26 +10,26 @@ use std::time::Duration;
 use anyhow::Result;
 use proto::time::Instant;
 
-use super::cast::{BRIEF_FROM, Cast, is_standing};
+use super::agents::{Agents, SHORT_CALLS_FROM, is_standing};
 use super::file::{Flow, NewCalls};
-use super::verdict::Brief;
+use super::verdict::ShortCall;
 use crate::endpoint::{self, Bye, End, Live, Report, Side};
 
-/// How long a caller waits for a way in to say that it rings.
-const TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a caller waits for a POP's provisional response.
+const PROVISIONAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long for the answer, once it rings.
-const RINGING: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_millis(25);
 /// Share of the other side's packets that both sides of a short call must hear.
 const HEARD_MIN: f64 = 0.8;
 
-/// One of them.
+/// A short call and its attempts.
 #[derive(Debug, Clone)]
-pub(super) struct Placed {
+pub(super) struct PlacedCall {
     pub(super) call: u32,
     pub(super) flow: Flow,
     pub(super) at: Instant,
-    /// Ways in that were tried, and the agent's number of each try.
+    /// POPs that were tried, and the agent's number of each try.
     pub(super) tries: Vec<(String, u64)>,
     tried_at: Instant,
     /// When the answer came.
@@ -39,14 +39,14 @@ pub(super) struct Placed {
 
 /// Places calls until `stop`; all that were placed.
 pub(super) async fn place(
-    cast: Arc<Cast>,
+    agents: Arc<Agents>,
     flows: Vec<Flow>,
     new: NewCalls,
     stop: Arc<AtomicBool>,
-) -> Result<Vec<Placed>> {
+) -> Result<Vec<PlacedCall>> {
     let began = endpoint::now();
     let every = Duration::from_secs_f64(1.0 / new.per_second);
-    let mut all: Vec<Placed> = Vec::new();
+    let mut all: Vec<PlacedCall> = Vec::new();
     let mut open: Vec<usize> = Vec::new();
     let mut stopped_at = None;
     loop {
@@ -54,11 +54,12 @@ pub(super) async fn place(
         let stopped = stop.load(Ordering::Relaxed);
         while !stopped && now - began >= every * u32::try_from(all.len()).unwrap_or(u32::MAX) {
             let Some(flow) = flows.get(all.len() % flows.len().max(1)) else { break };
-            let call = BRIEF_FROM + u32::try_from(all.len()).unwrap_or(u32::MAX - BRIEF_FROM);
-            let way = cast.ways_in(&flow.from).into_iter().next().unwrap_or_default();
-            let number = cast.dial(flow, call, &way, Some(new.talk))?;
+            let call =
+                SHORT_CALLS_FROM + u32::try_from(all.len()).unwrap_or(u32::MAX - SHORT_CALLS_FROM);
+            let way = agents.entry_pops(&flow.from).into_iter().next().unwrap_or_default();
+            let number = agents.dial(flow, call, &way, Some(new.talk))?;
             open.push(all.len());
-            all.push(Placed {
+            all.push(PlacedCall {
                 call,
                 flow: flow.clone(),
                 at: now,
@@ -68,10 +69,10 @@ pub(super) async fn place(
                 given_up: false,
             });
         }
-        let live = cast.live();
+        let live = agents.live();
         for index in &open {
             if let Some(placed) = all.get_mut(*index) {
-                placed.look(&cast, &live, now, new.talk)?;
+                placed.look(&agents, &live, now, new.talk)?;
             }
         }
         open.retain(|i| all.get(*i).is_some_and(|p| p.answered.is_none() && !p.given_up));
@@ -79,7 +80,7 @@ pub(super) async fn place(
         let talking = live.iter().any(|(to, sides)| !is_standing(to) && is_up(sides));
         if stopped && open.is_empty() {
             let since = *stopped_at.get_or_insert(now);
-            if !talking || now - since > new.talk + RINGING {
+            if !talking || now - since > new.talk + ANSWER_TIMEOUT {
                 return Ok(all);
             }
         }
@@ -91,17 +92,17 @@ fn is_up(sides: &[Option<Live>; 2]) -> bool {
     sides.iter().flatten().any(|live| live.codec.is_some())
 }
 
-impl Placed {
-    /// Takes note of the answer, or tries the next way in.
+impl PlacedCall {
+    /// Takes note of the answer, or tries the next POP.
     fn look(
         &mut self,
-        cast: &Cast,
+        agents: &Agents,
         live: &BTreeMap<String, [Option<Live>; 2]>,
         now: Instant,
         talk: Duration,
     ) -> Result<()> {
         let Some((_, number)) = self.tries.last().cloned() else { return Ok(()) };
-        let (from, to) = cast.numbers(&self.flow, self.call)?;
+        let (from, to) = agents.numbers(&self.flow, self.call)?;
         let caller = live.get(&to).and_then(|sides| sides[0].as_ref());
         if caller.is_some_and(|caller| caller.number == number && caller.codec.is_some()) {
             self.answered = Some(now);
@@ -109,11 +110,11 @@ impl Placed {
         }
         // A call may be answered and over between two looks.
         let over =
-            cast.reports()?.iter().any(|report| report.from == from && report.number == number);
+            agents.reports()?.iter().any(|report| report.from == from && report.number == number);
         let rings = live.get(&to).is_some_and(|sides| sides[1].is_some());
-        let timeout = if rings { RINGING } else { TIMEOUT };
+        let timeout = if rings { ANSWER_TIMEOUT } else { PROVISIONAL_TIMEOUT };
         if over {
-            let answered = cast.reports()?.iter().find_map(|report| {
+            let answered = agents.reports()?.iter().find_map(|report| {
                 (report.from == from && report.number == number).then_some(report.answered)?
             });
             if answered.is_some() {
@@ -123,11 +124,11 @@ impl Placed {
         } else if now - self.tried_at < timeout {
             return Ok(());
         } else {
-            cast.hang_up(&self.flow.from, number)?;
+            agents.hang_up(&self.flow.from, number)?;
         }
-        match cast.ways_in(&self.flow.from).get(self.tries.len()) {
+        match agents.entry_pops(&self.flow.from).get(self.tries.len()) {
             Some(way) => {
-                let number = cast.dial(&self.flow, self.call, way, Some(talk))?;
+                let number = agents.dial(&self.flow, self.call, way, Some(talk))?;
                 self.tries.push((way.clone(), number));
                 self.tried_at = now;
             }
@@ -143,7 +144,7 @@ impl Placed {
         fault: Instant,
         excuse: impl Fn(Instant, Instant) -> bool,
         numbers: &(String, String),
-    ) -> Brief {
+    ) -> ShortCall {
         let (from, to) = numbers;
         let tried =
             |report: &&Report| self.tries.iter().any(|(_, number)| *number == report.number);
@@ -154,8 +155,8 @@ impl Placed {
             .find(|r| r.answered.is_some() && r.diary.is_some());
         let callee = reports.iter().filter(|r| r.side == Side::Callee && r.to == *to);
         let callee = callee.filter(|r| r.answered.is_some()).max_by_key(|r| r.ended);
-        let ended = caller.map_or(self.tried_at + RINGING, |r| r.ended);
-        Brief {
+        let ended = caller.map_or(self.tried_at + ANSWER_TIMEOUT, |r| r.ended);
+        ShortCall {
             placed_ms: since(self.at, fault),
             flow: format!("{} > {}", self.flow.from, self.flow.to),
             set_up: caller.and_then(|r| r.answered).map(|at| at - self.at),
@@ -171,10 +172,10 @@ pub(super) fn since(at: Instant, fault: Instant) -> i64 {
     ms(at - fault) - ms(fault - at)
 }
 
-fn wrong(caller: Option<&Report>, callee: Option<&Report>, placed: &Placed) -> Option<String> {
-    let ways: Vec<&str> = placed.tries.iter().map(|(way, _)| way.as_str()).collect();
+fn wrong(caller: Option<&Report>, callee: Option<&Report>, placed: &PlacedCall) -> Option<String> {
+    let directions: Vec<&str> = placed.tries.iter().map(|(way, _)| way.as_str()).collect();
     let Some(caller) = caller else {
-        return Some(format!("not answered by way of {}", ways.join(", ")));
+        return Some(format!("not answered by way of {}", directions.join(", ")));
     };
     let Some(callee) = callee else { return Some("the called side knows no such call".into()) };
     if caller.end != End::Completed || !matches!(caller.bye, Some(Bye::Sent(Some(_)))) {

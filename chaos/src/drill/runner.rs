@@ -1,4 +1,4 @@
-//! One run of a drill: mesh, calls, faults, and the facts.
+//! One run of a drill: starts the mesh, places calls, injects faults and collects the results.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,18 +12,18 @@ use serde_json::Value;
 use tokio::task::JoinHandle;
 
 use super::account::{self, Observed};
-use super::briefs::{self, Placed};
-use super::cast::{self, Cast, is_standing};
+use super::agents::{self, Agents, is_standing};
+use super::external_peers::{self, ExternalPeer};
 use super::fault::{Fault, Target, Verb};
 use super::file::{Drill, Flow, Kind};
-use super::guests::{self, Guest};
-use super::hands::Hands;
+use super::injector::FaultInjector;
 use super::phones;
 use super::restart;
-use super::timeline::{self, Lookout, Notes};
+use super::short_calls::{self, PlacedCall};
+use super::timeline::{self, Monitor, Timeline};
 use super::turn::Turn;
+use super::units::short;
 use super::verdict::Run;
-use super::words::short;
 use crate::endpoint::{self, Live};
 use crate::lab::process::Signal;
 use crate::lab::provision::Client;
@@ -32,7 +32,7 @@ use crate::screen::Screen;
 
 const TICK: Duration = Duration::from_millis(50);
 /// A side that heard something this short ago hears; news of agents are 250 ms old.
-pub(super) const HEARS: Duration = Duration::from_millis(700);
+pub(super) const AUDIO_MAX_AGE: Duration = Duration::from_millis(700);
 /// How long all calls may take to be up, beyond the time to place them.
 const UP_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long it may take until calls are on hold, or taken back.
@@ -48,9 +48,9 @@ const BYE_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long records may take to be written.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What surrounds a run.
+/// The inputs of a run, apart from its drill.
 #[derive(Debug)]
-pub(super) struct Surroundings<'a> {
+pub(super) struct RunContext<'a> {
     pub(super) topology: &'a Topology,
     pub(super) seed: u64,
     /// The programs that an upgrade leads to.
@@ -67,16 +67,16 @@ struct Step {
     undo: bool,
 }
 
-pub(super) struct Stage<'a> {
+pub(super) struct Runner<'a> {
     drill: &'a Drill,
-    around: &'a Surroundings<'a>,
-    hands: Hands,
+    context: &'a RunContext<'a>,
+    injector: FaultInjector,
     // Dropped in this order: the endpoints go before the mesh they call through.
-    cast: Arc<Cast>,
-    guests: Vec<Guest>,
+    agents: Arc<Agents>,
+    external_peers: Vec<ExternalPeer>,
     mesh: Mesh,
-    notes: Notes,
-    lookout: Option<Lookout>,
+    notes: Timeline,
+    monitor: Option<Monitor>,
     operator: Vec<JoinHandle<Result<String>>>,
     /// Region of the control node that led before the first fault.
     led: Option<String>,
@@ -89,36 +89,36 @@ pub(super) struct Stage<'a> {
 /// Runs it once. Dropping the future ends and cleans everything.
 pub(super) async fn run(
     drill: &Drill,
-    around: &Surroundings<'_>,
+    context: &RunContext<'_>,
     mut turn: Turn<'_>,
     screen: &mut Screen,
 ) -> Result<Run> {
-    let mut stage = Stage::open(drill, around).await?;
-    let flows = stage.call(screen).await?;
-    stage.put_on_hold(&flows).await?;
-    let new = stage.begin_briefs();
-    stage.lookout = Some(stage.look_out()?);
+    let mut runner = Runner::open(drill, context).await?;
+    let flows = runner.call(screen).await?;
+    runner.put_on_hold(&flows).await?;
+    let new = runner.start_short_calls();
+    runner.monitor = Some(runner.start_monitor()?);
     let up = endpoint::now();
     for step in steps(&drill.faults) {
         while endpoint::now() - up < step.at {
-            stage.tick(screen, &flows);
+            runner.tick(screen, &flows);
             tokio::time::sleep(TICK).await;
         }
-        stage.perform(&step, screen).await?;
+        runner.perform(&step, screen).await?;
     }
-    let end = stage.watch(screen, &flows, &mut turn).await?;
-    let twice = held_twice(&stage.mesh).await;
-    let briefs = match new {
+    let end = runner.watch(screen, &flows, &mut turn).await?;
+    let twice = held_twice(&runner.mesh).await;
+    let short_calls = match new {
         None => Vec::new(),
         Some((stop, task)) => {
             stop.store(true, Ordering::Relaxed);
             task.await.context("the callers broke")??
         }
     };
-    stage.farewell(&flows).await?;
-    let mut run = stage.facts(&flows, &briefs, end).await?;
+    runner.hang_up(&flows).await?;
+    let mut run = runner.facts(&flows, &short_calls, end).await?;
     run.twice = twice;
-    stage.close().await?;
+    runner.close().await?;
     Ok(run)
 }
 
@@ -134,28 +134,28 @@ fn steps(faults: &[Fault]) -> Vec<Step> {
     steps
 }
 
-type Briefs = (Arc<AtomicBool>, JoinHandle<Result<Vec<Placed>>>);
+type ShortCallTask = (Arc<AtomicBool>, JoinHandle<Result<Vec<PlacedCall>>>);
 
-impl<'a> Stage<'a> {
-    async fn open(drill: &'a Drill, around: &'a Surroundings<'a>) -> Result<Self> {
-        guests::check(&drill.load)?;
-        let mesh = super::sick::prepare(around.topology, drill)?.bring_up().await?;
-        cast::provision(&mesh, &drill.mesh.carriers).await?;
+impl<'a> Runner<'a> {
+    async fn open(drill: &'a Drill, context: &'a RunContext<'a>) -> Result<Self> {
+        external_peers::check(&drill.load)?;
+        let mesh = super::sick::prepare(context.topology, drill)?.bring_up().await?;
+        agents::provision(&mesh, &drill.mesh.carriers).await?;
         phones::provision(&mesh, &drill.load).await?;
-        let cast = Arc::new(Cast::start(&mesh, drill, around.seed)?);
+        let agents = Arc::new(Agents::start(&mesh, drill, context.seed)?);
         phones::wait_until_registered(&mesh, &drill.load).await?;
-        let guests = guests::invite(&mesh, &cast, drill).await?;
+        let external_peers = external_peers::connect(&mesh, &agents, drill).await?;
         let now = endpoint::now();
-        let hands = Hands::new(around.topology);
+        let injector = FaultInjector::new(context.topology);
         Ok(Self {
             drill,
-            around,
-            hands,
-            cast,
-            guests,
+            context,
+            injector,
+            agents,
+            external_peers,
             mesh,
-            notes: Notes::default(),
-            lookout: None,
+            notes: Timeline::default(),
+            monitor: None,
             operator: Vec::new(),
             led: None,
             begun: Vec::new(),
@@ -176,18 +176,18 @@ impl<'a> Stage<'a> {
             while endpoint::now() - began < every * call {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
-            self.cast.dial(flow, call, &flow.from, None)?;
+            self.agents.dial(flow, call, &flow.from, None)?;
         }
         let deadline = endpoint::now() + UP_TIMEOUT;
         loop {
             self.mesh.check()?;
-            let hearing = hearing(&self.cast.live());
+            let hearing = hearing(&self.agents.live());
             self.draw(screen, hearing, "calls are placed");
             if hearing == flows.len() {
                 break;
             }
             if endpoint::now() >= deadline {
-                let reports = self.cast.reports()?;
+                let reports = self.agents.reports()?;
                 let ends: Vec<String> =
                     reports.iter().take(3).map(|r| format!("{:?}", r.end)).collect();
                 bail!(
@@ -215,45 +215,45 @@ impl<'a> Stage<'a> {
 
     /// Calls that are held while the fault comes, with their numbers.
     fn held<'f>(&'f self, flows: &'f [Flow]) -> impl Iterator<Item = (u32, &'f Flow)> {
-        let held = |(call, _): &(u32, &Flow)| self.cast.kind(*call) == Kind::Held;
+        let held = |(call, _): &(u32, &Flow)| self.agents.kind(*call) == Kind::Held;
         (0..).zip(flows).filter(held)
     }
 
     /// Calls of which a side has the other on hold.
     fn holding(&self) -> usize {
         let sides = |sides: &[Option<Live>; 2]| sides.iter().flatten().any(|side| side.holding);
-        self.cast.live().values().filter(|both| sides(both)).count()
+        self.agents.live().values().filter(|both| sides(both)).count()
     }
 
     /// Asks for hold, or its end, where it is not as it should be. By turns it is the caller that
     /// holds and the callee.
     fn hold(&self, flows: &[Flow], holds: bool) -> Result<()> {
-        let live = self.cast.live();
+        let live = self.agents.live();
         for (turn, (call, flow)) in self.held(flows).enumerate() {
-            let (_, to) = self.cast.numbers(flow, call)?;
+            let (_, to) = self.agents.numbers(flow, call)?;
             let [caller, callee] = live.get(&to).cloned().unwrap_or_default();
             let (pop, side) = if turn % 2 == 0 { (&flow.from, caller) } else { (&flow.to, callee) };
             if let Some(side) = side.filter(|side| side.holding != holds) {
-                self.cast.hold(pop, side.number, holds)?;
+                self.agents.hold(pop, side.number, holds)?;
             }
         }
         Ok(())
     }
 
-    fn begin_briefs(&self) -> Option<Briefs> {
+    fn start_short_calls(&self) -> Option<ShortCallTask> {
         let new = self.drill.load.new?;
         let stop = Arc::new(AtomicBool::new(false));
-        let cast = Arc::clone(&self.cast);
+        let agents = Arc::clone(&self.agents);
         let flows = self.drill.load.flows.clone();
-        let task = tokio::spawn(briefs::place(cast, flows, new, Arc::clone(&stop)));
+        let task = tokio::spawn(short_calls::place(agents, flows, new, Arc::clone(&stop)));
         Some((stop, task))
     }
 
-    fn look_out(&self) -> Result<Lookout> {
+    fn start_monitor(&self) -> Result<Monitor> {
         let client = Client::new(self.mesh.api(), self.mesh.operator())?;
         let client = client.with_timeout(Duration::from_millis(300));
         let nodes = self.mesh.nodes().map(|node| Ok((node.to_string(), self.mesh.admin(node)?)));
-        Ok(Lookout::start(client, nodes.collect::<Result<_>>()?, &self.notes))
+        Ok(Monitor::start(client, nodes.collect::<Result<_>>()?, &self.notes))
     }
 
     fn tick(&mut self, screen: &mut Screen, flows: &[Flow]) {
@@ -266,7 +266,7 @@ impl<'a> Stage<'a> {
                 self.crashed.push(head);
             }
         }
-        let hearing = hearing(&self.cast.live());
+        let hearing = hearing(&self.agents.live());
         self.draw(screen, hearing, &format!("of {} calls hear both ways", flows.len()));
     }
 
@@ -279,7 +279,7 @@ impl<'a> Stage<'a> {
         let after = self.begun.first().map_or_else(String::new, |fault| {
             format!("   {:.0} s after the fault", (now - *fault).as_secs_f64())
         });
-        let line = format!("  {}{hearing} {words}{after}", self.around.label);
+        let line = format!("  {}{hearing} {words}{after}", self.context.label);
         if screen.redraws() || after.is_empty() || (now - self.first()).as_secs().is_multiple_of(5)
         {
             screen.table(std::slice::from_ref(&line), &line);
@@ -293,9 +293,9 @@ impl<'a> Stage<'a> {
     async fn perform(&mut self, step: &Step, screen: &mut Screen) -> Result<()> {
         let Step { fault, undo, .. } = step;
         if self.led.is_none() {
-            self.led = self.hands.leader_region(&self.mesh).await;
+            self.led = self.injector.leader_region(&self.mesh).await;
         }
-        let nodes = self.hands.nodes(&self.mesh, &fault.target, self.led.as_deref()).await;
+        let nodes = self.injector.nodes(&self.mesh, &fault.target, self.led.as_deref()).await;
         let at = endpoint::now();
         if self.begun.is_empty() {
             self.wall = SystemTime::now();
@@ -314,7 +314,7 @@ impl<'a> Stage<'a> {
             words = format!("{words}: {}", names.join(", "));
         }
         self.notes.add("drill", words.clone());
-        screen.line(&format!("  {}{words}", self.around.label));
+        screen.line(&format!("  {}{words}", self.context.label));
         match fault.verb {
             Verb::Drain => {
                 let verb = if *undo { "uncordon" } else { "drain" };
@@ -326,10 +326,10 @@ impl<'a> Stage<'a> {
             }
             Verb::Restart => restart::all(&mut self.mesh, &nodes, &self.notes, screen).await,
             Verb::Upgrade => {
-                restart::upgrade(&mut self.mesh, &nodes, self.around.bin_dir, &self.notes, screen)
+                restart::upgrade(&mut self.mesh, &nodes, self.context.bin_dir, &self.notes, screen)
                     .await
             }
-            verb => self.hands.strike(&mut self.mesh, verb, &fault.target, &nodes, *undo),
+            verb => self.injector.inject(&mut self.mesh, verb, &fault.target, &nodes, *undo),
         }
     }
 
@@ -353,14 +353,15 @@ impl<'a> Stage<'a> {
         loop {
             self.tick(screen, flows);
             self.operators(false).await?;
-            let live = self.cast.live();
+            let live = self.agents.live();
             let now = endpoint::now();
-            if hearing(&live) == standing(&live) && guests::are_heard(&self.guests) {
+            if hearing(&live) == standing(&live) && external_peers::are_heard(&self.external_peers)
+            {
                 all_since.get_or_insert(now);
             } else {
                 all_since = None;
             }
-            // Held calls are taken back where they are now; who is still there when patience ends, too.
+            // Held calls are taken back where they are now; who is still there at the timeout, too.
             let still = all_since.is_some_and(|since| now - since >= HELD_STILL);
             let due = still || now - last >= self.drill.abort.silent_for;
             if held && (due || taken_back.is_some()) && self.holding() > 0 {
@@ -397,20 +398,20 @@ impl<'a> Stage<'a> {
         self.operator = open;
         for task in done {
             let wait = tokio::time::timeout(Duration::from_secs(5), task).await;
-            let said =
+            let output =
                 wait.context("the operator's command does not end")?.context("it broke")??;
-            let said = said.trim().lines().next_back().unwrap_or_default().to_owned();
-            self.notes.add("meshctl", if said.is_empty() { "done".into() } else { said });
+            let output = output.trim().lines().next_back().unwrap_or_default().to_owned();
+            self.notes.add("meshctl", if output.is_empty() { "done".into() } else { output });
         }
         Ok(())
     }
 
     /// Every other call is ended by its caller, the rest by their callees.
-    async fn farewell(&self, flows: &[Flow]) -> Result<()> {
+    async fn hang_up(&self, flows: &[Flow]) -> Result<()> {
         self.notes.add("drill", "hangs up");
-        let live = self.cast.live();
+        let live = self.agents.live();
         for (call, flow) in (0..).zip(flows) {
-            let (_, to) = self.cast.numbers(flow, call)?;
+            let (_, to) = self.agents.numbers(flow, call)?;
             let Some(sides) = live.get(&to) else { continue };
             // A side that is alone still says BYE: what becomes of it is reported.
             let [first, second] = if call % 2 == 0 { [0, 1] } else { [1, 0] };
@@ -418,39 +419,44 @@ impl<'a> Stage<'a> {
             let chosen = chosen.or(sides.get(second).and_then(Option::as_ref).map(|s| (second, s)));
             if let Some((side, live)) = chosen {
                 let pop = if side == 0 { &flow.from } else { &flow.to };
-                self.cast.hang_up(pop, live.number)?;
+                self.agents.hang_up(pop, live.number)?;
             }
         }
         let deadline = endpoint::now() + BYE_TIMEOUT;
-        while standing(&self.cast.live()) > 0 && endpoint::now() < deadline {
+        while standing(&self.agents.live()) > 0 && endpoint::now() < deadline {
             tokio::time::sleep(TICK).await;
         }
-        self.cast.give_up();
+        self.agents.give_up();
         // Agents show their news four times a second.
         tokio::time::sleep(Duration::from_millis(400)).await;
         Ok(())
     }
 
-    async fn facts(&mut self, flows: &[Flow], briefs: &[Placed], end: Instant) -> Result<Run> {
-        let guests = std::mem::take(&mut self.guests);
-        let reports = self.cast.reports()?.clone();
+    async fn facts(
+        &mut self,
+        flows: &[Flow],
+        short_calls: &[PlacedCall],
+        end: Instant,
+    ) -> Result<Run> {
+        let external_peers = std::mem::take(&mut self.external_peers);
+        let reports = self.agents.reports()?.clone();
         let observed = Observed {
             drill: self.drill,
-            cast: &self.cast,
+            agents: &self.agents,
             reports: &reports,
             faults: &self.begun,
             led: self.led.as_deref(),
-            guests: &[],
+            external_peers: &[],
             end,
         };
-        let guests = guests::farewell(guests, &observed).await?;
-        let observed = Observed { guests: &guests, ..observed };
-        let mut run = account::run(&observed, flows, briefs)?;
+        let external_peers = external_peers::hang_up(external_peers, &observed).await?;
+        let observed = Observed { external_peers: &external_peers, ..observed };
+        let mut run = account::run(&observed, flows, short_calls)?;
         let pops: Vec<String> = self.mesh.sites().iter().map(|s| s.id.clone()).collect();
         let data = self.mesh.dir().join("data");
         let deadline = endpoint::now() + RECORD_TIMEOUT;
         loop {
-            run.records = account::records(&observed, flows, briefs, &data, &pops)?;
+            run.records = account::records(&observed, flows, short_calls, &data, &pops)?;
             if run.records.is_empty() || endpoint::now() >= deadline {
                 break;
             }
@@ -465,11 +471,11 @@ impl<'a> Stage<'a> {
         Ok(run)
     }
 
-    /// Ends processes; a stopped one would not hear the polite word.
+    /// Ends processes; a stopped one is continued first, so that it handles SIGTERM.
     async fn close(mut self) -> Result<()> {
-        self.lookout = None;
-        drop(self.cast);
-        drop(self.hands);
+        self.monitor = None;
+        drop(self.agents);
+        drop(self.injector);
         let mut mesh = self.mesh;
         let nodes: Vec<Node> = mesh.nodes().cloned().collect();
         for node in &nodes {
@@ -490,7 +496,7 @@ fn standing(live: &BTreeMap<String, [Option<Live>; 2]>) -> usize {
 fn hearing(live: &BTreeMap<String, [Option<Live>; 2]>) -> usize {
     let now = endpoint::now();
     let hears = |side: &Option<Live>| {
-        let heard = |live: &Live| live.last_voice.is_some_and(|at| now - at < HEARS);
+        let heard = |live: &Live| live.last_voice.is_some_and(|at| now - at < AUDIO_MAX_AGE);
         side.as_ref().is_some_and(|live| live.holding || heard(live))
     };
     live.iter().filter(|(to, sides)| is_standing(to) && sides.iter().all(hears)).count()
