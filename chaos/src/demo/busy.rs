@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 const TICK: Duration = Duration::from_millis(20);
-/// Five voice packets: a stall this long shows in the audio gap.
-const STALL_MAX: Duration = Duration::from_millis(100);
+/// A shorter stall does not count as an audio gap.
+const STALL_MAX: Duration = crate::drill::figures::SILENCE;
 /// With less idle time than this, processes often wait for a core.
 const IDLE_PERCENT_MIN: u64 = 20;
 

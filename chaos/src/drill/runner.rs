@@ -84,6 +84,8 @@ pub(super) struct Runner<'a> {
     crashed: Vec<String>,
     wall: SystemTime,
     drawn: Instant,
+    /// The last progress line, which is not repeated.
+    progress: String,
 }
 
 /// Runs it once. Dropping the future ends and cleans everything.
@@ -162,6 +164,7 @@ impl<'a> Runner<'a> {
             crashed: Vec::new(),
             wall: SystemTime::now(),
             drawn: now,
+            progress: String::new(),
         })
     }
 
@@ -280,6 +283,10 @@ impl<'a> Runner<'a> {
             format!("   {:.0} s after the fault", (now - *fault).as_secs_f64())
         });
         let line = format!("  {}{hearing} {words}{after}", self.context.label);
+        if line == self.progress {
+            return;
+        }
+        self.progress.clone_from(&line);
         if screen.redraws() || after.is_empty() || (now - self.first()).as_secs().is_multiple_of(5)
         {
             screen.table(std::slice::from_ref(&line), &line);
