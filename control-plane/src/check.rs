@@ -73,7 +73,7 @@ pub fn authority(config: &Config) -> Result<Option<pki::signer::Signer>, Problem
 pub fn sealing(config: &Config) -> Result<Option<Sealing>, Problem> {
     let path = config.backup.as_ref().and_then(|backup| backup.seal_with.as_deref());
     let key = path.map(PublicKey::read).transpose().map_err(|error| {
-        let fix = "give the .pub file that `meshctl control backup-key` wrote";
+        let fix = "give the .pub file that `meshctl control keygen` wrote";
         Problem::new("backup.seal_with", format!("cannot be used ({error:#})"), fix)
     })?;
     Ok(key.map(|key| Sealing { key, signer: config.tls.clone() }))

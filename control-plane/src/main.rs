@@ -39,7 +39,7 @@ enum Command {
     Check(File),
     /// Make this machine a control node of a mesh: key, certificate and a first configuration
     Join {
-        /// As `meshctl token create --control NODE` printed it
+        /// As `meshctl tokens create --control NODE` printed it
         token: String,
         /// Put all files here, as yours [default: the configuration in /etc/voxmesh, identity and
         /// data in /var/lib/voxmesh-control, for the unit's user]

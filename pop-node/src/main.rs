@@ -56,7 +56,7 @@ enum Command {
     },
     /// Makes this machine a POP of a mesh: key, certificate and a first configuration
     Join {
-        /// As `meshctl token create --pop NAME` printed it
+        /// As `meshctl tokens create --pop NAME` printed it
         token: String,
         /// Put all files here, as yours [default: the configuration in /etc/voxmesh, identity and
         /// data below /var/lib/voxmesh, for the unit's user]

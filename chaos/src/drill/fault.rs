@@ -26,7 +26,7 @@ pub struct Fault {
 pub enum Verb {
     /// An upstream carries nothing more, both ways.
     Cut,
-    /// `meshctl pop drain`: the operator wants it empty.
+    /// `meshctl pops drain`: the operator wants it empty.
     Drain,
     /// SIGKILL: the process is gone, its host answers.
     Kill,

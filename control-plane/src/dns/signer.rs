@@ -46,7 +46,7 @@ impl Signer {
     /// Loads the key from a file with a private key; `field` is what named the file.
     pub fn load(field: &str, path: &Path, zone: &Name) -> Result<Self, Problem> {
         let problem = |what: &str, error: &dyn fmt::Display| {
-            let fix = "give the file that `meshctl dns key` wrote (PKCS#8 in PEM, ECDSA P-256)";
+            let fix = "give the file that `meshctl dns keygen` wrote (PKCS#8 in PEM, ECDSA P-256)";
             Problem::new(field, format!("{} {what} ({error})", path.display()), fix)
         };
         let pem = std::fs::read(path).map_err(|error| problem("cannot be read", &error))?;

@@ -318,7 +318,7 @@ async fn a_drain_waits_for_the_last_call_and_outlives_the_process() {
     let (code, text) = run("pop cordon fra1");
     assert!(code == Some(0) && text.contains("takes no new calls"), "{text}");
     let (_, text) = run("pop list");
-    assert!(text.contains("alive, cordoned"), "{text}");
+    assert!(text.contains("  cordoned  "), "{text}");
 
     let (_says, mut fra1) = Beating::new("fra1", epoch);
     let (calls, carried) = watch::channel(7);
@@ -347,11 +347,11 @@ async fn a_drain_waits_for_the_last_call_and_outlives_the_process() {
 
     assert_eq!(register_as(&cluster, "fra1", "again").await, epoch + 1);
     let (_, text) = run("pop list");
-    assert!(text.contains("alive, draining"), "{text}");
+    assert!(text.contains("  draining  ") || text.contains("  drained  "), "{text}");
     let (code, text) = run("pop uncordon fra1");
     assert!(code == Some(0) && text.contains("takes calls again"), "{text}");
     let (_, text) = run("pops");
-    assert!(text.contains("alive  "), "{text}");
+    assert!(text.contains("  serving  "), "{text}");
     cluster.stop().await;
 }
 

@@ -27,7 +27,7 @@ pub enum TokenError {
     #[error("this is no join token: it begins with \"vxj1-\" and is one line; copy all of it")]
     Form,
     /// A field is missing.
-    #[error("this join token is damaged: have a new one made (meshctl token create)")]
+    #[error("this join token is damaged: have a new one made (meshctl tokens create)")]
     Damaged,
 }
 

@@ -97,7 +97,7 @@ async fn set_up(mut scene: Scene, table: &mut Table) -> Result<()> {
     }
     eventually("the other POPs are found lost", SOON, async || {
         let list = scene.mesh.meshctl(&["pop", "list"]).await?;
-        Ok((list.matches("given up").count() >= 2).then_some(()))
+        Ok((list.matches("fenced").count() >= 2).then_some(()))
     })
     .await?;
     let without = times(&scene).await?;

@@ -65,7 +65,7 @@ impl Reader {
             if command.starts_with("meshctl trunks put") {
                 let pops = command.split(' ').skip_while(|word| *word != "--pop").nth(1);
                 for pop in pops.context("a trunk without POPs")?.split(',') {
-                    let alive = format!("meshctl pops | grep '^{pop} .*alive'");
+                    let alive = format!("meshctl pops | grep '^{pop} .*serving'");
                     until(&self.hosts[host], &alive, &mut self.services)?;
                 }
             }

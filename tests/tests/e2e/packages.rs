@@ -77,7 +77,7 @@ fn are_installed_upgraded_and_purged() {
              ssh root@192.0.2.1 meshctl setup - < acme/fra1.host",
         )?;
         site.until(
-            "meshctl pops | grep alive; meshctl pki renew; meshctl doctor fra1 || test $? = 1",
+            "meshctl pops | grep serving; meshctl pki renew; meshctl doctor fra1 || test $? = 1",
         )
         .await?;
 
@@ -156,7 +156,7 @@ async fn start_released() -> Result<Site> {
           key = 'ops.key'" > voxmesh/meshctl.toml"#,
     )?;
     (1..=3).try_for_each(|n| install_released(&site, n))?;
-    site.until("test $(meshctl pops | grep -c alive) = 3").await?;
+    site.until("test $(meshctl pops | grep -c serving) = 3").await?;
     site.run(
         "export VOXMESH_CONFIG=voxmesh/meshctl.toml
          old/meshctl trunks put in --pop pop1,pop2,pop3 --host 192.0.2.10 --source 192.0.2.10

@@ -64,7 +64,7 @@ fn a_revoked_pop_loses_its_links_and_its_call_goes_on() {
         }
         println!("shut out after {:?}", began.elapsed());
         eventually("it is given up", MOVED, async || {
-            Ok(scene.mesh.meshctl(&["pops"]).await?.contains("given up").then_some(()))
+            Ok(scene.mesh.meshctl(&["pops"]).await?.contains("fenced").then_some(()))
         })
         .await?;
         talk().await?;

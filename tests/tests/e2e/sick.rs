@@ -137,7 +137,7 @@ fn the_operator_sees_a_sick_pop_in_the_list_the_metrics_and_the_log() {
             let log = mesh.process(&fra1).map(|pop| pop.log_tail(1_000)).unwrap_or_default();
             let is_shown = metrics.contains("pop_sick{stage=\"held\"} 1")
                 && log.contains("this POP is sick (late): held")
-                && mesh.meshctl(&["pop", "list"]).await?.contains("alive, sick (late): held");
+                && mesh.meshctl(&["pop", "list"]).await?.contains("  unhealthy (late): held");
             Ok(is_shown.then_some(()))
         })
         .await

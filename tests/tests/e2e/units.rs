@@ -171,7 +171,7 @@ fn check_tests_a_change_beside_the_running_node_and_says_all() -> Result<()> {
     let mut pair = Pair::start()?;
     pair.first.run(&pair.join_line("--pop fra1")?)?;
     pair.services.push(Unit::shipped("pop-node")?.start(&pair.first)?);
-    pair.meshctl("pops | grep alive")?;
+    pair.meshctl("pops | grep serving")?;
     for (program, ports, wrong) in [
         ("pop-node", "9091/9090", "[limits]\nmax_calls = 0\ntakeover_rate = 0"),
         ("control-plane", "9090/9091", "[storage]\nlog_entries = 3\n[timers]\ntick = \"1ms\""),

@@ -44,7 +44,7 @@ impl Verb {
                 let entry = (written.to_owned(), meaning.trim().to_owned());
                 match heading {
                     _ if ["help", "-h, --help"].contains(&written) => {}
-                    "Commands" => verbs.push(entry),
+                    _ if heading.to_lowercase().ends_with("commands") => verbs.push(entry),
                     _ if heading.starts_with("Example") => {}
                     _ if line.starts_with(['-', '<', '[']) => flags.push(entry),
                     _ => {}

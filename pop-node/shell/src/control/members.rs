@@ -115,7 +115,7 @@ impl Members {
             return Some(node.clone());
         }
         let node = super::node(at, &self.credentials).inspect_err(|error| {
-            tracing::warn!(at, %error, "cannot be dialed: see meshctl control members update");
+            tracing::warn!(at, %error, "cannot be dialed: see meshctl control members set");
         });
         node.ok().map(Arc::new)
     }

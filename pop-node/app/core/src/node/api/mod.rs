@@ -72,7 +72,7 @@ impl Node {
             return Err(Reply::error(503, "this node has not heard from the control plane yet"));
         }
         let unknown =
-            || Reply::error(401, "the password is no token; see meshctl apps token create");
+            || Reply::error(401, "the password is no token; see meshctl apps tokens create");
         let token = view.app_token(&request.token).ok_or_else(unknown)?;
         let app = view.app(&token.app_id).ok_or_else(unknown)?;
         let (may, verb) =
