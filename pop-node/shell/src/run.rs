@@ -247,6 +247,7 @@ fn pop(config: &Config, credentials: &Credentials, view: View, clock: Clock) -> 
     let limits = Limits {
         max_cost: usize::try_from(config.max_cost.unwrap_or(usual_cost)).unwrap_or(usize::MAX),
         bans: config.bans,
+        history_legs: config.history_legs,
         takeover_rate: config.takeover_rate,
         ..Limits::for_calls(usize::try_from(config.max_calls).unwrap_or(usize::MAX))
     };

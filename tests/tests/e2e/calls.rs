@@ -12,9 +12,8 @@ use crate::run;
 const CALLS: u32 = 1_000;
 /// 1,000 calls at 50/s take 20 s; the callee lingers 4 s.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Growth from one thousand calls to the next that is no leak. The history of ended calls takes most of
-/// it, and is full only after 20,000; `tests/bench edge load` shows that nothing grows beyond that.
-const GROWTH_BYTES: u64 = 5 << 19;
+/// Growth from one thousand calls to the next that is no leak.
+const GROWTH_BYTES: u64 = 1 << 20;
 
 /// Calls from the carrier of `fra1` to a number; both sides' figures.
 async fn thousand(scene: &Scene, number: &str, to: &str) -> Result<(Outcome, Outcome)> {
@@ -44,6 +43,10 @@ fn a_thousand_calls_inside_one_region() {
         let fra1 = Node::pop("fra1");
         // With huge pages memory comes in steps of 2 MiB, which are larger than what is looked for.
         scene.mesh.recipe_mut(&fra1)?.env.push(("MIMALLOC_ALLOW_THP".into(), "0".into()));
+        // A history that is still filling would look like a leak.
+        let path = scene.mesh.config(&fra1);
+        let config = std::fs::read_to_string(&path)?;
+        std::fs::write(path, config.replace("[limits]", "[limits]\nhistory_legs = 100"))?;
         scene.mesh.kill(&fra1)?;
         scene.mesh.restart(&fra1)?;
         scene.mesh.ready(TIMEOUT).await?;

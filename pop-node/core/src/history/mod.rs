@@ -29,7 +29,7 @@ use self::sources::Sources;
 use self::trace::{Passing, Traces};
 use crate::view::View;
 
-/// Enough for 20,000 calls with both legs here.
+/// The default limit of ended legs: enough for 20,000 calls with both legs here.
 const ENDED_MAX: usize = 40_000;
 /// Refused calls are kept apart, so that a flood of them pushes no other call out.
 const REFUSED_MAX: usize = 5_000;
@@ -46,6 +46,8 @@ pub struct History {
     dialogs: BTreeMap<u64, u64>,
     live: BTreeSet<u64>,
     ended: VecDeque<u64>,
+    /// Replaces [`ENDED_MAX`].
+    ended_max: Option<usize>,
     refused: VecDeque<u64>,
     refusals: u64,
     /// A leg that ended then is forgotten.
@@ -65,6 +67,11 @@ fn hash(sip_call_id: &str) -> u64 {
 }
 
 impl History {
+    /// Keeps at most `ended_max` ended legs, or the default number.
+    pub fn new(ended_max: Option<usize>) -> Self {
+        Self { ended_max, ..Self::default() }
+    }
+
     pub fn begin(&mut self, key: u64, leg: LegHistory) {
         self.live.insert(key);
         self.insert(key, leg);
@@ -119,7 +126,7 @@ impl History {
         }
         self.tallies.count(leg, Tally::add_end);
         self.ended.push_back(key);
-        if self.ended.len() > ENDED_MAX
+        if self.ended.len() > self.ended_max.unwrap_or(ENDED_MAX)
             && let Some(oldest) = self.ended.pop_front()
         {
             self.remove(oldest);

@@ -129,6 +129,8 @@ pub struct Limits {
     pub max_cost: usize,
     /// Sources that guess passwords are banned.
     pub bans: bool,
+    /// Ended legs that the call history keeps, if not the default number.
+    pub history_legs: Option<usize>,
     /// A SIP transaction costs about 3 KiB.
     pub max_transactions: usize,
     /// Maximum re-INVITEs per trunk and second for a lost POP's calls: carriers limit their rate.
@@ -156,6 +158,7 @@ impl Default for Limits {
             max_calls: 1_000,
             max_cost: usize::MAX,
             bans: true,
+            history_legs: None,
             max_transactions: 50_000,
             takeover_rate: 200,
         }

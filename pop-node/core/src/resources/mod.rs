@@ -155,7 +155,7 @@ impl Resources {
             links: BTreeMap::new(),
             unseen: BTreeSet::new(),
             index: Index::default(),
-            history: History::default(),
+            history: History::new(config.limits.history_legs),
             taps: Taps::default(),
             caps: Caps::default(),
             symptoms: Symptoms::default(),

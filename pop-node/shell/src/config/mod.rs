@@ -178,6 +178,8 @@ pub struct Config {
     pub shed: bool,
     /// With `[limits] bans`, sources that guess passwords are banned.
     pub bans: bool,
+    /// Ended legs that the call history keeps, if not the default number.
+    pub history_legs: Option<usize>,
     /// `[limits] takeover_rate` says how many peers of a lost POP are called over, for each trunk and second.
     pub takeover_rate: u32,
     /// `[limits] drain_seconds` says how long calls get to move after SIGTERM.
@@ -275,6 +277,7 @@ impl Config {
             max_cost: file.limits.max_cost,
             shed: file.limits.shed.unwrap_or_else(sheds_by_default),
             bans: file.limits.bans,
+            history_legs: file.limits.history_legs,
             takeover_rate: file.limits.takeover_rate,
             drain_seconds: file.limits.drain_seconds,
             max_tcp_connections: file.limits.max_tcp_connections,
