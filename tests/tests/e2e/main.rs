@@ -24,6 +24,7 @@ mod install;
 mod interop;
 mod lab;
 mod machine;
+mod manual;
 mod members;
 mod menus;
 mod monitoring;
