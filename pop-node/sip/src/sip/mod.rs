@@ -8,7 +8,7 @@
 //!
 //! No crate does this: dialogs have to be data that can move between POPs, and those there are lose headers or refuse
 //! valid messages at the edge.
-//! Scripts: `testdata/sip/*.txt`; torture messages: RFC 4475.
+//! Scripts: `testdata/sip/*.txt`; torture messages: `testdata/torture.txt`.
 
 mod advertised;
 pub mod answers;

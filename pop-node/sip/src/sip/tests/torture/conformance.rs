@@ -1,30 +1,15 @@
-//! RFC 4475, message by message. The archive's files lie beside the project, byte-exact.
+//! The messages of RFC 4475 itself. The files of its archive are read from beside the checkout.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use proto::time::Instant;
 
-use super::address;
-use crate::sip::{
-    Config, Endpoint, Event, Flow, HeaderName, Malformed, Message, Method, NameAddr, Request,
-    Transport, parse,
-};
+use super::Outcome::{self, Accepted, Answered, Ignored};
+use super::outcome_of;
+use crate::sip::{HeaderName, Malformed, Message, Method, Request, Transport, parse};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
-    /// The message is given to the transaction user.
-    Accepted,
-    /// The message is answered with this status.
-    Answered(u16),
-    /// There is no event, and nothing is sent.
-    Silence,
-}
-
-use Fate::{Accepted, Answered, Silence};
-
-/// This lists every file with its treatment. What the RFC leaves open is marked.
-const FATES: &[(&str, Fate)] = &[
+/// The expected outcome for every file. What the RFC leaves open is marked.
+const OUTCOMES: &[(&str, Outcome)] = &[
     // The messages of §3.1.1 are valid.
     ("wsinv", Accepted),
     ("intmeth", Accepted),
@@ -38,14 +23,14 @@ const FATES: &[(&str, Fate)] = &[
     ("transports", Accepted),
     ("mpart01", Accepted),
     // Responses without a request of ours are dropped, well formed or not.
-    ("unreason", Silence),
-    ("noreason", Silence),
+    ("unreason", Ignored),
+    ("noreason", Ignored),
     // The messages of §3.1.2 are invalid.
     ("badinv01", Answered(400)),
     ("clerr", Answered(400)),
     ("ncl", Answered(400)),
     ("scalar02", Answered(400)),
-    ("scalarlg", Silence),
+    ("scalarlg", Ignored),
     ("quotbal", Answered(400)),
     ("ltgtruri", Answered(400)),
     ("lwsruri", Answered(400)),
@@ -61,7 +46,7 @@ const FATES: &[(&str, Fate)] = &[
     ("badvers", Answered(505)),
     ("mismatch01", Answered(400)),
     ("mismatch02", Answered(400)),
-    ("bigcode", Silence),
+    ("bigcode", Ignored),
     // §3.2 tests the transaction layer. A bare cookie is no branch of RFC 3261: the old matching is used.
     ("badbranch", Accepted),
     // §3.3 tests the application layer.
@@ -76,7 +61,7 @@ const FATES: &[(&str, Fate)] = &[
     ("regaut01", Accepted),
     ("multi01", Answered(400)),
     ("mcl01", Answered(400)),
-    ("bcast", Silence),
+    ("bcast", Ignored),
     // §3.3.11 allows an OPTIONS with Max-Forwards 0 to be answered in one's own name.
     ("zeromf", Accepted),
     ("cparam01", Accepted),
@@ -87,9 +72,12 @@ const FATES: &[(&str, Fate)] = &[
     ("inv2543", Accepted),
 ];
 
+fn directory() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/rfc4475")
+}
+
 fn load(name: &str) -> Bytes {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/rfc4475");
-    let path = path.join(format!("{name}.dat"));
+    let path = directory().join(format!("{name}.dat"));
     let bytes = std::fs::read(&path)
         .unwrap_or_else(|error| panic!("RFC 4475 message {}: {error}", path.display()));
     Bytes::from(bytes)
@@ -111,103 +99,32 @@ fn valid(name: &str) -> Request {
     }
 }
 
-fn fate_of(name: &str, bytes: &[u8], transport: Transport) -> Fate {
-    let (local, remote) = (address("192.0.2.9:5060"), address("192.0.2.201:5099"));
-    let flow = Flow::new(transport, local, remote);
-    let mut endpoint = Endpoint::new(Config::default(), Instant::ZERO);
-    if transport == Transport::Udp {
-        endpoint.handle_message(flow, bytes, Instant::ZERO);
-    } else {
-        let mut stream = crate::sip::framing::Stream::new();
-        for piece in bytes.chunks(7) {
-            stream.push(piece);
-            while let Some(cut) = stream.next() {
-                let message = cut.unwrap_or_else(|error| error.head().clone());
-                endpoint.handle_message(flow, &message, Instant::ZERO);
-            }
-        }
-    }
-    if let Some(event) = endpoint.poll_event() {
-        assert!(matches!(event, Event::Request { .. }), "{name}: {event:?}");
-        return Accepted;
-    }
-    let Some(transmit) = endpoint.poll_transmit() else { return Silence };
-    let text = String::from_utf8_lossy(&transmit.bytes).into_owned();
-    let status = text.get(8..11).and_then(|status| status.parse().ok());
-    Answered(status.unwrap_or_else(|| panic!("{name}: no response: {text}")))
-}
-
 #[test]
-fn rfc4475_each_message_meets_its_fate_over_each_transport() {
+fn rfc4475_each_message_has_its_outcome_over_each_transport() {
     let mut wrong = Vec::new();
     for transport in [Transport::Udp, Transport::Tcp, Transport::Tls] {
-        for (name, fate) in FATES {
-            let due = match (*name, transport.is_reliable()) {
+        for (name, outcome) in OUTCOMES {
+            let expected = match (*name, transport.is_reliable()) {
                 // The rest of the body (§3.1.2.2), or the empty line, may still come.
-                ("clerr" | "baddn", true) => Silence,
+                ("clerr" | "baddn", true) => Ignored,
                 // A stream needs Content-Length (RFC 3261 §18.3).
                 ("inv2543", true) => Answered(400),
-                _ => *fate,
+                _ => *outcome,
             };
-            let met = fate_of(name, &load(name), transport);
-            if met != due {
-                wrong.push(format!("{name} by {transport:?}: due {due:?}, met {met:?}"));
+            let actual = outcome_of(name, &load(name), transport);
+            if actual != expected {
+                wrong.push(format!(
+                    "{name} by {transport:?}: expected {expected:?}, actual {actual:?}"
+                ));
             }
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// These are messages of our own with the peculiarity of each section.
-#[test]
-fn rfc5118_ipv6_addresses_are_read_over_each_transport() {
-    let mixed = "[2001:db8::7]:5070;branch=z9hG4bKa, SIP/2.0/UDP 192.0.2.7;branch=z9hG4bKb, SIP/2.0/TCP [::7]";
-    for (section, host, via, meant) in [
-        ("4.1", "[2001:db8::5]", "[2001:db8::7]", Some("[2001:db8::5]:5060")),
-        ("4.2", "2001:db8::5", "[2001:db8::7]", None),
-        ("4.3", "[2001:db8::5:5080]", "[2001:db8::7]", Some("[2001:db8::5:5080]:5060")),
-        ("4.4", "[2001:db8::5]:5080", "[2001:db8::7]", Some("[2001:db8::5]:5080")),
-        ("4.5", "[::5]", "[::7];received=[2001:db8::8]", Some("[::5]:5060")),
-        ("4.5", "[::5]", "[::7];received=2001:db8::8", Some("[::5]:5060")),
-        ("4.7", "[::5]", mixed, Some("[::5]:5060")),
-        ("4.9", "[::ffff:192.0.2.5]", "[::ffff:192.0.2.7]:5070", Some("192.0.2.5:5060")),
-        ("4.10", "[2001:db8::192.0.2.5]", "[::7]", Some("[2001:db8::c000:205]:5060")),
-        ("4.10", "[2001:db8:::192.0.2.5]", "[::7]", Some("[2001:db8::c000:205]:5060")),
-    ] {
-        let text = format!(
-            "OPTIONS sip:{host} SIP/2.0\nVia: SIP/2.0/UDP {via};branch=z9hG4bK1\nTo: sip:b@{host}\n\
-             From: <sip:a@[::7]>;tag=1\nCall-ID: 1\nCSeq: 1 OPTIONS\nContent-Length: 0\n\n"
-        );
-        for transport in [Transport::Udp, Transport::Tcp, Transport::Tls] {
-            let due = meant.map_or(Answered(400), |_| Accepted);
-            assert_eq!(fate_of(section, &super::wire(&text), transport), due, "{section}");
-        }
-        if let Some(meant) = meant {
-            assert_eq!(super::request(&text).uri.socket_addr(), Some(address(meant)), "{section}");
-        }
-    }
-}
-
-/// The cases are those of §4.6, §4.8 and §4.9.
-#[test]
-fn rfc5118_descriptions_may_mix_and_map_families() {
-    for (line, meant) in [
-        ("IP6 2001:db8::5", "[2001:db8::5]:4000"),
-        ("IP4 192.0.2.5", "192.0.2.5:4000"),
-        ("IP6 ::ffff:192.0.2.5", "192.0.2.5:4000"),
-    ] {
-        let text = format!(
-            "v=0\no=- 1 1 IN IP6 a.example\ns=\nt=0 0\nm=audio 4000 RTP/AVP 0\nc=IN {line}\n\
-             m=video 4002 RTP/AVP 31\nc=IN IP6 2001:db8::6\n"
-        );
-        let description = crate::sdp::SessionDescription::parse(&super::wire(&text)).unwrap();
-        assert_eq!(description.audio_at(0), Some(address(meant)));
-    }
-}
-
 #[test]
 fn no_message_is_forgotten() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/rfc4475");
+    let directory = directory();
     let entries = std::fs::read_dir(&directory)
         .unwrap_or_else(|error| panic!("{}: {error}", directory.display()));
     let mut names: Vec<String> = entries
@@ -215,15 +132,15 @@ fn no_message_is_forgotten() {
         .filter_map(|name| name.strip_suffix(".dat").map(str::to_owned))
         .collect();
     names.sort();
-    let mut known: Vec<&str> = FATES.iter().map(|(name, _)| *name).collect();
+    let mut known: Vec<&str> = OUTCOMES.iter().map(|(name, _)| *name).collect();
     known.sort_unstable();
     assert_eq!(names, known);
 }
 
 #[test]
 fn what_is_accepted_survives_a_round_trip() {
-    for (name, fate) in FATES {
-        if *fate != Accepted {
+    for (name, outcome) in OUTCOMES {
+        if *outcome != Accepted {
             continue;
         }
         let request = valid(name);
@@ -343,12 +260,4 @@ fn reason_phrases_may_be_any_bytes_or_none() {
         panic!("noreason")
     };
     assert_eq!((noreason.status, noreason.reason.len()), (100, 0));
-}
-
-#[test]
-fn addresses_without_brackets_parse() {
-    let value = Bytes::from_static(b"sip:+13035551111@ift.client.example.net;user=phone");
-    let address = NameAddr::parse(&value).expect("parses");
-    assert_eq!(address.params.get("user"), Some("phone"));
-    assert!(address.uri.params.is_empty());
 }
