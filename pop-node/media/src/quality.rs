@@ -11,13 +11,13 @@ use crate::codec::Codec;
 pub struct PathQuality {
     /// The delay is one way, from mouth to ear.
     pub delay: Duration,
-    /// This share of the packets is lost or too late, 0 to 1.
+    /// The share of packets that are lost or too late, 0 to 1.
     pub loss: f64,
     /// The burst ratio is 1 for random loss, more when losses come together (G.107 §3.5).
     pub burst_ratio: f64,
-    /// This is the equipment impairment of the codec (G.113 appendix I).
+    /// The equipment impairment of the codec (G.113 appendix I).
     pub ie: f64,
-    /// This is the packet-loss robustness of the codec (G.113 appendix I).
+    /// The packet-loss robustness of the codec (G.113 appendix I).
     pub bpl: f64,
     /// The speech has this band from mouth to ear.
     pub band: Band,
@@ -135,7 +135,7 @@ pub fn mos(r: f64) -> f64 {
     }
 }
 
-/// These are the default send loudness, receive loudness and the noises of both rooms and the circuit, in dB
+/// The default send loudness, receive loudness and the noises of both rooms and the circuit, in dB
 /// (G.107 table 3).
 const SLR: f64 = 8.0;
 const RLR: f64 = 2.0;
@@ -151,7 +151,7 @@ fn power(db: f64) -> f64 {
     10.0_f64.powf(db / 10.0)
 }
 
-/// These parts depend on no path.
+/// The terms that do not depend on the path.
 struct Signal {
     noise: f64,
     ro: f64,

@@ -1,14 +1,15 @@
-//! Whether the POP's own prefixes are announced, and how: by how the POP is.
+//! Decides from the POP's health whether its own prefixes are announced.
 //!
-//! The order a drain needs: first the routes say that they go away (RFC 8326), so that whoever has
-//! another way uses it; when the last call has moved, they are withdrawn. A POP that says nothing,
-//! or must not serve, has its routes withdrawn, and is steady for a while before they are back.
+//! In a drain, routes are first marked for graceful shutdown (RFC 8326), so that networks with
+//! another route use that one. They are withdrawn when the last call has moved. A POP that is
+//! silent, or must not serve, has its routes withdrawn, and must be healthy for a while before they
+//! return.
 
 use proto::time::{Duration, Instant};
 
-/// A POP that says nothing for so long is gone.
+/// A POP that is silent for this long counts as down.
 const SILENT: Duration = Duration::from_secs(3);
-/// Routes that were withdrawn for its sake are back when it is well for so long.
+/// How long a POP must be healthy before its withdrawn routes return.
 const STEADY: Duration = Duration::from_secs(5);
 /// A drained POP is empty when it has no call for so long.
 const EMPTY: Duration = Duration::from_secs(3);
@@ -38,14 +39,14 @@ standings! {
     Draining = "draining",
     /// A newer process has its name.
     Fenced = "fenced",
-    /// It does not know yet whose calls to take.
+    /// The POP has no view yet, so it does not know whose calls to take.
     NoView = "no_view",
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Announcement {
     Announced,
-    /// The routes are there, for those who have no other way (65535:0, RFC 8326).
+    /// The routes stay, as a last resort (65535:0, RFC 8326).
     Leaving,
     Withdrawn,
 }
@@ -54,19 +55,19 @@ pub enum Announcement {
 pub struct Announcer {
     /// Nothing is known at first: routes are then left as they are.
     now_is: Option<Announcement>,
-    /// The routes were withdrawn for the POP's sake: it must be steady first.
+    /// The routes were withdrawn because of the POP's state, so it must prove stable first.
     distrusted: bool,
     /// The POP was drained to the last call: one that is still ending does not bring the routes back.
     emptied: bool,
-    /// These hold since when the POP says nothing, says that it is well, and has no call.
+    /// Since when the POP has been silent, has been healthy, and has had no call.
     silent: Option<Instant>,
     well: Option<Instant>,
     empty: Option<Instant>,
 }
 
 impl Announcer {
-    /// Takes what the POP says, if anything, with its number of calls. Returns how routes are to be, or
-    /// `None` to leave them as they are.
+    /// Takes the POP's status and number of calls, if it reported any. Returns the state that the
+    /// routes should have, or `None` to leave them as they are.
     pub fn look(&mut self, said: Option<(Standing, u64)>, now: Instant) -> Option<Announcement> {
         let since = |since: &mut Option<Instant>, holds: bool| {
             *since = if holds { since.or(Some(now)) } else { None };

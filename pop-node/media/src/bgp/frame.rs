@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use bytes::{Buf, Bytes, BytesMut};
 
-/// A message may be so long: an extended UPDATE (RFC 8654) and headers, with room for mirroring.
+/// The longest message: an extended UPDATE (RFC 8654) and headers, with room for mirroring.
 pub const MESSAGE_BYTES_MAX: usize = 256 * 1024;
 /// The header holds version, length and type.
 const HEADER_BYTES: usize = 6;
@@ -59,11 +59,11 @@ impl From<u8> for Kind {
     }
 }
 
-/// BMP names a router's BGP session by this.
+/// The identity of a router's BGP session in BMP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PeerKey {
     pub address: IpAddr,
-    /// This tells routing instances apart.
+    /// The route distinguisher of the routing instance.
     pub distinguisher: u64,
 }
 
@@ -80,7 +80,8 @@ pub enum Rib {
     Unknown,
 }
 
-/// RFC 7854 §4.2 defines it. Its timestamp is left alone: routers fill in boot times; order is the stream's.
+/// The per-peer header (RFC 7854 §4.2). Its timestamp is ignored, because routers fill in boot
+/// times; the stream gives the order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PeerHeader {
     pub key: PeerKey,
@@ -97,7 +98,7 @@ pub struct Frame {
     pub body: Bytes,
 }
 
-/// This cuts a stream into messages.
+/// A buffer that splits a stream into messages.
 #[derive(Debug, Default)]
 pub struct Reassembly {
     buffer: BytesMut,

@@ -1,4 +1,4 @@
-//! What BGP says for or against sending to an address by an upstream.
+//! BGP's reasons against sending to an address through an upstream.
 
 use std::sync::Arc;
 
@@ -7,27 +7,27 @@ use proto::time::{Duration, Instant};
 use super::message::Community;
 use super::prefix::Prefix;
 
-/// A new way costs this much R at once, and the cost has a half-life. Half of all unintelligible samples lie
-/// within 10 minutes of an update (Kushman et al., CCR 2007); then 0.3 is left.
+/// The cost in R of a route change, which decays with a half-life. Half of all unintelligible
+/// samples lie within 10 minutes of an update (Kushman et al., CCR 2007); by then 0.3 is left.
 const CHANGED: f64 = 5.0;
 const CHANGED_HALF_LIFE: Duration = Duration::from_secs(150);
-/// For so long copies are worth it.
+/// How long after a route change copies are worth sending.
 const SHAKY: Duration = Duration::from_secs(60);
-/// So many withdrawals of a way's route in so long cost so much R.
+/// `FLAPS` withdrawals of a route within `FLAP_WINDOW` cost `FLAPPING_COST` in R.
 const FLAPS: usize = 2;
 pub(super) const FLAP_WINDOW: Duration = Duration::from_secs(600);
 const FLAPPING: f64 = 4.0;
 /// A penalty of less R than this is ignored.
 const NOTHING: f64 = 0.25;
 
-/// This says how urgently a way is to be left.
+/// How urgently traffic should leave a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum Drain {
     #[default]
     No,
-    /// Somebody asks for it: it still carries.
+    /// A drain was requested, but the route still works.
     Asked,
-    /// RPKI says that its route is not its origin's to announce: who knows where it ends.
+    /// RPKI does not authorize the route's origin, so traffic may be hijacked.
     Invalid,
     /// Its route is gone: what is sent there may go nowhere.
     Withdrawn,
@@ -43,9 +43,9 @@ pub enum Reason {
     Drain(Community),
     /// The route has a community that the operator gave a price in R.
     Cost(Community, f64),
-    /// The route goes another way, since then.
+    /// The route changed at this time.
     Changed(Instant),
-    /// It was withdrawn so often in 10 minutes.
+    /// The number of withdrawals in 10 minutes.
     Flapping(usize),
     /// RFC 6811: this AS, or a set of them, may not originate this prefix.
     RpkiInvalid(Option<u32>, Prefix),
@@ -116,17 +116,17 @@ impl Reason {
     }
 }
 
-/// This holds what speaks against sending to an address by an upstream, which is nothing by default.
+/// BGP's reasons against sending to an address through an upstream; none by default.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Hint {
     pub risk: f64,
-    /// Copies are worth it.
+    /// Whether copies are worth sending.
     pub shaky: bool,
-    /// A drained way is avoided while there is another.
+    /// A drained route is avoided while there is another.
     pub drain: Drain,
-    /// The route became another one then, so what was measured before was measured elsewhere.
+    /// When the route changed. Earlier measurements were of another route.
     pub changed: Option<Instant>,
-    /// These ASes lie between the upstream and the destination's own, which do not count. They are sorted.
+    /// The ASes between the upstream and the destination's AS, without those two; sorted.
     pub transit: Arc<[u32]>,
     pub reasons: Vec<Reason>,
 }
@@ -170,13 +170,15 @@ impl Hint {
         }
     }
 
-    /// The route is withdrawn, but so is everything else: then measurement decides, with copies for a while.
+    /// Records that all upstreams have withdrawn the route. Measurement then decides, with copies
+    /// for a while.
     pub(super) fn withdrawn_everywhere(&mut self, since: Instant, now: Instant) {
         self.shaky |= now - since < SHAKY;
         self.reasons.push(Reason::Withdrawn(since));
     }
 
-    /// The route is not its origin's to announce. It is to be left only where another way is not so, too.
+    /// Records an unauthorized origin. The route is drained only if another upstream has an
+    /// authorized one.
     pub(super) fn rpki_invalid(&mut self, origin: Option<u32>, prefix: Prefix, elsewhere: bool) {
         if elsewhere {
             self.drain = self.drain.max(Drain::Invalid);

@@ -1,4 +1,4 @@
-//! What BMP messages say, as far as it matters here.
+//! The parts of BMP messages that we use.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -49,7 +49,7 @@ impl std::str::FromStr for Community {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Nlri {
     pub prefix: Prefix,
-    /// This tells several routes to it apart (RFC 7911), and is 0 otherwise.
+    /// The ADD-PATH identifier (RFC 7911), or 0.
     pub path_id: u32,
 }
 
@@ -57,19 +57,19 @@ pub struct Nlri {
 pub struct Attributes {
     /// The nearest AS comes first, and sets are included.
     pub as_path: Vec<u32>,
-    /// This is its last AS. There is none if a set is last (RFC 6811 §2), or there is no path.
+    /// The last AS of the path; `None` if the path is empty or ends in a set (RFC 6811 §2).
     pub origin: Option<u32>,
     pub next_hop: Option<IpAddr>,
     /// Large communities are included.
     pub communities: Vec<Community>,
 }
 
-/// This is an UPDATE (RFC 4271 §4.3) for IP unicast.
+/// An UPDATE (RFC 4271 §4.3) for IP unicast.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Update {
-    /// These are no longer reachable; those that nobody cares for may be missing.
+    /// Prefixes that are no longer reachable. Those that cover no watched address may be missing.
     pub withdrawn: Vec<Nlri>,
-    /// These are reachable by `attributes`; those that nobody cares for may be missing.
+    /// Prefixes reachable with `attributes`. Those that cover no watched address may be missing.
     pub announced: Vec<Nlri>,
     /// All announced routes share these.
     pub attributes: Attributes,
@@ -80,7 +80,7 @@ pub struct Update {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Message {
     Initiation {
-        /// This is the router's sysName, shortened.
+        /// The router's sysName, shortened.
         name: Option<String>,
     },
     Termination,
@@ -96,12 +96,12 @@ pub enum Message {
         peer: PeerHeader,
         update: Update,
     },
-    /// It cannot be read: what it says is unknown.
+    /// A message that cannot be parsed.
     Malformed {
-        /// This names its session, if it has one.
+        /// Its session, if it names one.
         peer: Option<PeerHeader>,
     },
-    /// This covers statistics, mirrored messages, and what nobody knows.
+    /// Statistics, mirrored messages and unknown types.
     Other,
 }
 

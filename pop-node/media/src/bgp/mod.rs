@@ -1,22 +1,22 @@
-//! What the POP's own routers know by BGP of the ways to other POPs.
+//! What the POP's own routers know from BGP about the routes to other POPs.
 //!
-//! BMP (RFC 7854) in: [`Reassembly`] cuts a router's stream into [`Frame`]s, the shell has the BGP
-//! messages in them parsed, and [`Bgp`] keeps what covers an address of interest. Out come
-//! [`Hint`]s for each (upstream, address): risk in R, copies, drain, transit ASes. BGP is a hint
-//! beside measurement (43 % of path failures are not seen in it), so what is not known speaks
-//! against nothing, and a feed that is lost or makes no sense ([`Distrust`]) is forgotten.
+//! Input is BMP (RFC 7854): [`Reassembly`] splits a router's stream into [`Frame`]s, the shell
+//! parses the BGP messages in them, and [`Bgp`] keeps the routes that cover a watched address.
+//! Output is a [`Hint`] for each upstream and address: risk in R, copies, drain and transit ASes.
+//! BGP only supplements measurement (43 % of path failures do not show in it). So missing data
+//! never counts against a path, and a feed that is lost or implausible ([`Distrust`]) is forgotten.
 //!
-//! Only routes that cover an address of interest are kept. When an address is new, what was not
-//! kept before is missing: the station closes its sessions, the routers come back and send all.
-//! Until then the routes known before are held ([`table`]).
+//! Routes for a newly watched address were not kept, so the station closes its sessions, and the
+//! routers reconnect and send everything again. Until then the earlier routes are held ([`table`]).
 //!
-//! Which AS may originate a prefix comes from RPKI caches ([`Rtr`], RFC 8210): a route that RPKI does
-//! not allow ([`Validity`]) is left while another upstream has one.
+//! RPKI caches say which AS may originate a prefix ([`Rtr`], RFC 8210). An invalid route
+//! ([`Validity`]) is avoided while another upstream has a route.
 //!
-//! The other direction, [`Announcer`]: whether routers announce the POP's own prefixes.
+//! In the other direction, [`Announcer`] decides whether routers announce the POP's own prefixes.
 //!
-//! Deliberately not here: sockets, the BGP parser (the shell), which path is best (`overlay`); ways to carriers, for
-//! the kernel's routing chooses those; a BGP session of our own, for routers speak BMP.
+//! Deliberately not here: sockets and the BGP parser (the shell); path selection (`overlay`);
+//! routes to carriers, which the kernel chooses; a BGP session of our own, because routers speak
+//! BMP.
 
 mod announce;
 mod frame;

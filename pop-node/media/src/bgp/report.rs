@@ -1,4 +1,4 @@
-//! What the station knows, for people and metrics.
+//! The station's state, for operators and metrics.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,15 +12,15 @@ use super::router::Ignored;
 use super::rpki::Validity;
 use super::sense::Distrust;
 
-/// Is what a router tells of use?
+/// Whether a router's feed is usable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FeedState {
     Up,
-    /// It does not: paths are chosen by measurement alone.
+    /// There is no feed, so paths are chosen by measurement alone.
     Lost,
-    /// Of a neighbor it tells withdrawals only, which mean nothing.
+    /// The router sends only withdrawals for a neighbor, which mean nothing.
     MadeUp,
-    /// What it told of a neighbor is not believed; it is asked to tell all again.
+    /// A neighbor's routes are distrusted, and the router is asked to send everything again.
     Distrusted,
 }
 
@@ -36,7 +36,7 @@ impl FeedState {
     }
 }
 
-/// This is one BGP session of a router with an upstream.
+/// One BGP session of a router with an upstream.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NeighborReport {
     pub address: IpAddr,
@@ -51,7 +51,7 @@ pub struct NeighborReport {
     pub downs: u64,
     /// The router sends only withdrawals, which mean nothing.
     pub made_up: bool,
-    /// This says why nothing it tells is believed, and since when.
+    /// Why its routes are distrusted, and since when.
     pub distrust: Option<(Distrust, Instant)>,
 }
 
@@ -63,10 +63,10 @@ pub struct RouterReport {
     /// The router connected or was lost then.
     pub since: Instant,
     pub messages: u64,
-    /// This counts how often what it told of a neighbor was no longer believed, by reason.
+    /// How often a neighbor's routes became distrusted, by reason.
     pub distrusts: BTreeMap<Distrust, u64>,
     pub ignored: BTreeMap<Ignored, u64>,
-    /// These neighbors belong to no upstream.
+    /// Neighbors that belong to no upstream.
     pub unmapped: Vec<IpAddr>,
     pub neighbors: Vec<NeighborReport>,
 }
@@ -77,7 +77,7 @@ pub struct WayReport {
     pub address: IpAddr,
     /// Upstreams are counted from zero.
     pub upstream: u8,
-    /// This is the route to it, or the one that there was.
+    /// The prefix of the current or last route to the address.
     pub prefix: Option<Prefix>,
     /// The router's own AS is left out.
     pub as_path: Vec<u32>,
@@ -95,9 +95,9 @@ pub struct Report {
     /// There is one for each address and upstream.
     pub ways: Vec<WayReport>,
     pub addresses: usize,
-    /// This counts how often the route of a way changed.
+    /// How often the route to an address through an upstream changed.
     pub route_changes: u64,
-    /// This counts how often a way was left without route.
+    /// How often an address was left without a route through an upstream.
     pub withdrawals: u64,
     pub at: Instant,
 }

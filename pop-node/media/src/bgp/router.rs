@@ -1,4 +1,4 @@
-//! One router: its BMP session and what it said of its neighbors.
+//! One router: its BMP session and the state of its neighbors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -15,18 +15,18 @@ use super::table::{Learned, RoutePath, Table};
 
 /// At most this many neighbors of upstreams are kept for one router.
 const NEIGHBORS_MAX: usize = 64;
-/// What a lost session told is held for so long: routers reconnect, and send all again.
+/// How long the routes of a lost session are held. Routers reconnect and send everything again.
 const HELD: Duration = Duration::from_secs(60);
-/// A router is made to send all again at most this often. The next constant says how long new addresses wait
-/// for company.
+/// The least time between two resyncs of a router. The next constant is how long a resync waits for
+/// more new addresses.
 const ASK_AGAIN_EVERY: Duration = Duration::from_secs(300);
 pub(super) const ASK_AGAIN_AFTER: Duration = Duration::from_secs(10);
-/// A neighbor that was not spoken of for so long in a new session is none any more.
+/// A neighbor that a new session has not mentioned for this long is removed.
 const RETOLD: Duration = Duration::from_secs(300);
 
 macro_rules! ignored {
     ($($(#[$doc:meta])* $name:ident = $label:literal,)+) => {
-        /// This says why something of a router's was not used.
+        /// Why a router's message or route was ignored.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Ignored {
             $($(#[$doc])* $name,)+
@@ -48,7 +48,7 @@ ignored! {
     AdjRibOut = "adj_rib_out",
     /// The routes come from a neighbor that is not up, so its AS is not known.
     BeforePeerUp = "before_peer_up",
-    /// The routes belong to a table that is not believed, until it is told anew.
+    /// The routes belong to a table that is distrusted until it is sent again.
     Distrusted = "distrusted",
     /// The routes are the router's choice among all neighbors (RFC 9069).
     LocRib = "loc_rib",
@@ -56,7 +56,7 @@ ignored! {
     Malformed = "malformed",
     /// There is no room for a route to an address of interest.
     NoRoom = "no_room",
-    /// This covers statistics, mirrored messages and unknown types.
+    /// Statistics, mirrored messages and unknown types.
     Other = "other",
     /// The neighbor belongs to no upstream.
     OtherNeighbor = "other_neighbor",
@@ -72,10 +72,10 @@ pub(super) struct NeighborState {
     /// The router has mentioned the neighbor in this BMP session.
     told: bool,
     pub(super) since: Instant,
-    /// What is known of it has waited since then to be told again by a session that lasts.
+    /// Since when its state has waited for confirmation by a session that lasts.
     unconfirmed: Option<Instant>,
     pub(super) downs: u64,
-    /// Nothing it says is believed until all is told anew.
+    /// Why and since when it is distrusted, until everything is sent again.
     pub(super) distrust: Option<(Distrust, Instant)>,
     pre: Table,
     post: Table,
@@ -101,7 +101,8 @@ impl NeighborState {
         [&mut self.pre, &mut self.post]
     }
 
-    /// Returns what the router accepted, if it tells, for that is what it sends by; else what it received.
+    /// Returns the post-policy table if the router sends one, because it forwards by that; else the
+    /// pre-policy table.
     pub(super) fn table(&self) -> &Table {
         if self.is_post() { &self.post } else { &self.pre }
     }
@@ -116,7 +117,7 @@ impl NeighborState {
         if post { &self.post } else { &self.pre }
     }
 
-    /// Nothing it told counts any more.
+    /// Discards all routes of the neighbor.
     fn distrust(&mut self, why: Distrust, dirty: &mut Dirty, now: Instant) {
         self.distrust = Some((why, now));
         let upstream = self.upstream;
@@ -141,15 +142,15 @@ impl NeighborState {
     }
 }
 
-/// Each address has been of interest since its instant.
+/// The watched addresses, and since when each has been watched.
 pub(super) type Interest = BTreeMap<IpAddr, Instant>;
 
-/// What is to be judged anew is kept as prefixes, because wide ones cover all addresses each time they are
-/// told.
+/// What must be evaluated again. Kept as prefixes, because a short prefix covers all addresses at
+/// each update.
 #[derive(Debug, Default)]
 pub(super) struct Dirty {
     touched: BTreeSet<Prefix>,
-    /// The keys are upstreams. Nothing is known of these prefixes any more, so what comes next is no change.
+    /// Forgotten prefixes by upstream. The next route to one of them does not count as a change.
     forgotten: BTreeMap<u8, BTreeSet<Prefix>>,
 }
 
@@ -165,7 +166,7 @@ impl Dirty {
         }
     }
 
-    /// Returns ways of which nothing is known any more.
+    /// Returns the addresses and upstreams whose routes were forgotten.
     pub(super) fn forgotten(&self, interest: &Interest) -> Vec<(IpAddr, u8)> {
         let of = |(upstream, prefixes): (&u8, &BTreeSet<Prefix>)| {
             let upstream = *upstream;
@@ -174,7 +175,7 @@ impl Dirty {
         self.forgotten.iter().flat_map(of).collect()
     }
 
-    /// Returns all that is to be looked at.
+    /// Returns all addresses that must be evaluated.
     pub(super) fn addresses(&self, interest: &Interest) -> Vec<IpAddr> {
         let forgotten = self.forgotten.values().flat_map(|prefixes| covered(prefixes, interest));
         covered(&self.touched, interest).into_iter().chain(forgotten).collect()
@@ -194,7 +195,7 @@ fn covered(prefixes: &BTreeSet<Prefix>, interest: &Interest) -> Vec<IpAddr> {
     all
 }
 
-/// The station knows this about every message of a batch.
+/// What is common to all messages of a batch.
 #[derive(Clone, Copy)]
 pub(super) struct Context<'a> {
     pub(super) router: IpAddr,
@@ -216,12 +217,12 @@ pub(super) struct Router {
     pub(super) messages: u64,
     pub(super) ignored: BTreeMap<Ignored, u64>,
     pub(super) distrusts: BTreeMap<Distrust, u64>,
-    /// These alarms are not told yet. Each names a neighbor and a reason.
+    /// Alarms that are not reported yet: the neighbor and the reason.
     alarms: Vec<(IpAddr, Distrust)>,
-    /// The router is to send all again then, for that reason.
+    /// When the router is to send everything again, and why.
     ask: Option<(Instant, Hangup)>,
     asked: Option<Instant>,
-    /// These neighbors are no upstream's. They are kept for whoever wonders why nothing comes of them.
+    /// Neighbors that belong to no upstream, kept so that operators can see why they have no effect.
     pub(super) unmapped: BTreeSet<IpAddr>,
 }
 
@@ -267,12 +268,12 @@ impl Router {
         }
     }
 
-    /// Returns neighbors that are not believed since the last time.
+    /// Returns the neighbors that became distrusted since the last call.
     pub(super) fn take_alarms(&mut self) -> Vec<(IpAddr, Distrust)> {
         std::mem::take(&mut self.alarms)
     }
 
-    /// Wants all to be sent again, some time.
+    /// Schedules a resync, in which the router sends everything again.
     pub(super) fn ask(&mut self, why: Hangup, after: Duration, now: Instant) {
         if self.session.is_some() {
             let earliest = self.asked.map_or(now, |at| at + ASK_AGAIN_EVERY);

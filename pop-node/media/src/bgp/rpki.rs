@@ -37,12 +37,12 @@ impl Validity {
     }
 }
 
-/// Caches said this of addresses of interest.
+/// The records from RPKI caches that cover watched addresses.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Vrps {
     all: BTreeSet<Vrp>,
-    /// Everything that covers one of these is here. Of other addresses part of it may be, by which
-    /// their routes would be called invalid.
+    /// The addresses whose records are all here. Others may have only some, which would make their
+    /// routes look invalid.
     complete: Arc<BTreeSet<IpAddr>>,
 }
 

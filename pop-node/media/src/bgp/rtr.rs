@@ -1,9 +1,9 @@
 //! The client of RPKI caches: RPKI-to-Router version 1 (RFC 8210), or 0 (RFC 6810) with an old cache.
 //!
-//! One connection at a time, in the order the operator gave. What a cache told is used when it told
-//! all of it (End of Data), until it expires, whoever told it; a new address of interest has
-//! everything asked anew, for only records that cover such an address are kept. Nothing is ever held
-//! against a route because a cache is lost.
+//! There is one connection at a time, in the configured order. A cache's records are used once they
+//! are complete (End of Data) and until they expire, whichever cache sent them. Only records that
+//! cover a watched address are kept, so a new address causes a Reset Query. Losing a cache never
+//! counts against a route.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -13,25 +13,25 @@ use proto::time::{Duration, Instant};
 
 use super::rpki::{Vrp, Vrps};
 
-/// This limits the records kept and the changes of one answer. Each address of interest needs a few.
+/// The limit on records kept and on changes in one response. Each watched address needs a few.
 const VRPS_MAX: usize = 65_536;
-/// A cache that owes an answer, or more of it, and says nothing for so long is left.
+/// A cache that owes a response, or the rest of one, is dropped after this much silence.
 const SILENT: Duration = Duration::from_secs(60);
 /// An answer that is not over after so long never will be.
 const ANSWER_MAX: Duration = Duration::from_secs(600);
-/// All is asked again for new addresses at most this often.
+/// The least time between two Reset Queries for new addresses.
 const ALL_AGAIN_EVERY: Duration = Duration::from_secs(10);
 /// A cache that knew version 0 only may have been replaced after so long.
 const OLD_FOR: Duration = Duration::from_secs(24 * 3_600);
 /// The cache does not know our version (RFC 8210 §12).
 const UNSUPPORTED_VERSION: u16 = 4;
 
-/// This says when to ask again and how long to believe (RFC 8210 §6).
+/// The refresh and expire intervals (RFC 8210 §6).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
     /// The cache is asked for changes after this long.
     pub refresh: Duration,
-    /// What was told is forgotten after so long.
+    /// Records are forgotten after this long.
     pub expire: Duration,
 }
 
@@ -47,7 +47,7 @@ impl Timing {
     }
 }
 
-/// This holds what a cache says, as far as it matters.
+/// The parts of a cache's PDU that we use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pdu {
     /// Serial Notify says that there is news.
@@ -86,7 +86,7 @@ pub enum Query {
     Since(State),
 }
 
-/// This says why a connection to a cache is of no use any more.
+/// Why a connection to a cache is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Leave {
     /// The other end closed it, or it broke.
@@ -147,7 +147,7 @@ enum Phase {
         query: Query,
         since: Instant,
     },
-    /// An answer comes: what it says of wanted prefixes.
+    /// A response is arriving, with these changes to wanted prefixes.
     Told {
         vrps: Vrps,
         session: u16,
@@ -160,10 +160,10 @@ enum Phase {
 pub struct RtrReport {
     pub cache: Option<usize>,
     pub version: u8,
-    /// This holds what it told to the end, and when.
+    /// The state of the last complete response, and when it came.
     pub told: Option<(State, Instant)>,
     pub records: usize,
-    /// They are forgotten then, unless told anew.
+    /// When the records expire, unless they are refreshed.
     pub expires: Option<Instant>,
 }
 
@@ -174,14 +174,14 @@ pub struct Rtr {
     /// The cache last completed an answer then.
     fresh: Option<Instant>,
     timing: Timing,
-    /// This says which of the caches is, or was, connected, and its version of the protocol.
+    /// The index of the current or last cache, and its protocol version.
     cache: usize,
     version: u8,
     /// What is known has been out of date since then.
     old: Option<Instant>,
     /// It answered in that version.
     agreed: bool,
-    /// The cache told this, in this or an earlier connection.
+    /// The cache's state, from this or an earlier connection.
     state: Option<State>,
     notified: Option<State>,
     phase: Phase,
@@ -216,13 +216,13 @@ impl Rtr {
         self.version
     }
 
-    /// Takes addresses that matter: all of them, each time.
+    /// Replaces the set of watched addresses.
     pub fn set_interest(&mut self, addresses: &Arc<BTreeSet<IpAddr>>, now: Instant) {
         self.interest = addresses.clone();
         self.catch_up(now);
     }
 
-    /// A connection to this cache, by its number, is there.
+    /// Handles a new connection to the cache with this index.
     pub fn connect(&mut self, cache: usize, now: Instant) {
         if cache != self.cache {
             // Another's serial numbers mean nothing to it.
@@ -287,7 +287,7 @@ impl Rtr {
         }
     }
 
-    /// The cache said this in that version. Returns true if [`Self::vrps`] changed.
+    /// Handles a PDU of the given version. Returns true if [`Self::vrps`] changed.
     pub fn handle(&mut self, version: u8, pdu: Pdu, now: Instant) -> Result<bool, Leave> {
         if !self.agree(version, pdu)? {
             return Ok(false);
@@ -379,7 +379,7 @@ impl Rtr {
         expired
     }
 
-    /// Time has come: asks what is due, and leaves a cache that says nothing.
+    /// Sends the query that is due, and drops a silent cache.
     pub fn handle_timeout(&mut self, now: Instant) -> Result<(), Leave> {
         let is_late = match &self.phase {
             Phase::Asked { since, .. } => now - *since >= SILENT,

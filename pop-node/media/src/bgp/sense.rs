@@ -1,22 +1,22 @@
-//! Does what a table says make sense? A feed may go wrong in the middle of a session: the router
-//! is configured anew, or somebody feeds it nonsense. Then measurement alone decides.
+//! Plausibility checks of a BMP feed. A feed may go wrong in the middle of a session, when the
+//! router is reconfigured or is fed bad routes. Measurement alone then decides.
 
 use proto::time::{Duration, Instant};
 
-/// So many withdrawals and no announcement between them are made up, if there are more of them than
-/// there were routes, or they do not end: FRR sends a withdrawal for each update of its pre-policy
-/// table if it does not keep one (`soft-reconfiguration inbound`). An upstream that loses its own
-/// upstreams withdraws each route once, in one go.
+/// A run of this many withdrawals is spurious if it exceeds the number of routes or does not end.
+/// FRR sends a withdrawal for each update of its pre-policy table if it does not keep one
+/// (`soft-reconfiguration inbound`). An upstream that loses its own upstreams withdraws each route
+/// once, in one go.
 const MADE_UP: u64 = 100;
 const ENDLESS: Duration = Duration::from_secs(60);
 /// Routes are compared with what they were at the beginning of such a window.
 const WINDOW: Duration = Duration::from_secs(60);
-/// Of fewer routes nothing can be said.
+/// Fewer routes allow no conclusion.
 const ROUTES_MIN: usize = 16;
-/// So many in ten are all of them.
+/// This many routes in ten count as all of them.
 const ALL_OF_TEN: usize = 9;
 
-/// This says why nothing that was told of a neighbor is believed.
+/// Why the routes of a neighbor are distrusted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Distrust {
     /// A message cannot be read, so what it said is missing.
@@ -51,7 +51,7 @@ impl Distrust {
     }
 }
 
-/// Routes are compared by this.
+/// The attributes by which a route is compared with its earlier self.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Trait {
     length: u16,
@@ -69,16 +69,16 @@ impl Trait {
 pub(super) struct Sense {
     announced: u64,
     withdrawn: u64,
-    /// This tracks withdrawals without an announcement between: since when, how many, how many there can be.
+    /// A run of withdrawals without an announcement: its start, its length, and the plausible length.
     run: Option<(Instant, u64, u64)>,
     window: Option<Instant>,
-    /// These count the routes that changed within the window, and how many must have for the next look.
+    /// Routes that changed within the window, and how many must have changed before the next check.
     changes: usize,
     next_look: usize,
 }
 
 impl Sense {
-    /// UPDATEs came, with so many routes for anywhere.
+    /// Counts the announcements and withdrawals of UPDATEs, for any prefix.
     pub(super) fn count(&mut self, announced: u32, withdrawn: u32, now: Instant) {
         let (announced, withdrawn) = (u64::from(announced), u64::from(withdrawn));
         if announced > 0 {
@@ -101,7 +101,7 @@ impl Sense {
         self.announced == 0 && self.withdrawn >= MADE_UP
     }
 
-    /// A route is another one than before.
+    /// Counts a changed route.
     pub(super) const fn note_change(&mut self) {
         self.changes += 1;
     }
@@ -113,14 +113,14 @@ impl Sense {
         })
     }
 
-    /// Is it time to compare all of so many routes?
+    /// Returns whether enough of `routes` have changed to compare them all.
     pub(super) const fn is_worth_a_look(&self, routes: usize) -> bool {
         let all = routes * ALL_OF_TEN / 10;
         let due = if self.next_look > all { self.next_look } else { all };
         routes >= ROUTES_MIN && self.changes >= due
     }
 
-    /// Compares them: each as it was at the beginning of the window, and as it is.
+    /// Compares each route at the beginning of the window with its current state.
     pub(super) fn look(
         &mut self,
         routes: impl Iterator<Item = (Trait, Trait)>,
@@ -141,7 +141,7 @@ impl Sense {
         }
     }
 
-    /// Returns true if a window ended: then routes are what they are now.
+    /// Returns true if a window ended. The current routes are then the new baseline.
     pub(super) fn roll(&mut self, now: Instant) -> bool {
         let over = self.window.is_none_or(|since| now - since >= WINDOW);
         if over {

@@ -1,4 +1,4 @@
-//! The station: sessions of routers in, hints out.
+//! The BMP monitoring station: turns the sessions of routers into hints.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -19,14 +19,14 @@ use super::way::{Elsewhere, Outlook, Way};
 
 /// Further addresses of interest are not looked at.
 const INTEREST_MAX: usize = 8_192;
-/// Time goes on at least so often.
+/// The longest time between two timeouts.
 const TICK: Duration = Duration::from_secs(1);
-/// This many addresses are judged in one turn; more wait for the next one, which is due at once.
+/// Addresses evaluated in one turn. The rest wait for the next turn, which is due at once.
 const JUDGED_MAX: usize = 128;
-/// What is of no use any more is looked for at this interval.
+/// The interval at which unused state is removed.
 const CLEAN_EVERY: Duration = Duration::from_secs(60);
 
-/// This is a BGP neighbor of a router that is an upstream of ours.
+/// A router's BGP neighbor that is one of our upstreams.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Neighbor {
     /// `None` matches the neighbor at any router.
@@ -53,15 +53,15 @@ pub struct BgpConfig {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Session(pub u64);
 
-/// This says why a connection is closed, by us or because it is of no use.
+/// Why a BMP connection is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Hangup {
     #[error(transparent)]
     Frame(#[from] FrameError),
-    /// There are new addresses of interest: the router is to send all again.
+    /// There are new watched addresses, so the router must send everything again.
     #[error("new addresses of interest: everything is wanted again")]
     AskedAgain,
-    /// What it told makes no sense: the router is to send all again.
+    /// The feed is implausible, so the router must send everything again.
     #[error("what it told of a neighbor is not believed: everything is wanted again")]
     Distrusted,
     /// The other end closed it, or it broke.
@@ -109,9 +109,9 @@ impl Hangup {
 pub enum Event {
     /// Close this session; it is over for the station already.
     Close(Session, Hangup),
-    /// This alarm says that what this router tells of this neighbor is not believed until it told all again.
+    /// An alarm: this neighbor's routes are distrusted until the router has sent them all again.
     Distrusted { router: IpAddr, neighbor: IpAddr, why: Distrust },
-    /// What speaks against sending to `address` by `upstream` is this now.
+    /// The new hint for sending to `address` through `upstream`.
     Hint {
         /// Upstreams are counted from zero.
         upstream: u8,
@@ -128,11 +128,11 @@ pub struct Bgp {
     interest: Interest,
     vrps: Arc<Vrps>,
     ways: BTreeMap<(IpAddr, u8), Way>,
-    /// The hints of these ways are to be told.
+    /// The addresses and upstreams whose hints are yet to be reported.
     news: BTreeSet<(IpAddr, u8)>,
     closing: Vec<(Session, Hangup)>,
     alarms: Vec<Event>,
-    /// These hold the addresses to be judged, and which was the last.
+    /// The addresses to evaluate, and the one evaluated last.
     pending: BTreeSet<IpAddr>,
     judged: Option<IpAddr>,
     sessions: u64,
@@ -164,7 +164,7 @@ impl Bgp {
         }
     }
 
-    /// Takes addresses whose ways matter: all of them, each time.
+    /// Replaces the set of watched addresses.
     pub fn set_interest(&mut self, addresses: &BTreeSet<IpAddr>, now: Instant) {
         let before = self.interest.len();
         self.interest.retain(|address, _| addresses.contains(address));
@@ -187,7 +187,7 @@ impl Bgp {
         }
     }
 
-    /// Takes what RPKI says now: all of it, each time.
+    /// Replaces the RPKI records.
     pub fn set_vrps(&mut self, vrps: Arc<Vrps>, now: Instant) {
         self.vrps = vrps;
         self.pending.extend(self.interest.keys());
@@ -218,7 +218,7 @@ impl Bgp {
         }
     }
 
-    /// The router said something. An error ends the session.
+    /// Handles one message of a router. An error ends the session.
     pub fn handle_message(
         &mut self,
         session: Session,
@@ -228,7 +228,7 @@ impl Bgp {
         self.handle_messages(session, [message], now)
     }
 
-    /// The router said all this at once: it is judged by what is so at its end.
+    /// Handles a batch of messages. Only the state after the last one is evaluated.
     pub fn handle_messages(
         &mut self,
         session: Session,
@@ -311,7 +311,7 @@ impl Bgp {
         self.judge_some(now);
     }
 
-    /// Goes round, so that who always has something new does not keep the others waiting.
+    /// Evaluates addresses round robin, so that one that keeps changing does not starve the others.
     fn judge_some(&mut self, now: Instant) {
         for _ in 0..JUDGED_MAX {
             let after = self.judged.map_or(Bound::Unbounded, Bound::Excluded);

@@ -24,10 +24,10 @@ const WINDOW: Duration = Duration::from_secs(5);
 const FEW: u32 = 500;
 /// However many come, it is over then.
 const DUMP_MAX: Duration = Duration::from_secs(300);
-/// A route gone for so long is nobody's any more.
+/// A withdrawn route is removed after this long.
 const GONE_KEPT: Duration = Duration::from_secs(24 * 3_600);
 
-/// This holds how a route goes, and a hash of that.
+/// The attributes of a route, and their hash.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct RoutePath {
     pub(super) hash: u64,
@@ -135,7 +135,7 @@ enum Dump {
 #[derive(Debug)]
 pub(super) struct Table {
     routes: BTreeMap<Nlri, Route>,
-    /// This counts the routes by family (true for IPv6) and prefix length.
+    /// The number of routes by family (true for IPv6) and prefix length.
     lengths: BTreeMap<(bool, u8), usize>,
     stale: usize,
     dump: Dump,
@@ -155,7 +155,7 @@ impl Default for Table {
 }
 
 impl Table {
-    /// Everything comes anew: what is known is held until it did.
+    /// Begins a new dump. Known routes are held until it ends.
     pub(super) fn begin(&mut self) {
         self.routes.values_mut().for_each(|route| route.stale = route.present);
         self.dump = Dump::Awaited;
@@ -171,7 +171,7 @@ impl Table {
         }
     }
 
-    /// UPDATEs came, with so many routes for anywhere.
+    /// Counts the announcements and withdrawals of UPDATEs, for any prefix.
     pub(super) fn count(&mut self, announced: u32, withdrawn: u32, now: Instant) {
         self.sense.count(announced, withdrawn, now);
         let routes = announced.saturating_add(withdrawn);
@@ -221,13 +221,13 @@ impl Table {
         route.withdraw(now)
     }
 
-    /// The neighbor is gone, and all it told (RFC 7854 §4.9).
+    /// Withdraws all routes, because the neighbor is down (RFC 7854 §4.9).
     pub(super) fn withdraw_all(&mut self, now: Instant) {
         self.routes.values_mut().for_each(|route| _ = route.withdraw(now));
         self.stale = 0;
     }
 
-    /// Returns why it is not to be believed any more, though the session goes on.
+    /// Returns why the table is no longer plausible, although the session goes on.
     pub(super) fn distrust(&mut self, now: Instant) -> Option<Distrust> {
         // What a session begins with has nothing to be compared with.
         if self.dump != Dump::Over {
@@ -250,7 +250,8 @@ impl Table {
         }
     }
 
-    /// Ends the dump if it is over, and then returns what is forgotten, for the router told nothing true.
+    /// Ends the dump if it is over. Then returns the prefixes that are forgotten because the feed
+    /// was spurious.
     pub(super) fn settle(&mut self, now: Instant) -> Option<Vec<Prefix>> {
         if self.dump == Dump::Over {
             self.roll(now);
@@ -281,7 +282,7 @@ impl Table {
         self.dump == Dump::Awaited
     }
 
-    /// Forgets what a session before told and this one did not.
+    /// Forgets the routes that an earlier session sent and this one did not.
     pub(super) fn forget_stale(&mut self) -> Vec<Prefix> {
         let stale = self.routes.extract_if(.., |_, route| route.stale);
         let gone = stale.map(|(nlri, _)| nlri.prefix).collect();
@@ -289,7 +290,7 @@ impl Table {
         gone
     }
 
-    /// Removes what is gone for long, and what is not wanted any more; tells what.
+    /// Removes routes that are long withdrawn or no longer wanted, and returns their prefixes.
     pub(super) fn clean(&mut self, wanted: impl Fn(&Prefix) -> bool, now: Instant) -> Vec<Prefix> {
         let kept = |nlri: &Nlri, route: &Route| {
             (route.present || now - route.since < GONE_KEPT) && wanted(&nlri.prefix)
@@ -304,7 +305,7 @@ impl Table {
         self.stale > 0
     }
 
-    /// Does it make no sense from its beginning?
+    /// Returns whether the feed has been spurious from its beginning.
     pub(super) const fn is_made_up(&self) -> bool {
         self.sense.is_made_up()
     }

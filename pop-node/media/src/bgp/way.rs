@@ -1,4 +1,4 @@
-//! One address by one upstream: what the tables say of it, over time.
+//! The route to one address through one upstream, over time.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
@@ -18,10 +18,10 @@ use super::table::{Route, RoutePath};
 
 /// Standbys are compared by at most this many ASes of a path.
 const TRANSIT_MAX: usize = 16;
-/// This many withdrawals are remembered, to count flaps.
+/// Withdrawals remembered for counting flaps.
 const LOSSES_MAX: usize = 8;
 
-/// This holds a route's place: router, neighbor, after its policy or before, destination.
+/// Where a route is stored: router, neighbor, post-policy or pre-policy table, and destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Place {
     router: IpAddr,
@@ -37,17 +37,17 @@ impl Place {
     }
 }
 
-/// This is what is known of sending to one address by one upstream.
+/// The routing state of one address through one upstream.
 #[derive(Debug, Default)]
 pub(super) struct Way {
     /// The route had this hash when it was last judged.
     hash: Option<u64>,
     pub(super) changed: Option<Instant>,
-    /// The route counts as withdrawn since then, until everything is told again.
+    /// Since when the route counts as withdrawn, until everything is sent again.
     pub(super) gone: Option<Instant>,
-    /// This holds the route it goes by, and how often that was withdrawn when it was last looked at.
+    /// The route in use, and its count of withdrawals at the last evaluation.
     used: Option<(Place, u32)>,
-    /// A route it went by was withdrawn at these times; others' withdrawals are no matter.
+    /// When the route in use was withdrawn. Withdrawals of other routes do not count.
     losses: VecDeque<Instant>,
     prefix: Option<Prefix>,
     path: Option<Arc<RoutePath>>,
@@ -55,12 +55,12 @@ pub(super) struct Way {
     pub(super) hint: Hint,
 }
 
-/// This holds what the ways to the same address by other upstreams are like.
+/// What the other upstreams offer for the same address.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Elsewhere {
-    /// By one of them there is a route, or nothing is known against one.
+    /// One of them has a route, or is not known to lack one.
     pub(super) reachable: bool,
-    /// RPKI does not speak against it either.
+    /// That route is not invalid by RPKI either.
     pub(super) allowed: bool,
 }
 
@@ -130,7 +130,7 @@ impl Outlook {
 }
 
 impl Way {
-    /// Nothing is known of it any more: what comes next is no change.
+    /// Forgets the route, so that the next one does not count as a change.
     pub(super) fn forget(&mut self) {
         self.hash = None;
         self.gone = None;
@@ -174,7 +174,7 @@ impl Way {
         }
     }
 
-    /// Was the route it went by withdrawn since, also if it is back?
+    /// Counts the withdrawals of the route in use since the last evaluation, even if it is back.
     fn count_losses(&mut self, routers: &BTreeMap<IpAddr, Router>, now: Instant) {
         let Some((place, seen)) = &mut self.used else { return };
         let Some(route) = place.route(routers) else { return };

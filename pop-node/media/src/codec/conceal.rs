@@ -24,7 +24,7 @@ const PERIODS: usize = 2;
 #[derive(Debug, Clone)]
 pub struct Concealer {
     rate: usize,
-    /// This holds the last 50 ms of output, oldest first.
+    /// The last 50 ms of output, oldest first.
     history: Vec<i16>,
     loss: Option<Loss>,
 }
@@ -32,11 +32,11 @@ pub struct Concealer {
 #[derive(Debug, Clone)]
 struct Loss {
     pitch: usize,
-    /// This holds the end of `history` as it was, its last quarter period bent to lead to its own beginning.
+    /// The end of `history` as it was, its last quarter period bent to lead to its own beginning.
     cycle: Vec<f32>,
     /// The next sample of `cycle` has this index.
     at: usize,
-    /// This many samples have been made up so far.
+    /// Samples synthesized so far.
     made: usize,
     /// The first repeated sample lacks this much to continue the last real one.
     step: f32,

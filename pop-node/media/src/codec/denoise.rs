@@ -27,12 +27,12 @@ pub struct NoiseSuppressor {
     /// is left out.
     up: Vec<Filter>,
     down: Filter,
-    /// These samples are at 48 kHz and do not fill a frame yet.
+    /// Samples at 48 kHz that do not fill a frame yet.
     waiting: Vec<f32>,
     /// The network's output belongs to this frame, the one before the present one.
     before: Vec<f32>,
     cleaned: Vec<f32>,
-    /// These samples have the rate of the stream.
+    /// Output samples, at the rate of the stream.
     ready: Vec<i16>,
 }
 

@@ -43,7 +43,7 @@ pub enum Codec {
 }
 
 impl Codec {
-    /// These are decoded and encoded here.
+    /// The codecs that are decoded and encoded here.
     pub const ALL: [Self; 4] = [Self::Pcmu, Self::Pcma, Self::G722, Self::Opus];
     pub const T38: Self = Self::Relayed(Relayed::T38);
 

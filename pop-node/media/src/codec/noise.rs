@@ -1,4 +1,4 @@
-//! Comfort noise (RFC 3389): read, and made for whoever has nothing of the kind.
+//! Comfort noise (RFC 3389): parsed, and generated for peers that do not support it.
 //!
 //! Only the level of the background noise is used, not its spectrum: ours is low-passed a little, as
 //! rooms are. The generator is a fixed one, so that equal inputs give equal audio.

@@ -1,4 +1,4 @@
-//! How Opus is encoded for a peer, and what an Opus packet says of itself.
+//! The Opus encoder settings for a peer, and the inspection of Opus packets.
 
 /// Only Opus has choices.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,8 +5,8 @@ use proto::call;
 /// An `a=fmtp` is passed on up to this length. EVS with all its parameters needs some 200 bytes.
 const FMTP_BYTES_MAX: usize = 256;
 
-/// These payload formats are only relayed. The two framings of AMR cannot read each other, and peers offer
-/// them side by side (RFC 4867 §8.3.1), so each is a format of its own.
+/// Payload formats that are only relayed. The two framings of AMR cannot read each other, and peers
+/// offer them side by side (RFC 4867 §8.3.1), so each is a format of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Relayed {
     /// G.729 includes its annexes A and B (RFC 3551 §4.5.6).
@@ -28,7 +28,7 @@ pub enum Relayed {
 }
 
 impl Relayed {
-    /// These are the formats of audio.
+    /// The audio formats.
     pub const ALL: [Self; 7] = [
         Self::G729,
         Self::Ilbc,

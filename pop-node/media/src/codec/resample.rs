@@ -73,7 +73,7 @@ fn to_sample(value: f32) -> i16 {
     value.round() as i16
 }
 
-/// This doubles the sample rate.
+/// An upsampler by a factor of two.
 #[derive(Debug, Clone)]
 pub struct Up(Filter);
 
@@ -95,7 +95,7 @@ impl Up {
     }
 }
 
-/// This halves the sample rate.
+/// A downsampler by a factor of two.
 #[derive(Debug, Clone)]
 pub struct Down {
     filter: Filter,

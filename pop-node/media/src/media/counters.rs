@@ -120,23 +120,23 @@ pub struct Counters {
     pub datagrams_sent: u64,
     /// Another path had brought the frames of these overlay datagrams before.
     pub copies_received: u64,
-    /// These overlay datagrams were passed on from one POP to another.
+    /// Overlay datagrams forwarded from one POP to another.
     pub datagrams_passed: u64,
     pub frames_received: u64,
     pub frames_sent: u64,
     pub transcoded: u64,
-    /// These frames were made up because theirs was missing at its time.
+    /// Frames synthesized because their packet was missing at its playout time.
     pub concealed: u64,
-    /// These lost frames were played from the copy in the packet after them, or sent on from it.
+    /// Lost frames that were played or forwarded from the copy in the next packet.
     pub repaired: u64,
     /// Noise was suppressed in this many frames of 10 ms.
     pub suppressed: u64,
-    /// This many frames of 10 ms were left as they were, because the media thread was too busy.
+    /// Frames of 10 ms left without noise suppression because the media thread was too busy.
     pub suppression_skipped: u64,
-    /// These RTP packets came protected and were opened (SRTP).
+    /// SRTP packets that were authenticated and decrypted.
     pub srtp_opened: u64,
     pub srtp_protected: u64,
-    /// These RTCP packets came protected and were opened (SRTCP).
+    /// SRTCP packets that were authenticated and decrypted.
     pub srtcp_opened: u64,
     pub srtcp_protected: u64,
     /// Legs did not receive these packets, which are counted as their 5 s end.

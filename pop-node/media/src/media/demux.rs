@@ -1,12 +1,13 @@
-//! One media port for all legs: whose packet is this?
+//! Finds the leg of a packet on the media port that all legs share.
 //!
-//! A stream is an address and an SSRC (RFC 3550 §8). It belongs to the leg it was heard at before. A
-//! new one belongs to the leg at that address, when it is one leg only: the leg that was heard there,
-//! or whose SDP named it and whose trunk it is known for; a leg whose SDP merely claims it counts only
-//! if there is no such leg, or anybody could silence a call by naming its address. A peer behind NAT
-//! comes from where no SDP said: then it has to be a trusted host (`latch`), and either its SSRC was
-//! announced (`a=ssrc`, RFC 5576 §4.1) or only one leg waits for such a host.
-//! What fits two legs is given to none: a wrong guess would put a stranger into a call.
+//! A stream is an address and an SSRC (RFC 3550 §8), and stays with the leg that received it
+//! before. A new stream belongs to the leg at its address, if there is only one: the leg that
+//! received from there, or whose SDP named the address and whose trunk trusts it. A leg whose SDP
+//! merely claims the address counts only if there is no such leg; otherwise anybody could silence a
+//! call by naming its address. A peer behind NAT sends from an address that no SDP named. It must
+//! then be a trusted host (`latch`), and either its SSRC was announced (`a=ssrc`, RFC 5576 §4.1) or
+//! only one leg waits for such a host. A stream that fits two legs is dropped, because a wrong
+//! guess would put a third party into a call.
 
 use std::collections::VecDeque;
 use std::hash::Hash;
@@ -18,17 +19,16 @@ use proto::time::{Duration, Instant};
 use super::map::Map;
 use super::{DropReason, LegParams};
 
-/// At most this many legs are asked whether the stream of a stranger may be theirs; with more, it is
-/// nobody's.
+/// The most legs searched for an unknown stream. If more are waiting, it is dropped.
 const ASKED_MAX: usize = 4_096;
-/// At most this many are asked in a second for all strangers: a flood of them costs no more than this, some 1
-/// % of a core.
+/// The most legs searched per second for all unknown streams, which limits a flood to some 1 % of a
+/// core.
 const ASKED_PER_SECOND_MAX: usize = 100_000;
-/// Nobody is asked again so soon for a stream that was nobody's.
+/// The least time before a stream that matched no leg is searched for again.
 const ASKED_AGAIN: Duration = Duration::from_millis(200);
-/// This many streams without a leg are remembered.
+/// Slots in the cache of streams that matched no leg.
 const STRANGERS: usize = 1_024;
-/// At most this many legs with the same SSRC are asked.
+/// The most legs with the same SSRC that are searched.
 const NAMESAKES_MAX: usize = 64;
 /// Late packets of a call that ended must not be heard in the next one.
 const QUARANTINE: Duration = Duration::from_secs(30);
@@ -66,12 +66,12 @@ impl<K: Eq + Hash> Holders<K> {
     }
 }
 
-/// This records how many legs were asked since the present second began, and for whom in vain.
+/// The legs searched in the current second, and the streams that matched none.
 #[derive(Debug, Default)]
 struct Asked {
     since: Instant,
     count: usize,
-    /// They are indexed by SSRC and port; one may take the place of another.
+    /// Indexed by SSRC and port; an entry may evict another.
     strangers: Vec<Option<(StreamKey, Instant, DropReason)>>,
 }
 
@@ -80,7 +80,8 @@ impl Asked {
         (ssrc ^ u32::from(source.port())) as usize % STRANGERS
     }
 
-    /// May so many be asked for this stream? An error says why not, or what it was found to be.
+    /// Checks whether `legs` legs may be searched for this stream. The error is the limit, or the
+    /// cached result.
     fn allow(&mut self, stream: StreamKey, legs: usize, now: Instant) -> Result<(), DropReason> {
         if now - self.since >= Duration::from_secs(1) {
             self.since = now;
@@ -147,7 +148,7 @@ pub(super) struct Demux {
     /// Legs have merely named these addresses.
     claims: Holders<SocketAddr>,
     rtcp: Holders<SocketAddr>,
-    /// At these legs nothing was heard since SDP named their address, or for a while.
+    /// Legs that have received nothing since SDP named their address, or for a while.
     waiting: VecDeque<LegId>,
     asked: Asked,
     resting: VecDeque<(Instant, StreamKey)>,
@@ -337,7 +338,7 @@ impl Demux {
         }
     }
 
-    /// Nothing is known but what rests.
+    /// Returns whether nothing but quarantined streams is left.
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
         self.legs.is_empty()

@@ -1,4 +1,4 @@
-//! How a leg sounds: what its reports say.
+//! The quality reports of a leg.
 
 use proto::id::PopId;
 use proto::time::{Duration, Instant};
@@ -16,14 +16,14 @@ pub struct QualityReport {
     pub codec: Option<Codec>,
     pub received: u64,
     pub sent: u64,
-    /// These packets were lost on the way to us (RFC 3550 A.3; duplicates make the count too small, never
-    /// negative).
+    /// Packets lost on the way to us (RFC 3550 A.3). Duplicates make the count too small, but never
+    /// negative.
     pub lost: u64,
-    /// These packets came too late to be played, when this POP decodes.
+    /// Packets that came too late to be played, if this POP decodes.
     pub late: u64,
-    /// This is BurstR of the losses (G.107 §3.5): 1 by chance, more when they come together.
+    /// BurstR of the losses (G.107 §3.5): 1 by chance, more when they come together.
     pub burst_ratio: f64,
-    /// This is the interarrival jitter (RFC 3550 A.8).
+    /// The interarrival jitter (RFC 3550 A.8).
     pub jitter: Duration,
     /// The peer says it lost this many of our packets, if it sends RTCP.
     pub remote_lost: Option<u64>,
@@ -35,11 +35,11 @@ pub struct QualityReport {
     pub remote: Option<VoipMetrics>,
     /// There is a playout delay at this POP when it decodes.
     pub playout_delay: Duration,
-    /// These frames were played from their packets, when this POP decodes.
+    /// Frames played from their own packets, if this POP decodes.
     pub played: u64,
-    /// This many frames were made up for missing ones.
+    /// Frames synthesized in place of missing ones.
     pub concealed: u64,
-    /// These lost frames were played from a copy in a later packet.
+    /// Lost frames played from a copy in a later packet.
     pub repaired: u64,
     /// The level of the voice is known where this POP can hear it (not in relayed G.722 and Opus).
     pub level: Option<Level>,
@@ -51,16 +51,16 @@ pub struct QualityReport {
     /// The point covers the last 5 s; at the end, what was left of them.
     pub point: Option<Point>,
     pub summary: Summary,
-    /// This covers what the leg's stream from another POP brings.
+    /// The quality of the leg's stream from another POP.
     pub stream: Option<Box<StreamReport>>,
-    /// This covers what the peer of the leg hears, if it says by RTCP what it loses.
+    /// The quality that the leg's peer receives, if it reports its loss by RTCP.
     pub heard: Option<HeardReport>,
     /// The leg is at another POP, which said this then; its last seconds may be missing.
     pub said: Option<Instant>,
     pub trouble: Option<Trouble>,
 }
 
-/// This says what a leg drops although its peer means it to be heard.
+/// Why a leg drops media that its peer meant to be delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trouble {
     Stranger(std::net::IpAddr),
@@ -86,20 +86,20 @@ impl QualityReport {
     }
 }
 
-/// This covers what comes over the stream from another POP, from its beginning: that POP's leg and the hop.
+/// The quality of a stream from another POP since it began: that POP's leg and the hop.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StreamReport {
     pub peer: PopId,
     pub received: u64,
-    /// These frames were lost on the hop, or before it.
+    /// Frames lost on the hop or before it.
     pub lost: u64,
-    /// These frames came too late to be played, when this POP decodes.
+    /// Frames that came too late to be played, if this POP decodes.
     pub late: u64,
     pub burst_ratio: f64,
     pub jitter: Duration,
     /// Frames count as played only where this POP decodes.
     pub played: u64,
-    /// This many frames were made up for missing ones.
+    /// Frames synthesized in place of missing ones.
     pub concealed: u64,
     /// The E-model rating leaves out the delay of the hop.
     pub r_factor: f64,
@@ -109,10 +109,10 @@ pub struct StreamReport {
     pub summary: Summary,
 }
 
-/// This covers what the peer of a leg hears: all hops this POP knows of, together.
+/// The quality that a leg's peer receives, over all hops that this POP knows of.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct HeardReport {
-    /// This share of the packets is lost on the whole way, 0 to 1.
+    /// The share of packets lost end to end, 0 to 1.
     pub loss: f64,
     /// The delay is from mouth to ear, as far as this POP knows: without the delay between POPs.
     pub delay: Duration,

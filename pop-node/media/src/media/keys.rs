@@ -1,5 +1,5 @@
-//! Keys (DTMF) that change their way: those that came by INFO are played to a leg as telephone events
-//! (RFC 4733), and events for a leg that takes none are told to its call, which sends INFO.
+//! DTMF interworking. Keys that came by INFO are played to a leg as telephone events (RFC 4733),
+//! and events for a leg that does not accept them are reported to its call, which sends INFO.
 
 use std::collections::VecDeque;
 
@@ -16,7 +16,7 @@ const CLOCK_RATE: u32 = 1_000;
 const PACKET_MS: u16 = 20;
 /// The last packet is sent three times (RFC 4733 §2.5.1.4).
 const END_REPEATS: u16 = 2;
-/// This much time passes between the last packet of a key and the next key.
+/// The time between the last packet of a key and the next key.
 const PAUSE: Duration = Duration::from_millis(40);
 /// Menus miss a shorter key, and a longer one holds the next ones up.
 const DURATION_MS_MIN: u16 = 60;
@@ -31,13 +31,12 @@ const TOLD_PER_SECOND_MAX: u32 = 32;
 /// An event is over when nothing came of it for so long.
 const EVENT_LIVES: Duration = Duration::from_millis(500);
 
-/// These keys are on their way to the peer of one leg.
+/// DTMF keys on their way to the peer of one leg.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
     player: Player,
     collector: Collector,
-    /// This records when an event of each code was last relayed: its INFO may come after the next key has
-    /// begun.
+    /// When an event of each code was last relayed. Its INFO may come after the next key has begun.
     relayed: [Option<Instant>; Key::FLASH as usize + 1],
     /// The key of the event with this timestamp had come by INFO already.
     doubled: Option<u32>,
@@ -50,7 +49,7 @@ struct Player {
     /// The first is being played.
     waiting: VecDeque<Key>,
     played_ms: u16,
-    /// This counts the keys; it stands in for their timestamps.
+    /// The number of keys, which stands in for their timestamps.
     count: u32,
     due: Option<Instant>,
 }
@@ -83,9 +82,9 @@ struct Collector {
     retimer: Retimer,
     /// `retimer` gave the newest event this timestamp. Those of later events are higher.
     newest: Option<u32>,
-    /// This holds that event while it is not told, and when it is given up for over.
+    /// That event until it is reported, and the time at which it counts as ended.
     held: Option<(Key, Instant)>,
-    /// This holds the end of the present second, and the keys that were over in it.
+    /// The end of the current second, and the number of keys that ended in it.
     second: Option<(Instant, u32)>,
 }
 

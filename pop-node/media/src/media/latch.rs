@@ -1,4 +1,4 @@
-//! Where a peer really is (symmetric RTP, RFC 4961), and who may not pretend to be it.
+//! Latching to a peer's real address (symmetric RTP, RFC 4961), and the hosts that may do so.
 //!
 //! SDP says where to send; NAT makes that wrong. The first good packet from elsewhere moves the
 //! address once. Then it is locked until the peer is silent for [`SILENCE`] or SDP names a new

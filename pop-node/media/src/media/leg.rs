@@ -60,7 +60,8 @@ pub(super) struct StreamEnd {
     /// At this time the last frame came, or the leg's peer was first to hear any.
     pub(super) heard: Instant,
     pub(super) monitor: Monitor,
-    /// These are the percent of what we send that the far POP says are lost, and what we last told it.
+    /// The loss of our stream that the far POP reports, and the loss that we last reported to it,
+    /// in percent.
     pub(super) expected_loss: u8,
     pub(super) told_loss: u8,
     pub(super) link: LinkKey,
@@ -72,20 +73,20 @@ pub(super) struct Bridge {
     pub(super) armed: Option<Instant>,
 }
 
-/// This records what RTCP told us, and when (RFC 3550 §6.4.1).
+/// What the peer reported by RTCP, and when (RFC 3550 §6.4.1).
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Feedback {
     pub(super) address: Option<SocketAddr>,
-    /// This holds the middle bits of the peer's NTP time and when that report came.
+    /// The middle bits of the peer's NTP time and when that report came.
     pub(super) sender_report: Option<(u32, Instant)>,
     pub(super) lost: Option<u64>,
-    /// This holds the share lost lately, in 1/256, and when that was said.
+    /// The recent fraction lost, in 1/256, and when it was reported.
     pub(super) fraction: Option<(u8, Instant)>,
     pub(super) jitter: Option<Duration>,
     pub(super) round_trip: Option<Duration>,
     /// The peer says this of our voice (RFC 3611).
     pub(super) voip: Option<VoipMetrics>,
-    /// This holds the present second's begin and the packets taken in it.
+    /// The start of the current second, and the packets accepted in it.
     second: Option<(Instant, u32)>,
 }
 
@@ -114,22 +115,22 @@ pub(super) struct Leg {
     pub(super) reception: Reception,
     pub(super) outgoing: Outgoing,
     pub(super) far: Option<FarEnd>,
-    /// This counts connections, so that a stream knows a new feed from an old one.
+    /// A serial number of the connection, by which a stream tells a new feed from an old one.
     pub(super) connection: u64,
-    /// This leads from the leg to its far side.
+    /// From the leg to its far side.
     pub(super) inward: Bridge,
-    /// This leads from the overlay to the leg.
+    /// From the overlay to the leg.
     pub(super) outward: Bridge,
     pub(super) feedback: Feedback,
     pub(super) secure: Security,
-    /// This is set from the first key for the peer on.
+    /// DTMF state, created with the first key for the peer.
     pub(super) keys: Option<Box<Keys>>,
-    /// This is sent again with the next packet, where that was agreed on.
+    /// The previous packet, which is repeated in the next one if redundancy was negotiated.
     pub(super) before: Option<Box<Before>>,
     pub(super) monitor: Monitor,
     /// At this time the last packet came, or the peer was first allowed to send.
     heard: Option<Instant>,
-    /// This many packets had been sent at the last sender report.
+    /// Packets sent up to the last sender report.
     pub(super) reported_packets: u64,
     /// The next report is due then.
     pub(super) report: Instant,

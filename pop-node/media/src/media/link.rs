@@ -72,7 +72,7 @@ pub(super) struct Link {
     sent: u64,
     received: BTreeMap<(PathId, u8), PathStats>,
     lanes: BTreeMap<u8, LaneWindow>,
-    /// This is measured on the path in use.
+    /// The round trip of the path in use.
     pub(super) round_trip: Option<Duration>,
 }
 
@@ -116,7 +116,7 @@ impl Link {
         Ok(due <= now || self.packing.full() >= BURST_MAX)
     }
 
-    /// Adds a frame that may wait until `latest` for company. [`Self::due`] says when it leaves.
+    /// Adds a frame that may wait until `latest` for other frames. [`Self::due`] says when it leaves.
     pub(super) fn push_unhurried(
         &mut self,
         frame: &Frame<'_>,
@@ -228,7 +228,7 @@ impl Link {
         if fresh { News::Fresh } else { News::Copy }
     }
 
-    /// What comes now is of another process.
+    /// Resets the receive state, because the peer has restarted.
     pub(super) fn restart(&mut self) {
         self.lanes.clear();
         self.received.values_mut().for_each(PathStats::restart);

@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, Hasher};
 
-/// This map can be asked, but not walked through: its order means nothing.
+/// A hash map without iteration, because its order means nothing.
 #[derive(Debug)]
 pub struct Map<K, V>(HashMap<K, V, Seed>);
 

@@ -1,11 +1,11 @@
-//! The quality of a stream over time: points of 5 s, and what they come to.
+//! The quality of a stream over time: points of 5 s, and their summary.
 
 use proto::time::{Duration, Instant};
 
 use super::meter::Level;
 use super::timeline::Kept;
 
-/// A cause says why nothing is heard from a peer that may send, or by one that should hear.
+/// Why a peer that may send is silent, or why one that should receive gets nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SilenceCause {
     NoPackets,
@@ -49,7 +49,7 @@ impl SilenceCause {
     }
 }
 
-/// The stream of a peer may change so in the middle; it is heard all the same.
+/// A change in the middle of a peer's stream, which does not interrupt it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StreamChange {
     /// The SSRC changes: a new source at the same address, or one that had the SSRC of another
@@ -75,14 +75,14 @@ impl StreamChange {
     }
 }
 
-/// These are rated every 5 s.
+/// What is rated every 5 s.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rated {
-    /// This covers what a leg receives from its peer.
+    /// What a leg receives from its peer.
     Leg,
-    /// This covers what a leg's stream brings from another POP.
+    /// What a leg's stream brings from another POP.
     Stream,
-    /// This covers what the peer of a leg hears, over the whole way.
+    /// What the peer of a leg hears, end to end.
     Call,
 }
 
@@ -148,9 +148,9 @@ pub struct Point {
     pub length: Duration,
     pub received: u64,
     pub lost: u64,
-    /// These packets came too late to be played.
+    /// Packets that came too late to be played.
     pub late: u64,
-    /// This is BurstR of the losses (G.107 §3.5).
+    /// BurstR of the losses (G.107 §3.5).
     pub burst_ratio: f64,
     /// The jitter is read at the end of the interval.
     pub jitter: Duration,
@@ -158,7 +158,7 @@ pub struct Point {
     pub delay_change: Option<i64>,
     /// RTCP measures the round trip to the peer.
     pub round_trip: Option<Duration>,
-    /// These frames were played from packets, when this POP decodes.
+    /// Frames played from packets, if this POP decodes.
     pub played: u64,
     pub concealed: u64,
     pub level: Option<Level>,
@@ -166,7 +166,7 @@ pub struct Point {
     /// The E-model rating is `None` when nothing was expected.
     pub r_factor: Option<f64>,
     pub mos: Option<f64>,
-    /// This is the MOS of what the leg's peer hears meanwhile, over the whole way, if it says what it loses.
+    /// The end-to-end MOS at the leg's peer in this interval, if the peer reports its loss.
     pub heard: Option<f64>,
 }
 
@@ -250,7 +250,7 @@ impl Summary {
         }
     }
 
-    /// Nothing was heard for so long more.
+    /// Adds to the total time of silence.
     pub fn add_silence(&mut self, time: Duration, cause: SilenceCause) {
         self.silent += time;
         self.last_silence = Some(cause);

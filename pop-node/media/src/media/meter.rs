@@ -14,7 +14,7 @@ const STRIDE: usize = 4;
 pub struct Level {
     pub rms_dbov: f64,
     pub peak_dbov: f64,
-    /// This share of the samples is clipped, 0 to 1.
+    /// The share of samples that are clipped, 0 to 1.
     pub clipped: f64,
 }
 

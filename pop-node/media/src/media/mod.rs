@@ -72,7 +72,7 @@ use crate::rtp::Reception;
 
 /// A frame may wait this long for company.
 const FLUSH_DELAY_MAX: Duration = Duration::from_millis(2);
-/// This much time passes between reports of a leg: RTCP (RFC 3550 §6.2 says at least 5 s) and `LegQuality`.
+/// The time between a leg's reports: RTCP (at least 5 s by RFC 3550 §6.2) and `LegQuality`.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// Packets we make are cut from blocks of this size.
 const ARENA_BYTES: usize = 64 * 1_024;
@@ -84,7 +84,7 @@ const TRANSMITS_MAX: usize = 16_384;
 /// At most this many events wait to be fetched; more are forgotten, but for the first and last words of legs.
 const EVENTS_MAX: usize = 16_384;
 
-/// These wait to be told to the call, oldest first.
+/// Events waiting for the call, oldest first.
 #[derive(Debug, Default)]
 struct Events(VecDeque<MediaEvent>);
 
@@ -127,7 +127,7 @@ pub struct Media {
     config: MediaConfig,
     random: Random,
     legs: Map<LegId, Box<Leg>>,
-    /// This says which leg a stream from another POP belongs to.
+    /// The leg of each stream from another POP.
     streams: Map<StreamId, LegId>,
     /// Only the legs of test calls have probes.
     probes: BTreeMap<LegId, probe::Probe>,
@@ -136,12 +136,12 @@ pub struct Media {
     shares_port: bool,
     /// A link holds the routes of a peer, and what comes from it.
     links: BTreeMap<PopId, Link>,
-    /// These hold what goes to each peer, lane by lane.
+    /// The outgoing link of each peer and lane.
     lanes: BTreeMap<LinkKey, Link>,
     timers: BTreeSet<(Instant, LegId, Timer)>,
     connections: u64,
     transmits: VecDeque<MediaTransmit>,
-    /// This buffer holds the burst that is leaving, and is used again.
+    /// A reused buffer for the burst that is being sent.
     leaving: Vec<(link::By, Bytes)>,
     events: Events,
     /// Packets are cut from it; a block is used again when all cut from it are sent.

@@ -1,5 +1,4 @@
-//! What is measured of one received stream (a leg's RTP, or a stream of another POP) and how it
-//! rates.
+//! The measurements and rating of one received stream: a leg's RTP, or a stream from another POP.
 
 use proto::time::{Duration, Instant};
 
@@ -24,14 +23,14 @@ pub(super) type Silence = (Instant, SilenceCause);
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Frames {
-    /// These packets were sent on from the copies in later ones (RFC 2198).
+    /// Packets forwarded from the copies in later ones (RFC 2198).
     pub(super) recovered: u64,
     pub(super) played: u64,
     pub(super) concealed: u64,
     pub(super) repaired: u64,
 }
 
-/// A rating depends on these besides what was received.
+/// What a rating depends on besides the received packets.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Surroundings {
     pub(super) codec: Codec,
@@ -58,7 +57,7 @@ impl Surroundings {
 
 #[derive(Debug, Default)]
 pub(super) struct Monitor {
-    /// These packets came too late to be played.
+    /// Packets that came too late to be played.
     pub(super) late: u64,
     pub(super) frames: Frames,
     pub(super) summary: Summary,
@@ -67,13 +66,13 @@ pub(super) struct Monitor {
     level: Option<Level>,
     /// The audio has been digital silence since then.
     pub(super) quiet: Option<Instant>,
-    /// These record the last packets from a wrong source and of a wrong payload type; on an SRTP leg also
-    /// plain ones and those of a wrong key.
+    /// When a packet last came from a wrong source or with a wrong payload type; on an SRTP leg
+    /// also unencrypted or with a wrong key.
     wrong_source: Option<Instant>,
     codec_mismatch: Option<Instant>,
     not_encrypted: Option<Instant>,
     wrong_key: Option<Instant>,
-    /// This says why the last of those was dropped, and when.
+    /// Why the last of those packets was dropped, and when.
     refused: Option<(Trouble, Instant)>,
     lost_keys: Option<Trouble>,
     told: Option<SilenceCause>,

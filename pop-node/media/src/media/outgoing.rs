@@ -44,19 +44,19 @@ struct Source {
 pub(super) struct Outgoing {
     pub(super) ssrc: u32,
     clock_rate: u32,
-    /// This is the highest sequence number sent.
+    /// The highest sequence number sent.
     sequence: u16,
-    /// These describe the newest audio: its timestamp, units it lasts, and when it was sent.
+    /// The newest audio: its timestamp, its duration in clock units, and when it was sent.
     timestamp: u32,
     units: u32,
     sent_at: Option<Instant>,
     source: Option<Source>,
     events: Option<Box<Retimer>>,
     pub(super) packets: u64,
-    /// This much was sent with the present SSRC, as sender reports count it.
+    /// Totals of the current SSRC, as sender reports count them.
     pub(super) ssrc_packets: u32,
     pub(super) ssrc_octets: u32,
-    /// These SSRCs of other clock rates wait for their RTCP BYE.
+    /// SSRCs of earlier clock rates that still need an RTCP BYE.
     pub(super) ended: Vec<u32>,
 }
 

@@ -1,4 +1,4 @@
-//! Datagrams of other POPs: out by their routes, in and apart, or passed on.
+//! Overlay datagrams: sent by their routes, received and unpacked, or forwarded.
 
 use std::ops::RangeInclusive;
 
@@ -28,7 +28,7 @@ fn all_lanes(peer: &PopId) -> RangeInclusive<LinkKey> {
 }
 
 impl Media {
-    /// Media for a POP goes this way from now on.
+    /// Sets the route of media to a POP.
     pub fn handle_route(&mut self, peer: &PopId, route: &Route) {
         self.link(peer);
         let lanes = self.lanes.range_mut(all_lanes(peer)).map(|(_, lane)| lane);
@@ -37,7 +37,7 @@ impl Media {
         }
     }
 
-    /// Takes how long media for a POP and back is under way, as its path measures it.
+    /// Sets the round-trip time to a POP, as measured on its path.
     pub fn handle_round_trip(&mut self, peer: &PopId, round_trip: Duration) {
         self.link(peer);
         if let Some(link) = self.links.get_mut(peer) {
@@ -45,7 +45,7 @@ impl Media {
         }
     }
 
-    /// Every connection with a POP takes datagrams of so many bytes now.
+    /// Sets the datagram size that every connection with a POP supports.
     pub fn handle_room(&mut self, peer: &PopId, bytes: usize) {
         self.link(peer);
         let lanes = self.lanes.range_mut(all_lanes(peer)).map(|(_, lane)| lane);
@@ -54,7 +54,7 @@ impl Media {
         }
     }
 
-    /// The POP is another process: it counts anew.
+    /// Resets the sequence state of a POP that has restarted.
     pub fn handle_restart(&mut self, peer: &PopId) {
         let lanes = self.lanes.range_mut(all_lanes(peer)).map(|(_, lane)| lane);
         for link in self.links.get_mut(peer).into_iter().chain(lanes) {
@@ -84,7 +84,7 @@ impl Media {
         }
     }
 
-    /// Something will go to a peer on this lane.
+    /// Creates the link for a lane of a peer, if there is none.
     pub(super) fn lane(&mut self, key: &LinkKey) {
         let (peer, lane) = key;
         self.link(peer);

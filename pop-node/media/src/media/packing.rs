@@ -1,7 +1,8 @@
-//! The frames of a burst, in datagrams as long as their path takes.
+//! Packs the frames of a burst into datagrams as large as the path allows.
 //!
-//! What it takes changes; what was packed for more is packed anew before it leaves. How long frames wait
-//! does not change with it: what waits is counted in datagrams of the least size.
+//! That size can change, so frames packed for a larger size are repacked before they are sent. The
+//! batching delay does not depend on it, because the backlog is counted in datagrams of the minimum
+//! size.
 
 use std::collections::VecDeque;
 

@@ -93,8 +93,7 @@ pub struct LegParams {
     pub rtcp_xr: bool,
     /// The peer named this audio format first, and we encode it for the peer.
     pub codec: Format,
-    /// These were also agreed on: the peer may change to any of them in the middle, without a word
-    /// (RFC 3264 §5.1).
+    /// Other negotiated formats. The peer may switch to any of them without signaling (RFC 3264 §5.1).
     pub others: Vec<Format>,
     /// The peer may have no DTMF format.
     pub telephone_event: Option<TelephoneEvent>,
@@ -104,10 +103,10 @@ pub struct LegParams {
     pub offered_codec: Option<u8>,
     /// Telephone events are not sent to the peer, but told to the call.
     pub keys_by_info: bool,
-    /// This is the payload type of comfort noise (RFC 3389), if the peer takes it. From the peer it is taken
-    /// in any case.
+    /// The payload type of comfort noise (RFC 3389), if the peer accepts it. We always accept it
+    /// from the peer.
     pub comfort_noise: Option<u8>,
-    /// This is the payload type of redundant audio (RFC 2198) of the format, if agreed on.
+    /// The payload type of redundant audio (RFC 2198) of the format, if agreed on.
     pub redundant: Option<u8>,
     /// The payload type our offer gave redundant audio is understood too.
     pub offered_redundant: Option<u8>,
@@ -165,6 +164,6 @@ pub struct Stream {
     pub codec: Codec,
     /// The far peer wants this many milliseconds per packet of what we encode; 0 means the codec's default.
     pub ptime_ms: u32,
-    /// This is the far peer's `a=fmtp` of the codec.
+    /// The far peer's `a=fmtp` of the codec.
     pub fmtp: Option<String>,
 }

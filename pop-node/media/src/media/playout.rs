@@ -56,16 +56,16 @@ pub(super) enum Due<'a> {
 pub(super) struct Playout {
     clock_rate: u32,
     slots: VecDeque<Slot>,
-    /// These buffers wait to be reused.
+    /// Buffers for reuse.
     spare: Vec<Vec<u8>>,
-    /// This holds the timestamp heard last, as it came and unwrapped.
+    /// The last timestamp received, raw and unwrapped.
     heard: Option<(u32, i64)>,
-    /// This unwrapped timestamp is to be played next; it is `None` while idle.
+    /// The unwrapped timestamp to play next; `None` while idle.
     next: Option<i64>,
     base: Base,
     histogram: [f32; BINS],
     weight: f32,
-    /// This delay is added to what jitter asks for.
+    /// Delay added to what jitter requires.
     longer_ms: u32,
 }
 

@@ -22,23 +22,23 @@ const PITCHES_HZ: [f64; 6] = [900.0, 1_300.0, 1_500.0, 1_700.0, 1_900.0, 2_300.0
 /// A beep and its pause are whole packets at 20, 40 and 60 ms.
 const BEEP_MS: u32 = 240;
 const PERIOD_MS: u32 = 600;
-/// This is −18 dBov, about as loud as a voice.
+/// −18 dBov, about as loud as a voice.
 const AMPLITUDE: f64 = 5_800.0;
 /// A packet is a beep if so much of its power is at that pitch.
 const PURE: f64 = 0.7;
 /// So many different beeps have to come back for an echo.
 const ECHOES_MIN: usize = 3;
 
-/// This was heard of the peer of a test call.
+/// What a test call received from its peer.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Heard {
     pub packets: u64,
-    /// This much of their audio was more than digital silence.
+    /// The duration of audio that was not digital silence.
     pub sound: Duration,
     pub level: Option<Level>,
     /// Our beeps came back, after this.
     pub echo: Option<Duration>,
-    /// This says why the last dropped packet was not taken, and who sent it.
+    /// Why the last dropped packet was dropped, and its sender.
     pub dropped: Option<(DropReason, SocketAddr)>,
 }
 

@@ -1,6 +1,6 @@
-//! Redundant audio of a leg (RFC 2198). In what comes, copies take the place of packets that were lost, and
-//! what goes on is a packet as any other. Where the trunk asks for it, each packet leaves with a copy of the
-//! one before.
+//! Redundant audio of a leg (RFC 2198). On receipt, copies replace lost packets and are forwarded
+//! as ordinary packets. If the trunk asks for it, each packet is sent with a copy of the previous
+//! one.
 
 use proto::id::LegId;
 use proto::time::Instant;
@@ -18,7 +18,7 @@ use crate::rtp::red::{self, Block, Blocks};
 /// not cost double.
 const COPIED_BITRATE_MAX: usize = 16_000;
 
-/// This keeps the packet of audio before, on its way out.
+/// The previous outgoing audio packet.
 #[derive(Debug, Default)]
 pub(super) struct Before {
     sequence: u16,

@@ -20,7 +20,7 @@ use crate::rtp::telephone_event::Event;
 use crate::rtp::{HEADER_BYTES, Header, Packet, is_rtcp};
 use crate::srtp::TRAILER_BYTES_MAX;
 
-/// This fits an Ethernet frame over IPv6 and UDP. More may have been cut by whoever received it.
+/// What fits an Ethernet frame over IPv6 and UDP. A longer packet may have been truncated on receipt.
 pub(super) const PACKET_BYTES_MAX: usize = 1_452;
 
 /// Of so many relayed packets the level of one is read.

@@ -1,4 +1,4 @@
-//! Telephone events (RFC 4733) on their way into a stream with a time of its own.
+//! Maps telephone events (RFC 4733) to the clock of an outgoing stream.
 //!
 //! All packets of an event have one timestamp (§2.2). Its duration has 16 bits, which are 1.37 s at
 //! 48 kHz, so a longer one comes in segments (§2.5.1.3): they are joined, and cut anew for the clock it
@@ -13,7 +13,7 @@ const SEGMENT_MIN: u32 = SEGMENT - 4_800;
 /// Keys that come in a burst are put no further ahead of the stream than this.
 const AHEAD_SECONDS_MAX: u32 = 10;
 
-/// This is a packet of an event, in the time of some stream.
+/// A packet of an event, with the timestamp and clock of its stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Timed {
     pub(super) event: Event,
@@ -43,7 +43,7 @@ struct Passing {
     last: Event,
 }
 
-/// This holds the event that goes on, and the one before it, whose last packets may be late.
+/// The current event and the previous one, whose last packets may be late.
 #[derive(Debug, Default)]
 pub(super) struct Retimer {
     current: Option<Passing>,

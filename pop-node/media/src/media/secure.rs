@@ -121,10 +121,10 @@ fn in_flight(old: &mut Option<Box<Old>>, now: Instant) -> Option<&mut Old> {
     old.as_deref_mut()
 }
 
-/// This holds the SRTP of a leg over its whole life.
+/// The SRTP state of a leg over its whole life.
 #[derive(Debug, Default)]
 pub(super) struct Security {
-    /// This is set while media is protected.
+    /// `Some` while media is protected.
     current: Option<Box<Secure>>,
     /// While media is plain again, its keys are kept here: they may return.
     parked: Option<Box<Secure>>,

@@ -1,19 +1,19 @@
-//! How what is measured every 5 s is spread: counts up to fixed bounds, as Prometheus wants them.
+//! Histograms of the 5 s measurements, with fixed buckets for Prometheus.
 
 use super::measure::Point;
 
-/// These are measured of each 5 s.
+/// What is measured every 5 s.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Measured {
     /// Interarrival jitter is in seconds.
     Jitter,
     /// The round trip to the peer, by RTCP, is in seconds.
     RoundTrip,
-    /// This says how much longer the way is than at the stream's beginning, in seconds.
+    /// The growth of the delay since the stream began, in seconds.
     DelayChange,
-    /// This is BurstR of the losses (G.107 §3.5), where there were any.
+    /// BurstR of the losses (G.107 §3.5), where there were any.
     BurstRatio,
-    /// This is the share of the frames that were made up, where this POP decodes.
+    /// The share of frames that were concealed, if this POP decodes.
     Concealed,
 }
 

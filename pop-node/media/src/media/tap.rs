@@ -75,9 +75,9 @@ pub struct Tapped {
     pub track: Track,
     /// The run changes when another POP has the call.
     pub run: u16,
-    /// This counts the packets of a track in a run from 0, so a missing one was lost after the POP.
+    /// The packet's number in its track and run, from 0. A gap means loss after the POP.
     pub number: u32,
-    /// This is the age of the tap at its first sample, in 1/8000 s.
+    /// The age of the tap at its first sample, in 1/8000 s.
     pub at: u32,
     pub codec: Codec,
     pub payload: Bytes,
@@ -109,7 +109,7 @@ fn ticks(time: Instant) -> i64 {
 /// A clock turns the timestamps of a track into our time.
 #[derive(Debug, Default)]
 struct Clock {
-    /// This holds the newest packet, and the time that it was given.
+    /// The newest packet, and the time assigned to it.
     newest: Option<(Header, i64)>,
     clock_rate: u32,
     window_end: i64,
@@ -175,7 +175,7 @@ struct TappedLeg {
 #[derive(Debug)]
 pub(super) struct Taps {
     legs: Map<LegId, TappedLeg>,
-    /// This buffer holds the payload that is being sent, and is used again.
+    /// A reused buffer for the payload that is being sent.
     payload: Vec<u8>,
     listened: Map<StreamId, PopId>,
     heard: VecDeque<Tapped>,
@@ -187,7 +187,7 @@ impl Taps {
         Self { legs, listened, payload: Vec::new(), heard: VecDeque::new() }
     }
 
-    /// This check is all that relaying pays where nothing is tapped.
+    /// Returns whether any leg is tapped. Relaying pays only for this check if none is.
     #[inline]
     pub(super) fn are_used(&self) -> bool {
         !self.legs.is_empty()

@@ -1,4 +1,4 @@
-//! What a stream was like over time: bounded, and small, because each leg has one.
+//! The quality timeline of a stream. It is bounded and compact, because each leg has one.
 
 use std::collections::VecDeque;
 
@@ -31,12 +31,12 @@ pub(super) struct Kept {
     silence: Option<SilenceCause>,
 }
 
-/// This holds a value between -327 and 327, if there is one.
+/// An optional value between -327 and 327.
 type Hundredths = Fixed<100>;
-/// This holds a value between -32 and 32, if there is one.
+/// An optional value between -32 and 32.
 type Thousandths = Fixed<1_000>;
 
-/// This holds a value in parts of so many, if there is one.
+/// An optional fixed-point value, in units of 1/`PARTS`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Fixed<const PARTS: i16>(i16);
 
@@ -119,7 +119,7 @@ impl From<Kept> for Point {
     }
 }
 
-/// This many points are kept: ten minutes of 5 s, or hours with the older ones merged.
+/// Ten minutes of 5 s points, or hours once older points are merged.
 const POINTS_MAX: usize = 120;
 
 /// A closed leg keeps this many: five minutes, or more.

@@ -14,14 +14,14 @@ use crate::rtp::telephone_event::Key;
 #[derive(Debug, Clone, PartialEq)]
 pub struct MediaConfig {
     pub own: PopTag,
-    /// This seeds SSRCs, first sequence numbers and RTCP intervals (RFC 3550 §5.1 wants them random).
+    /// The seed of SSRCs, first sequence numbers and RTCP intervals (random by RFC 3550 §5.1).
     pub seed: u64,
     /// A frame waits at most this long for company in a datagram; more than 2 ms is taken as 2 ms.
     pub flush_delay: Duration,
     /// Every path takes an overlay datagram of this size. Longer ones leave where paths are known to take
     /// them.
     pub datagram_bytes: usize,
-    /// This is the RTCP canonical name (RFC 3550 §6.5.1).
+    /// The RTCP canonical name (RFC 3550 §6.5.1).
     pub cname: String,
     /// The libopus complexity is 0 to 10; `None` means as much as the load of the thread leaves room for.
     pub opus_complexity: Option<u8>,
@@ -32,20 +32,20 @@ pub struct MediaConfig {
 pub enum MediaCommand {
     /// A leg begins, or moves to other ports: bind RTP at `local` and RTCP at the next port.
     OpenLeg { leg: LegId, local: SocketAddr },
-    /// This sets what offer and answer agreed on, and comes again after each re-INVITE.
+    /// Sets what offer and answer agreed on. Sent again after each re-INVITE.
     SetLeg { leg: LegId, params: LegParams },
-    /// This joins a leg with its far side. With `Far::Leg` both legs are joined, so one command is enough (a
-    /// second, mirrored one changes nothing).
+    /// Joins a leg with its far side. With `Far::Leg` both legs are joined, so one command is
+    /// enough (a second, mirrored one changes nothing).
     Connect { leg: LegId, to: Far },
     /// So much of what we encode for the leg's far side is lost on its way to the far peer's ear.
     ExpectLoss { leg: LegId, percent: u8 },
-    /// This plays a key to the peer of a leg as a telephone event.
+    /// Plays a key to the peer of a leg as a telephone event.
     PlayKey { leg: LegId, key: Key },
-    /// This plays beeps to the peer of a leg that is set and joined to nothing, and listens to it.
+    /// Plays beeps to the peer of a leg that is set but not connected, and measures what comes back.
     Probe { leg: LegId },
     /// From now on the audio of a leg is copied to these taps and no others.
     Tap { leg: LegId, taps: Vec<Tap> },
-    /// This undoes `Connect`, for both sides.
+    /// Undoes `Connect` for both sides.
     Disconnect { leg: LegId },
     /// A leg ends with a last quality report, an RTCP BYE, and its sockets closed.
     CloseLeg { leg: LegId },
@@ -167,9 +167,9 @@ pub enum MediaEvent {
     },
     /// The peer's address moved from what SDP said (symmetric RTP, RFC 4961).
     Latched { leg: LegId, remote: SocketAddr },
-    /// This says what was heard since `Probe`; it is told right before the last `LegQuality`.
+    /// What was received since `Probe`. Comes right before the last `LegQuality`.
     Probed { leg: LegId, heard: Box<Heard> },
-    /// This comes every 5 s and once more at `CloseLeg` (with `last`).
+    /// Comes every 5 s, and once more at `CloseLeg` (with `last`).
     LegQuality {
         leg: LegId,
         report: Box<QualityReport>,

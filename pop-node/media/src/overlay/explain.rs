@@ -61,9 +61,9 @@ pub struct Change {
     pub before: Option<Route>,
     pub route: Route,
     pub why: Why,
-    /// This says why things are sent twice since then, or why not.
+    /// The reason for the redundancy from then on, or for having none.
     pub repaired: Why,
-    /// This was known of each path then.
+    /// The state of each path at that time.
     pub candidates: Vec<Candidate>,
 }
 
@@ -85,7 +85,7 @@ pub struct PathReport {
     pub sending: Candidate,
     /// BGP holds this against the path.
     pub against: Vec<Reason>,
-    /// This is measured here, on what comes from the peer: datagrams and probes.
+    /// Our measurements of the datagrams and probes from the peer.
     pub receiving: super::LinkStats,
     pub connected: bool,
     /// Nothing comes on it though it should.
@@ -100,32 +100,32 @@ pub struct PeerReport {
     /// The peer and this POP stand in the order in which paths name their upstreams.
     pub ends: [PopId; 2],
     pub route: Option<Route>,
-    /// This says why its last change came, and when.
+    /// The reason and time of the route's last change.
     pub why: Option<(Why, Instant)>,
-    /// This change made its primary path the present one.
+    /// The change that selected the current primary path.
     pub moved: Option<Change>,
-    /// This says why things are sent twice, or why not, and since when.
+    /// The reason for the current redundancy, or for having none, and since when.
     pub repaired: Option<(Why, Instant)>,
     /// Media goes here when the path in use falls silent, and the others do not.
     pub next: Option<Hop>,
     /// Copies go here as soon as the path in use does not answer in time.
     pub beside: Option<Hop>,
-    /// This path would be taken at that time if it stays better.
+    /// The path that will be selected at that time if it stays better.
     pub contender: Option<(Hop, Instant)>,
     pub paths: Vec<PathReport>,
     /// The oldest change comes first.
     pub changes: Vec<Change>,
-    /// This counts the changes by reason.
+    /// The number of changes by reason.
     pub totals: Vec<(Why, u64)>,
 }
 
-/// These are the totals of what came from a POP.
+/// The totals of what was received from a POP.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reception {
     pub peer: PopId,
     pub is_seen: bool,
     /// For so long its probes were overdue on all paths at once.
     pub paused: Duration,
-    /// These are its direct paths.
+    /// Its direct paths.
     pub paths: BTreeMap<PathId, super::LinkStats>,
 }

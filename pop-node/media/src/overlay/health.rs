@@ -1,4 +1,4 @@
-//! Is a path there at all? Suspected quickly and cheaply, given up slowly, trusted again later.
+//! The liveness of a path: suspected quickly and cheaply, given up slowly, trusted again later.
 
 use proto::time::{Duration, Instant};
 

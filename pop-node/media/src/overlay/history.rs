@@ -11,16 +11,16 @@ use super::route::{Hop, Route};
 use crate::bgp::Reason;
 
 const EVERY: Duration = Duration::from_secs(10);
-/// This many looks cover one hour.
+/// One hour of samples.
 const LOOKS_MAX: usize = 360;
-/// This many paths can have a number; more of them in an hour begin a new history.
+/// How many paths can have an index. More than that in an hour start a new history.
 const HOPS_MAX: usize = 255;
-/// This number stands for no path.
+/// The index that means no path.
 const NONE: u8 = u8::MAX;
 /// With this unit, round trips of up to 3.2 s fit.
 const RTT_UNIT_US: u32 = 50;
 
-/// A moment is one look at all paths to a POP.
+/// A sample of all paths to a POP.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Moment {
     pub at: Instant,
@@ -36,9 +36,9 @@ pub struct Seen {
     pub state: &'static str,
     /// 0 means not measured.
     pub rtt_us: u32,
-    /// This many of 10,000 were lost.
+    /// The loss, in 1/10,000.
     pub loss: u16,
-    /// This is R (G.107) times two.
+    /// R (G.107) times two.
     pub r: u8,
     /// BGP held these against it; each is a [`Reason::name`].
     pub against: Vec<&'static str>,
@@ -56,7 +56,7 @@ struct Entry {
     against: u8,
 }
 
-/// The entries of a look come after those of the look before.
+/// A stored sample. Its entries follow those of the previous sample.
 #[derive(Debug, Clone, Copy)]
 struct Look {
     at: Instant,
@@ -108,7 +108,7 @@ impl Entry {
     }
 }
 
-/// This holds the looks at one POP, oldest first.
+/// The samples of the paths to one POP, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct History {
     looks: VecDeque<Look>,
@@ -117,7 +117,7 @@ pub(super) struct History {
 }
 
 impl History {
-    /// Keeps a look, if it is time for one. `paths` come with what BGP holds against each.
+    /// Stores a sample if one is due. `paths` come with BGP's reasons against each.
     pub(super) fn observe<'a>(
         &mut self,
         paths: impl Iterator<Item = (&'a Candidate, &'a [Reason])>,
@@ -160,7 +160,7 @@ impl History {
         u8::try_from(number).unwrap_or(NONE)
     }
 
-    /// Returns the last look at or before `at`.
+    /// Returns the last sample at or before `at`.
     pub(super) fn at(&self, at: Instant) -> Option<Moment> {
         let after = self.looks.iter().rev().take_while(|look| look.at > at).count();
         let index = self.looks.len().checked_sub(after + 1)?;

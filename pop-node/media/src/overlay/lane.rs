@@ -1,4 +1,4 @@
-//! Which datagrams of a lane have come, whatever way they took.
+//! Duplicate detection for the datagrams of a lane, across all paths.
 
 /// A datagram further behind the newest comes from a restarted peer, or is too late to be of use.
 const REMEMBERED: u16 = 512;

@@ -1,9 +1,9 @@
 //! Paths to other POPs: what is measured on them, which of them carries media, and why.
 //!
-//! [`Paths`] is the machine: probes and reports in, probes and a [`Route`] for each peer out. Each
-//! POP decides for what it sends; the other end tells how it arrived. [`choice`] is the decision,
-//! `words` tells people of it.
-//! Deliberately not here: connections (the shell), frames and copies (`media`).
+//! [`Paths`] is the state machine: it takes probes and reports, and yields probes and a [`Route`]
+//! for each peer. Each POP selects the path for what it sends, and the other end reports how it
+//! arrived. [`choice`] makes the decision, and `describe` explains it to operators. Deliberately
+//! not here: connections (the shell), frames and copies (`media`).
 
 pub mod choice;
 mod explain;

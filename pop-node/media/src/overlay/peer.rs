@@ -13,7 +13,7 @@ use crate::bgp::Hint;
 
 /// The send times of this many probes are remembered.
 const SENT_MAX: usize = 64;
-/// This many reports of the far end are remembered: 10 s of four a second, and more of a suspect.
+/// Reports of the far end that are kept: 10 s at four a second, and more for a suspect path.
 const TOLD_MAX: usize = 128;
 /// Loss is looked at over the last one of these that saw enough.
 const WINDOWS: [Duration; 4] = [
@@ -22,18 +22,19 @@ const WINDOWS: [Duration; 4] = [
     Duration::from_secs(4),
     Duration::from_secs(10),
 ];
-/// This many datagrams are enough: some 500 packets, or a few probes when there is nothing else.
+/// Datagrams needed to estimate loss: some 500 packets, or a few probes on an idle path.
 const ENOUGH: u32 = 100;
 /// Probes may come later than announced by this share, and by what follows.
 const PROBE_TIMEOUT_FACTOR: f64 = 1.4;
 const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(25);
 /// A report this much younger than our own suspicion refutes it.
 const REFUTES: Duration = Duration::from_millis(150);
-/// Heard so lately a path is there. Beside a suspect all are probed several times as often, and a
-/// suspect is given up after twice as long: what is not fresh then died with it.
+/// A path that received something this recently is alive. While one path is suspect, all are probed
+/// several times as often, and the suspect is given up after twice this time. A path that is not
+/// fresh by then failed with it.
 const FRESH: Duration = Duration::from_millis(400);
 
-/// This holds what the far end said of our direction.
+/// The far end's report on our sending direction.
 #[derive(Debug, Clone, Copy)]
 struct Told {
     at: Instant,
@@ -44,20 +45,20 @@ struct Told {
 pub(super) struct Path {
     pub(super) hop: Hop,
     pub(super) up: bool,
-    /// We want to know this way through another POP; else only the peer does.
+    /// We chose to measure this relayed path; otherwise only the peer did.
     pub(super) chosen: bool,
     pub(super) health: HealthTracker,
-    /// This speaks against it from outside of the measurements.
+    /// Reasons against the path that do not come from measurement.
     pub(super) against: Hint,
     probes: PathStats,
-    /// This media came since the path is up, as the media threads count it.
+    /// Media received since the path came up, as the media threads count it.
     media: LinkStats,
     media_before: LinkStats,
     pub(super) heard_at: Option<Instant>,
     pub(super) expected_within: Duration,
     /// Nothing has come in time since then.
     pub(super) silent: Option<Instant>,
-    /// This holds the sequence of the probe to echo, and when it came.
+    /// The sequence of the probe to echo, and when it came.
     echo: Option<(u16, Instant)>,
     told: VecDeque<Told>,
     pub(super) used_by_peer: bool,
@@ -103,8 +104,8 @@ impl Path {
         *self = Self { against, media_before: media, media, health, ..Self::new(hop, now) };
     }
 
-    /// Takes what BGP says of it. Returns true if its route is another one: then what was measured of our
-    /// direction was measured elsewhere. That it is there, and what comes from the peer, stays.
+    /// Applies a BGP hint. Returns true if the route changed, which discards the measurements of
+    /// our sending direction. Liveness and the measurements of the peer's direction stay.
     pub(super) fn hold_against(&mut self, hint: Hint) -> bool {
         let another = hint.changed > self.against.changed;
         self.against = hint;
@@ -138,7 +139,7 @@ impl Path {
         self.rtt = Some(self.rtt.map_or(sample, |rtt| (rtt * 7 + sample) / 8));
     }
 
-    /// The far end speaks of our direction.
+    /// Handles the far end's report on our sending direction.
     pub(super) fn tell(&mut self, heard: Heard, now: Instant) {
         self.used_by_peer = heard.used;
         if self.told.len() >= TOLD_MAX {
@@ -159,7 +160,7 @@ impl Path {
         Some(self.heard_at? + timeout)
     }
 
-    /// What came is late because we were: nobody is to blame.
+    /// Extends the deadlines by the time that this process was late.
     pub(super) fn forgive(&mut self, late: Duration, now: Instant) {
         if let Some(heard) = &mut self.heard_at {
             *heard = (*heard + late).min(now);
@@ -205,7 +206,8 @@ impl Path {
         (self.sequence, self.echo.map(|(sequence, at)| (sequence, ago(at))))
     }
 
-    /// Does it look silent towards the peer? Our own hearing is a hint until the peer speaks.
+    /// Returns whether the path seems silent towards the peer. Our own reception is a hint until
+    /// the peer reports.
     fn silent_there(&self) -> bool {
         let told = self.told.back();
         if told.is_some_and(|told| told.heard.silent) {

@@ -15,18 +15,18 @@ const OUTAGE_US: u32 = 5_000_000;
 /// The shortest delay is forgotten after one to two of these: clocks drift, routes change.
 const SHORTEST_WINDOW: Duration = Duration::from_secs(30);
 
-/// This many datagrams lost in a row are a burst, which is more than concealment hides well.
+/// Consecutive losses that make a burst, which is more than concealment hides well.
 const BURST: u16 = 3;
 
 /// The figures cover the datagrams of one path, or of all paths of a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LinkStats {
     pub received: u64,
-    /// This counts datagrams lost on the way to us, by sequence gaps; not those of outages of 5 s and more.
+    /// Datagrams lost on the way to us, by sequence gaps. Outages of 5 s or more are left out.
     pub lost: u64,
-    /// This counts how often three or more were lost in a row.
+    /// Runs of three or more lost datagrams.
     pub bursts: u64,
-    /// This counts datagrams received twice on the same path.
+    /// Datagrams received twice on the same path.
     pub duplicate: u64,
     pub reordered: u64,
     pub sent: u64,
@@ -53,7 +53,7 @@ impl LinkStats {
     }
 }
 
-/// This measures the datagrams received on one path.
+/// Statistics of the datagrams received on one path.
 #[derive(Debug, Clone, Default)]
 pub struct PathStats {
     totals: LinkStats,

@@ -1,4 +1,4 @@
-//! Paths and decisions in short sentences, for people who never saw this program.
+//! Descriptions of paths and decisions in short sentences, for operators.
 
 use proto::time::{Duration, Instant};
 

@@ -1,10 +1,10 @@
 //! Bursts and gaps of loss (RFC 3611 §4.7.2, appendix A.2): within a burst fewer than `GMIN` packets
 //! come between two losses.
 
-/// This many packets received in a row end a burst.
+/// Consecutive received packets that end a burst.
 pub(super) const GMIN: u8 = 16;
 
-/// This counts the transitions of the appendix's four-state model, by its names, in packets.
+/// The transition counts of the appendix's four-state model, by its names, in packets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Bursts {
     c11: u64,
@@ -13,9 +13,9 @@ pub(super) struct Bursts {
     c22: u64,
     c23: u64,
     c33: u64,
-    /// These count the losses of the burst going on, and packets received since the last.
+    /// The losses of the current burst, and the packets received since the last loss.
     lost: u64,
-    /// This many packets had been expected at the last loss.
+    /// Packets expected up to the last loss.
     at: u64,
 }
 

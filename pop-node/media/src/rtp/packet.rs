@@ -78,7 +78,7 @@ impl Header {
     }
 }
 
-/// This is a checked view of an RTP packet.
+/// A checked view of an RTP packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Packet<'a> {
     pub header: Header,

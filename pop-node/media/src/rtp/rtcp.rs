@@ -29,7 +29,7 @@ pub struct ReportBlock {
     pub highest_sequence: u32,
     /// The jitter is in timestamp units.
     pub jitter: u32,
-    /// These are the middle 32 bits of the NTP time of the last sender report.
+    /// The middle 32 bits of the NTP time of the last sender report.
     pub last_sr: u32,
     /// The delay since that report is in 1/65536 s.
     pub delay_since_last_sr: u32,
@@ -40,7 +40,7 @@ pub struct ReportBlock {
 pub struct SenderInfo {
     /// The timestamp has 32.32 bits.
     pub ntp: u64,
-    /// This is the same time as `ntp`.
+    /// The same instant as `ntp`.
     pub rtp_timestamp: u32,
     pub packets: u32,
     /// Only payload counts.
@@ -49,7 +49,7 @@ pub struct SenderInfo {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Rtcp {
-    /// This is an SR or RR (RFC 3550 §6.4).
+    /// An SR or RR (RFC 3550 §6.4).
     Report {
         ssrc: u32,
         /// Only a sender report has this.

@@ -71,10 +71,10 @@ impl Totals {
 #[derive(Debug, Clone, Default)]
 pub struct Reception {
     source: Option<Source>,
-    /// This sequence number would make the last jump a restart.
+    /// The sequence number that would confirm the last jump as a restart.
     after_jump: Option<u16>,
     received: u64,
-    /// This many packets were expected of sources before the current one.
+    /// Packets expected from earlier sources.
     expected_before: u64,
     reported_expected: u64,
     reported_received: u64,
@@ -82,12 +82,12 @@ pub struct Reception {
     /// The jitter is in clock units, times 16 (A.8).
     jitter: u32,
     transit: Option<u32>,
-    /// These count the runs of packets not received, the packets in them, and in the latest.
+    /// The number of runs of missing packets, the packets in all of them, and those in the latest.
     runs: u64,
     missed: u64,
     run: u16,
     bursts: Bursts,
-    /// These are the least transit since it was asked for, and of the source's first such time.
+    /// The least transit time since the last query, and that of the source's first such interval.
     least: Option<u32>,
     first: Option<u32>,
 }

@@ -8,7 +8,7 @@ pub(super) const EXTENDED_REPORT: u8 = 207;
 const VOIP_METRICS: u8 = 7;
 /// The block has this many words after its first.
 const VOIP_WORDS: u16 = 8;
-/// This says that a value is not there (§4.7.3, §4.7.5).
+/// The value that means "unavailable" (§4.7.3, §4.7.5).
 const UNAVAILABLE: u8 = 127;
 
 /// A receiver says this of the voice it hears (§4.7).
@@ -35,9 +35,9 @@ pub struct VoipMetrics {
     pub signal_dbm0: Option<i8>,
     /// R goes from 0 to 100 (G.107).
     pub r_factor: Option<u8>,
-    /// This is the MOS for listening, times 10.
+    /// The MOS for listening, times 10.
     pub mos_lq: Option<u8>,
-    /// This is the MOS for conversation, times 10.
+    /// The MOS for conversation, times 10.
     pub mos_cq: Option<u8>,
     /// The present delay of the playout buffer is in ms.
     pub playout_ms: u16,

@@ -10,7 +10,7 @@ use super::{MasterKey, SrtpError};
 
 type Block = Array<u8, aes::cipher::consts::U16>;
 
-/// This many blocks are encrypted at once: the instructions overlap.
+/// Blocks encrypted at once, so that their instructions overlap.
 const BLOCKS: usize = 16;
 
 /// The key schedule is made once.

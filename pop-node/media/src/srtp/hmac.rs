@@ -39,9 +39,9 @@ impl HmacSha1 {
 struct Message {
     state: [u32; 5],
     block: [u8; BLOCK],
-    /// This many bytes of `block` are filled, never all.
+    /// The filled bytes of `block`, which is never full.
     used: usize,
-    /// This counts what was hashed and what waits in `block`.
+    /// The bytes hashed, plus those waiting in `block`.
     bytes: usize,
 }
 

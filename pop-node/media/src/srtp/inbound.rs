@@ -9,9 +9,10 @@ use crate::rtp::Header;
 /// One peer may have this many streams: more would be more sources than a telephone call has.
 const STREAMS_MAX: usize = 8;
 
-/// This many roll-over counters are tried for a stream that is not known: it may have begun long ago
-/// elsewhere, and session descriptions tell the key only. A capsule does not tell it either: media threads
-/// would have to say it all the time, and it would be wrong after a loss. A day of 20 ms packets is 66.
+/// Roll-over counters tried for an unknown stream. It may have begun long ago elsewhere, and
+/// session descriptions carry only the key. A capsule does not carry the counter either: media
+/// threads would have to report it all the time, and it would be wrong after a loss. A day of 20 ms
+/// packets is 66.
 const ROLLOVERS_MAX: u32 = 96;
 /// So many of them are tried with one packet.
 const TRIES: u32 = 8;
@@ -71,12 +72,12 @@ impl SessionKey {
 
 #[derive(Debug)]
 pub struct Inbound {
-    /// This holds the key that the last packet named, and the others.
+    /// The key that the last packet named, and the others.
     key: SessionKey,
     spares: Vec<SessionKey>,
     streams: Streams,
     rtcp_streams: Streams,
-    /// This roll-over counter is tried next.
+    /// The roll-over counter to try next.
     rollover: u32,
 }
 

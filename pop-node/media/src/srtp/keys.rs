@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 use super::Profile;
 use super::cipher::{Aes, counter_mode};
 
-/// This holds a master key and salt (RFC 3711 §3.2.1). Printing it does not show them.
+/// A master key and salt (RFC 3711 §3.2.1). Printing it does not show them.
 #[derive(Clone, PartialEq, Eq)]
 pub struct MasterKey {
     profile: Profile,

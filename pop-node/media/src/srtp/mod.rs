@@ -117,7 +117,7 @@ impl Profile {
 pub struct SrtpKeys {
     /// What we send is protected with this key of ours.
     pub send: MasterKey,
-    /// This is the peer's key.
+    /// The peer's key.
     pub receive: MasterKey,
 }
 

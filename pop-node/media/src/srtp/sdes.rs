@@ -13,8 +13,8 @@ const SPARES_MAX: usize = 15;
 /// The limit is from RFC 4568 §6.1.
 const MKI_BYTES_MAX: usize = 128;
 
-/// This is one `a=crypto` line that we understand (RFC 4568 §9.1). Printing it shows the key: it is what goes
-/// into a description. `Debug` does not.
+/// An `a=crypto` line that we understand (RFC 4568 §9.1). `Display` shows the key, because it
+/// writes the line of a description; `Debug` does not.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Crypto {
     /// The tag says which line of the offer this is, or answers.

@@ -1,6 +1,6 @@
 //! Which packet indices of one stream were there (RFC 3711 §3.3.1, §3.3.2).
 
-/// This many indices below the highest are remembered.
+/// How many indices below the highest are remembered.
 const SIZE: u64 = 128;
 
 /// The window holds the 48-bit index of a stream: the highest, and which of the `SIZE` before it came.

@@ -5,10 +5,10 @@ use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
 
-/// This is `o=` (RFC 8866 §5.2). The version grows with each change of the description.
+/// `o=` (RFC 8866 §5.2). The version grows with each change of the description.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Origin {
-    /// This is the login on the originating host, or `-`.
+    /// The login on the originating host, or `-`.
     pub username: String,
     pub id: u64,
     pub version: u64,
@@ -21,7 +21,7 @@ pub struct Origin {
 pub enum Connection {
     /// The unspecified address (`0.0.0.0`) is the old way to say hold (RFC 3264 §8.4).
     Address(IpAddr),
-    /// This is a host name, or whatever else is no address.
+    /// A host name, or anything else that is not an address.
     Name(String),
 }
 
@@ -32,20 +32,20 @@ pub struct Attribute {
     pub value: Option<String>,
 }
 
-/// This is one `m=` section (RFC 8866 §5.14).
+/// One `m=` section (RFC 8866 §5.14).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MediaDescription {
     pub media: String,
     /// Port 0 means refused or switched off.
     pub port: u16,
     pub protocol: String,
-    /// These are payload types for RTP, and opaque otherwise.
+    /// Payload types for RTP, and opaque otherwise.
     pub formats: Vec<String>,
     pub connection: Option<Connection>,
     pub attributes: Vec<Attribute>,
 }
 
-/// This is a whole description (RFC 8866 §5).
+/// A whole description (RFC 8866 §5).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionDescription {
     pub origin: Origin,

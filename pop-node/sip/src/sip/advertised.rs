@@ -7,7 +7,7 @@ use proto::profile::advertise::Host;
 
 use super::{Flow, TrunkTag, Uri};
 
-/// These hosts stand for our addresses. Ports stay as they are.
+/// The hosts advertised in place of our addresses. Ports stay as they are.
 #[derive(Debug, Default)]
 pub struct Advertised {
     /// The hosts stand for these addresses. Those inherited from another POP are not among them.

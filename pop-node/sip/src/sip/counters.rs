@@ -68,10 +68,10 @@ pub struct Counters {
     /// Both requests and responses count.
     pub retransmissions_sent: u64,
     pub retransmissions_received: u64,
-    /// This counts client transactions that ended by Timer B, F or the CANCEL guard.
+    /// Client transactions that ended by Timer B, F or the CANCEL guard.
     pub timeouts: u64,
     pub transport_errors: u64,
-    /// This counts final responses to INVITE that nobody acknowledged (Timer H or L).
+    /// Final responses to INVITE that were never acknowledged (Timer H or L).
     pub acks_missing: u64,
     reasons: [u64; Reason::ALL.len()],
 }

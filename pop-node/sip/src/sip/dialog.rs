@@ -18,7 +18,7 @@ pub enum DialogState {
     Confirmed,
 }
 
-/// This identifies a dialog at one end (RFC 3261 §12).
+/// The identity of a dialog at one end (RFC 3261 §12).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DialogId {
     pub call_id: Text,
@@ -72,7 +72,7 @@ pub struct Dialog {
     pub local: NameAddr,
     /// The peer's address, with its tag if it has one, is the To of our requests.
     pub remote: NameAddr,
-    /// This is our own Contact.
+    /// Our own Contact.
     pub contact: NameAddr,
     /// Requests go here, to the peer's Contact.
     pub remote_target: Uri,

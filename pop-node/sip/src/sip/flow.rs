@@ -89,7 +89,8 @@ pub struct Flow {
     pub remote: SocketAddr,
     /// The shell numbers TCP connections. 0 stands for UDP, or for "reuse or open one to `remote`".
     pub connection: u64,
-    /// This trunk's settings say what the peer is told of us, and what its certificate must prove.
+    /// The trunk whose settings decide which address we advertise, and what the peer's certificate
+    /// must prove.
     pub trunk: TrunkTag,
 }
 

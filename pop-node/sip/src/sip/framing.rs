@@ -9,7 +9,7 @@ use super::header::HeaderName;
 use super::lex;
 use super::parse::MAX_MESSAGE_BYTES;
 
-/// This limits start line and headers; RFC 4475's longest valid message has 3.5 KiB of them.
+/// The limit on start line and headers. RFC 4475's longest valid message has 3.5 KiB of them.
 const MAX_HEAD_BYTES: usize = 32 * 1024;
 
 /// The stream cannot be read further. The shell hands [`FramingError::head`] to the endpoint like a message
@@ -22,7 +22,7 @@ pub enum FramingError {
     /// A message is longer than [`MAX_MESSAGE_BYTES`], or its headers do not end.
     #[error("message too large")]
     TooLarge {
-        /// This holds start line and headers, if they were complete.
+        /// Start line and headers, if they were complete.
         head: Bytes,
     },
 }
@@ -36,11 +36,11 @@ impl FramingError {
     }
 }
 
-/// This is the receive side of one TCP connection.
+/// The receive side of one TCP connection.
 #[derive(Debug, Default)]
 pub struct Stream {
     buffer: BytesMut,
-    /// This many bytes of the buffer are known to hold no end of headers.
+    /// The length of the buffer's prefix that is known to hold no end of headers.
     searched: usize,
     pongs: usize,
     broken: bool,

@@ -1,4 +1,4 @@
-//! What a request shows without being parsed, and a 503 made of its own lines.
+//! Reads a few fields of a request without parsing it, and builds a 503 from its own lines.
 //!
 //! A POP that refuses nine calls of ten must spend next to nothing on each. Whatever is unusual here gives
 //! `None`, and is left to the parser.

@@ -11,9 +11,9 @@ use super::parse::split_part;
 use super::{Event, Method, lex};
 
 const SDP: &str = "application/sdp";
-/// This is the type of a location object (RFC 4119).
+/// The type of a location object (RFC 4119).
 pub const PIDF: &str = "application/pidf+xml";
-/// These types carry signaling of the telephone network (RFC 3204). Gateways say the same in headers.
+/// The types that carry PSTN signaling (RFC 3204). Gateways put the same information in headers.
 const TUNNELLED: [&str; 3] = ["application/isup", "application/qsig", "application/gtd"];
 /// Further parts, and those nested deeper, are skipped.
 const PARTS_MAX: usize = 16;

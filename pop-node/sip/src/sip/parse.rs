@@ -160,7 +160,7 @@ fn looks_like_request(line: &[u8]) -> bool {
         && last.get(..4).is_some_and(|head| head.eq_ignore_ascii_case(b"SIP/"))
 }
 
-/// This holds the headers as read, the first fault among them, and what follows the empty line.
+/// The headers as read, the first fault among them, and what follows the empty line.
 struct Section<'a> {
     headers: Headers,
     content_length: Option<usize>,

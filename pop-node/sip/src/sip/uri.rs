@@ -31,11 +31,11 @@ pub struct Uri {
     pub user: Option<Text>,
     /// Only old phones send a password.
     pub password: Option<Text>,
-    /// This is a host name, IPv4 address or bracketed IPv6 address. It is empty for `tel:` and others.
+    /// A host name, IPv4 address or bracketed IPv6 address. It is empty for `tel:` and others.
     pub host: Text,
     pub port: Option<u16>,
     pub params: Params,
-    /// These follow the `?`.
+    /// What follows the `?`.
     pub headers: Option<Text>,
 }
 

@@ -19,7 +19,7 @@ pub struct NameAddr {
     /// The display name is kept as written, with its quotes if it had any.
     pub display: Option<Bytes>,
     pub uri: Uri,
-    /// These are header parameters (`tag`, `expires`, `q`…), not those of the URI.
+    /// Header parameters (`tag`, `expires`, `q`…), not those of the URI.
     pub params: Params,
 }
 

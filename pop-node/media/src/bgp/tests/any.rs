@@ -1,4 +1,4 @@
-//! Whatever a router says.
+//! Arbitrary input from a router.
 
 use proptest::prelude::*;
 

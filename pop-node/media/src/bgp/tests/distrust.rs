@@ -1,4 +1,4 @@
-//! What makes no sense.
+//! Implausible feeds.
 
 use super::routes::wide;
 use super::*;

@@ -1,4 +1,4 @@
-//! Routers as they behave in the field, told as stories of one router with two upstreams.
+//! Scenarios of one router with two upstreams, behaving as routers do in the field.
 
 mod any;
 mod distrust;
@@ -18,7 +18,7 @@ const OWN: u32 = 65_001;
 /// Each upstream has one neighbor.
 const FIRST: &str = "198.51.100.1";
 const SECOND: &str = "203.0.113.1";
-/// This is another POP's address.
+/// Another POP's address.
 const SIN: &str = "233.252.0.1";
 
 fn ip(text: &str) -> IpAddr {
@@ -38,7 +38,7 @@ fn nlri(prefix: &str) -> Nlri {
     Nlri { prefix: prefix.parse().unwrap(), path_id: 0 }
 }
 
-/// This holds the station, its time, and what it told last of each way.
+/// The station, its time, and its last hint for each address and upstream.
 struct World {
     bgp: Bgp,
     now: Instant,

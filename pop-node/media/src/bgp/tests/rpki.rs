@@ -46,7 +46,7 @@ fn a_stolen_route_is_left_for_an_upstream_that_has_another() {
     assert_eq!((world.validity(0), world.hint(0).drain), (Validity::Valid, Drain::No));
 }
 
-/// This holds also if what RPKI says is wrong: then it says so of all.
+/// Also covers wrong RPKI data, which makes the routes of all upstreams invalid.
 #[test]
 fn what_is_not_allowed_by_any_upstream_is_left_to_measurement() {
     let mut world = World::settled();

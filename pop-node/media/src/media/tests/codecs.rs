@@ -1,4 +1,4 @@
-//! A peer that goes over to another codec it agreed on, without a word (RFC 3264 §5.1).
+//! A peer that switches to another negotiated codec without signaling (RFC 3264 §5.1).
 
 use super::*;
 

@@ -14,11 +14,11 @@ enum Counted {
 
 struct Case {
     name: &'static str,
-    /// This gives the packets, in order, and where they come from.
+    /// The packets in order, with their sources.
     packets: fn() -> Vec<(SocketAddr, Vec<u8>)>,
     on_rtcp: bool,
     counted: Counted,
-    /// This many reach the far side.
+    /// How many reach the far side.
     heard: usize,
 }
 

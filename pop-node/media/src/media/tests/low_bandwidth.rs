@@ -44,10 +44,10 @@ fn voice(n: u32, pcm: &[i16]) -> Vec<u8> {
     packet(header(0, n), &payload)
 }
 
-/// This was heard of speech that crossed the link, packets of which were lost.
+/// The speech received over a link with loss.
 struct Heard {
     pcm: Vec<i16>,
-    /// These count the bytes of RTP payload on the link, and how many packets.
+    /// The bytes of RTP payload on the link, and the number of packets.
     bytes: usize,
     packets: u32,
     concealed: u64,

@@ -12,9 +12,9 @@ use crate::rtp::telephone_event::Event;
 struct Mesh {
     pops: [(PopId, Media); 2],
     delay: Duration,
-    /// This holds datagrams under way: when they arrive, at which POP, and what.
+    /// Datagrams in flight: arrival time, receiving POP and bytes.
     under_way: VecDeque<(Instant, usize, Bytes)>,
-    /// This holds RTP that left: when, at which POP, and the packet.
+    /// RTP that was sent: time, POP and packet.
     left: Vec<(Instant, usize, Bytes)>,
     datagrams: u64,
 }

@@ -1,5 +1,5 @@
-//! Stories of packets, by place: one leg to another (`relay`), over two POPs (`mesh`), what is
-//! measured and told (`report`), and anything at any time (`random`).
+//! Packet scenarios: one leg to another (`relay`), over two POPs (`mesh`), measurements and reports
+//! (`report`), and random input (`random`).
 
 mod codecs;
 mod fax;

@@ -1,4 +1,4 @@
-//! What a leg measures and tells: RTCP, silence, its last words.
+//! What a leg measures and reports: RTCP, silence and its final report.
 
 use proto::overlay::{Frame, FrameKind};
 

@@ -35,22 +35,22 @@ const PAUSE_MS_MAX: u32 = 60_000;
 /// Slack may be this far above the target before audio is shortened, or below before stretched.
 const ABOVE_MS: i64 = 15;
 const BELOW_MS: i64 = 5;
-/// This far off the target, shortening and stretching no longer wait for a good place.
+/// The distance from the target at which time stretching no longer waits for a good place.
 const URGENT_MS: i64 = 60;
-/// This far behind, packets are given up.
+/// The backlog at which packets are dropped.
 const BEHIND_MS: u32 = 120;
-/// This many packets pass between two corrections: slack must be measured over a whole output packet.
+/// Packets between two corrections. Slack must be measured over a whole output packet.
 const SETTLE_PACKETS: u32 = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct TranscodeStats {
     pub(super) played: u64,
     pub(super) concealed: u64,
-    /// These lost frames were played from their copy in the next packet.
+    /// Lost frames played from their copy in the next packet.
     pub(super) repaired: u64,
     pub(super) late: u64,
     pub(super) failed: u64,
-    /// These count the frames of 10 ms whose noise was suppressed, and those that were left as they were.
+    /// Frames of 10 ms with noise suppression, and those for which it was skipped.
     pub(super) suppressed: u64,
     pub(super) suppression_skipped: u64,
     pub(super) meter: Meter,
@@ -100,7 +100,7 @@ pub(super) struct Transcoder {
     encoder: Encoder,
     /// The samples have the decoder's rate.
     decoded: Vec<i16>,
-    /// These samples are ready to encode, at the encoder's rate.
+    /// Samples ready to encode, at the encoder's rate.
     ready: Vec<i16>,
     packet: Vec<u8>,
     ptime: Duration,
@@ -110,8 +110,7 @@ pub(super) struct Transcoder {
     /// The last packet decoded had this many samples.
     frame: usize,
     made_up_ms: u32,
-    /// These frames were made up since the last packet: they count as concealed if another one comes, else as
-    /// the end.
+    /// Frames synthesized since the last packet. They count as concealed only if another packet comes.
     made_up: u64,
     pause: Pause,
     slack: Slack,
@@ -134,7 +133,7 @@ enum Pause {
     Opus,
 }
 
-/// This is the least slack since the last correction.
+/// The least slack since the last correction.
 #[derive(Debug, Clone, Copy, Default)]
 struct Slack {
     packets: u32,

@@ -8,7 +8,7 @@ fn format(codec: Codec, ptime_ms: u32) -> Format {
 const EFFORT: Effort = Effort { complexity: 5, affords_extras: true };
 
 struct Run {
-    /// This holds what leaves, decoded, and when each packet left, in µs.
+    /// The decoded output, and when each packet was sent, in µs.
     pcm: Vec<i16>,
     left: Vec<u64>,
     stats: TranscodeStats,

@@ -1,4 +1,4 @@
-//! No path is gone back to in a hurry: dwell, and penalties as of route flap damping (RFC 2439).
+//! Damping of path switches: a dwell time, and penalties as in route flap damping (RFC 2439).
 
 use std::collections::BTreeMap;
 
@@ -65,7 +65,7 @@ impl Damping {
         now >= self.free_at()
     }
 
-    /// Media went from one to the other; by `choice`, or because it had to.
+    /// Records a switch of paths, by `choice` or forced.
     pub(super) fn note_switch(&mut self, from: &Hop, to: &Hop, choice: bool, now: Instant) {
         self.switched = Some(now);
         let back = self.records.get(to).is_some_and(|record| now - record.left < FLAP);

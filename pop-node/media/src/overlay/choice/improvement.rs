@@ -35,13 +35,13 @@ impl Better {
         self.0.get(&path.hop).is_some_and(|since| now - *since >= after)
     }
 
-    /// Returns the one that is ripe first, and when.
+    /// Returns the path that qualifies first, and when.
     pub(super) fn first(&self) -> Option<(&Hop, Instant)> {
         let (hop, since) = self.0.iter().min_by_key(|(_, since)| **since)?;
         Some((hop, *since + BETTER_FOR))
     }
 
-    /// One is another than before, or `all` are compared with it.
+    /// Restarts the wait of a path whose route changed, or of `all` paths if they are compared with it.
     pub(super) fn forget(&mut self, hop: &Hop, all: bool) {
         self.0.retain(|other, _| !all && other != hop);
     }
@@ -67,8 +67,8 @@ impl Candidate {
         direct && self.score() >= than.score() - AS_GOOD_R
     }
 
-    /// It is to be left, but not for `other`, which loses far more. The limit is half of what drives media
-    /// here, so that none goes back and forth.
+    /// Returns whether this path, though drained, is better than `other`, which loses far more. The
+    /// limit is half of the loss that drives media here, so that it does not oscillate.
     pub(super) fn is_refuge_from(&self, other: &Self) -> bool {
         other.loss > JOINT_LOSS_MAX / 2.0 && self.loss < other.loss / 2.0
     }

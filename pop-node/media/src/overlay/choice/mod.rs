@@ -30,7 +30,7 @@ use crate::bgp::Drain;
 use crate::codec::Codec;
 use crate::quality::PathQuality;
 
-/// This is the delay from mouth to ear without the path between the POPs: packets, access on both sides,
+/// The delay from mouth to ear without the path between the POPs: packets, access on both sides,
 /// playout.
 const REST_OF_THE_WAY: Duration = Duration::from_millis(100);
 /// Another POP between costs this much R, for its processor and one more thing that can fail.
@@ -44,25 +44,25 @@ const BOTH_FOR: Duration = Duration::from_millis(300);
 /// A repeat comes one packet later: behind most bursts, before playout.
 const AGAIN_AFTER: Duration = Duration::from_millis(20);
 
-/// This describes a path in the direction we send.
+/// A path, as measured in our sending direction.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Candidate {
     pub hop: Hop,
     pub health: Health,
     pub connected: bool,
-    /// Both ends hear it at this moment, trusted or not.
+    /// Both ends receive on it at this moment, whether or not it is trusted yet.
     pub heard: bool,
-    /// A probe came by it in the last 0.4 s: nobody has to guess whether it is there.
+    /// A probe came by it in the last 0.4 s, so it is known to work.
     pub fresh: bool,
-    /// This is `None` until it is measured.
+    /// `None` until it is measured.
     pub rtt: Option<Duration>,
     /// The far end measures this.
     pub jitter: Duration,
-    /// This is the one-way delay above the shortest of late.
+    /// The one-way delay above the recent minimum.
     pub queueing: Duration,
-    /// This is the share of datagrams lost in the last seconds, 0 to 1.
+    /// The share of datagrams lost in the last seconds, 0 to 1.
     pub loss: f64,
-    /// This counts runs of three or more lost, in the last 10 s.
+    /// Runs of three or more lost datagrams in the last 10 s.
     pub bursts: u32,
     /// BGP, cost and the operator hold this much R against it.
     pub risk: f64,
@@ -91,7 +91,8 @@ impl Candidate {
         matches!((self.health, self.drain), (Health::Good, Drain::No))
     }
 
-    /// Returns how much it is to be preferred when none carries: heard, and the less doubtful the more.
+    /// Returns the path's rank as a last resort: higher if it is receiving, and the less doubtful
+    /// it is.
     const fn makeshift(&self) -> u8 {
         match self.health {
             _ if !self.heard => 0,
@@ -106,7 +107,7 @@ impl Candidate {
         self.rtt.unwrap_or(Duration::MAX / 4) / 2 + self.queueing
     }
 
-    /// Returns how much less it is wanted beside `primary`: what it shares may fail for both.
+    /// Returns its penalty as a standby of `primary`, because what they share may fail for both.
     fn shared_with(&self, primary: &Hop, transit: &[u32]) -> f64 {
         let upstreams = match (self.hop.path.upstreams(), primary.path.upstreams()) {
             (Some((a, b)), Some((c, d))) => {
@@ -121,7 +122,7 @@ impl Candidate {
     }
 }
 
-/// This holds the decision for one POP, over time.
+/// The path selection for one POP, with its history.
 #[derive(Debug, Clone, Default)]
 pub struct Choice {
     route: Option<Route>,
@@ -130,7 +131,7 @@ pub struct Choice {
     better: Better,
     /// The path left last carries copies until then.
     both: Option<(Hop, Instant)>,
-    /// This says why things are sent twice, or why not.
+    /// The reason for the current redundancy, or for having none.
     repaired: Option<Why>,
 }
 
@@ -150,7 +151,7 @@ impl Choice {
         Some((hop, ripe.max(self.damping.free_at())))
     }
 
-    /// The path's route is another one: for how long it was better, or lossy, says nothing.
+    /// Forgets how long the path was better or lossy, because its route has changed.
     pub(super) fn forget(&mut self, hop: &Hop) {
         let primary = self.route.as_ref().is_some_and(|route| route.primary == *hop);
         if primary {
@@ -290,8 +291,8 @@ fn best<'a>(candidates: impl Iterator<Item = &'a Candidate>) -> Option<&'a Candi
     carrying.max_by(|a, b| a.score().total_cmp(&b.score()).then(b.hop.cmp(&a.hop)))
 }
 
-/// Returns where to go from one that is to be left: of those that work the one that is least to be left,
-/// unless it loses far more.
+/// Returns the replacement for a drained path: the least drained of those that work, unless it
+/// loses far more.
 fn refuge<'a>(
     current: &Candidate,
     others: impl Iterator<Item = &'a Candidate>,
@@ -304,8 +305,9 @@ fn refuge<'a>(
     })
 }
 
-/// Returns who follows a path that is given up: where the copies went, for it is known to carry, unless
-/// another one that is heard is far better. Copies choose by what shares least, however bad it is.
+/// Returns the replacement for a failed path: the one that carried the copies, which is known to
+/// work, unless another receiving path is far better. Copies take the most disjoint path, however
+/// bad it is.
 fn successor<'a>(
     copied: Option<&'a Candidate>,
     best: Option<&'a Candidate>,
@@ -316,7 +318,7 @@ fn successor<'a>(
     if copied.zip(best).is_some_and(far_better) { best } else { copied.or(best) }
 }
 
-/// Returns the best of those that do not carry: any that is heard, else any.
+/// Returns the best of the paths that are not usable: any that is receiving, else any.
 fn makeshift<'a>(candidates: impl Iterator<Item = &'a Candidate>) -> Option<&'a Candidate> {
     let worth = |c: &Candidate| (c.makeshift(), std::cmp::Reverse(c.drain));
     candidates.max_by(|a, b| {
@@ -334,8 +336,8 @@ fn standby<'a>(candidates: &'a [Candidate], primary: &Hop) -> Option<&'a Candida
     others.max_by(|a, b| worth(a).total_cmp(&worth(b)).then(b.hop.cmp(&a.hop)))
 }
 
-/// Returns what shares least with the primary, however good it is otherwise: it is heard when the primary is
-/// not.
+/// Returns the path most disjoint from the primary, whatever its quality. It is likely to work when
+/// the primary fails.
 fn witness<'a>(
     candidates: impl Iterator<Item = &'a Candidate>,
     primary: &Candidate,
@@ -348,8 +350,8 @@ fn witness<'a>(
     })
 }
 
-/// Returns where copies go when the primary is silent: whatever silences it may silence what shares something
-/// with it, and what was not heard since. Anything is better than nothing.
+/// Returns where copies go when the primary is silent. The same fault may affect paths that share
+/// something with it, and paths that have received nothing since. Any path is better than none.
 fn beside_silence<'a>(candidates: &'a [Candidate], primary: &Candidate) -> Option<&'a Candidate> {
     let others = || candidates.iter().filter(|c| c.hop != primary.hop);
     let fresh = || others().filter(|c| c.fresh);
@@ -379,7 +381,7 @@ pub(super) fn next(candidates: &[Candidate], route: &Route) -> Option<Hop> {
     next.or_else(|| makeshift(others().filter(|c| c.heard))).map(|next| next.hop.clone())
 }
 
-/// Returns the standby and the witness of `primary`, mostly one, for who schedules probes.
+/// Returns the standby and the most disjoint path of `primary`, often the same, for scheduling probes.
 pub(super) fn watched(candidates: &[Candidate], primary: &Hop) -> [Option<Hop>; 2] {
     let current = candidates.iter().find(|candidate| candidate.hop == *primary);
     let witness = current.and_then(|current| witness(candidates.iter(), current));

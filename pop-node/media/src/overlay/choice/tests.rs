@@ -1,4 +1,4 @@
-//! Stories of two upstreams on each side.
+//! Scenarios with two upstreams on each side.
 
 use super::*;
 

@@ -1,9 +1,9 @@
 //! All paths to all POPs: probes on each, reports about each, a route for each POP.
 //!
-//! Probes are frequent where media is (40 a second on the path in use, 20 on its standby) and rare
-//! elsewhere. Each says when the next one comes, so silence is noticed after one and a half
-//! intervals; a path that goes silent while another is heard is told to the sender over the others
-//! at once. Time that this process did not live through is nobody's silence.
+//! Probes are frequent where there is media (40 a second on the path in use, 20 on its standby) and
+//! rare elsewhere. Each announces when the next one comes, so silence is noticed after one and a
+//! half intervals. If a path goes silent while another works, the sender is told at once over the
+//! others. Time during which this process was not running does not count as silence.
 
 mod peer;
 mod probing;
@@ -24,7 +24,7 @@ use super::route::{Hop, Route};
 use super::stats::LinkStats;
 use crate::bgp::Hint;
 
-/// Decisions are made at least so often where there are calls, and elsewhere.
+/// The longest time between two decisions, for peers with calls and without.
 const DECIDE: Duration = Duration::from_millis(100);
 const DECIDE_IDLE: Duration = Duration::from_secs(1);
 /// Being called later than asked for by this means that this process was not running.
@@ -43,17 +43,17 @@ pub struct PathsConfig {
     pub seed: u64,
 }
 
-/// The shell does these for the paths.
+/// Commands for the shell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PathCommand {
     /// Send this on the direct path `path` to `to`.
     Probe {
-        /// This POP is at the other end of the connection.
+        /// The POP at the other end of the connection.
         to: PopId,
         path: PathId,
         bytes: Bytes,
     },
-    /// Media for a POP goes so from now on.
+    /// The new route of media to a POP.
     Route { peer: PopId, route: Route },
 }
 
@@ -65,7 +65,7 @@ pub struct Paths {
     random: u64,
     planned: Option<Instant>,
     oversleeps: u64,
-    /// This many peers have calls.
+    /// The number of peers that have calls.
     busy: u32,
 }
 
@@ -103,7 +103,7 @@ impl Paths {
         self.decide(peer, now);
     }
 
-    /// The POP is another process than before: nothing that was measured with that one counts.
+    /// Discards the measurements of a POP that has restarted.
     pub fn handle_restart(&mut self, peer: &PopId, now: Instant) {
         self.wake(now);
         if let Some(state) = self.peers.get_mut(peer) {
@@ -153,8 +153,9 @@ impl Paths {
         self.choose_relays(now);
     }
 
-    /// Something outside of the measurements speaks against a path, or no longer does. It is decided on when
-    /// time has come, which is now: what comes together is looked at together.
+    /// Sets or clears the reasons against a path that do not come from measurement. The decision
+    /// follows at the next timeout, which is due at once, so that hints that come together are
+    /// evaluated together.
     pub fn handle_hint(&mut self, peer: &PopId, path: PathId, hint: Hint, now: Instant) {
         let Some(state) = self.peers.get_mut(peer) else { return };
         if let Some(known) = state.paths.get_mut(&path) {
@@ -271,7 +272,7 @@ impl Paths {
         }
     }
 
-    /// Runs first after a pause of this process, which is to blame for what is late now.
+    /// Runs first after a pause of this process, so that the pause is not blamed on the paths.
     fn wake(&mut self, now: Instant) {
         let Some(planned) = self.planned.filter(|planned| now - *planned > OVERSLEPT) else {
             return;

@@ -17,8 +17,8 @@ const CALLS_WITHIN: Duration = Duration::from_secs(2);
 const OVERTAKEN_MAX_US: u32 = 5_000_000;
 /// The limit applies to each peer.
 const CHANGES_MAX: usize = 64;
-/// A POP is out of sight when no path brought anything for so long. Only others' word beside it has
-/// consequences, so three missed probes are enough.
+/// A POP is unreachable when no path has delivered anything for this long. That has consequences
+/// only if other POPs confirm it, so three missed probes are enough.
 const UNSEEN_AFTER: Duration = Duration::from_millis(700);
 /// A probe that is overdue by less is jitter.
 const PAUSE_MIN: Duration = Duration::from_millis(150);
@@ -28,22 +28,22 @@ pub(super) struct Peer {
     pub(super) paths: BTreeMap<PathId, Path>,
     pub(super) choice: Choice,
     pub(super) why: Option<(Why, Instant)>,
-    /// This is the last change of the primary path.
+    /// The last change of the primary path.
     pub(super) moved: Option<Change>,
-    /// Things have been sent twice as they are now, or not, since then.
+    /// When the redundancy last changed.
     pub(super) repaired: Instant,
     pub(super) changes: VecDeque<Change>,
     pub(super) history: History,
     pub(super) totals: BTreeMap<Why, u64>,
-    /// These hold the last count of media datagrams sent, and when that or the count received grew.
+    /// The last count of media datagrams sent, and when that or the count received last grew.
     pub(super) sent: u64,
     pub(super) calls_at: Option<Instant>,
     pub(super) full_report: Instant,
     /// The route is decided again by then at the latest.
     pub(super) decide: Instant,
-    /// Which paths are late was looked at then.
+    /// When the paths were last checked for overdue probes.
     pub(super) listened: Instant,
-    /// This says when the peer sent the newest of the probes that came, in µs of its clock.
+    /// The send time of the newest probe received, in µs of the peer's clock.
     pub(super) newest_word: Option<u32>,
     /// A probe came from this process, whenever that was.
     pub(super) reached: bool,
@@ -61,7 +61,7 @@ impl Peer {
         self.reached && !self.paths.values().any(seen)
     }
 
-    /// A probe has come, and its path is yet to hear of it.
+    /// Ends a pause. Called for a probe before its path handles it.
     pub(super) fn end_pause(&mut self, now: Instant) {
         let heard = self.paths.values().filter_map(|path| path.heard_at).max();
         let living = self.paths.values().filter(|path| path.up && path.silent.is_none());
@@ -74,7 +74,7 @@ impl Peer {
         self.calls_at.is_some_and(|at| now - at < CALLS_WITHIN)
     }
 
-    /// Direct paths come before those through others: of these one that nothing uses goes.
+    /// Makes room for a direct path by removing an unused relayed one.
     pub(super) fn make_room(&mut self) {
         if self.paths.len() < PATHS_MAX {
             return;
@@ -91,7 +91,8 @@ impl Peer {
         }
     }
 
-    /// Is this probe's word about our paths the newest? Those of other paths may overtake it.
+    /// Returns whether this probe has the newest report on our paths. Probes on other paths may
+    /// overtake it.
     pub(super) fn is_news(&mut self, sent_us: u32) -> bool {
         let older = self.newest_word.map(|newest| newest.wrapping_sub(sent_us));
         // Older by more than can be: the peer's clock began anew.

@@ -10,8 +10,8 @@ use crate::overlay::choice::{Candidate, watched};
 use crate::overlay::health::Health;
 use crate::overlay::peer::Path;
 
-/// This interval is for the path that carries calls. The next are for its standby, and for a suspect and all
-/// beside it.
+/// The probe interval of the path that carries calls. The next two are for its standby, and for a
+/// suspect path and its alternatives.
 const FAST: Duration = Duration::from_millis(25);
 const STANDBY: Duration = Duration::from_millis(50);
 const SUSPECT: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! What the paths have to say to others: operators, metrics, detection.
+//! Reports on the paths for operators, metrics and failure detection.
 
 use proto::id::PopId;
 use proto::time::{Duration, Instant};

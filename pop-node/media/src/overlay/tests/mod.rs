@@ -16,9 +16,9 @@ mod words;
 #[derive(Debug, Clone)]
 struct Wire {
     delay: Duration,
-    /// This many of 10,000 are lost.
+    /// The loss, in 1/10,000.
     loss: u32,
-    /// This many of 10,000 come 5 ms late and are overtaken.
+    /// How many of 10,000 come 5 ms late and are overtaken.
     reorder: u32,
     /// Nothing passes from POP 0, from POP 1.
     dead: [bool; 2],
@@ -38,7 +38,7 @@ struct End {
     sent: u64,
     window: LaneWindow,
     received: BTreeMap<PathId, PathStats>,
-    /// This holds when something new arrived last, the longest wait, and how much arrived.
+    /// When new data last arrived, the longest gap, and how much arrived.
     last: Option<Instant>,
     gap: Duration,
     arrived: u64,
@@ -52,7 +52,7 @@ struct World {
     pops: [Paths; 2],
     ends: [End; 2],
     wires: BTreeMap<PathId, Wire>,
-    /// This POP passes on what is for the other; its wire is the whole way.
+    /// A POP that forwards to the other one. Its wire stands for the whole path.
     relay: Option<PopId>,
     flying: BTreeMap<(Instant, u64), (usize, PathId, Packet)>,
     count: u64,

@@ -14,7 +14,7 @@ use crate::sdp::description::{
     Attribute, Connection, MediaDescription, Origin, SessionDescription,
 };
 
-/// These payload types are dynamic (RFC 3551 §6).
+/// The dynamic payload types (RFC 3551 §6).
 const DYNAMIC: std::ops::RangeInclusive<u8> = 96..=127;
 
 /// One of our descriptions shall say this.
@@ -47,7 +47,7 @@ pub struct LocalSession {
     offered_codecs: BTreeMap<Codec, u8>,
     /// The other party of the call says this of codecs that are only relayed.
     pub fmtp: BTreeMap<Relayed, String>,
-    /// This maps clock rates to payload types.
+    /// The payload type for each clock rate.
     telephone_events: BTreeMap<u32, u8>,
     /// Our last offer had these payload types; an answer does not change them.
     offered_events: BTreeMap<u32, u8>,
@@ -55,7 +55,7 @@ pub struct LocalSession {
     redundant: Option<u8>,
     offered_redundant: Option<u8>,
     used: BTreeSet<u8>,
-    /// This section of `sent` is in use.
+    /// The index of the section of `sent` that is in use.
     section: usize,
     security: Security,
     /// The `o=` address is that of the POP where the session began (RFC 3264 §8).
@@ -69,7 +69,7 @@ pub struct LocalSession {
 pub struct Carried {
     /// We sent this description last.
     pub sent: SessionDescription,
-    /// This section of `sent` is in use.
+    /// The index of the section of `sent` that is in use.
     pub section: usize,
     /// Media is encrypted so, and has to be.
     pub encrypted: Option<Profile>,

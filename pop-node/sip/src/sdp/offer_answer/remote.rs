@@ -17,7 +17,7 @@ pub struct Negotiated {
     pub fmtp: Option<String>,
 }
 
-/// This is a format of redundant audio (RFC 2198).
+/// A format of redundant audio (RFC 2198).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Redundant {
     pub payload_type: u8,
@@ -36,16 +36,16 @@ pub struct NamedHost {
     pub rtcp: Option<SocketAddr>,
 }
 
-/// This is the audio stream of a peer's offer or answer.
+/// The audio stream of a peer's offer or answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemoteMedia {
     /// The `m=` sections are counted from 0.
     pub section: usize,
-    /// These are the codecs we carry, in the peer's order. The list is never empty.
+    /// The codecs we carry, in the peer's order; never empty.
     pub codecs: Vec<Negotiated>,
     /// Telephone-event formats (RFC 4733) are in the peer's order.
     pub telephone_events: Vec<TelephoneEvent>,
-    /// This is the payload type of comfort noise (RFC 3389) at 8 kHz, if the peer takes it.
+    /// The payload type of comfort noise (RFC 3389) at 8 kHz, if the peer takes it.
     pub comfort_noise: Option<u8>,
     /// Formats of redundant audio (RFC 2198) are in the peer's order.
     pub redundant: Vec<Redundant>,
@@ -57,7 +57,7 @@ pub struct RemoteMedia {
     pub rtcp_mux: bool,
     /// The peer wants VoIP metrics (`a=rtcp-xr`, RFC 3611 §5.2).
     pub rtcp_xr: bool,
-    /// This is the one SSRC the peer says it sends (`a=ssrc`, RFC 5576 §4.1), or `None` if it names several.
+    /// The one SSRC the peer says it sends (`a=ssrc`, RFC 5576 §4.1), or `None` if it names several.
     pub ssrc: Option<u32>,
     /// The direction is as the **peer** sees it (RFC 3264 §5.1).
     pub direction: Direction,
@@ -66,8 +66,7 @@ pub struct RemoteMedia {
     pub max_ptime_ms: Option<u32>,
     /// The section is of the profile SAVP: without keys it is of no use.
     pub secure: bool,
-    /// These are the keys of the peer that we understand (RFC 4568), in its order. Without any, media is
-    /// plain.
+    /// The keys of the peer that we understand (RFC 4568), in its order. Without any, media is plain.
     pub crypto: Vec<Crypto>,
     /// Our payload types must not collide with any of the section's.
     pub payload_types: Vec<u8>,

@@ -15,7 +15,7 @@ pub enum Policy {
     Require,
 }
 
-/// This holds the keys of one leg over its whole life.
+/// The keys of one leg over its whole life.
 #[derive(Debug, Clone)]
 pub struct Security {
     policy: Policy,
@@ -27,7 +27,7 @@ pub struct Security {
     sent_secure: bool,
     /// Some offer was answered: later ones repeat what came of it.
     settled: bool,
-    /// This holds the tag of the line agreed on, and the keys.
+    /// The tag of the line agreed on, and the keys.
     agreed: Option<(u32, SrtpKeys)>,
     /// Media was encrypted at the POP where the session began, with keys that stayed there: it
     /// must be here, too.

@@ -12,7 +12,7 @@ pub const RETRIES_MAX: u8 = 4;
 const REALMS_MAX: usize = 4;
 pub(in crate::sip) const CREDENTIALS: [HeaderName; 2] =
     [HeaderName::Authorization, HeaderName::ProxyAuthorization];
-/// These headers ask for the credentials, in the same order.
+/// The headers that ask for those credentials, in the same order.
 const CHALLENGES: [HeaderName; 2] = [HeaderName::WwwAuthenticate, HeaderName::ProxyAuthenticate];
 
 /// What a realm asks is read from its challenge or from our answer to it.

@@ -85,7 +85,7 @@ pub struct Verifier<'a> {
     source: Option<IpAddr>,
 }
 
-/// This is what credentials show before their password is looked at.
+/// What credentials claim, before their password is checked.
 #[derive(Debug)]
 pub struct Claim {
     pub username: String,

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 
 use super::{equal_in_constant_time, hex};
 
-/// This holds a minute of a thousand calls a second. Beyond it, the oldest nonces expire early.
+/// A minute at a thousand calls a second. Beyond it, the oldest nonces expire early.
 const USES_MAX: usize = 65_536;
 /// The address that a nonce was sent to stands behind its time, number and proof.
 const ADDRESS_AT: usize = 48;

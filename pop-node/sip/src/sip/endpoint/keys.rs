@@ -9,8 +9,8 @@ use crate::sip::message::{Method, Request, Response};
 use crate::sip::text::Text;
 use crate::sip::value::Via;
 
-/// This text is ordered by its hash first. A search among 100,000 transactions then reads the text of one,
-/// and not that of each key on its way, which is a cache miss each.
+/// Text that is ordered by its hash first. A search among 100,000 transactions then reads the text
+/// of one key, and not that of each key on its way, which is a cache miss each.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Hashed(u64, Text);
 

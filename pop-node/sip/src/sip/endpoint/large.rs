@@ -19,7 +19,7 @@ const FRAME_BYTES: usize = 200;
 const MEMORY: Duration = Duration::from_secs(600);
 const REMEMBERED_MAX: usize = 4_096;
 
-/// This tracks who is tried by TCP, and what is under way there.
+/// The peers for which TCP is tried, and the requests in flight there.
 #[derive(Debug, Default)]
 pub struct LargeRequests {
     /// We listen for TCP here, and only these addresses may stand in such a Via.
@@ -30,7 +30,7 @@ pub struct LargeRequests {
     pub(super) waiting: BTreeMap<ClientTx, Fallback>,
 }
 
-/// This holds a request as it would go by UDP.
+/// A request as it would be sent by UDP.
 #[derive(Debug)]
 pub(super) struct Fallback {
     request: Request,

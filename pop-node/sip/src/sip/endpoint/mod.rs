@@ -116,9 +116,9 @@ pub struct Endpoint {
     server_keys: BTreeMap<ServerKey, ServerTx>,
     merges: BTreeMap<MergeKey, ServerTx>,
     acks: BTreeMap<AckKey, ServerTx>,
-    /// These set-ups were answered, and their ACK is overdue from this address.
+    /// Answered INVITEs whose ACK is overdue, with the address that owes it.
     pub unacknowledged: BTreeMap<ServerTx, std::net::IpAddr>,
-    /// This holds the next deadline of every transaction that has one.
+    /// The next deadline of every transaction that has one.
     deadlines: BTreeSet<(Instant, Owner)>,
     events: VecDeque<Event>,
     out: Outbox,

@@ -1,4 +1,4 @@
-//! Time passes, transports fail, transactions end.
+//! Timeouts, transport errors and the removal of ended transactions.
 
 use std::collections::BTreeSet;
 

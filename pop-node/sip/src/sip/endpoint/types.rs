@@ -24,9 +24,9 @@ pub struct Config {
     pub secret: u128,
     /// With more transactions alive than this, new requests get 503. Each costs about 3 KiB.
     pub max_transactions: usize,
-    /// This fills User-Agent and Server, which are left out if it is empty.
+    /// The value of User-Agent and Server, which are left out if it is empty.
     pub user_agent: Text,
-    /// These option tags may stand in Require.
+    /// The option tags that we accept in Require.
     pub supported: Vec<Text>,
 }
 
@@ -42,7 +42,7 @@ impl Default for Config {
     }
 }
 
-/// This is remembered of an INVITE of ours while a 2xx to it may come.
+/// What is kept of an INVITE of ours while a 2xx to it may still come.
 #[derive(Clone, Debug)]
 pub struct Invited {
     /// It has at least its Request-URI, Route and credentials.
@@ -78,13 +78,13 @@ pub enum Event {
     },
     /// The caller cancelled: answer the INVITE `tx` with 487. The CANCEL has been answered.
     Cancelled {
-        /// This is the transaction of the INVITE.
+        /// The transaction of the INVITE.
         tx: ServerTx,
         request: Request,
     },
     /// The ACK to the 2xx of `tx` came. It is reported once.
     Ack {
-        /// This is the transaction of the INVITE.
+        /// The transaction of the INVITE.
         tx: ServerTx,
         flow: Flow,
         /// The ACK may carry the answer SDP.
@@ -97,13 +97,13 @@ pub enum Event {
     ClientFailed { tx: ClientTx, reason: FailReason },
     /// Our 2xx to the INVITE of `tx` was never acknowledged: send BYE (RFC 3261 §13.3.1.4).
     AckMissing {
-        /// This is the transaction of the INVITE.
+        /// The transaction of the INVITE.
         tx: ServerTx,
     },
     /// Our reliable provisional response to the INVITE of `tx` was never acknowledged: refuse the
     /// INVITE with 5xx (RFC 3262 §3).
     PrackMissing {
-        /// This is the transaction of the INVITE.
+        /// The transaction of the INVITE.
         tx: ServerTx,
     },
 }

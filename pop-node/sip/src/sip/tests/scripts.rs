@@ -24,7 +24,7 @@ struct World {
     out: String,
     servers: Vec<(ServerTx, Request)>,
     clients: Vec<(ClientTx, Flow)>,
-    /// This holds the last request with each (branch, method) of ours, for responses to it.
+    /// The last request with each (branch, method) of ours, for responses to it.
     sent: BTreeMap<(String, String), Request>,
 }
 

@@ -36,7 +36,7 @@ enum State {
     Terminated,
 }
 
-/// This holds one 2xx with its ACK, once the user has sent it.
+/// One 2xx with its ACK, once the user has sent it.
 #[derive(Debug)]
 struct Fork {
     tag: Text,

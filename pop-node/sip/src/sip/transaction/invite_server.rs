@@ -32,7 +32,7 @@ enum State {
     Terminated,
 }
 
-/// This provisional response waits for its PRACK.
+/// A provisional response that waits for its PRACK.
 #[derive(Debug)]
 struct Reliable {
     rseq: u32,

@@ -1,7 +1,7 @@
 //! The transaction machines of RFC 3261 §17 and RFC 6026, one file each.
 //!
-//! A machine sends through its [`Context`], says by return value what its user must hear, and
-//! keeps its own timers. It knows nothing of other transactions: matching is the endpoint's.
+//! A state machine sends through its [`Context`], returns what its user must be told, and keeps its
+//! own timers. It knows nothing of other transactions: the endpoint does the matching.
 
 mod invite_client;
 mod invite_server;
@@ -21,7 +21,7 @@ use super::counters::Counters;
 use super::endpoint::Transmit;
 use super::flow::Flow;
 
-/// These are the timers of RFC 3261 §17 (table 4), RFC 6026 §7, and three guards of ours.
+/// The timers of RFC 3261 §17 (table 4), RFC 6026 §7, and three guards of ours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Timer {
     /// It retransmits an INVITE, over unreliable transports only (§17.1.1.2).
