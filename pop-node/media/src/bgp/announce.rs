@@ -8,11 +8,11 @@
 use proto::time::{Duration, Instant};
 
 /// A POP that is silent for this long counts as down.
-const SILENT: Duration = Duration::from_secs(3);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a POP must be healthy before its withdrawn routes return.
-const STEADY: Duration = Duration::from_secs(5);
+const HOLD_DOWN: Duration = Duration::from_secs(5);
 /// A drained POP is empty when it has no call for so long.
-const EMPTY: Duration = Duration::from_secs(3);
+const EMPTY_AFTER: Duration = Duration::from_secs(3);
 
 macro_rules! standings {
     ($($(#[$doc:meta])* $name:ident = $label:literal,)+) => {
@@ -68,24 +68,28 @@ pub struct Announcer {
 impl Announcer {
     /// Takes the POP's status and number of calls, if it reported any. Returns the state that the
     /// routes should have, or `None` to leave them as they are.
-    pub fn look(&mut self, said: Option<(Standing, u64)>, now: Instant) -> Option<Announcement> {
+    pub fn look(&mut self, status: Option<(Standing, u64)>, now: Instant) -> Option<Announcement> {
         let since = |since: &mut Option<Instant>, holds: bool| {
             *since = if holds { since.or(Some(now)) } else { None };
             since.map(|since| now - since)
         };
-        let silent = since(&mut self.silent, said.is_none());
-        let serves =
-            matches!(said, Some((Standing::Serving | Standing::Cordoned | Standing::Draining, _)));
+        let silent = since(&mut self.silent, status.is_none());
+        let serves = matches!(
+            status,
+            Some((Standing::Serving | Standing::Cordoned | Standing::Draining, _))
+        );
         let well = since(&mut self.well, serves);
-        let empty = since(&mut self.empty, matches!(said, Some((Standing::Draining, 0))));
-        let draining = matches!(said, Some((Standing::Draining, _)));
-        self.emptied = (self.emptied && (draining || said.is_none()))
-            || empty.is_some_and(|empty| empty >= EMPTY);
-        let wanted = match said {
-            None if silent.is_some_and(|silent| silent >= SILENT) => Announcement::Withdrawn,
+        let empty = since(&mut self.empty, matches!(status, Some((Standing::Draining, 0))));
+        let draining = matches!(status, Some((Standing::Draining, _)));
+        self.emptied = (self.emptied && (draining || status.is_none()))
+            || empty.is_some_and(|empty| empty >= EMPTY_AFTER);
+        let wanted = match status {
+            None if silent.is_some_and(|silent| silent >= SILENCE_TIMEOUT) => {
+                Announcement::Withdrawn
+            }
             None => return self.now_is,
             Some((Standing::Fenced | Standing::NoView, _)) => Announcement::Withdrawn,
-            Some(_) if self.distrusted && well.is_none_or(|well| well < STEADY) => {
+            Some(_) if self.distrusted && well.is_none_or(|well| well < HOLD_DOWN) => {
                 return self.now_is;
             }
             Some((Standing::Draining, _)) if self.emptied => Announcement::Withdrawn,
@@ -108,22 +112,22 @@ mod tests {
     const OK: Option<(Standing, u64)> = Some((Standing::Serving, 7));
 
     /// Looks once a second, and returns how routes are after each, if that is known.
-    fn story(looks: &[(u32, Option<(Standing, u64)>)]) -> Vec<(u32, Announcement)> {
+    fn story(reports: &[(u32, Option<(Standing, u64)>)]) -> Vec<(u32, Announcement)> {
         let mut announcer = Announcer::default();
         let mut now = Instant::from_millis(1_000_000);
-        let mut told: Vec<(u32, Announcement)> = Vec::new();
-        for (seconds, said) in looks {
+        let mut runs: Vec<(u32, Announcement)> = Vec::new();
+        for (seconds, status) in reports {
             for _ in 0..*seconds {
-                let is = announcer.look(*said, now);
+                let is = announcer.look(*status, now);
                 now += Duration::from_secs(1);
                 let Some(is) = is else { continue };
-                match told.last_mut() {
+                match runs.last_mut() {
                     Some((times, before)) if *before == is => *times += 1,
-                    _ => told.push((1, is)),
+                    _ => runs.push((1, is)),
                 }
             }
         }
-        told
+        runs
     }
 
     #[test]
@@ -168,8 +172,8 @@ mod tests {
     fn who_must_not_serve_is_withdrawn_at_once() {
         use Announcement::{Announced, Withdrawn};
         for standing in [Standing::Fenced, Standing::NoView] {
-            let looks = [(2, OK), (1, Some((standing, 3))), (6, OK)];
-            assert_eq!(story(&looks), [(2, Announced), (6, Withdrawn), (1, Announced)]);
+            let reports = [(2, OK), (1, Some((standing, 3))), (6, OK)];
+            assert_eq!(story(&reports), [(2, Announced), (6, Withdrawn), (1, Announced)]);
         }
     }
 }

@@ -9,16 +9,16 @@ use super::prefix::Prefix;
 
 /// The cost in R of a route change, which decays with a half-life. Half of all unintelligible
 /// samples lie within 10 minutes of an update (Kushman et al., CCR 2007); by then 0.3 is left.
-const CHANGED: f64 = 5.0;
-const CHANGED_HALF_LIFE: Duration = Duration::from_secs(150);
+const CHANGE_COST: f64 = 5.0;
+const CHANGE_HALF_LIFE: Duration = Duration::from_secs(150);
 /// How long after a route change copies are worth sending.
-const SHAKY: Duration = Duration::from_secs(60);
+const UNSTABLE_FOR: Duration = Duration::from_secs(60);
 /// `FLAPS` withdrawals of a route within `FLAP_WINDOW` cost `FLAPPING_COST` in R.
 const FLAPS: usize = 2;
 pub(super) const FLAP_WINDOW: Duration = Duration::from_secs(600);
-const FLAPPING: f64 = 4.0;
+const FLAPPING_COST: f64 = 4.0;
 /// A penalty of less R than this is ignored.
-const NOTHING: f64 = 0.25;
+const RISK_MIN: f64 = 0.25;
 
 /// How urgently traffic should leave a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -26,7 +26,7 @@ pub enum Drain {
     #[default]
     No,
     /// A drain was requested, but the route still works.
-    Asked,
+    Requested,
     /// RPKI does not authorize the route's origin, so traffic may be hijacked.
     Invalid,
     /// Its route is gone: what is sent there may go nowhere.
@@ -138,7 +138,7 @@ impl Hint {
             (self.shaky, self.drain, self.changed) != (before.shaky, before.drain, before.changed);
         let reasons = self.reasons.len() != before.reasons.len()
             || !self.reasons.iter().zip(&before.reasons).all(|(a, b)| a.is_like(b));
-        let risk = (self.risk - before.risk).abs() >= NOTHING;
+        let risk = (self.risk - before.risk).abs() >= RISK_MIN;
         flags || reasons || risk || self.transit != before.transit
     }
 
@@ -154,18 +154,18 @@ impl Hint {
 
     pub(super) fn note_change(&mut self, at: Instant, now: Instant) {
         self.changed = Some(at);
-        let lives = (now - at).as_secs_f64() / CHANGED_HALF_LIFE.as_secs_f64();
-        let risk = CHANGED * 0.5_f64.powf(lives);
-        if risk >= NOTHING {
+        let lives = (now - at).as_secs_f64() / CHANGE_HALF_LIFE.as_secs_f64();
+        let risk = CHANGE_COST * 0.5_f64.powf(lives);
+        if risk >= RISK_MIN {
             self.risk += risk;
-            self.shaky |= now - at < SHAKY;
+            self.shaky |= now - at < UNSTABLE_FOR;
             self.reasons.push(Reason::Changed(at));
         }
     }
 
     pub(super) fn note_flaps(&mut self, times: usize) {
         if times >= FLAPS {
-            self.risk += FLAPPING;
+            self.risk += FLAPPING_COST;
             self.reasons.push(Reason::Flapping(times));
         }
     }
@@ -173,7 +173,7 @@ impl Hint {
     /// Records that all upstreams have withdrawn the route. Measurement then decides, with copies
     /// for a while.
     pub(super) fn withdrawn_everywhere(&mut self, since: Instant, now: Instant) {
-        self.shaky |= now - since < SHAKY;
+        self.shaky |= now - since < UNSTABLE_FOR;
         self.reasons.push(Reason::Withdrawn(since));
     }
 
@@ -187,7 +187,7 @@ impl Hint {
     }
 
     /// Tells whether time alone changes the hint.
-    pub(super) fn is_restless(&self) -> bool {
+    pub(super) fn is_decaying(&self) -> bool {
         self.shaky
             || self
                 .reasons

@@ -19,24 +19,25 @@
 //! BMP.
 
 mod announce;
+mod feed_check;
 mod frame;
 mod hint;
 mod message;
 mod prefix;
+mod reachability;
 mod report;
 mod router;
 mod rpki;
 mod rtr;
 #[cfg(test)]
 mod rtr_tests;
-mod sense;
 mod station;
 mod table;
 #[cfg(test)]
 mod tests;
-mod way;
 
 pub use announce::{Announcement, Announcer, Standing};
+pub use feed_check::Distrust;
 pub use frame::{Frame, FrameError, Kind, MESSAGE_BYTES_MAX, PeerHeader, PeerKey, Reassembly, Rib};
 pub use hint::{Drain, Hint, Reason};
 pub use message::{Attributes, Community, Message, Nlri, Update};
@@ -45,5 +46,4 @@ pub use report::{FeedState, NeighborReport, Report, RouterReport, WayReport};
 pub use router::Ignored;
 pub use rpki::{Validity, Vrp, Vrps};
 pub use rtr::{Leave, Pdu, Query, Rtr, RtrReport, State, Timing};
-pub use sense::Distrust;
 pub use station::{Bgp, BgpConfig, Event, Hangup, Neighbor, Policy, Session};

@@ -5,12 +5,12 @@ use std::net::IpAddr;
 
 use proto::time::Instant;
 
+use super::feed_check::Distrust;
 use super::hint::Hint;
 use super::message::Community;
 use super::prefix::Prefix;
 use super::router::Ignored;
 use super::rpki::Validity;
-use super::sense::Distrust;
 
 /// Whether a router's feed is usable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub enum FeedState {
     /// There is no feed, so paths are chosen by measurement alone.
     Lost,
     /// The router sends only withdrawals for a neighbor, which mean nothing.
-    MadeUp,
+    Spurious,
     /// A neighbor's routes are distrusted, and the router is asked to send everything again.
     Distrusted,
 }
@@ -30,7 +30,7 @@ impl FeedState {
         match self {
             Self::Up => "up",
             Self::Lost => "lost",
-            Self::MadeUp => "made_up",
+            Self::Spurious => "made_up",
             Self::Distrusted => "distrusted",
         }
     }

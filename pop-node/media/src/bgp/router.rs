@@ -6,23 +6,23 @@ use std::sync::Arc;
 
 use proto::time::{Duration, Instant};
 
+use super::feed_check::Distrust;
 use super::frame::{PeerHeader, PeerKey, Rib};
 use super::message::{Message, Update};
 use super::prefix::Prefix;
-use super::sense::Distrust;
 use super::station::{Hangup, Neighbor, Session};
 use super::table::{Learned, RoutePath, Table};
 
 /// At most this many neighbors of upstreams are kept for one router.
 const NEIGHBORS_MAX: usize = 64;
 /// How long the routes of a lost session are held. Routers reconnect and send everything again.
-const HELD: Duration = Duration::from_secs(60);
+const STALE_HOLD_TIME: Duration = Duration::from_secs(60);
 /// The least time between two resyncs of a router. The next constant is how long a resync waits for
 /// more new addresses.
-const ASK_AGAIN_EVERY: Duration = Duration::from_secs(300);
-pub(super) const ASK_AGAIN_AFTER: Duration = Duration::from_secs(10);
+const RESYNC_INTERVAL_MIN: Duration = Duration::from_secs(300);
+pub(super) const RESYNC_DELAY: Duration = Duration::from_secs(10);
 /// A neighbor that a new session has not mentioned for this long is removed.
-const RETOLD: Duration = Duration::from_secs(300);
+const MENTION_TIMEOUT: Duration = Duration::from_secs(300);
 
 macro_rules! ignored {
     ($($(#[$doc:meta])* $name:ident = $label:literal,)+) => {
@@ -70,7 +70,7 @@ pub(super) struct NeighborState {
     /// The router's AS there is `Some` while the BGP session is up.
     pub(super) own_asn: Option<u32>,
     /// The router has mentioned the neighbor in this BMP session.
-    told: bool,
+    mentioned: bool,
     pub(super) since: Instant,
     /// Since when its state has waited for confirmation by a session that lasts.
     unconfirmed: Option<Instant>,
@@ -87,7 +87,7 @@ impl NeighborState {
             upstream,
             asn,
             own_asn: None,
-            told: false,
+            mentioned: false,
             since: now,
             unconfirmed: None,
             downs: 0,
@@ -127,8 +127,8 @@ impl NeighborState {
         }
     }
 
-    pub(super) fn is_made_up(&self) -> bool {
-        self.pre.is_made_up() && self.post.is_empty() || self.post.is_made_up()
+    pub(super) fn is_spurious(&self) -> bool {
+        self.pre.is_spurious() && self.post.is_empty() || self.post.is_spurious()
     }
 
     fn down(&mut self, now: Instant) {
@@ -136,7 +136,7 @@ impl NeighborState {
             self.downs += 1;
             self.since = now;
         }
-        self.told = true;
+        self.mentioned = true;
         self.unconfirmed = None;
         self.tables_mut().into_iter().for_each(|table| table.withdraw_all(now));
     }
@@ -220,8 +220,8 @@ pub(super) struct Router {
     /// Alarms that are not reported yet: the neighbor and the reason.
     alarms: Vec<(IpAddr, Distrust)>,
     /// When the router is to send everything again, and why.
-    ask: Option<(Instant, Hangup)>,
-    asked: Option<Instant>,
+    resync: Option<(Instant, Hangup)>,
+    last_resync: Option<Instant>,
     /// Neighbors that belong to no upstream, kept so that operators can see why they have no effect.
     pub(super) unmapped: BTreeSet<IpAddr>,
 }
@@ -239,8 +239,8 @@ impl Router {
             ignored: BTreeMap::new(),
             distrusts: BTreeMap::new(),
             alarms: Vec::new(),
-            ask: None,
-            asked: None,
+            resync: None,
+            last_resync: None,
             unmapped: BTreeSet::new(),
         }
     }
@@ -250,9 +250,9 @@ impl Router {
         self.since = now;
         self.began = now;
         self.introduced = false;
-        self.ask = None;
+        self.resync = None;
         for neighbor in self.neighbors.values_mut() {
-            neighbor.told = false;
+            neighbor.mentioned = false;
             neighbor.own_asn = None;
             neighbor.unconfirmed.get_or_insert(now);
             neighbor.tables_mut().into_iter().for_each(Table::begin);
@@ -274,19 +274,19 @@ impl Router {
     }
 
     /// Schedules a resync, in which the router sends everything again.
-    pub(super) fn ask(&mut self, why: Hangup, after: Duration, now: Instant) {
+    pub(super) fn request_resync(&mut self, why: Hangup, after: Duration, now: Instant) {
         if self.session.is_some() {
-            let earliest = self.asked.map_or(now, |at| at + ASK_AGAIN_EVERY);
-            let ask = (earliest.max(now + after), why);
-            self.ask = Some(self.ask.filter(|sooner| sooner.0 <= ask.0).unwrap_or(ask));
+            let earliest = self.last_resync.map_or(now, |at| at + RESYNC_INTERVAL_MIN);
+            let resync = (earliest.max(now + after), why);
+            self.resync = Some(self.resync.filter(|sooner| sooner.0 <= resync.0).unwrap_or(resync));
         }
     }
 
     /// Returns the session to be closed, if it is time.
-    pub(super) fn ask_again(&mut self, now: Instant) -> Option<(Session, Hangup)> {
-        let (_, why) = self.ask.take_if(|(at, _)| *at <= now)?;
+    pub(super) fn poll_resync(&mut self, now: Instant) -> Option<(Session, Hangup)> {
+        let (_, why) = self.resync.take_if(|(at, _)| *at <= now)?;
         let session = self.session?;
-        self.asked = Some(now);
+        self.last_resync = Some(now);
         self.disconnect(now);
         Some((session, why))
     }
@@ -302,7 +302,7 @@ impl Router {
         dirty: &mut Dirty,
     ) -> Result<(), Hangup> {
         self.messages += 1;
-        let (peer, what) = match message {
+        let (peer, event) = match message {
             Message::Initiation { name } => {
                 self.introduced = true;
                 self.name = name.or(self.name.take());
@@ -318,11 +318,11 @@ impl Router {
             Message::Malformed { peer } => {
                 self.ignore(Ignored::Malformed);
                 let Some(peer) = peer else { return Ok(()) };
-                (peer, What::Malformed)
+                (peer, NeighborEvent::Malformed)
             }
-            Message::PeerUp { peer, own_asn } => (peer, What::Up(own_asn)),
-            Message::PeerDown { peer } => (peer, What::Down),
-            Message::Routes { peer, update } => (peer, What::Routes(update)),
+            Message::PeerUp { peer, own_asn } => (peer, NeighborEvent::Up(own_asn)),
+            Message::PeerDown { peer } => (peer, NeighborEvent::Down),
+            Message::Routes { peer, update } => (peer, NeighborEvent::Routes(update)),
         };
         match peer.rib {
             Rib::AdjOut => self.ignore(Ignored::AdjRibOut),
@@ -330,7 +330,7 @@ impl Router {
             Rib::Unknown => self.ignore(Ignored::UnknownPeerType),
             Rib::AdjInPre | Rib::AdjInPost => {
                 if let Some(upstream) = self.upstream(context.router, &peer, context.upstreams) {
-                    self.hear(upstream, peer, what, context, dirty);
+                    self.handle_neighbor_event(upstream, peer, event, context, dirty);
                 }
             }
         }
@@ -362,37 +362,37 @@ impl Router {
         upstream
     }
 
-    fn hear(
+    fn handle_neighbor_event(
         &mut self,
         upstream: u8,
         peer: PeerHeader,
-        what: What,
+        event: NeighborEvent,
         Context { interest, now, .. }: Context<'_>,
         dirty: &mut Dirty,
     ) {
         let new = || NeighborState::new(upstream, peer.asn, now);
         let neighbor = self.neighbors.entry(peer.key).or_insert_with(new);
         let distrusted = neighbor.distrust;
-        match what {
-            What::Up(own_asn) => {
+        match event {
+            NeighborEvent::Up(own_asn) => {
                 // Everything comes anew, even twice in a row.
                 neighbor.tables_mut().into_iter().for_each(Table::begin);
                 neighbor.since = now;
                 neighbor.distrust = None;
                 neighbor.own_asn = Some(own_asn);
-                neighbor.told = true;
+                neighbor.mentioned = true;
                 neighbor.asn = peer.asn;
             }
             // This also comes again and again for a neighbor that never was up; then nothing is new.
-            What::Down => {
+            NeighborEvent::Down => {
                 neighbor.down(now);
                 dirty.touch(neighbor.pre.prefixes().chain(neighbor.post.prefixes()));
             }
-            What::Malformed => {
-                neighbor.told = true;
+            NeighborEvent::Malformed => {
+                neighbor.mentioned = true;
                 neighbor.distrust(Distrust::Malformed, dirty, now);
             }
-            What::Routes(update) => match neighbor.own_asn {
+            NeighborEvent::Routes(update) => match neighbor.own_asn {
                 _ if distrusted.is_some() => self.ignore(Ignored::Distrusted),
                 None => self.ignore(Ignored::BeforePeerUp),
                 Some(own) => {
@@ -414,7 +414,7 @@ impl Router {
             }
         }
         if distrust.is_some() {
-            self.ask(Hangup::Distrusted, Duration::ZERO, now);
+            self.request_resync(Hangup::Distrusted, Duration::ZERO, now);
         }
     }
 
@@ -424,10 +424,10 @@ impl Router {
             // The wait does not count from the start of the session: one that comes and goes would confirm
             // nothing for ever.
             let waited = neighbor.unconfirmed.map_or(Duration::ZERO, |since| now - since);
-            let retold = connected && waited >= RETOLD;
-            let gone = !connected && waited >= HELD;
+            let is_overdue = connected && waited >= MENTION_TIMEOUT;
+            let gone = !connected && waited >= STALE_HOLD_TIME;
             let upstream = neighbor.upstream;
-            let lost = gone || retold && !neighbor.told;
+            let lost = gone || is_overdue && !neighbor.mentioned;
             let mut confirmed = false;
             for table in neighbor.tables_mut() {
                 if let Some(forgotten) = table.settle(now) {
@@ -435,7 +435,7 @@ impl Router {
                     dirty.forget(&forgotten, upstream);
                     dirty.touch(table.prefixes());
                 }
-                if (lost || retold && table.is_awaited()) && table.has_stale() {
+                if (lost || is_overdue && table.is_awaited()) && table.has_stale() {
                     dirty.forget(table.prefixes(), upstream);
                     table.forget_stale();
                 }
@@ -450,7 +450,7 @@ impl Router {
         }
         self.neighbors.retain(|_, neighbor| {
             let waited = neighbor.unconfirmed.map_or(Duration::ZERO, |since| now - since);
-            !connected || neighbor.told || waited < RETOLD
+            !connected || neighbor.mentioned || waited < MENTION_TIMEOUT
         });
     }
 
@@ -467,7 +467,7 @@ impl Router {
     }
 }
 
-enum What {
+enum NeighborEvent {
     Up(u32),
     Down,
     Malformed,

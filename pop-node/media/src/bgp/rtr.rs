@@ -16,13 +16,13 @@ use super::rpki::{Vrp, Vrps};
 /// The limit on records kept and on changes in one response. Each watched address needs a few.
 const VRPS_MAX: usize = 65_536;
 /// A cache that owes a response, or the rest of one, is dropped after this much silence.
-const SILENT: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// An answer that is not over after so long never will be.
 const ANSWER_MAX: Duration = Duration::from_secs(600);
 /// The least time between two Reset Queries for new addresses.
-const ALL_AGAIN_EVERY: Duration = Duration::from_secs(10);
+const RESET_QUERY_INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// A cache that knew version 0 only may have been replaced after so long.
-const OLD_FOR: Duration = Duration::from_secs(24 * 3_600);
+const VERSION_0_FOR: Duration = Duration::from_secs(24 * 3_600);
 /// The cache does not know our version (RFC 8210 §12).
 const UNSUPPORTED_VERSION: u16 = 4;
 
@@ -140,19 +140,19 @@ impl Leave {
 
 #[derive(Debug, Clone)]
 enum Phase {
-    Away,
+    Disconnected,
     Idle,
     /// A query is under way.
-    Asked {
+    Querying {
         query: Query,
         since: Instant,
     },
     /// A response is arriving, with these changes to wanted prefixes.
-    Told {
+    Receiving {
         vrps: Vrps,
         session: u16,
         begun: Instant,
-        heard: Instant,
+        last_pdu: Instant,
     },
 }
 
@@ -186,7 +186,7 @@ pub struct Rtr {
     notified: Option<State>,
     phase: Phase,
     query: Option<Query>,
-    asked_all: Option<Instant>,
+    last_reset_query: Option<Instant>,
 }
 
 impl Rtr {
@@ -202,9 +202,9 @@ impl Rtr {
             agreed: false,
             state: None,
             notified: None,
-            phase: Phase::Away,
+            phase: Phase::Disconnected,
             query: None,
-            asked_all: None,
+            last_reset_query: None,
         }
     }
 
@@ -231,7 +231,7 @@ impl Rtr {
             self.old = None;
             self.state = None;
         }
-        if self.version == 0 && now - *self.old.get_or_insert(now) >= OLD_FOR {
+        if self.version == 0 && now - *self.old.get_or_insert(now) >= VERSION_0_FOR {
             self.version = 1;
             self.old = None;
         }
@@ -241,12 +241,12 @@ impl Rtr {
             Some(state) if !self.vrps.lacks(&self.interest) => Query::Since(state),
             _ => Query::All,
         };
-        self.ask(query, now);
+        self.send_query(query, now);
     }
 
     /// The connection is gone, for that reason. What is known stays until it expires.
     pub fn disconnect(&mut self, why: Leave) {
-        self.phase = Phase::Away;
+        self.phase = Phase::Disconnected;
         self.query = None;
         match why {
             Leave::Version => self.version = 0,
@@ -256,13 +256,13 @@ impl Rtr {
         }
     }
 
-    fn ask(&mut self, query: Query, now: Instant) {
+    fn send_query(&mut self, query: Query, now: Instant) {
         if query == Query::All {
-            self.asked_all = Some(now);
+            self.last_reset_query = Some(now);
         }
         // What is told of from now on is newer than the answer, or in it.
         self.notified = None;
-        self.phase = Phase::Asked { query, since: now };
+        self.phase = Phase::Querying { query, since: now };
         self.query = Some(query);
     }
 
@@ -272,18 +272,18 @@ impl Rtr {
             return;
         }
         let refresh = self.fresh.map(|at| at + self.timing.refresh);
-        let news = self.notified.is_some_and(|notified| Some(notified) != self.state);
+        let has_changes = self.notified.is_some_and(|notified| Some(notified) != self.state);
         match self.state {
             _ if self.vrps.lacks(&self.interest) => {
-                if self.asked_all.is_none_or(|at| now - at >= ALL_AGAIN_EVERY) {
-                    self.ask(Query::All, now);
+                if self.last_reset_query.is_none_or(|at| now - at >= RESET_QUERY_INTERVAL_MIN) {
+                    self.send_query(Query::All, now);
                 }
             }
-            Some(state) if news || refresh.is_none_or(|at| at <= now) => {
-                self.ask(Query::Since(state), now);
+            Some(state) if has_changes || refresh.is_none_or(|at| at <= now) => {
+                self.send_query(Query::Since(state), now);
             }
             Some(_) => {}
-            None => self.ask(Query::All, now),
+            None => self.send_query(Query::All, now),
         }
     }
 
@@ -292,32 +292,32 @@ impl Rtr {
         if !self.agree(version, pdu)? {
             return Ok(false);
         }
-        match (std::mem::replace(&mut self.phase, Phase::Away), pdu) {
+        match (std::mem::replace(&mut self.phase, Phase::Disconnected), pdu) {
             (phase, Pdu::Notify(state)) => {
                 self.phase = phase;
                 self.notified = Some(state);
                 self.catch_up(now);
             }
-            (Phase::Told { vrps, session, begun, .. }, Pdu::Other) => {
-                self.phase = Phase::Told { vrps, session, begun, heard: now };
+            (Phase::Receiving { vrps, session, begun, .. }, Pdu::Other) => {
+                self.phase = Phase::Receiving { vrps, session, begun, last_pdu: now };
             }
             (phase, Pdu::Other) => self.phase = phase,
-            (Phase::Asked { query, .. }, Pdu::Response { session }) => {
+            (Phase::Querying { query, .. }, Pdu::Response { session }) => {
                 self.phase = self.begin(query, session, now)?;
             }
-            (Phase::Asked { query: Query::Since(_), .. }, Pdu::Reset) => {
-                self.ask(Query::All, now);
+            (Phase::Querying { query: Query::Since(_), .. }, Pdu::Reset) => {
+                self.send_query(Query::All, now);
             }
-            (Phase::Told { mut vrps, session, begun, .. }, Pdu::Record { vrp, announced }) => {
+            (Phase::Receiving { mut vrps, session, begun, .. }, Pdu::Record { vrp, announced }) => {
                 if vrps.wants(&vrp.prefix) {
                     vrps.change(vrp, announced);
                 }
                 if vrps.len() > VRPS_MAX {
                     return Err(Leave::TooMany);
                 }
-                self.phase = Phase::Told { vrps, session, begun, heard: now };
+                self.phase = Phase::Receiving { vrps, session, begun, last_pdu: now };
             }
-            (Phase::Told { vrps, session, .. }, Pdu::End { state, timing })
+            (Phase::Receiving { vrps, session, .. }, Pdu::End { state, timing })
                 if state.session == session =>
             {
                 return Ok(self.end(vrps, state, timing, now));
@@ -352,7 +352,7 @@ impl Rtr {
             Query::Since(state) if state.session != session => return Err(Leave::Unexpected),
             Query::Since(_) => Vrps::clone(&self.vrps),
         };
-        Ok(Phase::Told { vrps, session, begun: now, heard: now })
+        Ok(Phase::Receiving { vrps, session, begun: now, last_pdu: now })
     }
 
     fn end(&mut self, vrps: Vrps, state: State, timing: Timing, now: Instant) -> bool {
@@ -382,11 +382,11 @@ impl Rtr {
     /// Sends the query that is due, and drops a silent cache.
     pub fn handle_timeout(&mut self, now: Instant) -> Result<(), Leave> {
         let is_late = match &self.phase {
-            Phase::Asked { since, .. } => now - *since >= SILENT,
-            Phase::Told { begun, heard, .. } => {
-                now - *heard >= SILENT || now - *begun >= ANSWER_MAX
+            Phase::Querying { since, .. } => now - *since >= RESPONSE_TIMEOUT,
+            Phase::Receiving { begun, last_pdu, .. } => {
+                now - *last_pdu >= RESPONSE_TIMEOUT || now - *begun >= ANSWER_MAX
             }
-            Phase::Away | Phase::Idle => false,
+            Phase::Disconnected | Phase::Idle => false,
         };
         self.catch_up(now);
         if is_late { Err(Leave::Silent) } else { Ok(()) }
@@ -402,7 +402,7 @@ impl Rtr {
 
     pub fn report(&self) -> RtrReport {
         RtrReport {
-            cache: (!matches!(self.phase, Phase::Away)).then_some(self.cache),
+            cache: (!matches!(self.phase, Phase::Disconnected)).then_some(self.cache),
             version: self.version,
             told: self.state.zip(self.fresh),
             records: self.vrps.len(),

@@ -54,7 +54,7 @@ impl World {
         world
     }
 
-    fn hear(&mut self, pdu: Pdu) -> Result<(), Leave> {
+    fn receive(&mut self, pdu: Pdu) -> Result<(), Leave> {
         let version = self.rtr.version();
         let changed = self.rtr.handle(version, pdu, self.now)?;
         self.changes += usize::from(changed);
@@ -62,7 +62,7 @@ impl World {
     }
 
     fn say(&mut self, pdus: &[Pdu]) {
-        pdus.iter().for_each(|pdu| self.hear(*pdu).unwrap());
+        pdus.iter().for_each(|pdu| self.receive(*pdu).unwrap());
     }
 
     fn wait(&mut self, seconds: u64) -> Result<(), Leave> {
@@ -213,7 +213,7 @@ fn a_cache_that_owes_an_answer_is_left() {
     // A word comes each 30 s, and never an end.
     let left = (0..30).try_for_each(|_| {
         world.wait(30)?;
-        world.hear(record("233.252.0.0/24", 64_999, true))
+        world.receive(record("233.252.0.0/24", 64_999, true))
     });
     assert_eq!((left, world.records()), (Err(Leave::Silent), 0));
     // Without a debt it may say nothing.
@@ -233,7 +233,7 @@ fn what_does_not_belong_there_ends_the_session() {
         (&[Pdu::Notify(state(1, 8)), Pdu::Response { session: 1 }, end(2, 8)], Leave::Unexpected),
     ] {
         let mut world = World::told();
-        let heard = pdus.iter().try_for_each(|pdu| world.hear(*pdu));
+        let heard = pdus.iter().try_for_each(|pdu| world.receive(*pdu));
         assert_eq!((heard, world.records()), (Err(why), 1), "{pdus:?}");
         world.rtr.disconnect(why);
         world.rtr.connect(0, world.now);
@@ -246,7 +246,7 @@ fn a_cache_that_tells_too_much_is_left() {
     let mut world = World::new();
     world.rtr.connect(0, world.now);
     world.say(&[Pdu::Response { session: 1 }]);
-    let left = (0..=65_536).try_for_each(|asn| world.hear(record("233.252.0.0/24", asn, true)));
+    let left = (0..=65_536).try_for_each(|asn| world.receive(record("233.252.0.0/24", asn, true)));
     assert_eq!(left, Err(Leave::TooMany));
     assert_eq!(world.records(), 0);
 }
@@ -288,7 +288,7 @@ proptest! {
         let mut world = World::told();
         for (pdu, seconds) in pdus {
             let before = world.rtr.vrps().clone();
-            let heard = world.hear(pdu);
+            let heard = world.receive(pdu);
             if !matches!(pdu, Pdu::End { .. }) {
                 prop_assert_eq!(&before, world.rtr.vrps());
             }

@@ -7,22 +7,22 @@ use std::sync::Arc;
 
 use proto::time::{Duration, Instant};
 
+use super::feed_check::Distrust;
 use super::frame::FrameError;
 use super::hint::Hint;
 use super::message::{Community, Message};
 use super::prefix::Prefix;
+use super::reachability::{OtherUpstreams, Reachability, RouteStatus};
 use super::report::{FeedState, NeighborReport, Report, RouterReport};
-use super::router::{ASK_AGAIN_AFTER, Context, Dirty, Interest, Router};
+use super::router::{Context, Dirty, Interest, RESYNC_DELAY, Router};
 use super::rpki::{Validity, Vrps};
-use super::sense::Distrust;
-use super::way::{Elsewhere, Outlook, Way};
 
 /// Further addresses of interest are not looked at.
 const INTEREST_MAX: usize = 8_192;
 /// The longest time between two timeouts.
 const TICK: Duration = Duration::from_secs(1);
 /// Addresses evaluated in one turn. The rest wait for the next turn, which is due at once.
-const JUDGED_MAX: usize = 128;
+const EVALUATIONS_MAX: usize = 128;
 /// The interval at which unused state is removed.
 const CLEAN_EVERY: Duration = Duration::from_secs(60);
 
@@ -60,7 +60,7 @@ pub enum Hangup {
     Frame(#[from] FrameError),
     /// There are new watched addresses, so the router must send everything again.
     #[error("new addresses of interest: everything is wanted again")]
-    AskedAgain,
+    Resync,
     /// The feed is implausible, so the router must send everything again.
     #[error("what it told of a neighbor is not believed: everything is wanted again")]
     Distrusted,
@@ -93,7 +93,7 @@ impl Hangup {
     /// Metrics use this name as a label.
     pub const fn name(self) -> &'static str {
         match self {
-            Self::AskedAgain => "asked_again",
+            Self::Resync => "asked_again",
             Self::Closed => "closed",
             Self::Distrusted => "distrusted",
             Self::Frame(_) => "not_bmp",
@@ -127,14 +127,14 @@ pub struct Bgp {
     routers: BTreeMap<IpAddr, Router>,
     interest: Interest,
     vrps: Arc<Vrps>,
-    ways: BTreeMap<(IpAddr, u8), Way>,
+    ways: BTreeMap<(IpAddr, u8), Reachability>,
     /// The addresses and upstreams whose hints are yet to be reported.
-    news: BTreeSet<(IpAddr, u8)>,
+    changed_hints: BTreeSet<(IpAddr, u8)>,
     closing: Vec<(Session, Hangup)>,
     alarms: Vec<Event>,
     /// The addresses to evaluate, and the one evaluated last.
     pending: BTreeSet<IpAddr>,
-    judged: Option<IpAddr>,
+    last_evaluated: Option<IpAddr>,
     sessions: u64,
     cleaned: Instant,
     tick: Instant,
@@ -151,11 +151,11 @@ impl Bgp {
             interest: Interest::new(),
             vrps: Arc::default(),
             ways: BTreeMap::new(),
-            news: BTreeSet::new(),
+            changed_hints: BTreeSet::new(),
             closing: Vec::new(),
             alarms: Vec::new(),
             pending: BTreeSet::new(),
-            judged: None,
+            last_evaluated: None,
             sessions: 0,
             cleaned: now,
             tick: now + TICK,
@@ -176,13 +176,13 @@ impl Bgp {
         }
         if self.interest.len() > kept {
             let routers = self.routers.values_mut();
-            routers.for_each(|router| router.ask(Hangup::AskedAgain, ASK_AGAIN_AFTER, now));
+            routers.for_each(|router| router.request_resync(Hangup::Resync, RESYNC_DELAY, now));
         }
         if kept < before {
             let interest = &self.interest;
             // Nothing is held against them any more: that is news, too.
             let gone = self.ways.extract_if(.., |(address, _), _| !interest.contains_key(address));
-            self.news.extend(gone.map(|(way, _)| way));
+            self.changed_hints.extend(gone.map(|(way, _)| way));
             self.clean(now);
         }
     }
@@ -191,7 +191,7 @@ impl Bgp {
     pub fn set_vrps(&mut self, vrps: Arc<Vrps>, now: Instant) {
         self.vrps = vrps;
         self.pending.extend(self.interest.keys());
-        self.judge_some(now);
+        self.evaluate_some(now);
     }
 
     /// Is a route to this prefix worth parsing?
@@ -246,33 +246,33 @@ impl Bgp {
             now,
         };
         let mut messages = messages.into_iter();
-        let heard = messages.try_for_each(|message| router.handle(message, context, &mut dirty));
-        if heard.is_err() {
+        let result = messages.try_for_each(|message| router.handle(message, context, &mut dirty));
+        if result.is_err() {
             router.disconnect(now);
         }
         let alarms = router.take_alarms().into_iter();
         let alarm = |(neighbor, why)| Event::Distrusted { router: *address, neighbor, why };
         self.alarms.extend(alarms.map(alarm));
-        self.judge_all(&dirty, now);
-        heard
+        self.evaluate_all(&dirty, now);
+        result
     }
 
     pub fn handle_timeout(&mut self, now: Instant) {
         if now < self.tick {
-            return self.judge_some(now);
+            return self.evaluate_some(now);
         }
         self.tick = now + TICK;
         let mut dirty = Dirty::default();
         for router in self.routers.values_mut() {
             router.settle(now, &mut dirty);
         }
-        let restless = self.ways.iter().filter(|(_, way)| way.hint.is_restless());
+        let restless = self.ways.iter().filter(|(_, way)| way.hint.is_decaying());
         self.pending.extend(restless.map(|((address, _), _)| *address));
-        self.judge_all(&dirty, now);
+        self.evaluate_all(&dirty, now);
         if now - self.cleaned >= CLEAN_EVERY {
             self.clean(now);
         }
-        self.closing.extend(self.routers.values_mut().filter_map(|router| router.ask_again(now)));
+        self.closing.extend(self.routers.values_mut().filter_map(|router| router.poll_resync(now)));
     }
 
     fn clean(&mut self, now: Instant) {
@@ -281,7 +281,7 @@ impl Bgp {
         for router in self.routers.values_mut() {
             router.clean(&self.interest, now, &mut dirty);
         }
-        self.judge_all(&dirty, now);
+        self.evaluate_all(&dirty, now);
     }
 
     pub fn poll_timeout(&self) -> Instant {
@@ -296,65 +296,65 @@ impl Bgp {
         if let Some(alarm) = self.alarms.pop() {
             return Some(alarm);
         }
-        let (address, upstream) = self.news.pop_first()?;
+        let (address, upstream) = self.changed_hints.pop_first()?;
         let hint = self.ways.get(&(address, upstream)).map(|way| way.hint.clone());
         Some(Event::Hint { upstream, address, hint: hint.unwrap_or_default() })
     }
 
-    fn judge_all(&mut self, dirty: &Dirty, now: Instant) {
+    fn evaluate_all(&mut self, dirty: &Dirty, now: Instant) {
         for way in dirty.forgotten(&self.interest) {
             if let Some(way) = self.ways.get_mut(&way) {
                 way.forget();
             }
         }
         self.pending.extend(dirty.addresses(&self.interest));
-        self.judge_some(now);
+        self.evaluate_some(now);
     }
 
     /// Evaluates addresses round robin, so that one that keeps changing does not starve the others.
-    fn judge_some(&mut self, now: Instant) {
-        for _ in 0..JUDGED_MAX {
-            let after = self.judged.map_or(Bound::Unbounded, Bound::Excluded);
+    fn evaluate_some(&mut self, now: Instant) {
+        for _ in 0..EVALUATIONS_MAX {
+            let after = self.last_evaluated.map_or(Bound::Unbounded, Bound::Excluded);
             let next = self.pending.range((after, Bound::Unbounded)).next();
             let Some(next) = next.or_else(|| self.pending.first()).copied() else { return };
             self.pending.remove(&next);
-            self.judged = Some(next);
-            self.judge(next, now);
+            self.last_evaluated = Some(next);
+            self.evaluate(next, now);
         }
     }
 
-    fn judge(&mut self, address: IpAddr, now: Instant) {
+    fn evaluate(&mut self, address: IpAddr, now: Instant) {
         let Some(&wanted) = self.interest.get(&address) else { return };
         let upstreams = 0..u8::try_from(self.config.upstreams.len()).unwrap_or(u8::MAX);
-        let outlooks: Vec<Outlook> = upstreams
-            .map(|upstream| Outlook::of(&self.routers, upstream, address, wanted))
+        let statuses: Vec<RouteStatus> = upstreams
+            .map(|upstream| RouteStatus::of(&self.routers, upstream, address, wanted))
             .collect();
-        for (upstream, outlook) in (0..).zip(&outlooks) {
+        for (upstream, route_status) in (0..).zip(&statuses) {
             let way = self.ways.entry((address, upstream)).or_default();
             let changed = way.changed;
             let gone = way.gone;
-            way.follow(outlook, &self.routers, now);
-            way.validity = outlook.validity(address, &self.vrps);
+            way.follow(route_status, &self.routers, now);
+            way.validity = route_status.validity(address, &self.vrps);
             self.route_changes += u64::from(way.changed != changed);
             self.withdrawals += u64::from(way.gone.is_some() && gone.is_none());
         }
-        for (upstream, outlook) in (0..).zip(&outlooks) {
-            let elsewhere = self.elsewhere(address, upstream);
+        for (upstream, route_status) in (0..).zip(&statuses) {
+            let other_upstreams = self.other_upstreams(address, upstream);
             let Some(way) = self.ways.get_mut(&(address, upstream)) else { continue };
-            let hint = way.hint(outlook, elsewhere, &self.config.policy, now);
+            let hint = way.hint(route_status, other_upstreams, &self.config.policy, now);
             if hint.differs(&way.hint) {
                 way.hint = hint;
-                self.news.insert((address, upstream));
+                self.changed_hints.insert((address, upstream));
             }
         }
     }
 
-    fn elsewhere(&self, address: IpAddr, upstream: u8) -> Elsewhere {
+    fn other_upstreams(&self, address: IpAddr, upstream: u8) -> OtherUpstreams {
         let all = self.ways.range((address, 0)..=(address, u8::MAX));
         let others = all.filter(|(key, way)| key.1 != upstream && way.gone.is_none());
         let others: Vec<Validity> = others.map(|(_, way)| way.validity).collect();
         let allowed = others.iter().any(|validity| *validity != Validity::Invalid);
-        Elsewhere { reachable: !others.is_empty(), allowed }
+        OtherUpstreams { reachable: !others.is_empty(), allowed }
     }
 
     pub fn report(&self, now: Instant) -> Report {
@@ -379,7 +379,7 @@ fn router_report(address: IpAddr, router: &Router) -> RouterReport {
         routes: neighbor.table().present(),
         settled: neighbor.table().is_settled(),
         downs: neighbor.downs,
-        made_up: neighbor.is_made_up(),
+        made_up: neighbor.is_spurious(),
         distrust: neighbor.distrust,
     });
     let neighbors: Vec<_> = neighbors.collect();
@@ -388,7 +388,7 @@ fn router_report(address: IpAddr, router: &Router) -> RouterReport {
     let state = match router.session {
         None => FeedState::Lost,
         Some(_) if distrusted => FeedState::Distrusted,
-        Some(_) if made_up => FeedState::MadeUp,
+        Some(_) if made_up => FeedState::Spurious,
         Some(_) => FeedState::Up,
     };
     RouterReport {

@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 use proto::time::{Duration, Instant};
 
+use super::feed_check::{Distrust, FeedCheck, RouteAttribute};
 use super::message::{Attributes, Community, Nlri};
 use super::prefix::Prefix;
-use super::sense::{Distrust, Sense, Trait};
 
 /// One table keeps at most this many routes, a few for each address of interest.
 const ROUTES_MAX: usize = 16_384;
@@ -25,7 +25,7 @@ const FEW: u32 = 500;
 /// However many come, it is over then.
 const DUMP_MAX: Duration = Duration::from_secs(300);
 /// A withdrawn route is removed after this long.
-const GONE_KEPT: Duration = Duration::from_secs(24 * 3_600);
+const WITHDRAWN_RETENTION: Duration = Duration::from_secs(24 * 3_600);
 
 /// The attributes of a route, and their hash.
 #[derive(Debug, PartialEq, Eq)]
@@ -94,7 +94,7 @@ pub(super) struct Route {
     /// The count wraps.
     pub(super) withdrawals: u32,
     /// The route looked like this a while ago.
-    before: Trait,
+    before: RouteAttribute,
 }
 
 impl Route {
@@ -139,7 +139,7 @@ pub(super) struct Table {
     lengths: BTreeMap<(bool, u8), usize>,
     stale: usize,
     dump: Dump,
-    sense: Sense,
+    feed_check: FeedCheck,
 }
 
 impl Default for Table {
@@ -149,7 +149,7 @@ impl Default for Table {
             lengths: BTreeMap::new(),
             stale: 0,
             dump: Dump::Awaited,
-            sense: Sense::default(),
+            feed_check: FeedCheck::default(),
         }
     }
 }
@@ -159,7 +159,7 @@ impl Table {
     pub(super) fn begin(&mut self) {
         self.routes.values_mut().for_each(|route| route.stale = route.present);
         self.dump = Dump::Awaited;
-        self.sense = Sense::default();
+        self.feed_check = FeedCheck::default();
         self.recount();
     }
 
@@ -173,7 +173,7 @@ impl Table {
 
     /// Counts the announcements and withdrawals of UPDATEs, for any prefix.
     pub(super) fn count(&mut self, announced: u32, withdrawn: u32, now: Instant) {
-        self.sense.count(announced, withdrawn, now);
+        self.feed_check.count(announced, withdrawn, now);
         let routes = announced.saturating_add(withdrawn);
         match &mut self.dump {
             Dump::Awaited => self.dump = Dump::Running { begun: now, window: now, routes },
@@ -195,14 +195,14 @@ impl Table {
                 self.stale -= 1;
             }
             if moved && self.dump == Dump::Over {
-                self.sense.note_change();
+                self.feed_check.note_change();
             }
             return if same { Learned::Same } else { Learned::Changed };
         }
         if self.routes.len() >= ROUTES_MAX || self.to(nlri.prefix).count() >= PATHS_MAX {
             return Learned::NoRoom;
         }
-        let before = Trait::of(&path.as_path);
+        let before = RouteAttribute::of(&path.as_path);
         let path = path.clone();
         let route = Route { path, present: true, stale: false, since: now, withdrawals: 0, before };
         self.routes.insert(nlri, route);
@@ -213,7 +213,7 @@ impl Table {
     /// Returns true if there was such a route. One that was never announced cannot go, nor can any from a
     /// session that announced nothing.
     pub(super) fn withdraw(&mut self, nlri: &Nlri, now: Instant) -> bool {
-        if self.sense.announced() == 0 {
+        if self.feed_check.announced() == 0 {
             return false;
         }
         let Some(route) = self.routes.get_mut(nlri) else { return false };
@@ -233,20 +233,21 @@ impl Table {
         if self.dump != Dump::Over {
             return None;
         }
-        if self.sense.only_withdraws(now) {
+        if self.feed_check.only_withdraws(now) {
             return Some(Distrust::OnlyWithdraws);
         }
-        if !self.sense.is_worth_a_look(self.routes.len()) {
+        if !self.feed_check.is_check_due(self.routes.len()) {
             return None;
         }
         let there = self.routes.values().filter(|route| route.present);
-        self.sense.look(there.map(|route| (route.before, Trait::of(&route.path.as_path))))
+        self.feed_check
+            .check(there.map(|route| (route.before, RouteAttribute::of(&route.path.as_path))))
     }
 
     fn roll(&mut self, now: Instant) {
-        if self.sense.roll(now) {
+        if self.feed_check.roll(now) {
             let all = self.routes.values_mut();
-            all.for_each(|route| route.before = Trait::of(&route.path.as_path));
+            all.for_each(|route| route.before = RouteAttribute::of(&route.path.as_path));
         }
     }
 
@@ -265,7 +266,8 @@ impl Table {
             return None;
         }
         self.dump = Dump::Over;
-        let forgotten = if self.sense.announced() == 0 { self.forget_stale() } else { Vec::new() };
+        let forgotten =
+            if self.feed_check.announced() == 0 { self.forget_stale() } else { Vec::new() };
         let missing = self.routes.values_mut().filter(|route| route.stale);
         missing.for_each(|route| _ = route.withdraw(now));
         self.stale = 0;
@@ -293,7 +295,7 @@ impl Table {
     /// Removes routes that are long withdrawn or no longer wanted, and returns their prefixes.
     pub(super) fn clean(&mut self, wanted: impl Fn(&Prefix) -> bool, now: Instant) -> Vec<Prefix> {
         let kept = |nlri: &Nlri, route: &Route| {
-            (route.present || now - route.since < GONE_KEPT) && wanted(&nlri.prefix)
+            (route.present || now - route.since < WITHDRAWN_RETENTION) && wanted(&nlri.prefix)
         };
         let gone = self.routes.extract_if(.., |nlri, route| !kept(nlri, route));
         let gone = gone.map(|(nlri, _)| nlri.prefix).collect();
@@ -306,8 +308,8 @@ impl Table {
     }
 
     /// Returns whether the feed has been spurious from its beginning.
-    pub(super) const fn is_made_up(&self) -> bool {
-        self.sense.is_made_up()
+    pub(super) const fn is_spurious(&self) -> bool {
+        self.feed_check.is_spurious()
     }
 
     pub(super) fn is_empty(&self) -> bool {

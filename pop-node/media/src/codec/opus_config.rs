@@ -51,10 +51,10 @@ impl EncoderConfig {
     /// Returns what of it is not the default, as `a=fmtp` says it.
     pub fn to_fmtp(self) -> String {
         let default = Self::default();
-        let mut said = Vec::new();
-        let mut say = |name: &str, value: u32, is_said: bool| {
-            if is_said {
-                said.push(format!("{name}={value}"));
+        let mut parameters = Vec::new();
+        let mut say = |name: &str, value: u32, is_present: bool| {
+            if is_present {
+                parameters.push(format!("{name}={value}"));
             }
         };
         say("maxaveragebitrate", self.bitrate, self.bitrate != default.bitrate);
@@ -62,7 +62,7 @@ impl EncoderConfig {
         say("useinbandfec", 1, self.fec);
         say("usedtx", 1, self.dtx);
         say("cbr", 1, self.cbr);
-        said.join(";")
+        parameters.join(";")
     }
 
     fn take(&mut self, name: &str, value: Option<u32>) {

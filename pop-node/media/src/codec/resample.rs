@@ -56,7 +56,8 @@ pub(super) fn low_pass(factor: usize, taps: usize) -> Vec<f32> {
         })
     };
     #[allow(clippy::cast_precision_loss, reason = "a few hundred taps")]
-    let (middle, factor) = ((taps - 1) as f64 / 2.0, factor as f64);
+    let middle = (taps - 1) as f64 / 2.0;
+    let factor = factor as f64;
     let tap = |n: u32| {
         let x: f64 = f64::from(n) - middle;
         let sinc = if x == 0.0 { 1.0 / factor } else { (PI * x / factor).sin() / (PI * x) };

@@ -1,7 +1,7 @@
 //! What the media plane counts, and why it drops.
 
+use super::histogram::{Histogram, Measured};
 use super::measure::{Point, Rated, Rating, SilenceCause, StreamChange};
-use super::spread::{Measured, Spread};
 use crate::srtp::SrtpError;
 
 macro_rules! reasons {
@@ -145,7 +145,7 @@ pub struct Counters {
     pub(super) silences: [u64; SilenceCause::ALL.len()],
     pub(super) ratings: [[u64; Rating::ALL.len()]; Rated::ALL.len()],
     /// One is for legs, and one for streams from other POPs.
-    spread: [Spread; 2],
+    spread: [Histogram; 2],
     dropped: Drops,
 }
 

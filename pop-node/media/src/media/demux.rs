@@ -20,27 +20,27 @@ use super::map::Map;
 use super::{DropReason, LegParams};
 
 /// The most legs searched for an unknown stream. If more are waiting, it is dropped.
-const ASKED_MAX: usize = 4_096;
+const SEARCHED_MAX: usize = 4_096;
 /// The most legs searched per second for all unknown streams, which limits a flood to some 1 % of a
 /// core.
-const ASKED_PER_SECOND_MAX: usize = 100_000;
+const SEARCHED_PER_SECOND_MAX: usize = 100_000;
 /// The least time before a stream that matched no leg is searched for again.
-const ASKED_AGAIN: Duration = Duration::from_millis(200);
+const SEARCH_INTERVAL_MIN: Duration = Duration::from_millis(200);
 /// Slots in the cache of streams that matched no leg.
-const STRANGERS: usize = 1_024;
+const MISS_SLOTS: usize = 1_024;
 /// The most legs with the same SSRC that are searched.
-const NAMESAKES_MAX: usize = 64;
+const SAME_SSRC_MAX: usize = 64;
 /// Late packets of a call that ended must not be heard in the next one.
 const QUARANTINE: Duration = Duration::from_secs(30);
 /// At most this many streams are in quarantine; the oldest go first.
-const RESTING_MAX: usize = 65_536;
+const QUARANTINED_MAX: usize = 65_536;
 
 type StreamKey = (SocketAddr, u32);
 
 #[derive(Debug)]
-struct Holders<K>(Map<K, Vec<LegId>>);
+struct LegIndex<K>(Map<K, Vec<LegId>>);
 
-impl<K: Eq + Hash> Holders<K> {
+impl<K: Eq + Hash> LegIndex<K> {
     fn add(&mut self, key: K, leg: LegId) {
         let legs = self.0.get_or_insert(key, Vec::new());
         if !legs.contains(&leg) {
@@ -68,16 +68,16 @@ impl<K: Eq + Hash> Holders<K> {
 
 /// The legs searched in the current second, and the streams that matched none.
 #[derive(Debug, Default)]
-struct Asked {
+struct SearchLimiter {
     since: Instant,
     count: usize,
     /// Indexed by SSRC and port; an entry may evict another.
-    strangers: Vec<Option<(StreamKey, Instant, DropReason)>>,
+    misses: Vec<Option<(StreamKey, Instant, DropReason)>>,
 }
 
-impl Asked {
+impl SearchLimiter {
     fn place((source, ssrc): StreamKey) -> usize {
-        (ssrc ^ u32::from(source.port())) as usize % STRANGERS
+        (ssrc ^ u32::from(source.port())) as usize % MISS_SLOTS
     }
 
     /// Checks whether `legs` legs may be searched for this stream. The error is the limit, or the
@@ -87,12 +87,12 @@ impl Asked {
             self.since = now;
             self.count = 0;
         }
-        let before = self.strangers.get(Self::place(stream)).copied().flatten();
-        let told = before.filter(|(of, at, _)| *of == stream && now - *at < ASKED_AGAIN);
-        if let Some((.., reason)) = told {
+        let before = self.misses.get(Self::place(stream)).copied().flatten();
+        let cached = before.filter(|(of, at, _)| *of == stream && now - *at < SEARCH_INTERVAL_MIN);
+        if let Some((.., reason)) = cached {
             return Err(reason);
         }
-        if legs > ASKED_MAX || self.count + legs > ASKED_PER_SECOND_MAX {
+        if legs > SEARCHED_MAX || self.count + legs > SEARCHED_PER_SECOND_MAX {
             return Err(DropReason::AmbiguousSource);
         }
         self.count += legs;
@@ -100,9 +100,9 @@ impl Asked {
     }
 
     /// Remembers that no leg was found for the stream.
-    fn in_vain(&mut self, stream: StreamKey, reason: DropReason, now: Instant) {
-        self.strangers.resize(STRANGERS, None);
-        if let Some(place) = self.strangers.get_mut(Self::place(stream)) {
+    fn note_miss(&mut self, stream: StreamKey, reason: DropReason, now: Instant) {
+        self.misses.resize(MISS_SLOTS, None);
+        if let Some(place) = self.misses.get_mut(Self::place(stream)) {
             *place = Some((stream, now, reason));
         }
     }
@@ -121,38 +121,38 @@ fn sole(
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Known {
+struct LegSources {
     rtp: Option<SocketAddr>,
     /// The trunk is known for the host of `rtp`.
     trusted: bool,
     rtcp: Option<SocketAddr>,
     ssrc: Option<u32>,
-    heard: Option<StreamKey>,
+    received: Option<StreamKey>,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Owner {
     pub(super) leg: LegId,
     /// The leg took a packet of it; else it was announced only.
-    pub(super) heard: bool,
+    pub(super) received: bool,
 }
 
 /// The demultiplexer finds legs by what is in a packet.
 #[derive(Debug)]
 pub(super) struct Demux {
-    legs: Map<LegId, Known>,
+    legs: Map<LegId, LegSources>,
     streams: Map<StreamKey, Owner>,
-    ssrcs: Holders<u32>,
+    ssrcs: LegIndex<u32>,
     /// Legs were heard at these addresses, or SDP named them and they are trusted.
-    at: Holders<SocketAddr>,
+    at: LegIndex<SocketAddr>,
     /// Legs have merely named these addresses.
-    claims: Holders<SocketAddr>,
-    rtcp: Holders<SocketAddr>,
+    claims: LegIndex<SocketAddr>,
+    rtcp: LegIndex<SocketAddr>,
     /// Legs that have received nothing since SDP named their address, or for a while.
     waiting: VecDeque<LegId>,
-    asked: Asked,
-    resting: VecDeque<(Instant, StreamKey)>,
-    at_rest: Map<StreamKey, Instant>,
+    searches: SearchLimiter,
+    quarantine: VecDeque<(Instant, StreamKey)>,
+    quarantined: Map<StreamKey, Instant>,
 }
 
 impl Demux {
@@ -160,14 +160,14 @@ impl Demux {
         Self {
             legs: Map::new(seed),
             streams: Map::new(seed),
-            ssrcs: Holders(Map::new(seed)),
-            at: Holders(Map::new(seed)),
-            claims: Holders(Map::new(seed)),
-            rtcp: Holders(Map::new(seed)),
+            ssrcs: LegIndex(Map::new(seed)),
+            at: LegIndex(Map::new(seed)),
+            claims: LegIndex(Map::new(seed)),
+            rtcp: LegIndex(Map::new(seed)),
             waiting: VecDeque::new(),
-            asked: Asked::default(),
-            resting: VecDeque::new(),
-            at_rest: Map::new(seed),
+            searches: SearchLimiter::default(),
+            quarantine: VecDeque::new(),
+            quarantined: Map::new(seed),
         }
     }
 
@@ -176,18 +176,18 @@ impl Demux {
         let before = self.legs.get(&leg).copied();
         let moved = before.is_none_or(|before| before.rtp != params.remote_rtp);
         let rtp = params.remote_rtp;
-        let now = Known {
+        let now = LegSources {
             rtp,
             trusted: rtp.is_some_and(|at| params.trusted.iter().any(|b| b.contains(at.ip()))),
             rtcp: params.remote_rtcp,
             ssrc: params.remote_ssrc,
             // The latch begins anew, too.
-            heard: before.and_then(|before| before.heard).filter(|_| !moved),
+            received: before.and_then(|before| before.received).filter(|_| !moved),
         };
         if before == Some(now) {
             return;
         }
-        if now.heard.is_none() && !self.waiting.contains(&leg) {
+        if now.received.is_none() && !self.waiting.contains(&leg) {
             self.waiting.push_back(leg);
         }
         self.place(leg, now);
@@ -197,18 +197,18 @@ impl Demux {
     pub(super) fn note_source(&mut self, leg: LegId, source: SocketAddr, ssrc: u32) {
         let Some(known) = self.legs.get(&leg).copied() else { return };
         self.waiting.retain(|other| *other != leg);
-        self.place(leg, Known { heard: Some((source, ssrc)), ..known });
+        self.place(leg, LegSources { received: Some((source, ssrc)), ..known });
     }
 
     /// The leg was not heard for a while: its peer may be elsewhere. Its stream is still its own.
     pub(super) fn wait_again(&mut self, leg: LegId) {
-        let heard = self.legs.get(&leg).and_then(|known| known.heard);
-        if let Some(owner) = heard.and_then(|stream| self.streams.get_mut(&stream))
+        let received = self.legs.get(&leg).and_then(|known| known.received);
+        if let Some(owner) = received.and_then(|stream| self.streams.get_mut(&stream))
             && owner.leg == leg
         {
-            owner.heard = false;
+            owner.received = false;
         }
-        if heard.is_some() && !self.waiting.contains(&leg) {
+        if received.is_some() && !self.waiting.contains(&leg) {
             self.waiting.push_back(leg);
         }
     }
@@ -217,31 +217,31 @@ impl Demux {
         let Some(known) = self.legs.remove(&leg) else { return };
         self.take_out(leg, known);
         self.waiting.retain(|other| *other != leg);
-        if let Some(stream) = known.heard {
-            self.resting.push_back((now + QUARANTINE, stream));
-            self.at_rest.insert(stream, now + QUARANTINE);
+        if let Some(stream) = known.received {
+            self.quarantine.push_back((now + QUARANTINE, stream));
+            self.quarantined.insert(stream, now + QUARANTINE);
         }
         self.end_quarantines(now);
     }
 
     fn end_quarantines(&mut self, now: Instant) {
-        while let Some(&(until, stream)) = self.resting.front()
-            && (until <= now || self.resting.len() > RESTING_MAX)
+        while let Some(&(until, stream)) = self.quarantine.front()
+            && (until <= now || self.quarantine.len() > QUARANTINED_MAX)
         {
-            self.resting.pop_front();
-            match self.at_rest.get(&stream) {
+            self.quarantine.pop_front();
+            match self.quarantined.get(&stream) {
                 // It was still heard.
-                Some(&later) if later > until && self.resting.len() < RESTING_MAX => {
-                    self.resting.push_back((later, stream));
+                Some(&later) if later > until && self.quarantine.len() < QUARANTINED_MAX => {
+                    self.quarantine.push_back((later, stream));
                 }
                 _ => {
-                    self.at_rest.remove(&stream);
+                    self.quarantined.remove(&stream);
                 }
             }
         }
     }
 
-    fn place(&mut self, leg: LegId, now: Known) {
+    fn place(&mut self, leg: LegId, now: LegSources) {
         if let Some(before) = self.legs.insert(leg, now) {
             self.take_out(leg, before);
         }
@@ -253,27 +253,27 @@ impl Demux {
         if let Some(ssrc) = now.ssrc {
             self.ssrcs.add(ssrc, leg);
             now.rtp.into_iter().for_each(|address| {
-                self.streams.get_or_insert((address, ssrc), Owner { leg, heard: false });
+                self.streams.get_or_insert((address, ssrc), Owner { leg, received: false });
             });
         }
-        if let Some((address, ssrc)) = now.heard {
+        if let Some((address, ssrc)) = now.received {
             self.at.add(address, leg);
             self.ssrcs.add(ssrc, leg);
-            self.streams.insert((address, ssrc), Owner { leg, heard: true });
+            self.streams.insert((address, ssrc), Owner { leg, received: true });
         }
     }
 
-    fn take_out(&mut self, leg: LegId, known: Known) {
-        let heard = known.heard.map(|(address, _)| address);
-        for address in known.rtp.into_iter().chain(heard) {
+    fn take_out(&mut self, leg: LegId, known: LegSources) {
+        let received = known.received.map(|(address, _)| address);
+        for address in known.rtp.into_iter().chain(received) {
             self.at.remove(&address, leg);
             self.claims.remove(&address, leg);
         }
         known.rtcp.into_iter().for_each(|address| self.rtcp.remove(&address, leg));
-        for ssrc in known.ssrc.into_iter().chain(known.heard.map(|(_, ssrc)| ssrc)) {
+        for ssrc in known.ssrc.into_iter().chain(known.received.map(|(_, ssrc)| ssrc)) {
             self.ssrcs.remove(&ssrc, leg);
         }
-        for stream in known.rtp.zip(known.ssrc).into_iter().chain(known.heard) {
+        for stream in known.rtp.zip(known.ssrc).into_iter().chain(known.received) {
             if self.streams.get(&stream).is_some_and(|owner| owner.leg == leg) {
                 self.streams.remove(&stream);
             }
@@ -305,23 +305,23 @@ impl Demux {
             return Ok(leg);
         }
         let holders = self.ssrcs.0.get(&ssrc).map_or(&[][..], Vec::as_slice);
-        if holders.len() > NAMESAKES_MAX {
+        if holders.len() > SAME_SSRC_MAX {
             return Err(DropReason::AmbiguousSource);
         }
         if let Some(leg) = sole(holders.iter().copied(), &trusts)? {
             return Ok(leg);
         }
-        if let Some(until) = self.at_rest.get_mut(&(source, ssrc))
+        if let Some(until) = self.quarantined.get_mut(&(source, ssrc))
             && *until > now
         {
             *until = now + QUARANTINE;
             return Err(DropReason::WrongSource);
         }
-        self.asked.allow((source, ssrc), self.waiting.len(), now)?;
+        self.searches.allow((source, ssrc), self.waiting.len(), now)?;
         let found = sole(self.waiting.iter().copied(), &trusts);
         let found = found.and_then(|leg| leg.ok_or(DropReason::WrongSource));
         if let Err(reason) = found {
-            self.asked.in_vain((source, ssrc), reason, now);
+            self.searches.note_miss((source, ssrc), reason, now);
         }
         found
     }

@@ -18,7 +18,7 @@ pub(super) const SILENCE: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Source {
-    Known,
+    Current,
     Moved,
     Refused,
 }
@@ -29,7 +29,7 @@ pub(super) struct Latch {
     current: Option<SocketAddr>,
     trusted: Vec<Block>,
     locked: bool,
-    heard: Option<Instant>,
+    last_packet: Option<Instant>,
 }
 
 impl Latch {
@@ -43,7 +43,7 @@ impl Latch {
                 current: address,
                 trusted: std::mem::take(&mut self.trusted),
                 locked: false,
-                heard: None,
+                last_packet: None,
             };
         }
     }
@@ -65,14 +65,14 @@ impl Latch {
         if !known && !self.may_be_at(source.ip()) {
             return Source::Refused;
         }
-        let silent = self.heard.is_none_or(|heard| now - heard > SILENCE);
+        let silent = self.last_packet.is_none_or(|last_packet| now - last_packet > SILENCE);
         if !known && self.locked && !silent && self.signaled != Some(source) {
             return Source::Refused;
         }
         self.current = Some(source);
         self.locked = true;
-        self.heard = Some(now);
-        if known { Source::Known } else { Source::Moved }
+        self.last_packet = Some(now);
+        if known { Source::Current } else { Source::Moved }
     }
 
     /// Could the peer be at this host?
@@ -98,7 +98,7 @@ mod tests {
         let mut latch = Latch::default();
         latch.signal(Some(a), sip);
         assert_eq!(latch.packet(b, at(0)), Source::Moved);
-        assert_eq!(latch.packet(b, at(20)), Source::Known);
+        assert_eq!(latch.packet(b, at(20)), Source::Current);
         assert_eq!(latch.packet(c, at(40)), Source::Refused);
         latch.signal(Some(a), sip);
         assert_eq!(latch.current(), Some(b), "a repeated SDP changes nothing");
@@ -122,7 +122,7 @@ mod tests {
         assert_eq!(latch.packet(a, at(0)), Source::Refused, "nothing is known");
         latch.signal(Some(a), NOBODY);
         assert_eq!(latch.packet(stranger, at(10)), Source::Refused, "before the first packet");
-        assert_eq!(latch.packet(a, at(20)), Source::Known);
+        assert_eq!(latch.packet(a, at(20)), Source::Current);
         assert_eq!(latch.packet(stranger, at(9_000)), Source::Refused, "after silence");
         let moved: SocketAddr = "[::ffff:10.0.0.1]:7".parse().unwrap();
         assert_eq!(latch.packet(moved, at(9_010)), Source::Moved, "the host with another port");

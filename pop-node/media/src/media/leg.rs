@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use proto::id::LegId;
 use proto::time::{Duration, Instant};
 
-use super::figures::Trouble;
 use super::keys::Keys;
 use super::latch::{Latch, SILENCE, Source};
 use super::measure::SilenceCause;
-use super::monitor::{Monitor, SILENT, Silence, Surroundings, loss};
+use super::monitor::{Monitor, RatingContext, SILENCE_REPORT_AFTER, Silence, loss};
 use super::outgoing::Outgoing;
-use super::redundancy::Before;
+use super::quality_report::Trouble;
+use super::redundancy::PreviousPacket;
 use super::secure::Security;
 use super::transcode::Transcoder;
 use super::{
@@ -58,12 +58,12 @@ pub(super) struct StreamEnd {
     pub(super) outgoing: Outgoing,
     pub(super) reception: Reception,
     /// At this time the last frame came, or the leg's peer was first to hear any.
-    pub(super) heard: Instant,
+    pub(super) last_packet: Instant,
     pub(super) monitor: Monitor,
     /// The loss of our stream that the far POP reports, and the loss that we last reported to it,
     /// in percent.
     pub(super) expected_loss: u8,
-    pub(super) told_loss: u8,
+    pub(super) reported_loss: u8,
     pub(super) link: LinkKey,
 }
 
@@ -108,7 +108,7 @@ impl Feedback {
 pub(super) struct Leg {
     pub(super) params: Option<LegParams>,
     /// The peer speaks the first of the codecs agreed on, until it sends another.
-    spoken: Option<Codec>,
+    current_codec: Option<Codec>,
     /// Its last packet of audio was this long.
     packet_ms: Option<u32>,
     pub(super) latch: Latch,
@@ -126,23 +126,23 @@ pub(super) struct Leg {
     /// DTMF state, created with the first key for the peer.
     pub(super) keys: Option<Box<Keys>>,
     /// The previous packet, which is repeated in the next one if redundancy was negotiated.
-    pub(super) before: Option<Box<Before>>,
+    pub(super) before: Option<Box<PreviousPacket>>,
     pub(super) monitor: Monitor,
     /// At this time the last packet came, or the peer was first allowed to send.
-    heard: Option<Instant>,
+    last_packet: Option<Instant>,
     /// Packets sent up to the last sender report.
     pub(super) reported_packets: u64,
     /// The next report is due then.
     pub(super) report: Instant,
     /// At this time the shared port asks whether the peer is still heard.
-    pub(super) look: Option<Instant>,
+    pub(super) silence_check: Option<Instant>,
 }
 
 impl Leg {
     pub(super) fn new(outgoing: Outgoing, report: Instant, now: Instant) -> Self {
         Self {
             params: None,
-            spoken: None,
+            current_codec: None,
             packet_ms: None,
             latch: Latch::default(),
             reception: Reception::default(),
@@ -156,16 +156,16 @@ impl Leg {
             keys: None,
             before: None,
             monitor: Monitor::begin(now),
-            heard: None,
+            last_packet: None,
             reported_packets: 0,
             report,
-            look: None,
+            silence_check: None,
         }
     }
 
     /// Returns when the peer may have moved, if nothing more comes of it.
     pub(super) fn silent_at(&self) -> Option<Instant> {
-        self.heard.map(|heard| heard + SILENCE + Duration::from_nanos(1))
+        self.last_packet.map(|last_packet| last_packet + SILENCE + Duration::from_nanos(1))
     }
 
     pub(super) fn set(&mut self, params: &LegParams, now: Instant) {
@@ -175,14 +175,14 @@ impl Leg {
             .filter(|_| !self.is_fax())
             .map_or(Direction::Inactive, |p| p.direction);
         if !before.receives() && params.direction.receives() {
-            self.heard = Some(now);
+            self.last_packet = Some(now);
             self.monitor.quiet = None;
         }
         if let Some(FarEnd::Stream(end)) = &mut self.far
             && !before.sends()
             && params.direction.sends()
         {
-            end.heard = now;
+            end.last_packet = now;
         }
         self.latch.signal(params.remote_rtp, &params.trusted);
         if self.params.as_ref().is_none_or(|old| old.codec.codec != params.codec.codec) {
@@ -199,12 +199,12 @@ impl Leg {
         self.secure.agree(params.srtp.as_deref(), now);
         let copies = params.sent_redundant().is_some();
         self.before = copies.then(|| self.before.take().unwrap_or_default());
-        self.spoken = Some(params.codec.codec);
+        self.current_codec = Some(params.codec.codec);
         self.params = Some(params.clone());
     }
 
     pub(super) fn codec(&self) -> Option<Codec> {
-        self.spoken
+        self.current_codec
     }
 
     /// Does audio of a codec leave by this leg as it is?
@@ -215,7 +215,7 @@ impl Leg {
     /// Returns what the payload type says a packet is, and the codec of the audio it belongs to.
     fn kind(&self, Packet { header, payload }: &Packet<'_>) -> Option<(Kind, Codec)> {
         let params = self.params.as_ref()?;
-        let spoken = self.spoken?;
+        let current_codec = self.current_codec?;
         let number = header.payload_type;
         // An answer may name other numbers than our offer, and what comes may have either
         // (RFC 3264 §6.1). Where one number has two meanings, the peer's holds for all but keys.
@@ -225,15 +225,18 @@ impl Leg {
         if !is_taken || matches!(payload, [0..=Key::FLASH, _, _, _]) {
             let mut events = params.telephone_event.iter().chain(&params.other_events);
             if let Some(format) = events.find(|format| format.payload_type == number) {
-                return Some((Kind::Event(Event::decode(payload)?, format.clock_rate), spoken));
+                return Some((
+                    Kind::Event(Event::decode(payload)?, format.clock_rate),
+                    current_codec,
+                ));
             }
         }
         if let Some(codec) = audio {
             return Some((Kind::Audio, codec));
         }
         let is_noise = number == COMFORT_NOISE || params.comfort_noise == Some(number);
-        if is_noise && spoken.takes_comfort_noise() {
-            return Some((Kind::Noise, spoken));
+        if is_noise && current_codec.takes_comfort_noise() {
+            return Some((Kind::Noise, current_codec));
         }
         let offered = (params.offered_codec == Some(number)).then_some(params.codec.codec);
         let usual = || params.audio(|format| format.codec.offered_payload_type() == number);
@@ -273,7 +276,7 @@ impl Leg {
             return Err(DropReason::NotReceiving);
         }
         match self.latch.packet(source, now) {
-            Source::Known => {}
+            Source::Current => {}
             Source::Moved => events.push(MediaEvent::Latched { leg: id, remote: source }),
             Source::Refused => {
                 self.monitor.refuse(Trouble::Stranger(source.ip()), now);
@@ -286,11 +289,13 @@ impl Leg {
         if self.reception.received() == 0 {
             events.push(MediaEvent::FirstPacket { leg: id });
         }
-        if let Some(silence) = self.heard.and_then(|heard| self.monitor.silence(heard, now)) {
+        if let Some(silence) =
+            self.last_packet.and_then(|last_packet| self.monitor.silence(last_packet, now))
+        {
             self.monitor.count_silence(silence, now);
         }
-        self.heard = Some(now);
-        self.spoken = Some(codec);
+        self.last_packet = Some(now);
+        self.current_codec = Some(codec);
         let packet_ms = if kind == Kind::Audio { codec.packet_ms(packet.payload) } else { None };
         let change = self.count(&packet.header, packet_ms);
         if !matches!(kind, Kind::Event(..)) {
@@ -376,15 +381,15 @@ impl Leg {
     /// Returns since when and why nothing is heard from the peer, if for long.
     pub(super) fn silence(&self, now: Instant) -> Option<Silence> {
         let receives = self.params.as_ref().is_some_and(|p| p.direction.receives());
-        self.monitor.silence(self.heard.filter(|_| receives && !self.is_fax())?, now)
+        self.monitor.silence(self.last_packet.filter(|_| receives && !self.is_fax())?, now)
     }
 
     /// Returns since when another POP sends nothing that the peer could hear, if for long.
     pub(super) fn stream_silence(&self, now: Instant) -> Option<Silence> {
         let Some(FarEnd::Stream(end)) = &self.far else { return None };
         let sends = self.params.as_ref().is_some_and(|p| p.direction.sends());
-        (sends && !self.is_fax() && now - end.heard >= SILENT)
-            .then_some((end.heard, SilenceCause::NoStream))
+        (sends && !self.is_fax() && now - end.last_packet >= SILENCE_REPORT_AFTER)
+            .then_some((end.last_packet, SilenceCause::NoStream))
     }
 
     /// Returns what of both was not told yet.
@@ -392,17 +397,17 @@ impl Leg {
         let peer = self.silence(now);
         let stream = self.stream_silence(now);
         let stream = match &mut self.far {
-            Some(FarEnd::Stream(end)) => end.monitor.news(stream),
+            Some(FarEnd::Stream(end)) => end.monitor.unreported_silence(stream),
             Some(FarEnd::Leg(_)) | None => None,
         };
-        [self.monitor.news(peer), stream]
+        [self.monitor.unreported_silence(peer), stream]
     }
 
     /// Returns what the rating of what the leg receives depends on.
-    pub(super) fn surroundings(&self) -> Surroundings {
+    pub(super) fn rating_context(&self) -> RatingContext {
         let codec = self.codec().unwrap_or(Codec::Pcmu);
         let transcoder = self.inward.transcoder.as_ref();
-        Surroundings {
+        RatingContext {
             codec,
             band: transcoder.map_or(Band::of(codec), |transcoder| transcoder.band()),
             round_trip: self.feedback.round_trip,
@@ -415,13 +420,13 @@ impl Leg {
         let totals = self.reception.totals();
         let jitter = self.reception.jitter();
         let loss = loss(totals, self.monitor.late, self.monitor.frames.recovered);
-        self.surroundings().rate(loss, totals.burst_ratio(), jitter)
+        self.rating_context().rate(loss, totals.burst_ratio(), jitter)
     }
 
     pub(super) fn quality(&self) -> QualityReport {
         let totals = self.reception.totals();
         let jitter = self.reception.jitter();
-        let around = self.surroundings();
+        let around = self.rating_context();
         let late = self.monitor.late;
         let path = self.path();
         QualityReport {
@@ -432,7 +437,7 @@ impl Leg {
             late,
             burst_ratio: totals.burst_ratio(),
             jitter,
-            trouble: self.monitor.trouble(self.heard),
+            trouble: self.monitor.trouble(self.last_packet),
             remote_lost: self.feedback.lost,
             remote_jitter: self.feedback.jitter,
             round_trip: self.feedback.round_trip,

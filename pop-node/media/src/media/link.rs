@@ -33,13 +33,13 @@ const LANES_MAX: usize = 256;
 
 /// A datagram leaves by one of these paths of its route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum By {
+pub(super) enum PathRole {
     Primary,
     Copy,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum News {
+pub(super) enum DatagramKind {
     /// Its frames are new.
     Fresh,
     /// They came by another path before.
@@ -68,7 +68,7 @@ pub(super) struct Link {
     busy: bool,
     due: Option<Instant>,
     /// At this time frames that are in no hurry leave, unless others take them along before.
-    unhurried: Option<Instant>,
+    deferred: Option<Instant>,
     sent: u64,
     received: BTreeMap<(PathId, u8), PathStats>,
     lanes: BTreeMap<u8, LaneWindow>,
@@ -99,7 +99,7 @@ impl Link {
             flushed: None,
             busy: false,
             due: None,
-            unhurried: None,
+            deferred: None,
             sent: 0,
             received: BTreeMap::new(),
             lanes: BTreeMap::new(),
@@ -117,7 +117,7 @@ impl Link {
     }
 
     /// Adds a frame that may wait until `latest` for other frames. [`Self::due`] says when it leaves.
-    pub(super) fn push_unhurried(
+    pub(super) fn push_deferred(
         &mut self,
         frame: &Frame<'_>,
         latest: Instant,
@@ -125,16 +125,16 @@ impl Link {
     ) -> Result<(), DropReason> {
         self.packing.push(frame)?;
         let due = if self.packing.full() >= BURST_MAX { now } else { latest };
-        self.unhurried = earlier(self.unhurried, Some(due));
+        self.deferred = earlier(self.deferred, Some(due));
         Ok(())
     }
 
     /// Hands over all datagrams that wait, and those whose time to go again has come. Returns how many frames
     /// are too long for the path by now.
-    pub(super) fn burst(&mut self, now: Instant, leave: &mut Vec<(By, Bytes)>) -> u64 {
+    pub(super) fn burst(&mut self, now: Instant, leave: &mut Vec<(PathRole, Bytes)>) -> u64 {
         self.repeat(now, leave);
         self.due = None;
-        self.unhurried = None;
+        self.deferred = None;
         self.flushed = Some(now);
         self.busy = self.packing.full() >= BUSY;
         // What the second hop takes of what another POP passes on, only that POP knows.
@@ -143,21 +143,21 @@ impl Link {
         let lost = self.packing.close(self.room.filter(|_| is_direct));
         while let Some(mut builder) = self.packing.pop() {
             self.lane_sequence = self.lane_sequence.wrapping_add(1);
-            let header = self.header(By::Primary, self.lane_sequence, now);
+            let header = self.header(PathRole::Primary, self.lane_sequence, now);
             let datagram = builder.finish(&header);
             self.packing.give_back(builder);
             self.copy(&datagram, now, leave);
-            leave.push((By::Primary, datagram));
+            leave.push((PathRole::Primary, datagram));
         }
         lost
     }
 
-    fn copy(&mut self, datagram: &Bytes, now: Instant, leave: &mut Vec<(By, Bytes)>) {
+    fn copy(&mut self, datagram: &Bytes, now: Instant, leave: &mut Vec<(PathRole, Bytes)>) {
         if self.route.copy.is_some()
             && let Ok(original) = Datagram::decode(datagram)
         {
-            let header = self.header(By::Copy, original.header.lane_sequence, now);
-            leave.push((By::Copy, header.readdress(&original)));
+            let header = self.header(PathRole::Copy, original.header.lane_sequence, now);
+            leave.push((PathRole::Copy, header.readdress(&original)));
         }
         if let Some(after) = self.route.again
             && self.again.len() < AGAIN_MAX
@@ -166,24 +166,24 @@ impl Link {
         }
     }
 
-    fn repeat(&mut self, now: Instant, leave: &mut Vec<(By, Bytes)>) {
+    fn repeat(&mut self, now: Instant, leave: &mut Vec<(PathRole, Bytes)>) {
         while let Some((due, datagram)) = self.again.front()
             && *due <= now
         {
             let datagram = datagram.clone();
             self.again.pop_front();
             if let Ok(original) = Datagram::decode(&datagram) {
-                let header = self.header(By::Primary, original.header.lane_sequence, now);
-                leave.push((By::Primary, header.readdress(&original)));
+                let header = self.header(PathRole::Primary, original.header.lane_sequence, now);
+                leave.push((PathRole::Primary, header.readdress(&original)));
             }
         }
     }
 
-    fn header(&mut self, by: By, lane_sequence: u16, now: Instant) -> Header {
+    fn header(&mut self, by: PathRole, lane_sequence: u16, now: Instant) -> Header {
         self.sent += 1;
         let hop = match by {
-            By::Primary => Some(&self.route.primary),
-            By::Copy => self.route.copy.as_ref(),
+            PathRole::Primary => Some(&self.route.primary),
+            PathRole::Copy => self.route.copy.as_ref(),
         };
         let (path, via) = hop.map_or((PathId::default(), false), |h| (h.path, h.via.is_some()));
         #[allow(clippy::cast_possible_truncation, reason = "the send time wraps at 32 bits")]
@@ -210,22 +210,22 @@ impl Link {
     }
 
     pub(super) fn due(&self) -> Option<Instant> {
-        earlier(earlier(self.due, self.unhurried), self.again.front().map(|(due, _)| *due))
+        earlier(earlier(self.due, self.deferred), self.again.front().map(|(due, _)| *due))
     }
 
-    pub(super) fn receive(&mut self, header: &Header, now: Instant) -> News {
+    pub(super) fn receive(&mut self, header: &Header, now: Instant) -> DatagramKind {
         let path = (header.path, header.lane);
         if self.received.len() < MEASURED_MAX || self.received.contains_key(&path) {
             let stats = self.received.entry(path).or_default();
             if !stats.receive(header.path_sequence, header.send_time_us, now) {
-                return News::Twice;
+                return DatagramKind::Twice;
             }
         }
         if self.lanes.len() >= LANES_MAX && !self.lanes.contains_key(&header.lane) {
-            return News::Twice;
+            return DatagramKind::Twice;
         }
         let fresh = self.lanes.entry(header.lane).or_default().is_new(header.lane_sequence);
-        if fresh { News::Fresh } else { News::Copy }
+        if fresh { DatagramKind::Fresh } else { DatagramKind::Copy }
     }
 
     /// Resets the receive state, because the peer has restarted.
@@ -234,10 +234,10 @@ impl Link {
         self.received.values_mut().for_each(PathStats::restart);
     }
 
-    pub(super) fn hop(&self, by: By) -> Option<&Hop> {
+    pub(super) fn hop(&self, by: PathRole) -> Option<&Hop> {
         match by {
-            By::Primary => Some(&self.route.primary),
-            By::Copy => self.route.copy.as_ref(),
+            PathRole::Primary => Some(&self.route.primary),
+            PathRole::Copy => self.route.copy.as_ref(),
         }
     }
 
@@ -289,7 +289,7 @@ mod tests {
         Link::new(ends, 1_000, Duration::from_millis(2), 0, 9)
     }
 
-    fn leave(link: &mut Link, now: Instant) -> Vec<(By, Bytes)> {
+    fn leave(link: &mut Link, now: Instant) -> Vec<(PathRole, Bytes)> {
         let mut left = Vec::new();
         link.burst(now, &mut left);
         left
@@ -367,7 +367,7 @@ mod tests {
                 link.push(&frame(&[0; 160]), us(0)).unwrap();
             }
             let left = leave(&mut link, us(0));
-            assert_eq!(left.iter().filter(|(by, _)| *by == By::Primary).count(), datagrams);
+            assert_eq!(left.iter().filter(|(by, _)| *by == PathRole::Primary).count(), datagrams);
         }
     }
 
@@ -390,9 +390,10 @@ mod tests {
         assert_eq!(relayed, [true, false, false]);
         assert!(headers.iter().all(|header| header.lane_sequence == headers[0].lane_sequence));
         assert_ne!(headers[1].path_sequence, headers[2].path_sequence);
-        let news: Vec<News> = headers.iter().map(|header| far.receive(header, us(1))).collect();
-        assert_eq!(news, [News::Fresh, News::Copy, News::Copy]);
-        assert_eq!(far.receive(&headers[2], us(1)), News::Twice);
+        let kinds: Vec<DatagramKind> =
+            headers.iter().map(|header| far.receive(header, us(1))).collect();
+        assert_eq!(kinds, [DatagramKind::Fresh, DatagramKind::Copy, DatagramKind::Copy]);
+        assert_eq!(far.receive(&headers[2], us(1)), DatagramKind::Twice);
         assert_eq!(far.paths().1.len(), 2);
     }
 
@@ -408,7 +409,7 @@ mod tests {
             again.push(&frame(&[7; 20]), us(0)).unwrap();
             for (_, bytes) in leave(&mut again, us(round)) {
                 let header = Datagram::decode(&bytes).unwrap().header;
-                assert_eq!(far.receive(&header, us(1)), News::Fresh, "{round}");
+                assert_eq!(far.receive(&header, us(1)), DatagramKind::Fresh, "{round}");
             }
             far.restart();
         }

@@ -3,7 +3,7 @@
 use proto::time::{Duration, Instant};
 
 use super::meter::Level;
-use super::timeline::Kept;
+use super::timeline::PackedPoint;
 
 /// Why a peer that may send is silent, or why one that should receive gets nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -204,7 +204,7 @@ const STEP: f64 = 0.05;
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Summary {
-    worst: Option<Kept>,
+    worst: Option<PackedPoint>,
     steps: [u16; STEPS],
     silent: Duration,
     last_silence: Option<SilenceCause>,
@@ -219,7 +219,7 @@ impl Default for Summary {
 impl Summary {
     /// Builds the summary of a leg at another POP.
     pub fn told(worst: Option<Point>, median_mos: Option<f64>) -> Self {
-        let mut summary = Self { worst: worst.map(Kept::from), ..Self::default() };
+        let mut summary = Self { worst: worst.map(PackedPoint::from), ..Self::default() };
         // One point in the middle stands for all.
         if let Some(mos) = median_mos {
             summary.count(mos);
@@ -230,7 +230,7 @@ impl Summary {
     /// Adds a point, if it is rated.
     pub(super) fn add(&mut self, point: &Point) {
         // The point is compared as it is kept: the earliest of equal ones stays.
-        let kept = Kept::from(*point);
+        let kept = PackedPoint::from(*point);
         let Some(mos) = Point::from(kept).mos else { return };
         if self.worst().and_then(|worst| worst.mos).is_none_or(|worst| mos < worst) {
             self.worst = Some(kept);

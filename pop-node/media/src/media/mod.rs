@@ -19,7 +19,7 @@ use proto::time::{Duration, Instant, earlier};
 mod counters;
 mod demux;
 mod fax;
-mod figures;
+mod histogram;
 mod keys;
 mod latch;
 mod leg;
@@ -34,13 +34,13 @@ mod packing;
 mod params;
 mod playout;
 mod probe;
+mod quality_report;
 mod redundancy;
 mod relay;
 mod report;
 mod retime;
 mod secure;
 mod shared;
-mod spread;
 mod tap;
 #[cfg(test)]
 mod tests;
@@ -50,7 +50,7 @@ mod types;
 
 pub use counters::{Counters, DropReason};
 use demux::Demux;
-pub use figures::{HeardReport, QualityReport, StreamReport, Trouble};
+pub use histogram::Measured;
 use leg::{FarEnd, Leg, StreamEnd};
 use link::Link;
 use map::Map;
@@ -61,7 +61,7 @@ use outgoing::Outgoing;
 pub use overlay::PathCounts;
 pub use params::{Direction, Far, Format, Lane, LegParams, Stream, TelephoneEvent};
 pub use probe::Heard;
-pub use spread::Measured;
+pub use quality_report::{HeardReport, QualityReport, StreamReport, Trouble};
 pub use tap::{Age, Tap, Tapped, Track};
 pub use timeline::Timeline;
 pub use types::{MediaCommand, MediaConfig, MediaEvent, MediaTransmit, Received, Verdict};
@@ -142,7 +142,7 @@ pub struct Media {
     connections: u64,
     transmits: VecDeque<MediaTransmit>,
     /// A reused buffer for the burst that is being sent.
-    leaving: Vec<(link::By, Bytes)>,
+    leaving: Vec<(link::PathRole, Bytes)>,
     events: Events,
     /// Packets are cut from it; a block is used again when all cut from it are sent.
     arena: BytesMut,
@@ -277,10 +277,10 @@ impl Media {
             outgoing,
             link: (stream.peer.clone(), stream.lane),
             reception: Reception::default(),
-            heard: now,
+            last_packet: now,
             monitor: Monitor::begin(now),
             expected_loss: 0,
-            told_loss: 0,
+            reported_loss: 0,
         };
         self.lane(&end.link);
         self.join(id, FarEnd::Stream(Box::new(end)));
@@ -328,8 +328,8 @@ impl Media {
             if let Some(armed) = leg.keys.as_ref().and_then(|keys| keys.armed) {
                 self.timers.remove(&(armed, id, Timer::Keys));
             }
-            if let Some(look) = leg.look {
-                self.timers.remove(&(look, id, Timer::Silence));
+            if let Some(silence_check) = leg.silence_check {
+                self.timers.remove(&(silence_check, id, Timer::Silence));
             }
             self.events.push(MediaEvent::LegQuality { leg: id, report, last: true });
         }
@@ -350,7 +350,7 @@ impl Media {
                 Timer::Keys => self.run_keys(leg, now),
                 Timer::Probe => self.play_probe(leg, now),
                 Timer::Report => self.report(leg, now),
-                Timer::Silence => self.look_for_silence(leg, now),
+                Timer::Silence => self.check_silence(leg, now),
             }
         }
     }
@@ -371,7 +371,7 @@ impl Media {
             && let Some(report) = self.end_point(id, now)
         {
             self.events.push(MediaEvent::LegQuality { leg: id, report, last: false });
-            self.tell_loss(id, now);
+            self.report_loss(id, now);
             self.send_rtcp(id, false, now);
         }
     }

@@ -2,19 +2,19 @@
 
 use proto::time::{Duration, Instant};
 
-use super::figures::Trouble;
 use super::measure::{Point, SilenceCause, Summary};
 use super::meter::{Level, Meter};
-use super::timeline::Kept;
+use super::quality_report::Trouble;
+use super::timeline::PackedPoint;
 use super::transcode::TranscodeStats;
 use crate::codec::Codec;
 use crate::quality::{Band, PathQuality};
 use crate::rtp::{Reception, Totals};
 
 /// A silence is reported once it has lasted this long.
-pub(super) const SILENT: Duration = Duration::from_secs(10);
+pub(super) const SILENCE_REPORT_AFTER: Duration = Duration::from_secs(10);
 /// Packets that are dropped so long after the last good one are more than strays.
-const STRAYS: Duration = Duration::from_secs(2);
+const STRAY_WINDOW: Duration = Duration::from_secs(2);
 /// Speech of a packet is spoken before it is sent, and a codec looks ahead.
 const PACKET: Duration = Duration::from_millis(20);
 
@@ -32,7 +32,7 @@ pub(super) struct Frames {
 
 /// What a rating depends on besides the received packets.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Surroundings {
+pub(super) struct RatingContext {
     pub(super) codec: Codec,
     pub(super) band: Band,
     pub(super) round_trip: Option<Duration>,
@@ -40,7 +40,7 @@ pub(super) struct Surroundings {
     pub(super) playout: Duration,
 }
 
-impl Surroundings {
+impl RatingContext {
     /// The delay runs from the peer's mouth to what leaves here.
     pub(super) fn delay(&self) -> Duration {
         self.round_trip.unwrap_or_default() / 2 + PACKET + self.playout
@@ -61,7 +61,7 @@ pub(super) struct Monitor {
     pub(super) late: u64,
     pub(super) frames: Frames,
     pub(super) summary: Summary,
-    pub(super) point: Option<Kept>,
+    pub(super) point: Option<PackedPoint>,
     meter: Meter,
     level: Option<Level>,
     /// The audio has been digital silence since then.
@@ -75,7 +75,7 @@ pub(super) struct Monitor {
     /// Why the last of those packets was dropped, and when.
     refused: Option<(Trouble, Instant)>,
     lost_keys: Option<Trouble>,
-    told: Option<SilenceCause>,
+    reported_silence: Option<SilenceCause>,
     /// Until then silence is in the summary.
     silence_counted: Instant,
     ended: Option<Instant>,
@@ -122,14 +122,16 @@ impl Monitor {
         self.meter.add(meter);
     }
 
-    /// Returns since when and why nothing is heard, if for long. `heard` is when the last packet came, or
+    /// Returns since when and why nothing is heard, if for long. `last_packet` is when the last packet came, or
     /// when the peer was first allowed to send.
-    pub(super) fn silence(&self, heard: Instant, now: Instant) -> Option<Silence> {
-        if now - heard < SILENT {
-            let quiet = self.quiet.filter(|&quiet| now - quiet >= SILENT)?;
+    pub(super) fn silence(&self, last_packet: Instant, now: Instant) -> Option<Silence> {
+        if now - last_packet < SILENCE_REPORT_AFTER {
+            let quiet = self.quiet.filter(|&quiet| now - quiet >= SILENCE_REPORT_AFTER)?;
             return Some((quiet, SilenceCause::Muted));
         }
-        let lately = |at: Option<Instant>| at.is_some_and(|at| at >= heard && now - at < SILENT);
+        let lately = |at: Option<Instant>| {
+            at.is_some_and(|at| at >= last_packet && now - at < SILENCE_REPORT_AFTER)
+        };
         let cause = match () {
             () if lately(self.codec_mismatch) => SilenceCause::CodecMismatch,
             () if lately(self.not_encrypted) => SilenceCause::NotEncrypted,
@@ -137,7 +139,7 @@ impl Monitor {
             () if lately(self.wrong_source) => SilenceCause::WrongSource,
             () => SilenceCause::NoPackets,
         };
-        Some((heard, cause))
+        Some((last_packet, cause))
     }
 
     /// Notes why a packet is dropped.
@@ -155,17 +157,18 @@ impl Monitor {
         self.refused = Some((trouble, now));
     }
 
-    /// Lost sound counts until a good packet is `heard`, lost keys for the rest of the call.
-    pub(super) fn trouble(&self, heard: Option<Instant>) -> Option<Trouble> {
-        let lasting =
-            self.refused.filter(|(_, at)| heard.is_some_and(|heard| *at >= heard + STRAYS));
+    /// Lost sound counts until a good packet is `last_packet`, lost keys for the rest of the call.
+    pub(super) fn trouble(&self, last_packet: Option<Instant>) -> Option<Trouble> {
+        let lasting = self.refused.filter(|(_, at)| {
+            last_packet.is_some_and(|last_packet| *at >= last_packet + STRAY_WINDOW)
+        });
         lasting.map(|(trouble, _)| trouble).or(self.lost_keys)
     }
 
     /// Returns the silence unless it was reported before.
-    pub(super) fn news(&mut self, silence: Option<Silence>) -> Option<Silence> {
+    pub(super) fn unreported_silence(&mut self, silence: Option<Silence>) -> Option<Silence> {
         let cause = silence.map(|(_, cause)| cause);
-        let before = std::mem::replace(&mut self.told, cause);
+        let before = std::mem::replace(&mut self.reported_silence, cause);
         silence.filter(|_| before != cause)
     }
 
@@ -179,7 +182,7 @@ impl Monitor {
     pub(super) fn end_point(
         &mut self,
         reception: &mut Reception,
-        around: &Surroundings,
+        around: &RatingContext,
         silence: Option<Silence>,
         now: Instant,
     ) {

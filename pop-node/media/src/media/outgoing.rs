@@ -289,23 +289,24 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn each_new_source_begins_right_after_what_was_sent(
-            steps in prop::collection::vec((0..3_u32, any::<u16>(), any::<u32>(), any::<bool>()), 1..100),
-        ) {
-            let mut out = outgoing();
-            for (n, (ssrc, sequence, timestamp, relayed)) in steps.into_iter().enumerate() {
-                let (before, now) = (out.sequence, at(n as u64 * 20));
-                let placed = if relayed {
-                    out.relay(Feed::Rtp(1, ssrc), sequence, timestamp, now)
-                } else {
-                    out.generate(160, false, now)
-                };
-                if placed.fresh || !relayed {
-                    prop_assert_eq!(placed.sequence, before.wrapping_add(1));
+            #[test]
+            fn each_new_source_begins_right_after_what_was_sent(
+                steps in prop::collection::vec((0..3_u32, any::<u16>(), any::<u32>(), any::<bool>()), 1..100),
+            ) {
+                let mut out = outgoing();
+                for (n, (ssrc, sequence, timestamp, relayed)) in steps.into_iter().enumerate() {
+                    let before = out.sequence;
+    let now = at(n as u64 * 20);
+                    let placed = if relayed {
+                        out.relay(Feed::Rtp(1, ssrc), sequence, timestamp, now)
+                    } else {
+                        out.generate(160, false, now)
+                    };
+                    if placed.fresh || !relayed {
+                        prop_assert_eq!(placed.sequence, before.wrapping_add(1));
+                    }
+                    prop_assert!(out.sequence.wrapping_sub(before).cast_signed() >= 0);
                 }
-                prop_assert!(out.sequence.wrapping_sub(before).cast_signed() >= 0);
             }
         }
-    }
 }

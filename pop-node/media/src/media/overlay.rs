@@ -7,7 +7,7 @@ use proto::id::PopId;
 use proto::overlay::{Datagram, PathId, PopTag, Relayed};
 use proto::time::{Duration, Instant};
 
-use super::link::{By, Link, News, ends};
+use super::link::{DatagramKind, Link, PathRole, ends};
 use super::{ARENA_BYTES, DropReason, Lane, LinkKey, Media, MediaTransmit, TRANSMITS_MAX};
 use crate::overlay::{Hop, LinkStats, RelayKeys, Route};
 
@@ -110,11 +110,12 @@ impl Media {
         let mut leaving = std::mem::take(&mut self.leaving);
         let lost = link.burst(now, &mut leaving);
         self.counters.drop_many(DropReason::TooLarge, lost);
-        let [primary, copy] = [By::Primary, By::Copy].map(|by| self.connection(key, by));
+        let [primary, copy] =
+            [PathRole::Primary, PathRole::Copy].map(|by| self.connection(key, by));
         for (by, bytes) in leaving.drain(..) {
             let to = match by {
-                By::Primary => &primary,
-                By::Copy => &copy,
+                PathRole::Primary => &primary,
+                PathRole::Copy => &copy,
             };
             match to {
                 Some((to, path)) => {
@@ -128,7 +129,7 @@ impl Media {
     }
 
     /// Returns the POP and the path of the connection that a hop begins with.
-    fn connection(&self, key: &LinkKey, by: By) -> Option<(PopId, PathId)> {
+    fn connection(&self, key: &LinkKey, by: PathRole) -> Option<(PopId, PathId)> {
         let hop: &Hop = self.lanes.get(key)?.hop(by)?;
         match &hop.via {
             None => Some((key.0.clone(), hop.path)),
@@ -178,12 +179,12 @@ impl Media {
         self.link(&from);
         let link = self.links.get_mut(&from).ok_or(DropReason::WrongPeer)?;
         match link.receive(&datagram.header, now) {
-            News::Fresh => {}
-            News::Copy => {
+            DatagramKind::Fresh => {}
+            DatagramKind::Copy => {
                 self.counters.copies_received += 1;
                 return Ok(());
             }
-            News::Twice => return Err(DropReason::DuplicateDatagram),
+            DatagramKind::Twice => return Err(DropReason::DuplicateDatagram),
         }
         for frame in datagram.frames() {
             let received = match frame {

@@ -59,7 +59,7 @@ pub(super) struct Playout {
     /// Buffers for reuse.
     spare: Vec<Vec<u8>>,
     /// The last timestamp received, raw and unwrapped.
-    heard: Option<(u32, i64)>,
+    last_timestamp: Option<(u32, i64)>,
     /// The unwrapped timestamp to play next; `None` while idle.
     next: Option<i64>,
     base: Base,
@@ -77,7 +77,7 @@ impl Playout {
             clock_rate,
             slots: VecDeque::with_capacity(8),
             spare: Vec::new(),
-            heard: None,
+            last_timestamp: None,
             next: None,
             base: Base::default(),
             histogram,
@@ -154,7 +154,7 @@ impl Playout {
     }
 
     fn unwrap(&mut self, timestamp: u32) -> i64 {
-        let extended = match self.heard {
+        let extended = match self.last_timestamp {
             None => i64::from(timestamp),
             Some((before, extended)) => {
                 let ahead = i64::from(timestamp.wrapping_sub(before).cast_signed());
@@ -164,7 +164,7 @@ impl Playout {
                 extended + ahead
             }
         };
-        self.heard = Some((timestamp, extended));
+        self.last_timestamp = Some((timestamp, extended));
         extended
     }
 

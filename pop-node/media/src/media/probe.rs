@@ -87,7 +87,7 @@ impl Probe {
         Ok(payload)
     }
 
-    fn hear(&mut self, codec: Codec, payload: &[u8], now: Instant) -> Result<(), CodecError> {
+    fn receive(&mut self, codec: Codec, payload: &[u8], now: Instant) -> Result<(), CodecError> {
         if codec.is_relayed() {
             // Only its length tells a packet of speech from the description of a pause.
             if payload.len() >= SPEECH_BYTES_MIN {
@@ -168,7 +168,7 @@ impl Media {
     }
 
     /// Handles a packet of a leg that is joined to nothing.
-    pub(super) fn hear_probe(
+    pub(super) fn receive_probe(
         &mut self,
         id: LegId,
         arrival: Arrival,
@@ -177,7 +177,7 @@ impl Media {
     ) -> Result<Verdict, DropReason> {
         let probe = self.probes.get_mut(&id).ok_or(DropReason::NotConnected)?;
         if arrival.kind == Kind::Audio {
-            probe.hear(arrival.codec, payload, now).map_err(|_| DropReason::CodecFailed)?;
+            probe.receive(arrival.codec, payload, now).map_err(|_| DropReason::CodecFailed)?;
         }
         probe.heard.packets += 1;
         Ok(Verdict::Consumed)

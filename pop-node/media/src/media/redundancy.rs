@@ -8,7 +8,7 @@ use proto::time::Instant;
 use super::leg::FarEnd;
 use super::outgoing::Feed;
 use super::relay::{Arrival, InPlace, depart};
-use super::tap::Passing;
+use super::tap::TappedPacket;
 use super::{DropReason, LegParams, Media, Verdict};
 use crate::codec::Codec;
 use crate::rtp::Header;
@@ -20,7 +20,7 @@ const COPIED_BITRATE_MAX: usize = 16_000;
 
 /// The previous outgoing audio packet.
 #[derive(Debug, Default)]
-pub(super) struct Before {
+pub(super) struct PreviousPacket {
     sequence: u16,
     timestamp: u32,
     /// The payload is empty if there is none.
@@ -29,7 +29,7 @@ pub(super) struct Before {
     joined: Vec<u8>,
 }
 
-impl Before {
+impl PreviousPacket {
     /// Returns the packet as it leaves: with a copy of the one right before it. What begins a talkspurt has
     /// none, and what is no audio (a telephone event) stays as it is.
     pub(super) fn join<'a>(
@@ -116,7 +116,7 @@ impl Media {
         match &leg.far {
             None => {
                 let audio = received.packet().get(payload).unwrap_or_default();
-                self.hear_probe(id, arrival, audio, now)
+                self.receive_probe(id, arrival, audio, now)
             }
             Some(FarEnd::Leg(to)) => {
                 self.relay_to_leg(id, *to, arrival, InPlace { received, payload }, now)
@@ -132,7 +132,7 @@ impl Media {
     fn tap_block(&mut self, id: LegId, arrival: Arrival, audio: &[u8], now: Instant) {
         if let Arrival { feed: Feed::Rtp(_, ssrc), marker, sequence, timestamp, .. } = arrival {
             let header = Header { marker, payload_type: 0, sequence, timestamp, ssrc };
-            self.tap(Passing::inbound(id, header, arrival.codec, audio), now);
+            self.tap(TappedPacket::inbound(id, header, arrival.codec, audio), now);
         }
     }
 
@@ -170,7 +170,7 @@ impl Media {
             timestamp: departure.placed.timestamp,
             ssrc: outgoing.ssrc,
         };
-        self.tap(Passing::outbound(to, header, arrival.codec, audio), now);
+        self.tap(TappedPacket::outbound(to, header, arrival.codec, audio), now);
         self.send_rtp(to, dst, header, audio)
     }
 }

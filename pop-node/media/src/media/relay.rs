@@ -9,7 +9,7 @@ use proto::time::Instant;
 use super::leg::{Bridge, FarEnd, Kind, Leg};
 use super::outgoing::{Feed, Outgoing, Placed};
 use super::retime::Timed;
-use super::tap::Passing;
+use super::tap::TappedPacket;
 use super::transcode::{Effort, Encoded, Transcoder};
 use super::{
     ARENA_BYTES, DropReason, Format, LegParams, Media, MediaTransmit, Received, Side, Timer,
@@ -143,7 +143,7 @@ impl Media {
             );
         }
         if self.taps.are_used() && kind == Kind::Audio {
-            let passing = Passing::inbound(id, header, arrival.codec, parsed.payload);
+            let passing = TappedPacket::inbound(id, header, arrival.codec, parsed.payload);
             self.taps.copy(passing, &mut self.lanes, &mut self.counters, now);
         }
         if header.sequence % METERED == 0 && kind == Kind::Audio && leg.inward.transcoder.is_none()
@@ -151,7 +151,7 @@ impl Media {
             leg.monitor.sample(arrival.codec, parsed.payload, now);
         }
         match &leg.far {
-            None => self.hear_probe(id, arrival, parsed.payload, now),
+            None => self.receive_probe(id, arrival, parsed.payload, now),
             Some(FarEnd::Leg(to)) => {
                 let to = *to;
                 let payload = parsed.payload_range(packet);
@@ -197,7 +197,7 @@ impl Media {
         };
         if self.taps.are_used() && audio {
             let bytes = received.packet().get(payload.clone()).unwrap_or_default();
-            let passing = Passing::outbound(to, header, arrival.codec, bytes);
+            let passing = TappedPacket::outbound(to, header, arrival.codec, bytes);
             self.taps.copy(passing, &mut self.lanes, &mut self.counters, now);
         }
         if audio && params.sent_redundant().is_some() {
@@ -291,7 +291,7 @@ impl Media {
             return Err(DropReason::WrongPeer);
         }
         let codec = end.stream.codec;
-        end.heard = now;
+        end.last_packet = now;
 
         let arrival = Arrival {
             feed: Feed::Overlay(leg.connection),
@@ -347,7 +347,7 @@ impl Media {
         };
         self.send_rtp(id, dst, header, payload)?;
         if arrival.kind == Kind::Audio {
-            self.tap(Passing::outbound(id, header, codec, payload), now);
+            self.tap(TappedPacket::outbound(id, header, codec, payload), now);
             self.drop_bridge(id, Side::Outward);
         }
         Ok(())
@@ -524,7 +524,7 @@ impl Media {
             timestamp: placed.timestamp,
             ssrc: outgoing.ssrc,
         };
-        self.tap(Passing::outbound(id, header, codec, encoded.payload), now);
+        self.tap(TappedPacket::outbound(id, header, codec, encoded.payload), now);
         self.send_rtp(id, dst, header, encoded.payload)
     }
 }

@@ -7,7 +7,7 @@ use proto::id::LegId;
 use proto::time::{Duration, Instant};
 
 use super::leg::{FarEnd, Leg, StreamEnd};
-use super::monitor::{self, Surroundings};
+use super::monitor::{self, RatingContext};
 use super::{
     DropReason, HeardReport, Media, MediaEvent, MediaTransmit, Point, QualityReport,
     REPORT_INTERVAL, Rated, StreamReport,
@@ -123,14 +123,17 @@ impl Media {
 
     /// Tells the POP that a relayed stream comes from what is lost of it: on the hop, and of it what
     /// the peer of the leg says it lost. Whoever encodes there makes copies accordingly.
-    pub(super) fn tell_loss(&mut self, id: LegId, now: Instant) {
+    pub(super) fn report_loss(&mut self, id: LegId, now: Instant) {
         let Some(leg) = self.legs.get_mut(&id) else { return };
         let Some(FarEnd::Stream(end)) = &mut leg.far else { return };
         // What is decoded here is encoded here, too.
         if end.stream.codec != Codec::Opus || leg.outward.transcoder.is_some() {
             return;
         }
-        let fresh = leg.feedback.fraction.filter(|(_, said)| now - *said < REPORT_INTERVAL * 3);
+        let fresh = leg
+            .feedback
+            .fraction
+            .filter(|(_, reported_at)| now - *reported_at < REPORT_INTERVAL * 3);
         let peer = fresh.map_or(0.0, |(fraction, _)| f64::from(fraction) / 256.0);
         #[allow(clippy::cast_precision_loss, reason = "a ratio")]
         let hop =
@@ -139,10 +142,10 @@ impl Media {
             });
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "0 to 100")]
         let percent = ((1.0 - (1.0 - hop) * (1.0 - peer)) * 100.0).ceil().clamp(0.0, 100.0) as u8;
-        let is_news =
-            percent.abs_diff(end.told_loss) >= LOSS_STEP || (percent == 0) != (end.told_loss == 0);
-        if is_news {
-            end.told_loss = percent;
+        let has_changed = percent.abs_diff(end.reported_loss) >= LOSS_STEP
+            || (percent == 0) != (end.reported_loss == 0);
+        if has_changed {
+            end.reported_loss = percent;
             self.events.push(MediaEvent::Lossy { leg: id, percent });
         }
     }
@@ -154,7 +157,7 @@ impl Media {
             self.counters.silence(cause);
             self.events.push(MediaEvent::Silent { leg: id, since, cause });
         }
-        let around = leg.surroundings();
+        let around = leg.rating_context();
         let silence = leg.silence(now);
         leg.monitor.end_point(&mut leg.reception, &around, silence, now);
         let mut report = leg.quality();
@@ -196,13 +199,13 @@ impl Media {
                 let totals = far.reception.totals();
                 let jitter = far.reception.jitter();
                 let fixed = (far.monitor.late, far.monitor.frames.recovered);
-                (far.surroundings(), totals, fixed, jitter)
+                (far.rating_context(), totals, fixed, jitter)
             }
             FarEnd::Stream(end) => {
                 let totals = end.reception.totals();
                 let jitter = end.reception.jitter();
                 let round_trip = self.links.get(&end.stream.peer).and_then(|l| l.round_trip);
-                let around = stream_surroundings(leg, end, round_trip);
+                let around = stream_rating_context(leg, end, round_trip);
                 (around, totals, (end.monitor.late, 0), jitter)
             }
         };
@@ -252,10 +255,14 @@ const PLAYOUT_MAX_MS: u16 = 200;
 const PLAYOUT_MIN: Duration = Duration::from_millis(20);
 
 /// `round_trip` is that of the path between the POPs.
-fn stream_surroundings(leg: &Leg, end: &StreamEnd, round_trip: Option<Duration>) -> Surroundings {
+fn stream_rating_context(
+    leg: &Leg,
+    end: &StreamEnd,
+    round_trip: Option<Duration>,
+) -> RatingContext {
     let transcoder = leg.outward.transcoder.as_ref();
     let codec = end.stream.codec;
-    Surroundings {
+    RatingContext {
         codec,
         band: transcoder.map_or(Band::of(codec), |transcoder| transcoder.band()),
         round_trip,
@@ -269,7 +276,7 @@ fn end_stream_point(
     now: Instant,
 ) -> Option<StreamReport> {
     let Some(FarEnd::Stream(end)) = &leg.far else { return None };
-    let around = stream_surroundings(leg, end, round_trip);
+    let around = stream_rating_context(leg, end, round_trip);
     let silence = leg.stream_silence(now);
     let Some(FarEnd::Stream(end)) = &mut leg.far else { return None };
     let StreamEnd { reception, monitor, stream, .. } = &mut **end;

@@ -37,17 +37,17 @@ impl Segment {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Passing {
-    comes: Segment,
-    leaves: Segment,
+struct ActiveEvent {
+    incoming: Segment,
+    outgoing: Segment,
     last: Event,
 }
 
 /// The current event and the previous one, whose last packets may be late.
 #[derive(Debug, Default)]
 pub(super) struct Retimer {
-    current: Option<Passing>,
-    previous: Option<Passing>,
+    current: Option<ActiveEvent>,
+    previous: Option<ActiveEvent>,
 }
 
 impl Retimer {
@@ -60,11 +60,11 @@ impl Retimer {
         self.previous = self.current;
         let passing = self.previous.and_then(|passing| passing.continued(packet));
         let passing = passing.unwrap_or_else(|| {
-            let end = self.previous.map_or(time, Passing::end);
+            let end = self.previous.map_or(time, ActiveEvent::end);
             let is_ahead = end.wrapping_sub(time) <= clock_rate.saturating_mul(AHEAD_SECONDS_MAX);
-            Passing {
-                comes: Segment { timestamp: packet.timestamp, before: 0 },
-                leaves: Segment { timestamp: if is_ahead { end } else { time }, before: 0 },
+            ActiveEvent {
+                incoming: Segment { timestamp: packet.timestamp, before: 0 },
+                outgoing: Segment { timestamp: if is_ahead { end } else { time }, before: 0 },
                 last: packet.event,
             }
         });
@@ -72,32 +72,32 @@ impl Retimer {
     }
 }
 
-impl Passing {
+impl ActiveEvent {
     fn has(&self, packet: Timed) -> bool {
-        self.comes.timestamp == packet.timestamp && self.last.code == packet.event.code
+        self.incoming.timestamp == packet.timestamp && self.last.code == packet.event.code
     }
 
     /// Returns the first timestamp that the next event may leave with.
     fn end(self) -> u32 {
-        self.leaves.timestamp.wrapping_add(u32::from(self.last.duration.max(1)))
+        self.outgoing.timestamp.wrapping_add(u32::from(self.last.duration.max(1)))
     }
 
     /// Returns the same event in its next segment, if the packet begins that.
     fn continued(mut self, packet: Timed) -> Option<Self> {
-        let units = packet.timestamp.wrapping_sub(self.comes.timestamp);
-        self.comes.advance(units);
+        let units = packet.timestamp.wrapping_sub(self.incoming.timestamp);
+        self.incoming.advance(units);
         let follows = (SEGMENT_MIN..=SEGMENT + 1).contains(&units);
         (follows && !self.last.end && self.has(packet)).then_some(self)
     }
 
     fn pass(&mut self, packet: Timed, clock_rate: u32) -> Timed {
-        let whole = self.comes.before + u64::from(packet.event.duration);
+        let whole = self.incoming.before + u64::from(packet.event.duration);
         let whole = whole.saturating_mul(clock_rate.into()) / u64::from(packet.clock_rate.max(1));
-        let units = whole.saturating_sub(self.leaves.before);
-        let timestamp = self.leaves.timestamp;
+        let units = whole.saturating_sub(self.outgoing.before);
+        let timestamp = self.outgoing.timestamp;
         self.last = Event { duration: u16::try_from(units).unwrap_or(u16::MAX), ..packet.event };
         if units > u64::from(SEGMENT) && !packet.event.end {
-            self.leaves.advance(SEGMENT);
+            self.outgoing.advance(SEGMENT);
         }
         Timed { event: self.last, timestamp, clock_rate }
     }

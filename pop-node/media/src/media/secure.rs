@@ -15,7 +15,7 @@ const RETIRED_MAX: usize = Profile::OFFERED.len();
 
 /// The peer replaced this key, whose packets are opened for a while longer.
 #[derive(Debug)]
-struct Old {
+struct PreviousKey {
     key: MasterKey,
     inbound: Inbound,
     until: Instant,
@@ -26,7 +26,7 @@ pub(super) struct Secure {
     keys: SrtpKeys,
     inbound: Inbound,
     outbound: Outbound,
-    old: Option<Box<Old>>,
+    old: Option<Box<PreviousKey>>,
     /// We sent with these keys, the last one first. One that returns goes on where it was: from the
     /// beginning, it would use its packet indices again.
     retired: Vec<(MasterKey, Outbound)>,
@@ -47,7 +47,7 @@ impl Secure {
             let inbound = std::mem::replace(&mut self.inbound, inbound);
             let key = self.keys.receive.clone();
             let until = now + OLD_KEY_LIVES;
-            self.old = Some(Box::new(Old { key, inbound, until }));
+            self.old = Some(Box::new(PreviousKey { key, inbound, until }));
         }
         if self.keys.send != keys.send {
             let known = self.retired.iter().position(|(key, _)| *key == keys.send);
@@ -114,7 +114,7 @@ impl Secure {
 }
 
 /// Returns the key before, while its packets may be on their way.
-fn in_flight(old: &mut Option<Box<Old>>, now: Instant) -> Option<&mut Old> {
+fn in_flight(old: &mut Option<Box<PreviousKey>>, now: Instant) -> Option<&mut PreviousKey> {
     if old.as_ref().is_some_and(|old| old.until < now) {
         *old = None;
     }

@@ -39,10 +39,10 @@ impl Media {
         let Some(ssrc) = ssrc else {
             return self.refuse(DropReason::MalformedRtp);
         };
-        if let Some(Owner { leg, heard }) = known {
+        if let Some(Owner { leg, received }) = known {
             let verdict = self.handle_rtp(leg, source, packet, now);
-            if !heard {
-                self.hear(leg, source, ssrc);
+            if !received {
+                self.note_source(leg, source, ssrc);
             }
             return verdict;
         }
@@ -51,31 +51,31 @@ impl Media {
             Err(reason) => self.refuse(reason),
             Ok(leg) => {
                 let verdict = self.handle_rtp(leg, source, packet, now);
-                self.hear(leg, source, ssrc);
+                self.note_source(leg, source, ssrc);
                 verdict
             }
         }
     }
 
     /// The stream is the leg's from now on, if the leg took its packet.
-    fn hear(&mut self, id: LegId, source: SocketAddr, ssrc: u32) {
+    fn note_source(&mut self, id: LegId, source: SocketAddr, ssrc: u32) {
         let Some(leg) = self.legs.get_mut(&id) else { return };
         let taken = leg.latch.current() == Some(source)
-            && leg.reception.source().is_some_and(|(heard, _)| heard == ssrc);
+            && leg.reception.source().is_some_and(|(received, _)| received == ssrc);
         if taken {
             self.demux.note_source(id, source, ssrc);
-            if leg.look.is_none() {
-                leg.look = leg.silent_at();
-                self.timers.extend(leg.look.map(|at| (at, id, Timer::Silence)));
+            if leg.silence_check.is_none() {
+                leg.silence_check = leg.silent_at();
+                self.timers.extend(leg.silence_check.map(|at| (at, id, Timer::Silence)));
             }
         }
     }
 
     /// A leg that is silent for so long that its peer may have moved waits for a stream again.
-    pub(super) fn look_for_silence(&mut self, id: LegId, now: Instant) {
+    pub(super) fn check_silence(&mut self, id: LegId, now: Instant) {
         let Some(leg) = self.legs.get_mut(&id) else { return };
-        leg.look = leg.silent_at().filter(|at| *at > now);
-        match leg.look {
+        leg.silence_check = leg.silent_at().filter(|at| *at > now);
+        match leg.silence_check {
             Some(at) => drop(self.timers.insert((at, id, Timer::Silence))),
             None => self.demux.wait_again(id),
         }

@@ -31,7 +31,7 @@ const SET_BACK: i64 = SECOND / 200;
 /// Copies for recorders gather so long: a burst costs far more than a frame in it.
 const GATHER: Duration = Duration::from_millis(20);
 /// At most this many copies wait for a node to fetch them; more are dropped.
-const HEARD_MAX: usize = 4_096;
+const RECEIVED_MAX: usize = 4_096;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Track {
@@ -84,7 +84,7 @@ pub struct Tapped {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Passing<'a> {
+pub(super) struct TappedPacket<'a> {
     leg: LegId,
     track: Track,
     header: Header,
@@ -92,7 +92,7 @@ pub(super) struct Passing<'a> {
     payload: &'a [u8],
 }
 
-impl<'a> Passing<'a> {
+impl<'a> TappedPacket<'a> {
     pub(super) fn inbound(leg: LegId, header: Header, codec: Codec, payload: &'a [u8]) -> Self {
         Self { leg, track: Track::Inbound, header, codec, payload }
     }
@@ -178,13 +178,14 @@ pub(super) struct Taps {
     /// A reused buffer for the payload that is being sent.
     payload: Vec<u8>,
     listened: Map<StreamId, PopId>,
-    heard: VecDeque<Tapped>,
+    received: VecDeque<Tapped>,
 }
 
 impl Taps {
     pub(super) fn new(seed: u64) -> Self {
-        let (legs, listened) = (Map::new(seed), Map::new(seed));
-        Self { legs, listened, payload: Vec::new(), heard: VecDeque::new() }
+        let legs = Map::new(seed);
+        let listened = Map::new(seed);
+        Self { legs, listened, payload: Vec::new(), received: VecDeque::new() }
     }
 
     /// Returns whether any leg is tapped. Relaying pays only for this check if none is.
@@ -201,7 +202,7 @@ impl Taps {
     #[inline(never)]
     pub(super) fn copy(
         &mut self,
-        passing: Passing<'_>,
+        passing: TappedPacket<'_>,
         lanes: &mut BTreeMap<LinkKey, Link>,
         counters: &mut Counters,
         now: Instant,
@@ -232,7 +233,7 @@ impl Taps {
                 };
                 let pushed = match tap.is_live {
                     true => link.push(&frame, now).map(|_| ()),
-                    false => link.push_unhurried(&frame, now + GATHER, now),
+                    false => link.push_deferred(&frame, now + GATHER, now),
                 };
                 match pushed {
                     Ok(()) => counters.frames_sent += 1,
@@ -247,10 +248,10 @@ impl Taps {
         if self.listened.get(&frame.stream).ok_or(DropReason::UnknownStream)? != peer {
             return Err(DropReason::WrongPeer);
         }
-        if self.heard.len() >= HEARD_MAX {
+        if self.received.len() >= RECEIVED_MAX {
             return Err(DropReason::TransmitFull);
         }
-        self.heard.push_back(read(frame).ok_or(DropReason::MalformedDatagram)?);
+        self.received.push_back(read(frame).ok_or(DropReason::MalformedDatagram)?);
         Ok(())
     }
 }
@@ -270,7 +271,7 @@ fn read(frame: &Frame<'_>) -> Option<Tapped> {
 
 impl Media {
     #[inline]
-    pub(super) fn tap(&mut self, passing: Passing<'_>, now: Instant) {
+    pub(super) fn tap(&mut self, passing: TappedPacket<'_>, now: Instant) {
         if self.taps.are_used() {
             self.taps.copy(passing, &mut self.lanes, &mut self.counters, now);
         }
@@ -302,6 +303,6 @@ impl Media {
     }
 
     pub fn poll_tapped(&mut self) -> Option<Tapped> {
-        self.taps.heard.pop_front()
+        self.taps.received.pop_front()
     }
 }

@@ -10,7 +10,7 @@ use super::meter::Level;
 /// A [`Point`] is kept in a third of the room. What is too large for its field is the largest there is; the
 /// greatest or least value of a field stands for "not known".
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Kept {
+pub(super) struct PackedPoint {
     end: Instant,
     length_ms: u32,
     received: u32,
@@ -63,7 +63,7 @@ fn micros(time: Duration) -> u32 {
     u32::try_from(time.as_micros()).unwrap_or(u32::MAX - 1)
 }
 
-impl From<Point> for Kept {
+impl From<Point> for PackedPoint {
     fn from(point: Point) -> Self {
         let level = |of: fn(Level) -> f64| point.level.map(of);
         let change = point.delay_change.map(|us| us.clamp(-i64::from(i32::MAX), i32::MAX.into()));
@@ -90,8 +90,8 @@ impl From<Point> for Kept {
     }
 }
 
-impl From<Kept> for Point {
-    fn from(kept: Kept) -> Self {
+impl From<PackedPoint> for Point {
+    fn from(kept: PackedPoint) -> Self {
         let micros = |us: u32| Duration::from_micros(us.into());
         let level = kept.rms_dbov.value().map(|rms_dbov| Level {
             rms_dbov,
@@ -127,7 +127,7 @@ const KEPT_MAX: usize = 60;
 
 /// The newest points of a call are kept as they came; the older they are, the coarser.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub struct Timeline(VecDeque<Kept>);
+pub struct Timeline(VecDeque<PackedPoint>);
 
 impl Timeline {
     pub fn push(&mut self, point: Point) {
@@ -152,7 +152,7 @@ impl Timeline {
         let newer = self.0.split_off(self.0.len() / 2);
         let mut older = std::mem::take(&mut self.0).into_iter();
         while let Some(first) = older.next() {
-            let both = |second: Kept| Point::from(first).with(second.into()).into();
+            let both = |second: PackedPoint| Point::from(first).with(second.into()).into();
             self.0.push_back(older.next().map_or(first, both));
         }
         self.0.extend(newer);
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn a_point_is_kept_small_and_says_the_same() {
-        assert!(size_of::<Kept>() <= 64, "{}", size_of::<Kept>());
+        assert!(size_of::<PackedPoint>() <= 64, "{}", size_of::<PackedPoint>());
         let level = Some(Level { rms_dbov: -23.57, peak_dbov: -9.0, clipped: 0.125 });
         let full = Point {
             level,
@@ -187,10 +187,10 @@ mod tests {
         for point in
             [full, Point { mos: None, r_factor: None, delay_change: None, ..point(1, 0.0) }]
         {
-            assert_eq!(Point::from(Kept::from(point)), point);
+            assert_eq!(Point::from(PackedPoint::from(point)), point);
         }
         let most = Point { received: u64::MAX, burst_ratio: 1e9, r_factor: Some(f64::NAN), ..full };
-        let kept = Point::from(Kept::from(most));
+        let kept = Point::from(PackedPoint::from(most));
         assert_eq!((kept.received, kept.r_factor), (u32::MAX.into(), Some(0.0)));
         assert!((kept.burst_ratio - 327.67).abs() < 0.001, "{}", kept.burst_ratio);
     }

@@ -12,7 +12,7 @@ use crate::bgp::Reason;
 
 const EVERY: Duration = Duration::from_secs(10);
 /// One hour of samples.
-const LOOKS_MAX: usize = 360;
+const SAMPLES_MAX: usize = 360;
 /// How many paths can have an index. More than that in an hour start a new history.
 const HOPS_MAX: usize = 255;
 /// The index that means no path.
@@ -58,7 +58,7 @@ struct Entry {
 
 /// A stored sample. Its entries follow those of the previous sample.
 #[derive(Debug, Clone, Copy)]
-struct Look {
+struct Sample {
     at: Instant,
     entries: u8,
     primary: u8,
@@ -111,7 +111,7 @@ impl Entry {
 /// The samples of the paths to one POP, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct History {
-    looks: VecDeque<Look>,
+    samples: VecDeque<Sample>,
     entries: VecDeque<Entry>,
     hops: Vec<Hop>,
 }
@@ -124,11 +124,11 @@ impl History {
         route: Option<&Route>,
         now: Instant,
     ) {
-        if self.looks.back().is_some_and(|last| now - last.at < EVERY) {
+        if self.samples.back().is_some_and(|last| now - last.at < EVERY) {
             return;
         }
-        if self.looks.len() >= LOOKS_MAX
-            && let Some(oldest) = self.looks.pop_front()
+        if self.samples.len() >= SAMPLES_MAX
+            && let Some(oldest) = self.samples.pop_front()
         {
             self.entries.drain(..usize::from(oldest.entries).min(self.entries.len()));
         }
@@ -148,7 +148,7 @@ impl History {
         let direct = direct.map_or(NONE, |direct| self.number(&Hop::direct(direct)));
         let again = route.and_then(|route| route.again);
         let again = again.map_or(0, |again| u8::try_from(again.as_millis()).unwrap_or(u8::MAX));
-        self.looks.push_back(Look { at: now, entries, primary, copy, again, direct });
+        self.samples.push_back(Sample { at: now, entries, primary, copy, again, direct });
     }
 
     fn number(&mut self, hop: &Hop) -> u8 {
@@ -162,21 +162,21 @@ impl History {
 
     /// Returns the last sample at or before `at`.
     pub(super) fn at(&self, at: Instant) -> Option<Moment> {
-        let after = self.looks.iter().rev().take_while(|look| look.at > at).count();
-        let index = self.looks.len().checked_sub(after + 1)?;
-        let look = *self.looks.get(index)?;
-        let before = self.looks.range(..index).map(|look| usize::from(look.entries)).sum();
-        let entries = self.entries.iter().skip(before).take(usize::from(look.entries));
+        let after = self.samples.iter().rev().take_while(|sample| sample.at > at).count();
+        let index = self.samples.len().checked_sub(after + 1)?;
+        let sample = *self.samples.get(index)?;
+        let before = self.samples.range(..index).map(|sample| usize::from(sample.entries)).sum();
+        let entries = self.entries.iter().skip(before).take(usize::from(sample.entries));
         let hop = |number: u8| self.hops.get(usize::from(number)).cloned();
-        let again = (look.again > 0).then(|| Duration::from_millis(look.again.into()));
-        let route = hop(look.primary).map(|primary| Route {
+        let again = (sample.again > 0).then(|| Duration::from_millis(sample.again.into()));
+        let route = hop(sample.primary).map(|primary| Route {
             primary,
-            copy: hop(look.copy),
+            copy: hop(sample.copy),
             again,
-            direct: hop(look.direct).map(|hop| hop.path),
+            direct: hop(sample.direct).map(|hop| hop.path),
         });
         let paths = entries.map(|entry| entry.seen(&self.hops)).collect();
-        Some(Moment { at: look.at, route, paths })
+        Some(Moment { at: sample.at, route, paths })
     }
 }
 
@@ -187,13 +187,13 @@ mod tests {
     /// The upper bound is one hour of ten paths to each of 200 POPs, in rings of a power of two.
     #[test]
     fn an_hour_of_a_large_mesh_takes_few_megabytes() {
-        let look = size_of::<Look>();
+        let sample = size_of::<Sample>();
         let entry = size_of::<Entry>();
-        assert_eq!((look, entry), (16, 8));
-        let looks = LOOKS_MAX.next_power_of_two() * look;
-        let entries = (LOOKS_MAX * 10).next_power_of_two() * entry;
-        let bytes = 200 * (looks + entries + HOPS_MAX * size_of::<Hop>());
-        println!("{entry} bytes a path and look, {look} a look; 200 POPs: {bytes}");
+        assert_eq!((sample, entry), (16, 8));
+        let samples = SAMPLES_MAX.next_power_of_two() * sample;
+        let entries = (SAMPLES_MAX * 10).next_power_of_two() * entry;
+        let bytes = 200 * (samples + entries + HOPS_MAX * size_of::<Hop>());
+        println!("{entry} bytes a path and look, {sample} a look; 200 POPs: {bytes}");
         assert!(bytes < 12_000_000, "{bytes}");
     }
 }

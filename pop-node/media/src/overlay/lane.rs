@@ -84,18 +84,19 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn each_is_new_once(steps in prop::collection::vec(0..400_u16, 1..300)) {
-            let (mut lane, mut seen) = (LaneWindow::default(), BTreeSet::new());
-            lane.is_new(1_000);
-            seen.insert(1_000);
-            // A datagram is never further behind the newest than the window remembers.
-            let mut newest = 1_000_u16;
-            for (n, step) in steps.iter().enumerate() {
-                let sequence = if n % 2 == 0 { newest + step / 8 } else { newest - step % 400 };
-                newest = newest.max(sequence);
-                prop_assert_eq!(lane.is_new(sequence), seen.insert(sequence));
+            #[test]
+            fn each_is_new_once(steps in prop::collection::vec(0..400_u16, 1..300)) {
+                let mut lane = LaneWindow::default();
+    let mut seen = BTreeSet::new();
+                lane.is_new(1_000);
+                seen.insert(1_000);
+                // A datagram is never further behind the newest than the window remembers.
+                let mut newest = 1_000_u16;
+                for (n, step) in steps.iter().enumerate() {
+                    let sequence = if n % 2 == 0 { newest + step / 8 } else { newest - step % 400 };
+                    newest = newest.max(sequence);
+                    prop_assert_eq!(lane.is_new(sequence), seen.insert(sequence));
+                }
             }
         }
-    }
 }

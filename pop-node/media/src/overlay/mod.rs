@@ -6,6 +6,7 @@
 //! not here: connections (the shell), frames and copies (`media`).
 
 pub mod choice;
+mod describe;
 mod explain;
 mod health;
 mod history;
@@ -17,7 +18,6 @@ mod route;
 mod stats;
 #[cfg(test)]
 mod tests;
-mod words;
 
 pub use explain::{Change, PathReport, PeerReport, Reception, Why};
 pub use health::Health;

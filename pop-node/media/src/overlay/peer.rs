@@ -14,7 +14,7 @@ use crate::bgp::Hint;
 /// The send times of this many probes are remembered.
 const SENT_MAX: usize = 64;
 /// Reports of the far end that are kept: 10 s at four a second, and more for a suspect path.
-const TOLD_MAX: usize = 128;
+const REPORTS_MAX: usize = 128;
 /// Loss is looked at over the last one of these that saw enough.
 const WINDOWS: [Duration; 4] = [
     Duration::from_secs(1),
@@ -36,7 +36,7 @@ const FRESH: Duration = Duration::from_millis(400);
 
 /// The far end's report on our sending direction.
 #[derive(Debug, Clone, Copy)]
-struct Told {
+struct RemoteReport {
     at: Instant,
     heard: Heard,
 }
@@ -54,13 +54,13 @@ pub(super) struct Path {
     /// Media received since the path came up, as the media threads count it.
     media: LinkStats,
     media_before: LinkStats,
-    pub(super) heard_at: Option<Instant>,
+    pub(super) received_at: Option<Instant>,
     pub(super) expected_within: Duration,
     /// Nothing has come in time since then.
     pub(super) silent: Option<Instant>,
     /// The sequence of the probe to echo, and when it came.
     echo: Option<(u16, Instant)>,
-    told: VecDeque<Told>,
+    reports: VecDeque<RemoteReport>,
     pub(super) used_by_peer: bool,
     rtt: Option<Duration>,
     sent: VecDeque<(u16, Instant)>,
@@ -81,11 +81,11 @@ impl Path {
             probes: PathStats::default(),
             media: LinkStats::default(),
             media_before: LinkStats::default(),
-            heard_at: None,
+            received_at: None,
             expected_within: Duration::from_secs(2),
             silent: None,
             echo: None,
-            told: VecDeque::new(),
+            reports: VecDeque::new(),
             used_by_peer: false,
             rtt: None,
             sent: VecDeque::new(),
@@ -106,23 +106,29 @@ impl Path {
 
     /// Applies a BGP hint. Returns true if the route changed, which discards the measurements of
     /// our sending direction. Liveness and the measurements of the peer's direction stay.
-    pub(super) fn hold_against(&mut self, hint: Hint) -> bool {
+    pub(super) fn apply_hint(&mut self, hint: Hint) -> bool {
         let another = hint.changed > self.against.changed;
         self.against = hint;
         if another {
             self.rtt = None;
             self.sent.clear();
             // The last report is what the next ones are compared with.
-            self.told.drain(..self.told.len().saturating_sub(1));
+            self.reports.drain(..self.reports.len().saturating_sub(1));
         }
         another
     }
 
-    pub(super) fn hear(&mut self, sequence: u16, sent_us: u32, probe: &Probe, now: Instant) {
+    pub(super) fn handle_probe(
+        &mut self,
+        sequence: u16,
+        sent_us: u32,
+        probe: &Probe,
+        now: Instant,
+    ) {
         if !self.probes.receive(sequence, sent_us, now) {
             return;
         }
-        self.heard_at = Some(now);
+        self.received_at = Some(now);
         self.silent = None;
         self.echo = Some((sequence, now));
         self.expected_within = Duration::from_millis(u64::from(probe.interval_ms.max(1)));
@@ -140,12 +146,12 @@ impl Path {
     }
 
     /// Handles the far end's report on our sending direction.
-    pub(super) fn tell(&mut self, heard: Heard, now: Instant) {
+    pub(super) fn handle_report(&mut self, heard: Heard, now: Instant) {
         self.used_by_peer = heard.used;
-        if self.told.len() >= TOLD_MAX {
-            self.told.pop_front();
+        if self.reports.len() >= REPORTS_MAX {
+            self.reports.pop_front();
         }
-        self.told.push_back(Told { at: now, heard });
+        self.reports.push_back(RemoteReport { at: now, heard });
     }
 
     pub(super) fn count_media(&mut self, totals: LinkStats) {
@@ -157,12 +163,12 @@ impl Path {
         let jitter = self.probes.stats().jitter;
         let timeout =
             self.expected_within.mul_f64(PROBE_TIMEOUT_FACTOR) + jitter * 4 + PROBE_TIMEOUT_MIN;
-        Some(self.heard_at? + timeout)
+        Some(self.received_at? + timeout)
     }
 
     /// Extends the deadlines by the time that this process was late.
-    pub(super) fn forgive(&mut self, late: Duration, now: Instant) {
-        if let Some(heard) = &mut self.heard_at {
+    pub(super) fn extend_deadlines(&mut self, late: Duration, now: Instant) {
+        if let Some(heard) = &mut self.received_at {
             *heard = (*heard + late).min(now);
         }
     }
@@ -209,16 +215,16 @@ impl Path {
     /// Returns whether the path seems silent towards the peer. Our own reception is a hint until
     /// the peer reports.
     fn silent_there(&self) -> bool {
-        let told = self.told.back();
-        if told.is_some_and(|told| told.heard.silent) {
+        let report = self.reports.back();
+        if report.is_some_and(|report| report.heard.silent) {
             return true;
         }
-        self.silent.is_some_and(|since| told.is_none_or(|told| told.at < since + REFUTES))
+        self.silent.is_some_and(|since| report.is_none_or(|report| report.at < since + REFUTES))
     }
 
     pub(super) fn observe(&mut self, now: Instant) {
         if self.up {
-            let measured = self.rtt.is_some() && !self.told.is_empty();
+            let measured = self.rtt.is_some() && !self.reports.is_empty();
             let silent = self.silent_there();
             let was_down = matches!(self.health.health(), Health::Down(_));
             self.health.observe(measured, silent, now);
@@ -233,14 +239,14 @@ impl Path {
     /// What was lost while it was down says nothing about what it loses now. The last report is
     /// what the next ones are compared with.
     fn forget_outage(&mut self, now: Instant) {
-        let old = self.told.iter().take_while(|told| now - told.at >= TRUSTED_AFTER).count();
+        let old = self.reports.iter().take_while(|report| now - report.at >= TRUSTED_AFTER).count();
         // The first report since then may have come before the gap was counted.
-        self.told.drain(..(old + 1).min(self.told.len().saturating_sub(1)));
+        self.reports.drain(..(old + 1).min(self.reports.len().saturating_sub(1)));
     }
 
     /// Returns the lost share and bursts of what we sent, by the far end's reports.
     fn loss(&self, now: Instant) -> (f64, u32) {
-        let Some(last) = self.told.back() else { return (0.0, 0) };
+        let Some(last) = self.reports.back() else { return (0.0, 0) };
         let mut loss = 0.0;
         for window in WINDOWS {
             let Some((received, lost)) = self.since(last, window, now) else { continue };
@@ -250,15 +256,15 @@ impl Path {
                 break;
             }
         }
-        let oldest = self.told.iter().find(|told| now - told.at <= Duration::from_secs(10));
-        let bursts = oldest.map_or(0, |told| last.heard.burst.wrapping_sub(told.heard.burst));
+        let oldest = self.reports.iter().find(|report| now - report.at <= Duration::from_secs(10));
+        let bursts = oldest.map_or(0, |report| last.heard.burst.wrapping_sub(report.heard.burst));
         // A far end that began anew counts from zero.
         (loss, u32::from(if bursts > u16::MAX / 2 { 0 } else { bursts }))
     }
 
-    fn since(&self, last: &Told, window: Duration, now: Instant) -> Option<(u32, u32)> {
-        let first = self.told.iter().rev().find(|told| now - told.at >= window);
-        let first = first.or(self.told.front())?;
+    fn since(&self, last: &RemoteReport, window: Duration, now: Instant) -> Option<(u32, u32)> {
+        let first = self.reports.iter().rev().find(|report| now - report.at >= window);
+        let first = first.or(self.reports.front())?;
         let received = last.heard.received.wrapping_sub(first.heard.received);
         // Losses shrink when late datagrams come.
         let lost = last.heard.lost.wrapping_sub(first.heard.lost);
@@ -272,16 +278,16 @@ impl Path {
 
     pub(super) fn candidate(&self, now: Instant) -> Candidate {
         let (loss, bursts) = self.loss(now);
-        let told = self.told.back().map(|told| told.heard).unwrap_or_default();
+        let report = self.reports.back().map(|report| report.heard).unwrap_or_default();
         Candidate {
             hop: self.hop.clone(),
             health: self.health.health(),
             connected: self.up,
-            heard: self.up && self.heard_at.is_some() && self.health.is_clear(),
-            fresh: self.up && self.heard_at.is_some_and(|at| now - at <= FRESH),
+            heard: self.up && self.received_at.is_some() && self.health.is_clear(),
+            fresh: self.up && self.received_at.is_some_and(|at| now - at <= FRESH),
             rtt: self.rtt,
-            jitter: Duration::from_micros(u64::from(told.jitter_us)),
-            queueing: Duration::from_micros(u64::from(told.queueing_us)),
+            jitter: Duration::from_micros(u64::from(report.jitter_us)),
+            queueing: Duration::from_micros(u64::from(report.queueing_us)),
             loss,
             bursts,
             risk: self.against.risk,

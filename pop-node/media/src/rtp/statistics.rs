@@ -346,7 +346,7 @@ mod tests {
     #[test]
     fn a_longer_way_is_seen_by_the_fastest_packets() {
         let mut reception = Reception::default();
-        let mut hear = |from: u32, longer: u64, slow: u64| {
+        let mut receive = |from: u32, longer: u64, slow: u64| {
             for n in from..from + 10 {
                 let late = longer + if n % 10 == 7 { 0 } else { slow };
                 let now = Instant::from_millis(u64::from(n) * 20 + late);
@@ -355,10 +355,10 @@ mod tests {
             }
             reception.delay_change()
         };
-        assert_eq!(hear(0, 50, 9), Some(0));
-        assert_eq!(hear(10, 50, 3), Some(0));
-        assert_eq!(hear(20, 75, 9), Some(25_000));
-        assert_eq!(hear(30, 45, 0), Some(-5_000));
+        assert_eq!(receive(0, 50, 9), Some(0));
+        assert_eq!(receive(10, 50, 3), Some(0));
+        assert_eq!(receive(20, 75, 9), Some(25_000));
+        assert_eq!(receive(30, 45, 0), Some(-5_000));
         assert_eq!(reception.delay_change(), None);
     }
 

@@ -88,13 +88,13 @@ impl fmt::Debug for Cipher {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Place {
+pub(super) struct PacketIndex {
     pub(super) ssrc: u32,
     /// The index has 48 bits (roll-over counter and sequence number); that of SRTCP has 31.
     pub(super) index: u64,
 }
 
-impl Place {
+impl PacketIndex {
     fn index_bytes(self) -> [u8; 6] {
         let [_, _, index @ ..] = self.index.to_be_bytes();
         index
@@ -159,7 +159,7 @@ impl Cipher {
     /// Encrypts `body` and gives the tag, of which the first `tag_bytes` count.
     pub(super) fn seal(
         &self,
-        place: Place,
+        place: PacketIndex,
         header: &[u8],
         body: &mut [u8],
         suffix: Suffix,
@@ -186,7 +186,7 @@ impl Cipher {
     /// Checks the tag, then decrypts `body`; `tag` is as long as `tag_bytes` says.
     pub(super) fn open(
         &self,
-        place: Place,
+        place: PacketIndex,
         header: &[u8],
         body: &mut [u8],
         tag: &[u8],

@@ -1,6 +1,6 @@
 //! Checks and opens what a leg receives.
 
-use super::cipher::{Cipher, Place, Suffix};
+use super::cipher::{Cipher, PacketIndex, Suffix};
 use super::outbound::rollover;
 use super::window::Window;
 use super::{MasterKey, SrtpError};
@@ -38,7 +38,7 @@ impl Streams {
     }
 
     /// The packet must have been authenticated.
-    fn mark_seen(&mut self, Place { ssrc, index }: Place) {
+    fn mark_seen(&mut self, PacketIndex { ssrc, index }: PacketIndex) {
         let known = self.0.iter().position(|stream| stream.ssrc == ssrc);
         if let Some(before) = known.and_then(|at| self.0.get_mut(..=at)) {
             before.rotate_right(1);
@@ -135,7 +135,7 @@ impl Inbound {
             Some(index) => index,
             None => self.find(ssrc, sequence, header, body, tag)?,
         };
-        let place = Place { ssrc, index };
+        let place = PacketIndex { ssrc, index };
         self.key.rtp.open(place, header, body, tag, Suffix::rtp(rollover(index)))?;
         self.streams.mark_seen(place);
         Ok(length)
@@ -158,7 +158,7 @@ impl Inbound {
         for period in std::iter::once(0).chain(later) {
             let index = u64::from(period) << 16 | u64::from(sequence);
             copy.copy_from_slice(body);
-            let place = Place { ssrc, index };
+            let place = PacketIndex { ssrc, index };
             if self.key.rtp.open(place, header, copy, tag, Suffix::rtp(rollover(index))).is_ok() {
                 return Ok(index);
             }
@@ -185,7 +185,7 @@ impl Inbound {
         if index & ENCRYPTED == 0 {
             return Err(SrtpError::Tag);
         }
-        let place = Place { ssrc, index: (index & !ENCRYPTED).into() };
+        let place = PacketIndex { ssrc, index: (index & !ENCRYPTED).into() };
         if self.rtcp_streams.window(ssrc).is_some_and(|window| !window.allows(place.index)) {
             return Err(SrtpError::Replayed);
         }

@@ -1,6 +1,6 @@
 //! Protects what a leg sends.
 
-use super::cipher::{Cipher, Place, Suffix};
+use super::cipher::{Cipher, PacketIndex, Suffix};
 use super::window::Window;
 use super::{MasterKey, SrtpError};
 use crate::rtp::Header;
@@ -48,7 +48,7 @@ impl Outbound {
         Ok(length + tag_bytes)
     }
 
-    fn place(&self, ssrc: u32, sequence: u16) -> Result<Place, SrtpError> {
+    fn place(&self, ssrc: u32, sequence: u16) -> Result<PacketIndex, SrtpError> {
         let index = match &self.sent {
             None => u64::from(sequence),
             Some((known, _)) if *known < ssrc => u64::from(sequence),
@@ -59,10 +59,10 @@ impl Outbound {
                 window.allows(index).then_some(index).ok_or(SrtpError::Reused)?
             }
         };
-        (index < RTP_INDEX_END).then_some(Place { ssrc, index }).ok_or(SrtpError::KeyUsedUp)
+        (index < RTP_INDEX_END).then_some(PacketIndex { ssrc, index }).ok_or(SrtpError::KeyUsedUp)
     }
 
-    fn mark_used(&mut self, place: Place) {
+    fn mark_used(&mut self, place: PacketIndex) {
         match &mut self.sent {
             Some((ssrc, window)) if *ssrc == place.ssrc => window.insert(place.index),
             _ => self.sent = Some((place.ssrc, Window::at(place.index))),
@@ -80,7 +80,7 @@ impl Outbound {
         let (header, body) = packet.split_at_mut_checked(8).ok_or(SrtpError::Malformed)?;
         let ssrc = header.last_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes));
         let word = (ENCRYPTED | self.rtcp_index).to_be_bytes();
-        let place = Place { ssrc, index: self.rtcp_index.into() };
+        let place = PacketIndex { ssrc, index: self.rtcp_index.into() };
         self.rtcp_index += 1;
         let tag = self.rtcp.seal(place, header, body, Suffix::rtcp(word))?;
         let tag = tag.iter().take(tag_bytes).copied();

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::cipher::{Aes, Cipher, Place, Suffix, counter_mode};
+use super::cipher::{Aes, Cipher, PacketIndex, Suffix, counter_mode};
 use super::*;
 
 fn hex(text: &str) -> Vec<u8> {
@@ -83,7 +83,7 @@ fn rfc7714_gcm_packets_are_the_published_ones() {
     ];
     for (length, key, sealed) in keys {
         let cipher = Cipher::galois(&key_32(key), length, salt);
-        let place = Place { ssrc: 0x5501_a0b2, index: 0xf17b };
+        let place = PacketIndex { ssrc: 0x5501_a0b2, index: 0xf17b };
         let mut body = text.clone();
         let tag = cipher.seal(place, &header, &mut body, Suffix::rtp([0; 4])).unwrap();
         body.extend_from_slice(&tag[..16]);
@@ -112,7 +112,7 @@ fn gcm_reports_are_those_of_rfc_7714() {
           e0476f1b6fad1d1eb30c4446839f57ff6f6cb26ac3be",
         ),
     ];
-    let place = Place { ssrc: 0x4d61_7273, index: 0x5d4 };
+    let place = PacketIndex { ssrc: 0x4d61_7273, index: 0x5d4 };
     let index = [0x80, 0, 5, 0xd4];
     for (length, key, sealed) in keys {
         let cipher = Cipher::galois(&key_32(key), length, salt);

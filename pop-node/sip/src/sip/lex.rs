@@ -43,7 +43,7 @@ pub(super) fn split_once(bytes: &[u8], separator: u8) -> Option<(&[u8], &[u8])> 
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Found {
+pub(super) enum SearchResult {
     At(usize),
     Nowhere,
     /// A quoted string or angle bracket is never closed.
@@ -52,7 +52,7 @@ pub(super) enum Found {
 
 /// Finds the first byte for which `wanted` holds, outside quoted strings and angle brackets.
 /// `wanted` sees an opening `<` or `"` before it hides what follows.
-pub(super) fn find_outside(bytes: &[u8], wanted: impl Fn(u8) -> bool) -> Found {
+pub(super) fn find_outside(bytes: &[u8], wanted: impl Fn(u8) -> bool) -> SearchResult {
     let mut quoted = false;
     let mut escaped = false;
     let mut angled = false;
@@ -68,7 +68,7 @@ pub(super) fn find_outside(bytes: &[u8], wanted: impl Fn(u8) -> bool) -> Found {
             continue;
         }
         if !angled && wanted(byte) {
-            return Found::At(at);
+            return SearchResult::At(at);
         }
         match byte {
             b'"' => quoted = true,
@@ -77,15 +77,15 @@ pub(super) fn find_outside(bytes: &[u8], wanted: impl Fn(u8) -> bool) -> Found {
             _ => {}
         }
     }
-    if quoted || angled { Found::Unbalanced } else { Found::Nowhere }
+    if quoted || angled { SearchResult::Unbalanced } else { SearchResult::Nowhere }
 }
 
 /// Splits at the first `separator` outside quoted strings and angle brackets.
 /// An unbalanced value is not split.
 pub(super) fn split_once_outside(bytes: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
     match find_outside(bytes, |byte| byte == separator) {
-        Found::At(at) => Some(split_at_byte(bytes, at)),
-        Found::Nowhere | Found::Unbalanced => None,
+        SearchResult::At(at) => Some(split_at_byte(bytes, at)),
+        SearchResult::Nowhere | SearchResult::Unbalanced => None,
     }
 }
 

@@ -215,22 +215,23 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn parts_come_out_as_they_went_in(texts in prop::collection::vec("[-\r\n a\\x00é]{0,30}", 1..5)) {
-            let part = |text: String| Part { headers: typed(PIDF), body: text.into() };
-            let parts: Vec<Part> = texts.into_iter().map(part).collect();
-            let (mut headers, mut body) = (typed(SDP), Bytes::from("v=0\r\n"));
-            pack(&mut headers, &mut body, &parts);
-            prop_assert!(unpack(&mut headers, &mut body) == parts);
-            prop_assert_eq!(body, "v=0\r\n");
-        }
+            #[test]
+            fn parts_come_out_as_they_went_in(texts in prop::collection::vec("[-\r\n a\\x00é]{0,30}", 1..5)) {
+                let part = |text: String| Part { headers: typed(PIDF), body: text.into() };
+                let parts: Vec<Part> = texts.into_iter().map(part).collect();
+                let mut headers = typed(SDP);
+    let mut body = Bytes::from("v=0\r\n");
+                pack(&mut headers, &mut body, &parts);
+                prop_assert!(unpack(&mut headers, &mut body) == parts);
+                prop_assert_eq!(body, "v=0\r\n");
+            }
 
-        #[test]
-        fn any_body_gives_a_bounded_number_of_parts(
-            text in "(--b\n|--c\r\n|--c--|\r\n|\n|c: multipart/x;boundary=c\n\n|.){0,150}",
-        ) {
-            let parts = unpack(&mut typed("multipart/mixed;boundary=b"), &mut text.into());
-            prop_assert!(parts.len() <= PARTS_MAX);
+            #[test]
+            fn any_body_gives_a_bounded_number_of_parts(
+                text in "(--b\n|--c\r\n|--c--|\r\n|\n|c: multipart/x;boundary=c\n\n|.){0,150}",
+            ) {
+                let parts = unpack(&mut typed("multipart/mixed;boundary=b"), &mut text.into());
+                prop_assert!(parts.len() <= PARTS_MAX);
+            }
         }
-    }
 }

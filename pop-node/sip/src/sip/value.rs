@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use bytes::Bytes;
 
 use super::flow::Flow;
-use super::lex::{self, Found, find_outside, trim};
+use super::lex::{self, SearchResult, find_outside, trim};
 use super::message::Method;
 use super::params::Params;
 use super::parse::Malformed;
@@ -57,9 +57,9 @@ impl NameAddr {
     pub fn parse(value: &Bytes) -> Result<Self, Malformed> {
         let bytes = trim(value);
         match find_outside(bytes, |byte| byte == b'<') {
-            Found::At(at) => Self::parse_bracketed(value, bytes, at),
-            Found::Nowhere => Self::parse_bare(value, bytes),
-            Found::Unbalanced => Err(Malformed::NameAddr),
+            SearchResult::At(at) => Self::parse_bracketed(value, bytes, at),
+            SearchResult::Nowhere => Self::parse_bare(value, bytes),
+            SearchResult::Unbalanced => Err(Malformed::NameAddr),
         }
     }
 
@@ -163,15 +163,15 @@ impl Via {
     /// Notes where a request really came from (RFC 3261 §18.2.1, RFC 3581 §4).
     /// Returns true if something was written.
     pub fn stamp(&mut self, source: SocketAddr) -> bool {
-        let asked = self.params.get("rport").is_some();
+        let wants_rport = self.params.get("rport").is_some();
         let differs = uri::parse_ip(&self.host) != Some(source.ip());
-        if asked {
+        if wants_rport {
             self.params.set("rport", Some(Text::from(source.port().to_string())));
         }
-        if asked || differs {
+        if wants_rport || differs {
             self.params.set("received", Some(Text::from(source.ip().to_string())));
         }
-        asked || differs
+        wants_rport || differs
     }
 
     /// Returns where a response to a request with this stamped Via goes over UDP, or over a new TCP

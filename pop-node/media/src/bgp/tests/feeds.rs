@@ -24,7 +24,7 @@ fn withdrawals_of_a_table_that_announces_nothing_are_made_up() {
     for _ in 0..200 {
         world.withdraw(FIRST, Rib::AdjInPre, "233.252.0.0/24");
     }
-    assert_eq!(world.router().state, FeedState::MadeUp);
+    assert_eq!(world.router().state, FeedState::Spurious);
     assert_eq!(world.against(0), "0.0");
     world.wait(10);
     assert_eq!(world.against(0), "0.0");
@@ -145,7 +145,7 @@ fn new_addresses_of_interest_make_routers_send_all_again() {
     world.wait(4);
     assert!(world.closed.is_empty(), "they wait for company");
     world.wait(2);
-    assert_eq!(world.closed, [Hangup::AskedAgain]);
+    assert_eq!(world.closed, [Hangup::Resync]);
     world.connect();
     for neighbor in [FIRST, SECOND] {
         world.up(neighbor);

@@ -117,7 +117,8 @@ proptest! {
 
         let mut ms = 40;
         for (way, datagram, wait_ms) in steps {
-            let (mut copy, now) = (datagram.clone(), at(ms));
+            let mut copy = datagram.clone();
+let now = at(ms);
             match way {
                 0 | 1 => _ = here.handle_rtp(near, address(10), &mut copy, now),
                 2 => _ = here.handle_shared_rtp(address(10), &mut copy, now),

@@ -235,7 +235,8 @@ fn suffer(case: &Case, shared: bool) {
     let params = LegParams { redundant: Some(121), ..params(Codec::Pcmu, 10) };
     media.handle_command(&MediaCommand::SetLeg { leg: a, params }, at(0));
     let mut other = Other { shared, leg: c, far: d, last: None, n: 0 };
-    let (mut heard, mut last): (usize, Option<Header>) = (0, None);
+    let mut heard: usize = 0;
+    let mut last: Option<Header> = None;
     if shared && case.on_rtcp {
         // Before it is heard nobody's RTCP is its peer's.
         let _forward = give(&mut media, shared, a, address(10), &mut voice(499), at(0));

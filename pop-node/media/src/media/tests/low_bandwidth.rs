@@ -45,7 +45,7 @@ fn voice(n: u32, pcm: &[i16]) -> Vec<u8> {
 }
 
 /// The speech received over a link with loss.
-struct Heard {
+struct ReceivedSpeech {
     pcm: Vec<i16>,
     /// The bytes of RTP payload on the link, and the number of packets.
     bytes: usize,
@@ -54,10 +54,11 @@ struct Heard {
     repaired: u64,
 }
 
-fn cross(copies: bool, is_lost: impl Fn(u32) -> bool) -> Heard {
+fn cross(copies: bool, is_lost: impl Fn(u32) -> bool) -> ReceivedSpeech {
     let (mut near, phone, out) = pop(21, copies);
     let (mut far, ear, back) = pop(22, copies);
-    let mut heard = Heard { pcm: Vec::new(), bytes: 0, packets: 0, concealed: 0, repaired: 0 };
+    let mut heard =
+        ReceivedSpeech { pcm: Vec::new(), bytes: 0, packets: 0, concealed: 0, repaired: 0 };
     let pcm = speech("hum_en_8k.wav");
     for (n, frame) in (0..).zip(pcm.chunks_exact(160).take(400)) {
         let now = at(u64::from(n) * 20);
@@ -89,7 +90,7 @@ fn the_link_carries_long_packets_at_a_low_rate() {
         assert!((129..=133).contains(&heard.packets), "{}", heard.packets);
         assert!(heard.concealed <= 1, "{}", heard.concealed);
     }
-    let rate = |heard: &Heard| heard.bytes * 8 / 8;
+    let rate = |heard: &ReceivedSpeech| heard.bytes * 8 / 8;
     assert!((7_000..12_000).contains(&rate(&without)), "{} b/s", rate(&without));
     let double = rate(&with) as f64 / rate(&without) as f64;
     assert!((1.9..2.2).contains(&double), "{double}");
@@ -105,7 +106,8 @@ fn copies_repair_what_the_link_loses() {
     let (with, without) = (cross(true, lost), cross(false, lost));
     assert!(with.repaired >= 25 && with.concealed <= 3, "{} {}", with.repaired, with.concealed);
     assert!(without.repaired == 0 && without.concealed >= 18, "{}", without.concealed);
-    let like_clean = |heard: &Heard| snr(&clean.pcm[8_000..48_000], &heard.pcm[8_000..], 1_600).0;
+    let like_clean =
+        |heard: &ReceivedSpeech| snr(&clean.pcm[8_000..48_000], &heard.pcm[8_000..], 1_600).0;
     let (with, without) = (like_clean(&with), like_clean(&without));
     assert!(with > without + 6.0, "with copies {with} dB, without {without} dB");
 }

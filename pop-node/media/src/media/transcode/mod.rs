@@ -109,9 +109,9 @@ pub(super) struct Transcoder {
     first: bool,
     /// The last packet decoded had this many samples.
     frame: usize,
-    made_up_ms: u32,
+    synthesized_ms: u32,
     /// Frames synthesized since the last packet. They count as concealed only if another packet comes.
-    made_up: u64,
+    synthesized: u64,
     pause: Pause,
     slack: Slack,
     expected_loss: u8,
@@ -152,16 +152,16 @@ const fn rates(from: Codec, to: Codec) -> (u32, u32) {
 
 /// Returns our packet length: what was asked for, if the codec can do it.
 fn ptime_ms(format: &Format) -> u32 {
-    let asked = match format.ptime_ms {
+    let requested = match format.ptime_ms {
         0 => format.codec.default_ptime_ms(),
-        asked => asked,
+        requested => requested,
     };
-    match (format.codec, asked) {
+    match (format.codec, requested) {
         (_, 0..20) => 10,
         // Frames of Opus have 10, 20, 40 or 60 ms (RFC 6716 §2.1.4).
         (Codec::Opus, 20..40) => 20,
         (Codec::Opus, 40..60) => 40,
-        (_, asked) => asked.min(60) / 10 * 10,
+        (_, requested) => requested.min(60) / 10 * 10,
     }
 }
 
@@ -198,8 +198,8 @@ impl Transcoder {
             next: None,
             first: true,
             frame: input as usize / 50,
-            made_up_ms: 0,
-            made_up: 0,
+            synthesized_ms: 0,
+            synthesized: 0,
             pause: Pause::None,
             slack: Slack::default(),
             expected_loss: config.expected_loss,
@@ -361,8 +361,8 @@ impl Transcoder {
         self.next = None;
         self.ready.clear();
         self.playout.clear();
-        self.made_up_ms = 0;
-        self.made_up = 0;
+        self.synthesized_ms = 0;
+        self.synthesized = 0;
         self.pause = Pause::None;
         self.slack = Slack::default();
     }
@@ -392,8 +392,8 @@ impl Transcoder {
                 self.stats.played += u64::from(decoded.is_ok());
                 self.stats.meter.add_pcm(&self.decoded);
                 self.frame = samples;
-                self.made_up_ms = 0;
-                self.stats.concealed += std::mem::take(&mut self.made_up);
+                self.synthesized_ms = 0;
+                self.stats.concealed += std::mem::take(&mut self.synthesized);
                 self.playout.note_played(self.units(samples));
                 self.hold(slack_ms - target_ms);
             }
@@ -404,8 +404,8 @@ impl Transcoder {
                 };
                 noise.update(payload);
                 self.pause = Pause::Noise(noise);
-                self.made_up_ms = 0;
-                self.stats.concealed += std::mem::take(&mut self.made_up);
+                self.synthesized_ms = 0;
+                self.stats.concealed += std::mem::take(&mut self.synthesized);
                 self.fill_pause(self.frame);
                 self.playout.note_played(self.units(self.frame));
             }
@@ -413,9 +413,9 @@ impl Transcoder {
                 let units = gap.unwrap_or(u32::MAX).min(self.units(self.frame));
                 let samples = self.samples(units);
                 self.fill_pause(samples);
-                self.made_up_ms += samples as u32 * 1_000 / self.decoder.rate();
+                self.synthesized_ms += samples as u32 * 1_000 / self.decoder.rate();
                 self.playout.note_skipped(units);
-                if gap.is_none() && self.made_up_ms > PAUSE_MS_MAX {
+                if gap.is_none() && self.synthesized_ms > PAUSE_MS_MAX {
                     return false;
                 }
             }
@@ -427,14 +427,14 @@ impl Transcoder {
                 self.decoder.conceal(samples, next, &mut self.decoded);
                 match is_copy {
                     true => self.stats.repaired += 1,
-                    false => self.made_up += 1,
+                    false => self.synthesized += 1,
                 }
-                self.made_up_ms += samples as u32 * 1_000 / self.decoder.rate();
+                self.synthesized_ms += samples as u32 * 1_000 / self.decoder.rate();
                 // Below the target it may just be late: wait for it, and the delay grows.
                 if is_copy || slack_ms >= target_ms - BELOW_MS {
                     self.playout.note_skipped(units);
                 }
-                if gap.is_none() && self.made_up_ms > MADE_UP_MS_MAX {
+                if gap.is_none() && self.synthesized_ms > MADE_UP_MS_MAX {
                     return false;
                 }
             }
@@ -518,9 +518,9 @@ fn stretch(pcm: &mut Vec<i16>, rate: u32, shorten: bool, urgent: bool) -> bool {
         let (mut cross, mut a2, mut b2) = (0.0_f32, 1.0_f32, 1.0_f32);
         for (&a, &b) in pcm[..window].iter().zip(&pcm[lag..]) {
             let (a, b) = (f32::from(a), f32::from(b));
-            cross = cross + a * b;
-            a2 = a2 + a * a;
-            b2 = b2 + b * b;
+            cross += a * b;
+            a2 += a * a;
+            b2 += b * b;
         }
         cross / (a2 * b2).sqrt()
     };

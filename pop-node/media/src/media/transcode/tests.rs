@@ -322,7 +322,7 @@ fn garbage_is_refused_or_counted() {
 
 #[test]
 fn asked_packet_lengths_become_possible_ones() {
-    for (codec, asked, ours) in [
+    for (codec, requested, ours) in [
         (Codec::Pcmu, 0, 20),
         (Codec::Pcmu, 30, 30),
         (Codec::Pcmu, 5, 10),
@@ -331,6 +331,6 @@ fn asked_packet_lengths_become_possible_ones() {
         (Codec::Opus, 50, 40),
         (Codec::Opus, 120, 60),
     ] {
-        assert_eq!(ptime_ms(&format(codec, asked)), ours);
+        assert_eq!(ptime_ms(&format(codec, requested)), ours);
     }
 }

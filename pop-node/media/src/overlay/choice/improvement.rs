@@ -18,7 +18,7 @@ pub(super) const BETTER_FOR: Duration = Duration::from_secs(5);
 /// Copies cannot repair more loss than this on primary and standby together.
 const JOINT_LOSS_MAX: f64 = 0.10;
 /// Such loss counts once it has lasted this long.
-pub(super) const HOPELESS_FOR: Duration = Duration::from_secs(1);
+pub(super) const UNREPAIRABLE_FOR: Duration = Duration::from_secs(1);
 
 /// Each path has its own time: when the best of them changes, the wait does not begin anew.
 #[derive(Debug, Clone, Default)]
@@ -69,7 +69,7 @@ impl Candidate {
 
     /// Returns whether this path, though drained, is better than `other`, which loses far more. The
     /// limit is half of the loss that drives media here, so that it does not oscillate.
-    pub(super) fn is_refuge_from(&self, other: &Self) -> bool {
+    pub(super) fn is_less_lossy_than(&self, other: &Self) -> bool {
         other.loss > JOINT_LOSS_MAX / 2.0 && self.loss < other.loss / 2.0
     }
 

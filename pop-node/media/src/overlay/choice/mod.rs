@@ -32,7 +32,7 @@ use crate::quality::PathQuality;
 
 /// The delay from mouth to ear without the path between the POPs: packets, access on both sides,
 /// playout.
-const REST_OF_THE_WAY: Duration = Duration::from_millis(100);
+const ACCESS_DELAY: Duration = Duration::from_millis(100);
 /// Another POP between costs this much R, for its processor and one more thing that can fail.
 const RELAY_COST: f64 = 1.5;
 /// A standby loses this much R for each upstream it shares with the primary.
@@ -78,7 +78,7 @@ impl Candidate {
     /// Returns R (G.107) of a G.711 call over this path alone.
     pub fn r_factor(&self) -> f64 {
         let half = self.rtt.unwrap_or(Duration::from_millis(300)) / 2;
-        let delay = REST_OF_THE_WAY + half + self.queueing + self.jitter * 2;
+        let delay = ACCESS_DELAY + half + self.queueing + self.jitter * 2;
         PathQuality::new(Codec::Pcmu, delay, self.loss).r_factor()
     }
 
@@ -93,7 +93,7 @@ impl Candidate {
 
     /// Returns the path's rank as a last resort: higher if it is receiving, and the less doubtful
     /// it is.
-    const fn makeshift(&self) -> u8 {
+    const fn last_resort(&self) -> u8 {
         match self.health {
             _ if !self.heard => 0,
             Health::Down(_) => 1,
@@ -183,20 +183,20 @@ impl Choice {
         let primary = route.primary.clone();
         let others = || candidates.iter().filter(|c| c.hop != primary);
         let (to, why) = match current {
-            None => (best(others()).or_else(|| makeshift(others()))?, Why::Gone),
+            None => (best(others()).or_else(|| last_resort(others()))?, Why::Gone),
             Some(current) if matches!(current.health, Health::Down(_)) => {
                 // What was not heard since the primary went silent may have died with it.
                 let heard = || others().filter(|other| other.fresh && other.carries());
                 let copied = heard().find(|other| route.copy.as_ref() == Some(&other.hop));
                 // Any path that is less in doubt will do.
-                let less = |other: &&Candidate| other.makeshift() > current.makeshift();
-                let any = || makeshift(others()).filter(less);
+                let less = |other: &&Candidate| other.last_resort() > current.last_resort();
+                let any = || last_resort(others()).filter(less);
                 let to = successor(copied, best(heard())).or_else(|| best(others()));
                 (to.or_else(any)?, Why::Down)
             }
             Some(current) if current.health == Health::Unmeasured => (best(others())?, Why::First),
-            Some(current) => match refuge(current, others()) {
-                Some(refuge) => (refuge, Why::Drained),
+            Some(current) => match drain_target(current, others()) {
+                Some(drain_target) => (drain_target, Why::Drained),
                 None => self.improvement(current, others(), now)?,
             },
         };
@@ -221,8 +221,9 @@ impl Choice {
         let better = &self.better;
         let damping = &mut self.damping;
         let saving = others.iter().copied().filter(|other| other.saves_from(current));
-        let saving = saving.filter(|other| better.is_ripe(other, improvement::HOPELESS_FOR, now));
-        if let Some(saving) = best(saving.clone()).or_else(|| makeshift(saving)) {
+        let saving =
+            saving.filter(|other| better.is_ripe(other, improvement::UNREPAIRABLE_FOR, now));
+        if let Some(saving) = best(saving.clone()).or_else(|| last_resort(saving)) {
             return Some((saving, Why::Lossy));
         }
         let ripe = others.into_iter();
@@ -271,7 +272,7 @@ impl Choice {
         let standby = standby(candidates, primary);
         let copy = || standby.map(|standby| standby.hop.clone());
         if !matches!(current.health, Health::Good) {
-            let copy = beside_silence(candidates, current);
+            let copy = copy_path_when_silent(candidates, current);
             let why = if current.health == Health::Unmeasured { Why::First } else { Why::Suspect };
             return (copy.map(|copy| copy.hop.clone()), None, why);
         }
@@ -293,12 +294,12 @@ fn best<'a>(candidates: impl Iterator<Item = &'a Candidate>) -> Option<&'a Candi
 
 /// Returns the replacement for a drained path: the least drained of those that work, unless it
 /// loses far more.
-fn refuge<'a>(
+fn drain_target<'a>(
     current: &Candidate,
     others: impl Iterator<Item = &'a Candidate>,
 ) -> Option<&'a Candidate> {
     let better = |other: &&Candidate| other.health == Health::Good && other.drain < current.drain;
-    let others = others.filter(better).filter(|other| !current.is_refuge_from(other));
+    let others = others.filter(better).filter(|other| !current.is_less_lossy_than(other));
     others.max_by(|a, b| {
         let by_drain = b.drain.cmp(&a.drain);
         by_drain.then(a.score().total_cmp(&b.score())).then(b.hop.cmp(&a.hop))
@@ -319,8 +320,8 @@ fn successor<'a>(
 }
 
 /// Returns the best of the paths that are not usable: any that is receiving, else any.
-fn makeshift<'a>(candidates: impl Iterator<Item = &'a Candidate>) -> Option<&'a Candidate> {
-    let worth = |c: &Candidate| (c.makeshift(), std::cmp::Reverse(c.drain));
+fn last_resort<'a>(candidates: impl Iterator<Item = &'a Candidate>) -> Option<&'a Candidate> {
+    let worth = |c: &Candidate| (c.last_resort(), std::cmp::Reverse(c.drain));
     candidates.max_by(|a, b| {
         let by_worth = worth(a).cmp(&worth(b));
         by_worth.then(a.score().total_cmp(&b.score())).then(b.hop.cmp(&a.hop))
@@ -338,7 +339,7 @@ fn standby<'a>(candidates: &'a [Candidate], primary: &Hop) -> Option<&'a Candida
 
 /// Returns the path most disjoint from the primary, whatever its quality. It is likely to work when
 /// the primary fails.
-fn witness<'a>(
+fn most_disjoint<'a>(
     candidates: impl Iterator<Item = &'a Candidate>,
     primary: &Candidate,
 ) -> Option<&'a Candidate> {
@@ -352,12 +353,17 @@ fn witness<'a>(
 
 /// Returns where copies go when the primary is silent. The same fault may affect paths that share
 /// something with it, and paths that have received nothing since. Any path is better than none.
-fn beside_silence<'a>(candidates: &'a [Candidate], primary: &Candidate) -> Option<&'a Candidate> {
+fn copy_path_when_silent<'a>(
+    candidates: &'a [Candidate],
+    primary: &Candidate,
+) -> Option<&'a Candidate> {
     let others = || candidates.iter().filter(|c| c.hop != primary.hop);
     let fresh = || others().filter(|c| c.fresh);
-    let proven = witness(fresh(), primary).or_else(|| makeshift(fresh().filter(|c| c.heard)));
-    let hoped = || witness(others(), primary).or_else(|| makeshift(others().filter(|c| c.heard)));
-    proven.or_else(hoped).or_else(|| makeshift(fresh()))
+    let proven =
+        most_disjoint(fresh(), primary).or_else(|| last_resort(fresh().filter(|c| c.heard)));
+    let hoped =
+        || most_disjoint(others(), primary).or_else(|| last_resort(others().filter(|c| c.heard)));
+    proven.or_else(hoped).or_else(|| last_resort(fresh()))
 }
 
 /// Returns where copies go as soon as the path in use does not answer in time.
@@ -365,7 +371,8 @@ pub(super) fn beside(candidates: &[Candidate], primary: &Hop) -> Option<Hop> {
     let current = candidates.iter().find(|candidate| candidate.hop == *primary)?;
     let others = || candidates.iter().filter(|c| c.hop != *primary);
     // Which of them was heard last is chance as long as nothing is silent.
-    let copy = witness(others(), current).or_else(|| makeshift(others().filter(|c| c.heard)));
+    let copy =
+        most_disjoint(others(), current).or_else(|| last_resort(others().filter(|c| c.heard)));
     copy.map(|copy| copy.hop.clone())
 }
 
@@ -376,14 +383,14 @@ pub(super) fn next(candidates: &[Candidate], route: &Route) -> Option<Hop> {
     let copied = others().find(|c| {
         matches!(current.health, Health::Suspect(_)) && route.copy.as_ref() == Some(&c.hop)
     });
-    let copies = copied.or_else(|| witness(others(), current));
+    let copies = copied.or_else(|| most_disjoint(others(), current));
     let next = successor(copies, best(others()));
-    next.or_else(|| makeshift(others().filter(|c| c.heard))).map(|next| next.hop.clone())
+    next.or_else(|| last_resort(others().filter(|c| c.heard))).map(|next| next.hop.clone())
 }
 
 /// Returns the standby and the most disjoint path of `primary`, often the same, for scheduling probes.
 pub(super) fn watched(candidates: &[Candidate], primary: &Hop) -> [Option<Hop>; 2] {
     let current = candidates.iter().find(|candidate| candidate.hop == *primary);
-    let witness = current.and_then(|current| witness(candidates.iter(), current));
-    [standby(candidates, primary), witness].map(|found| found.map(|path| path.hop.clone()))
+    let most_disjoint = current.and_then(|current| most_disjoint(candidates.iter(), current));
+    [standby(candidates, primary), most_disjoint].map(|found| found.map(|path| path.hop.clone()))
 }

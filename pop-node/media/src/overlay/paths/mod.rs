@@ -133,7 +133,7 @@ impl Paths {
             for path in peer.paths.values_mut().filter(|path| path.hop.path.is_relayed()) {
                 path.chosen = path.hop.via.as_ref().is_some_and(|via| wanted.contains(&via));
                 // Or the peer chose it: then both ends measure it.
-                let heard = path.heard_at.is_some_and(|at| now - at < RELAY_FORGOTTEN);
+                let heard = path.received_at.is_some_and(|at| now - at < RELAY_FORGOTTEN);
                 path.up = path.chosen || heard;
             }
             for relay in wanted {
@@ -159,7 +159,7 @@ impl Paths {
     pub fn handle_hint(&mut self, peer: &PopId, path: PathId, hint: Hint, now: Instant) {
         let Some(state) = self.peers.get_mut(peer) else { return };
         if let Some(known) = state.paths.get_mut(&path) {
-            if known.hold_against(hint) {
+            if known.apply_hint(hint) {
                 state.choice.forget(&known.hop);
             }
             state.decide = now;
@@ -219,17 +219,17 @@ impl Paths {
         }
         // One through a relay has the relay's name at both ends.
         let Some(path) = state.paths.get_mut(&header.path) else { return false };
-        path.hear(header.path_sequence, header.send_time_us, &probe, now);
-        let news = state.is_news(header.send_time_us);
-        for heard in probe.heard.iter().filter(|_| news) {
+        path.handle_probe(header.path_sequence, header.send_time_us, &probe, now);
+        let is_newest = state.is_newest_report(header.send_time_us);
+        for heard in probe.heard.iter().filter(|_| is_newest) {
             if let Some(path) = state.paths.get_mut(&heard.path) {
-                path.tell(*heard, now);
+                path.handle_report(*heard, now);
             }
         }
-        let told = news && probe.heard.iter().any(|heard| heard.silent);
+        let peer_reports_silence = is_newest && probe.heard.iter().any(|heard| heard.silent);
         // What is late beside a path that is heard is silent.
-        let alarmed = self.listen(from, now);
-        if told || alarmed {
+        let alarmed = self.mark_silent_paths(from, now);
+        if peer_reports_silence || alarmed {
             self.decide(from, now);
         }
         if alarmed {
@@ -280,7 +280,7 @@ impl Paths {
         self.planned = None;
         self.oversleeps += 1;
         let paths = self.peers.values_mut().flat_map(|peer| peer.paths.values_mut());
-        paths.for_each(|path| path.forgive(now - planned, now));
+        paths.for_each(|path| path.extend_deadlines(now - planned, now));
     }
 
     pub fn handle_timeout(&mut self, now: Instant) {
@@ -290,7 +290,7 @@ impl Paths {
         self.busy = u32::try_from(busy).unwrap_or(u32::MAX);
         let due = self.peers.iter().filter(|(_, peer)| peer.next().is_some_and(|at| at <= now));
         for peer in due.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
-            let alarmed = self.listen(&peer, now);
+            let alarmed = self.mark_silent_paths(&peer, now);
             if alarmed || self.peers.get(&peer).is_some_and(|state| now >= state.decide) {
                 self.decide(&peer, now);
             }

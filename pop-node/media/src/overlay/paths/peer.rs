@@ -44,7 +44,7 @@ pub(super) struct Peer {
     /// When the paths were last checked for overdue probes.
     pub(super) listened: Instant,
     /// The send time of the newest probe received, in µs of the peer's clock.
-    pub(super) newest_word: Option<u32>,
+    pub(super) newest_report: Option<u32>,
     /// A probe came from this process, whenever that was.
     pub(super) reached: bool,
     /// For so long its probes were overdue on all paths at once.
@@ -55,7 +55,7 @@ impl Peer {
     /// A path led to it, and none does now.
     pub(super) fn is_unseen(&self, now: Instant) -> bool {
         let seen = |path: &Path| {
-            let lately = path.heard_at.is_some_and(|at| now - at < UNSEEN_AFTER);
+            let lately = path.received_at.is_some_and(|at| now - at < UNSEEN_AFTER);
             path.up && (lately || path.due().is_some_and(|due| now < due))
         };
         self.reached && !self.paths.values().any(seen)
@@ -63,7 +63,7 @@ impl Peer {
 
     /// Ends a pause. Called for a probe before its path handles it.
     pub(super) fn end_pause(&mut self, now: Instant) {
-        let heard = self.paths.values().filter_map(|path| path.heard_at).max();
+        let heard = self.paths.values().filter_map(|path| path.received_at).max();
         let living = self.paths.values().filter(|path| path.up && path.silent.is_none());
         let expected = living.map(|path| path.expected_within).min();
         let overdue = heard.zip(expected).map(|(heard, expected)| now.since(heard + expected));
@@ -93,14 +93,14 @@ impl Peer {
 
     /// Returns whether this probe has the newest report on our paths. Probes on other paths may
     /// overtake it.
-    pub(super) fn is_news(&mut self, sent_us: u32) -> bool {
-        let older = self.newest_word.map(|newest| newest.wrapping_sub(sent_us));
+    pub(super) fn is_newest_report(&mut self, sent_us: u32) -> bool {
+        let older = self.newest_report.map(|newest| newest.wrapping_sub(sent_us));
         // Older by more than can be: the peer's clock began anew.
-        let news = older.is_none_or(|older| older == 0 || older > OVERTAKEN_MAX_US);
-        if news {
-            self.newest_word = Some(sent_us);
+        let is_newest = older.is_none_or(|older| older == 0 || older > OVERTAKEN_MAX_US);
+        if is_newest {
+            self.newest_report = Some(sent_us);
         }
-        news
+        is_newest
     }
 
     pub(super) fn remember(&mut self, change: Change) {

@@ -26,15 +26,15 @@ const FULL_REPORT: Duration = Duration::from_millis(250);
 
 impl Paths {
     /// Marks the paths that fell silent while another one is heard. Returns true if there are new ones.
-    pub(super) fn listen(&mut self, peer: &PopId, now: Instant) -> bool {
+    pub(super) fn mark_silent_paths(&mut self, peer: &PopId, now: Instant) -> bool {
         let Some(state) = self.peers.get_mut(peer) else { return false };
         state.listened = now;
-        let newest = state.paths.values().filter_map(|path| path.heard_at).max();
+        let newest = state.paths.values().filter_map(|path| path.received_at).max();
         let mut alarmed = false;
         for path in state.paths.values_mut().filter(|path| path.up && path.silent.is_none()) {
             let late = path.due().is_some_and(|due| due <= now);
             // When nothing is heard at all, the peer is gone, or we are: no path is to blame.
-            if late && newest > path.heard_at {
+            if late && newest > path.received_at {
                 path.silent = Some(now);
                 alarmed = true;
             }
@@ -150,8 +150,8 @@ pub(super) fn set_intervals(peer: &mut Peer, candidates: &[Candidate], busy: u32
 fn reports(peer: &Peer, full: bool) -> Vec<Heard> {
     let route = peer.choice.route();
     let used = |path: &Path| route.is_some_and(|route| route.primary == path.hop);
-    let told = peer.paths.values().filter(|path| {
+    let reported = peer.paths.values().filter(|path| {
         path.up && (full || path.used_by_peer || used(path) || path.silent.is_some())
     });
-    told.map(|path| path.report(used(path))).collect()
+    reported.map(|path| path.report(used(path))).collect()
 }

@@ -10,7 +10,7 @@ use proto::time::{Duration, Instant};
 
 use super::*;
 
-mod words;
+mod describe;
 
 /// Both directions of the path are alike.
 #[derive(Debug, Clone)]
@@ -512,7 +512,7 @@ fn hints_that_come_together_are_decided_on_together() {
     assert_eq!(world.primary(0), "0-0");
     let peer = world.ids[1].clone();
     let now = world.now;
-    let drained = crate::bgp::Hint { drain: crate::bgp::Drain::Asked, ..Default::default() };
+    let drained = crate::bgp::Hint { drain: crate::bgp::Drain::Requested, ..Default::default() };
     // This takes both ways of the upstream; between them media would go from one to the other.
     for path in [id(0, 0), id(0, 1)] {
         world.pops[0].handle_hint(&peer, path, drained.clone(), now);
@@ -538,7 +538,7 @@ fn what_was_measured_on_a_route_says_nothing_about_the_next_one() {
     hint.changed = Some(world.now);
     let wire = world.wires.get_mut(&id(0, 0)).unwrap();
     wire.loss = 0;
-    wire.delay = wire.delay + Duration::from_millis(8);
+    wire.delay += Duration::from_millis(8);
     world.pops[0].handle_hint(&peer, id(0, 0), hint.clone(), world.now);
     let seen = path(&world);
     assert_eq!((seen.rtt, seen.loss, seen.bursts, seen.health), (None, 0.0, 0, Health::Good));

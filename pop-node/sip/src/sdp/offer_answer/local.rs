@@ -123,13 +123,14 @@ impl LocalSession {
         let Some(media) = sent.media.get_mut(self.section).filter(|m| !fax::is_fax(m)) else {
             return;
         };
-        for said in &own.codecs {
-            let Codec::Relayed(format) = said.codec else { continue };
+        for described in &own.codecs {
+            let Codec::Relayed(format) = described.codec else { continue };
             let holds = self.fmtp.get(&format).map(String::as_str).or(format.default_fmtp());
-            if holds != said.fmtp.as_deref() {
-                let line =
-                    |fmtp: &str| Attribute::with("fmtp", format!("{} {fmtp}", said.payload_type));
-                let refused = said.fmtp.as_deref().map(line);
+            if holds != described.fmtp.as_deref() {
+                let line = |fmtp: &str| {
+                    Attribute::with("fmtp", format!("{} {fmtp}", described.payload_type))
+                };
+                let refused = described.fmtp.as_deref().map(line);
                 media.attributes.retain(|attribute| Some(attribute) != refused.as_ref());
                 media.attributes.extend(holds.map(line));
             }

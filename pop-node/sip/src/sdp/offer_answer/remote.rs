@@ -266,8 +266,8 @@ fn milliseconds(
 
 /// Looks for `a=rtcp-xr:voip-metrics …` of the section, else of the session.
 fn wants_voip_metrics(description: &SessionDescription, media: &MediaDescription) -> bool {
-    let said = media.attribute("rtcp-xr").or_else(|| value(&description.attributes, "rtcp-xr"));
-    said.is_some_and(|formats| formats.split_ascii_whitespace().any(|f| f == "voip-metrics"))
+    let declared = media.attribute("rtcp-xr").or_else(|| value(&description.attributes, "rtcp-xr"));
+    declared.is_some_and(|formats| formats.split_ascii_whitespace().any(|f| f == "voip-metrics"))
 }
 
 /// Returns the SSRC of `a=ssrc:1234 cname:…` lines, when they all name the same one.
@@ -302,9 +302,9 @@ fn peer_direction(
     let find = |attributes: &[crate::sdp::Attribute]| {
         attributes.iter().rev().find_map(|a| from_attribute(&a.name))
     };
-    let said = find(&media.attributes).or_else(|| find(&description.attributes));
-    let said = said.unwrap_or_default();
-    direction(said.sends(), said.receives() && !silent)
+    let declared = find(&media.attributes).or_else(|| find(&description.attributes));
+    let declared = declared.unwrap_or_default();
+    direction(declared.sends(), declared.receives() && !silent)
 }
 
 #[derive(Default)]

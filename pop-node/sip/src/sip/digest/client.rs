@@ -76,8 +76,8 @@ pub fn authorize(
         return None;
     }
     let mut all = Challenge::read_all(&request.headers, &CREDENTIALS);
-    let mut asked = Challenge::read_all(&challenge.headers, &CHALLENGES);
-    asked.retain(|new| {
+    let mut challenges = Challenge::read_all(&challenge.headers, &CHALLENGES);
+    challenges.retain(|new| {
         let Some(old) = all.iter().find(|old| old.shares_realm(new)) else {
             return true;
         };
@@ -86,11 +86,11 @@ pub fn authorize(
         let was_reused = if old.has_qop { old.count > 1 } else { all.len() > 1 };
         old.nonce != new.nonce && (new.is_stale || was_reused)
     });
-    if asked.is_empty() {
+    if challenges.is_empty() {
         return None;
     }
-    all.retain(|old| !asked.iter().any(|new| new.shares_realm(old)));
-    all.extend(asked);
+    all.retain(|old| !challenges.iter().any(|new| new.shares_realm(old)));
+    all.extend(challenges);
     let mut again = request.clone();
     sign(&mut again, &all, credentials, cnonce);
     Some(again)

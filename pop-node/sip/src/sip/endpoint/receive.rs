@@ -11,7 +11,7 @@ use crate::sip::header::HeaderName;
 use crate::sip::message::{Message, Method, Request, Response};
 use crate::sip::parse::{Malformed, ParseError, parse};
 use crate::sip::text::Text;
-use crate::sip::transaction::{Heard, InviteServer, NonInviteServer, ReplyPath};
+use crate::sip::transaction::{InviteServer, NonInviteServer, ReplyPath, ResponseOutcome};
 use crate::sip::uri::Scheme;
 use crate::sip::value::Via;
 
@@ -115,36 +115,37 @@ impl Endpoint {
             return self.out.counters.count(Reason::ResponseUnmatched);
         };
         let Some(entry) = self.clients.get_mut(&tx) else { return };
-        let asked = match &entry.machine {
+        let request_flow = match &entry.machine {
             Client::Invite(invite) => invite.flow(),
             Client::Other(other) => other.flow(),
         };
         // Ports are not compared: many servers send from another one than they listen on.
-        let is_same = asked.remote.ip().to_canonical() == flow.remote.ip().to_canonical();
-        let is_weaker = asked.transport == Transport::Tls && flow.transport != Transport::Tls;
-        if is_weaker || !(is_same || speaks_for(&asked)) {
+        let is_same = request_flow.remote.ip().to_canonical() == flow.remote.ip().to_canonical();
+        let is_weaker =
+            request_flow.transport == Transport::Tls && flow.transport != Transport::Tls;
+        if is_weaker || !(is_same || speaks_for(&request_flow)) {
             return self.out.counters.count(Reason::ResponseFromElsewhere);
         }
         self.large.waiting.remove(&tx);
         if let Some(via) = &via {
-            self.echoes.note(asked, via, &self.advertised, now);
+            self.echoes.note(request_flow, via, &self.advertised, now);
         }
         let ctx = &mut self.out.context(now);
-        let (heard, visible) = match entry {
+        let (outcome, visible) = match entry {
             ClientEntry { machine: Client::Invite(invite), .. } => {
                 (invite.handle_response(&response, ctx), true)
             }
             ClientEntry { machine: Client::Other(other), hidden, .. } => {
-                let news = other.handle_response(&response, ctx);
-                (if news { Heard::News } else { Heard::Repeat }, !*hidden)
+                let is_new = other.handle_response(&response, ctx);
+                (if is_new { ResponseOutcome::Deliver } else { ResponseOutcome::Repeat }, !*hidden)
             }
         };
         self.settle_client(tx);
-        if visible && heard != Heard::Repeat {
+        if visible && outcome != ResponseOutcome::Repeat {
             self.out.counters.responses_received += 1;
             self.events.push_back(Event::Response { tx, response });
         }
-        if heard == Heard::NewsAndCancel {
+        if outcome == ResponseOutcome::DeliverAndCancel {
             self.cancel(tx, now);
         }
     }

@@ -44,11 +44,11 @@ struct Fork {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sip) enum Heard {
+pub(in crate::sip) enum ResponseOutcome {
     /// The response is new to the user.
-    News,
+    Deliver,
     /// The response is new to the user, and the CANCEL that waited for it may go out now.
-    NewsAndCancel,
+    DeliverAndCancel,
     /// The response was a retransmission and has been dealt with.
     Repeat,
 }
@@ -110,15 +110,15 @@ impl InviteClient {
         &mut self,
         response: &Response,
         ctx: &mut Context<'_>,
-    ) -> Heard {
+    ) -> ResponseOutcome {
         match (&mut self.state, response.status) {
             (State::Calling { cancel_wanted, .. }, 100..=199) => {
                 let cancel = *cancel_wanted;
                 self.timers.clear();
                 self.state = State::Proceeding { cancelled: false };
-                if cancel { Heard::NewsAndCancel } else { Heard::News }
+                if cancel { ResponseOutcome::DeliverAndCancel } else { ResponseOutcome::Deliver }
             }
-            (State::Proceeding { .. }, 100..=199) => Heard::News,
+            (State::Proceeding { .. }, 100..=199) => ResponseOutcome::Deliver,
             (State::Calling { .. } | State::Proceeding { .. }, 200..=299) => {
                 self.timers.clear();
                 self.timers.set(Timer::M, ctx.after(ctx.values.give_up()));
@@ -130,28 +130,28 @@ impl InviteClient {
                     self.request.headers.copy(name, &all);
                 }
                 self.request.body = Bytes::new();
-                self.hear_success(response, ctx)
+                self.handle_success(response, ctx)
             }
-            (State::Accepted { .. }, 200..=299) => self.hear_success(response, ctx),
+            (State::Accepted { .. }, 200..=299) => self.handle_success(response, ctx),
             (State::Calling { .. } | State::Proceeding { .. }, _) => {
                 self.complete(response, ctx);
-                Heard::News
+                ResponseOutcome::Deliver
             }
             (State::Completed { ack }, 300..) => {
                 ctx.counters.retransmissions_received += 1;
                 let ack = ack.clone();
                 ctx.resend(self.flow, &ack);
-                Heard::Repeat
+                ResponseOutcome::Repeat
             }
             (State::Accepted { .. } | State::Completed { .. } | State::Terminated, _) => {
-                Heard::Repeat
+                ResponseOutcome::Repeat
             }
         }
     }
 
     /// A 2xx is new if its To tag is. Otherwise it is answered with the ACK that its fork got.
-    fn hear_success(&mut self, response: &Response, ctx: &mut Context<'_>) -> Heard {
-        let State::Accepted { forks } = &mut self.state else { return Heard::Repeat };
+    fn handle_success(&mut self, response: &Response, ctx: &mut Context<'_>) -> ResponseOutcome {
+        let State::Accepted { forks } = &mut self.state else { return ResponseOutcome::Repeat };
         let tag = response.headers.to_tag().unwrap_or_default();
         match forks.iter().find(|fork| fork.tag == tag) {
             Some(fork) => {
@@ -159,14 +159,14 @@ impl InviteClient {
                 if let Some((flow, ack)) = &fork.ack {
                     ctx.resend(*flow, ack);
                 }
-                Heard::Repeat
+                ResponseOutcome::Repeat
             }
-            None if forks.len() == MAX_FORKS => Heard::Repeat,
+            None if forks.len() == MAX_FORKS => ResponseOutcome::Repeat,
             None => {
                 // It is nearly always the only one.
                 forks.reserve_exact(1);
                 forks.push(Fork { tag, ack: None });
-                Heard::News
+                ResponseOutcome::Deliver
             }
         }
     }

@@ -11,7 +11,7 @@ mod non_invite_server;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-pub(super) use invite_client::{Heard, InviteClient};
+pub(super) use invite_client::{InviteClient, ResponseOutcome};
 pub(super) use invite_server::{InviteServer, Missing};
 pub(super) use non_invite_client::NonInviteClient;
 pub(super) use non_invite_server::NonInviteServer;

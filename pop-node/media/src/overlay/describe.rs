@@ -31,7 +31,9 @@ impl PeerReport {
     /// The newest change comes first.
     pub fn history(&self, now: Instant) -> Vec<String> {
         let changes = self.changes.iter().rev();
-        changes.map(|change| format!("{} ago: {}.", span(now - change.at), told(change))).collect()
+        changes
+            .map(|change| format!("{} ago: {}.", span(now - change.at), describe_change(change)))
+            .collect()
     }
 
     fn lead(&self, route: &Route, now: Instant) -> String {
@@ -177,7 +179,7 @@ fn figures(path: &Candidate) -> String {
 }
 
 /// Describes a change without its time.
-fn told(change: &Change) -> String {
+fn describe_change(change: &Change) -> String {
     let route = &change.route;
     let primary = &change.route.primary;
     let from = change.before.as_ref().map(|before| format!(" from {}", name(&before.primary)));

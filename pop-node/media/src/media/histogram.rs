@@ -50,14 +50,14 @@ impl Measured {
 
 /// Points are counted by what was measured of them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Spread {
+pub(super) struct Histogram {
     classes: [[u64; BOUNDS + 1]; Measured::ALL.len()],
     /// The sums of the values are in millionths. A way that became shorter adds nothing: to Prometheus a sum
     /// that falls is a restart.
     sums: [u64; Measured::ALL.len()],
 }
 
-impl Spread {
+impl Histogram {
     pub(super) fn count(&mut self, point: &Point) {
         let rows = self.classes.iter_mut().zip(&mut self.sums);
         for (what, (classes, sum)) in Measured::ALL.into_iter().zip(rows) {
@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn points_are_counted_up_to_each_bound() {
-        let mut spread = Spread::default();
+        let mut spread = Histogram::default();
         for ms in [1, 4, 4, 500] {
             spread.count(&Point { jitter: Duration::from_millis(ms), ..point(3, 4.4) });
         }

@@ -23,14 +23,14 @@ const LOSSES_MAX: usize = 8;
 
 /// Where a route is stored: router, neighbor, post-policy or pre-policy table, and destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct RouteLocation {
     router: IpAddr,
     neighbor: PeerKey,
     post: bool,
     nlri: Nlri,
 }
 
-impl Place {
+impl RouteLocation {
     fn route(self, routers: &BTreeMap<IpAddr, Router>) -> Option<&Route> {
         let neighbor = routers.get(&self.router)?.neighbors.get(&self.neighbor)?;
         neighbor.table_of(self.post).route(&self.nlri)
@@ -39,14 +39,14 @@ impl Place {
 
 /// The routing state of one address through one upstream.
 #[derive(Debug, Default)]
-pub(super) struct Way {
+pub(super) struct Reachability {
     /// The route had this hash when it was last judged.
     hash: Option<u64>,
     pub(super) changed: Option<Instant>,
     /// Since when the route counts as withdrawn, until everything is sent again.
     pub(super) gone: Option<Instant>,
     /// The route in use, and its count of withdrawals at the last evaluation.
-    used: Option<(Place, u32)>,
+    used: Option<(RouteLocation, u32)>,
     /// When the route in use was withdrawn. Withdrawals of other routes do not count.
     losses: VecDeque<Instant>,
     prefix: Option<Prefix>,
@@ -57,20 +57,20 @@ pub(super) struct Way {
 
 /// What the other upstreams offer for the same address.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Elsewhere {
+pub(super) struct OtherUpstreams {
     /// One of them has a route, or is not known to lack one.
     pub(super) reachable: bool,
     /// That route is not invalid by RPKI either.
     pub(super) allowed: bool,
 }
 
-pub(super) enum Outlook {
+pub(super) enum RouteStatus {
     Unknown,
     Withdrawn { since: Instant },
-    Routed { place: Place, path: Arc<RoutePath>, withdrawals: u32, settled: bool },
+    Routed { place: RouteLocation, path: Arc<RoutePath>, withdrawals: u32, settled: bool },
 }
 
-impl Outlook {
+impl RouteStatus {
     /// Judges by the neighbors of `upstream`, as far as their routers began after `wanted`.
     pub(super) fn of(
         routers: &BTreeMap<IpAddr, Router>,
@@ -82,7 +82,9 @@ impl Outlook {
         let neighbors = routers
             .flat_map(|(router, state)| state.neighbors.iter().map(move |n| (*router, n)))
             .filter(|(_, (_, neighbor))| neighbor.upstream == upstream);
-        let (mut best, mut gone, mut settled): (Option<(Place, &Route)>, _, _) = (None, None, true);
+        let mut best: Option<(RouteLocation, &Route)> = None;
+        let mut gone = None;
+        let mut settled = true;
         for (router, (key, neighbor)) in neighbors {
             let table = neighbor.table();
             let post = neighbor.is_post();
@@ -96,10 +98,12 @@ impl Outlook {
                 let rank = |nlri: &Nlri, route: &Route| {
                     (nlri.prefix.length(), std::cmp::Reverse(route.path.as_path.len()))
                 };
-                let is_worse =
-                    |(place, than): (Place, &Route)| rank(&place.nlri, than) < rank(nlri, route);
+                let is_worse = |(place, than): (RouteLocation, &Route)| {
+                    rank(&place.nlri, than) < rank(nlri, route)
+                };
                 if best.is_none_or(is_worse) {
-                    best = Some((Place { router, neighbor: *key, post, nlri: *nlri }, route));
+                    best =
+                        Some((RouteLocation { router, neighbor: *key, post, nlri: *nlri }, route));
                 }
             }
         }
@@ -115,7 +119,7 @@ impl Outlook {
     }
 }
 
-impl Outlook {
+impl RouteStatus {
     /// Returns what RPKI says of the route, if there is one. One without a path is the router's own.
     pub(super) fn validity(&self, address: IpAddr, vrps: &Vrps) -> Validity {
         let Some((origin, prefix)) = self.origin() else { return Validity::NotFound };
@@ -129,7 +133,7 @@ impl Outlook {
     }
 }
 
-impl Way {
+impl Reachability {
     /// Forgets the route, so that the next one does not count as a change.
     pub(super) fn forget(&mut self) {
         self.hash = None;
@@ -137,32 +141,32 @@ impl Way {
         self.used = None;
     }
 
-    /// `routers` are those that `outlook` is of.
+    /// `routers` are those that `route_status` is of.
     pub(super) fn follow(
         &mut self,
-        outlook: &Outlook,
+        route_status: &RouteStatus,
         routers: &BTreeMap<IpAddr, Router>,
         now: Instant,
     ) {
         self.count_losses(routers, now);
-        if let Outlook::Routed { place, withdrawals, .. } = outlook {
+        if let RouteStatus::Routed { place, withdrawals, .. } = route_status {
             self.used = Some((*place, *withdrawals));
         }
-        match outlook {
-            Outlook::Unknown => {
+        match route_status {
+            RouteStatus::Unknown => {
                 self.forget();
                 self.path = None;
                 self.prefix = None;
             }
-            Outlook::Withdrawn { since } => self.gone = Some(*since),
+            RouteStatus::Withdrawn { since } => self.gone = Some(*since),
             // Until all is told, what is there may be half of it.
-            Outlook::Routed { settled: false, path, place, .. } => {
+            RouteStatus::Routed { settled: false, path, place, .. } => {
                 if self.path.is_none() {
                     self.path = Some(path.clone());
                     self.prefix = Some(place.nlri.prefix);
                 }
             }
-            Outlook::Routed { path, place, .. } => {
+            RouteStatus::Routed { path, place, .. } => {
                 if self.hash.is_some_and(|hash| hash != path.hash) {
                     self.changed = Some(now);
                 }
@@ -189,13 +193,13 @@ impl Way {
 
     pub(super) fn hint(
         &self,
-        outlook: &Outlook,
-        elsewhere: Elsewhere,
+        route_status: &RouteStatus,
+        elsewhere: OtherUpstreams,
         policy: &Policy,
         now: Instant,
     ) -> Hint {
         let mut hint = Hint::default();
-        if matches!(outlook, Outlook::Unknown) {
+        if matches!(route_status, RouteStatus::Unknown) {
             return hint;
         }
         hint.note_flaps(self.losses.iter().filter(|at| now - **at < FLAP_WINDOW).count());
@@ -206,12 +210,12 @@ impl Way {
             Some(since) => hint.withdrawn_everywhere(since, now),
             None => {}
         }
-        if let Outlook::Routed { path, .. } = outlook {
+        if let RouteStatus::Routed { path, .. } = route_status {
             for community in &path.communities {
                 if *community == Community::GRACEFUL_SHUTDOWN {
-                    hint.drain(Drain::Asked, Reason::GracefulShutdown);
+                    hint.drain(Drain::Requested, Reason::GracefulShutdown);
                 } else if policy.drain.contains(community) {
-                    hint.drain(Drain::Asked, Reason::Drain(*community));
+                    hint.drain(Drain::Requested, Reason::Drain(*community));
                 }
                 for (_, cost) in policy.cost.iter().filter(|(priced, _)| priced == community) {
                     hint.cost(*community, *cost);
@@ -219,7 +223,8 @@ impl Way {
             }
             hint.transit = transit(&path.as_path);
         }
-        if let (Validity::Invalid, Some((origin, prefix))) = (self.validity, outlook.origin()) {
+        if let (Validity::Invalid, Some((origin, prefix))) = (self.validity, route_status.origin())
+        {
             hint.rpki_invalid(origin, prefix, elsewhere.allowed);
         }
         if let Some(at) = self.changed {

@@ -7,13 +7,13 @@ use proto::time::{Duration, Instant};
 /// FRR sends a withdrawal for each update of its pre-policy table if it does not keep one
 /// (`soft-reconfiguration inbound`). An upstream that loses its own upstreams withdraws each route
 /// once, in one go.
-const MADE_UP: u64 = 100;
-const ENDLESS: Duration = Duration::from_secs(60);
+const SPURIOUS_WITHDRAWALS: u64 = 100;
+const WITHDRAWAL_RUN_MAX: Duration = Duration::from_secs(60);
 /// Routes are compared with what they were at the beginning of such a window.
 const WINDOW: Duration = Duration::from_secs(60);
 /// Fewer routes allow no conclusion.
 const ROUTES_MIN: usize = 16;
-/// This many routes in ten count as all of them.
+/// How many routes in ten count as all of them.
 const ALL_OF_TEN: usize = 9;
 
 /// Why the routes of a neighbor are distrusted.
@@ -53,12 +53,12 @@ impl Distrust {
 
 /// The attributes by which a route is compared with its earlier self.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Trait {
+pub(super) struct RouteAttribute {
     length: u16,
     origin: Option<u32>,
 }
 
-impl Trait {
+impl RouteAttribute {
     pub(super) fn of(as_path: &[u32]) -> Self {
         let length = u16::try_from(as_path.len()).unwrap_or(u16::MAX);
         Self { length, origin: as_path.last().copied() }
@@ -66,7 +66,7 @@ impl Trait {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Sense {
+pub(super) struct FeedCheck {
     announced: u64,
     withdrawn: u64,
     /// A run of withdrawals without an announcement: its start, its length, and the plausible length.
@@ -74,10 +74,10 @@ pub(super) struct Sense {
     window: Option<Instant>,
     /// Routes that changed within the window, and how many must have changed before the next check.
     changes: usize,
-    next_look: usize,
+    next_check: usize,
 }
 
-impl Sense {
+impl FeedCheck {
     /// Counts the announcements and withdrawals of UPDATEs, for any prefix.
     pub(super) fn count(&mut self, announced: u32, withdrawn: u32, now: Instant) {
         let (announced, withdrawn) = (u64::from(announced), u64::from(withdrawn));
@@ -97,8 +97,8 @@ impl Sense {
     }
 
     /// Returns whether nothing but withdrawals came since the session began.
-    pub(super) const fn is_made_up(&self) -> bool {
-        self.announced == 0 && self.withdrawn >= MADE_UP
+    pub(super) const fn is_spurious(&self) -> bool {
+        self.announced == 0 && self.withdrawn >= SPURIOUS_WITHDRAWALS
     }
 
     /// Counts a changed route.
@@ -109,21 +109,22 @@ impl Sense {
     /// Returns whether the session withdraws more than it ever announced, or does nothing else.
     pub(super) fn only_withdraws(&self, now: Instant) -> bool {
         self.run.is_some_and(|(since, withdrawn, there)| {
-            withdrawn >= MADE_UP && (withdrawn > there || now - since >= ENDLESS)
+            withdrawn >= SPURIOUS_WITHDRAWALS
+                && (withdrawn > there || now - since >= WITHDRAWAL_RUN_MAX)
         })
     }
 
     /// Returns whether enough of `routes` have changed to compare them all.
-    pub(super) const fn is_worth_a_look(&self, routes: usize) -> bool {
+    pub(super) const fn is_check_due(&self, routes: usize) -> bool {
         let all = routes * ALL_OF_TEN / 10;
-        let due = if self.next_look > all { self.next_look } else { all };
+        let due = if self.next_check > all { self.next_check } else { all };
         routes >= ROUTES_MIN && self.changes >= due
     }
 
     /// Compares each route at the beginning of the window with its current state.
-    pub(super) fn look(
+    pub(super) fn check(
         &mut self,
-        routes: impl Iterator<Item = (Trait, Trait)>,
+        routes: impl Iterator<Item = (RouteAttribute, RouteAttribute)>,
     ) -> Option<Distrust> {
         let (mut all, mut lengths, mut origins) = (0, 0, 0);
         for (before, after) in routes {
@@ -132,7 +133,7 @@ impl Sense {
             origins += usize::from(before.origin != after.origin);
         }
         // Whoever changes one route all the time does not have all of them compared each time.
-        self.next_look = self.changes + all / 16 + 1;
+        self.next_check = self.changes + all / 16 + 1;
         let most = |some: usize| all >= ROUTES_MIN && some * 10 >= all * ALL_OF_TEN;
         match (most(origins), most(lengths)) {
             (true, _) => Some(Distrust::OriginsChanged),
@@ -147,7 +148,7 @@ impl Sense {
         if over {
             self.window = Some(now);
             self.changes = 0;
-            self.next_look = 0;
+            self.next_check = 0;
         }
         over
     }
