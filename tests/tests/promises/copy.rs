@@ -1,10 +1,15 @@
 //! A POP's copy, field by field, against what the release's control plane said of the same things.
 //! No page of a POP shows that much, so the copy is decoded here.
 
+use std::path::Path;
 use std::process::Command;
 
 use pop_core::view::View;
-use proto::control::{DigestCredentials, Number, Pop, Route, RouteCandidate, Trunk};
+use prost::Message as _;
+use proto::control::{
+    DigestCredentials, Number, Pop, Resource, Route, RouteCandidate, Trunk, WatchResponse,
+    watch_response,
+};
 use serde_json::{Value, json};
 
 use crate::hold;
@@ -16,6 +21,7 @@ fn pop(pop: &Pop) -> Value {
         "id": pop.pop_id, "region": pop.region, "epoch": pop.epoch, "version": pop.version,
         "overlay_address": pop.overlay_address, "sip_addresses": pop.sip_addresses,
         "fenced": pop.fenced, "cordoned": pop.cordoned, "draining": pop.draining,
+        "sickness": pop.sickness.as_ref().map(word),
     })
 }
 
@@ -33,10 +39,12 @@ fn trunk(trunk: &Trunk) -> Value {
     };
     json!({
         "id": trunk.trunk_id, "pops": trunk.pop_ids, "host": trunk.host, "port": trunk.port,
-        "transport": word(trunk.transport()), "sources": trunk.sources, "codecs": trunk.codecs,
+        "transport": word(trunk.transport()).replace("unspecified", "udp"),
+        "sources": trunk.sources, "codecs": trunk.codecs,
         "media_encryption": word(trunk.media_encryption()).replace("unspecified", "accepted"),
         "low_bandwidth": trunk.low_bandwidth, "noise_suppression": trunk.noise_suppression,
         "max_calls": trunk.max_calls, "default_region": trunk.default_region,
+        "accepts": trunk.accepted_pop_ids,
         "outbound_auth": trunk.outbound_auth.as_ref().map(auth),
         "inbound_auth": trunk.inbound_auth.as_ref().map(auth),
     })
@@ -64,12 +72,24 @@ fn number(number: &Number) -> Value {
     })
 }
 
+fn written_copy(release: &Path) -> Vec<u8> {
+    let written = release.join("recorded/written.tar.gz");
+    Command::new("tar").arg("-xzOf").arg(written).arg("fra1/view").output().unwrap().stdout
+}
+
+/// Removes what only `meshctl` can spell. `a_pops_copy_keeps_every_resource` covers it.
+fn without_profile_and_policy(answer: &Value) -> Value {
+    let mut answer = answer.clone();
+    for row in answer.as_array_mut().into_iter().flatten() {
+        row.as_object_mut().unwrap().retain(|name, _| name != "profile" && name != "policy");
+    }
+    answer
+}
+
 #[test]
 fn a_pops_copy_opens_whole() {
     hold(|release| {
-        let written = release.join("recorded/written.tar.gz");
-        let tar = Command::new("tar").arg("-xzOf").arg(written).arg("fra1/view").output().unwrap();
-        let view = View::decode(&tar.stdout).unwrap();
+        let view = View::decode(&written_copy(release)).unwrap();
         assert_eq!(view.skipped(), 0);
         let then = answers(&release.join("recorded/open-backup.txt"));
         let now: [(&str, Value); 4] = [
@@ -80,8 +100,28 @@ fn a_pops_copy_opens_whole() {
         ];
         let lost = now.iter().flat_map(|(asked, now)| {
             let (_, then) = then.iter().find(|(question, _)| question == asked).unwrap();
-            values_lost(&format!("{asked}: "), then, now)
+            values_lost(&format!("{asked}: "), &without_profile_and_policy(then), now)
         });
         lost.collect()
+    });
+}
+
+fn resources(copy: &[u8]) -> Vec<Resource> {
+    /// The format's mark, and a SHA-256.
+    const HEADER_BYTES: usize = 8 + 32;
+    match WatchResponse::decode(&copy[HEADER_BYTES..]).unwrap().kind {
+        Some(watch_response::Kind::Snapshot(part)) if !part.resources.is_empty() => part.resources,
+        other => panic!("no snapshot with resources: {other:?}"),
+    }
+}
+
+/// Of every kind: also price lists, apps, tokens, domains, caps and destination rules.
+#[test]
+fn a_pops_copy_keeps_every_resource() {
+    hold(|release| {
+        let copy = written_copy(release);
+        let kept = resources(&View::decode(&copy).unwrap().encode());
+        let lost = resources(&copy).into_iter().filter(|resource| !kept.contains(resource));
+        lost.map(|resource| format!("{resource:?} is changed or gone")).collect()
     });
 }

@@ -10,19 +10,35 @@ mod schema;
 mod scripts;
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+
+const FIRST_RELEASE: &str = "0.1.0";
 
 /// Fails with all that `broken` finds for the directory of any release.
 fn hold(broken: impl Fn(&Path) -> Vec<String>) {
-    let entries = fs::read_dir(tests::root().join("tests/released")).unwrap();
-    let releases: Vec<PathBuf> =
-        entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_dir()).collect();
-    assert!(!releases.is_empty(), "no release is recorded");
-    for release in releases {
-        let version = release.file_name().unwrap().display();
-        let broken = broken(&release);
-        assert!(broken.is_empty(), "promised by {version}:\n  {}", broken.join("\n  "));
+    hold_since(FIRST_RELEASE, broken);
+}
+
+/// Like [`hold`], for a feature that releases before `first` lack.
+fn hold_since(first: &str, broken: impl Fn(&Path) -> Vec<String>) {
+    let numbers = |version: &str| -> Vec<u32> {
+        version.split('.').map(|number| number.parse().unwrap()).collect()
+    };
+    let released = tests::root().join("tests/released");
+    let entries = fs::read_dir(&released).unwrap().map(Result::unwrap);
+    let mut versions: Vec<String> = entries
+        .filter(|entry| entry.path().is_dir())
+        .map(|entry| entry.file_name().into_string().unwrap())
+        .filter(|version| numbers(version) >= numbers(first))
+        .collect();
+    versions.sort_by_key(|version| numbers(version));
+    assert_eq!(versions.first().map(String::as_str), Some(first), "a release is not recorded");
+    let mut failures = Vec::new();
+    for version in versions {
+        let lines = broken(&released.join(&version));
+        failures.extend(lines.iter().map(|line| format!("promised by {version}: {line}")));
     }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 /// An empty recording would promise nothing, so it is an error.

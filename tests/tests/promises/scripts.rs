@@ -7,9 +7,9 @@ use std::sync::{Mutex, PoisonError};
 use serde_json::Value;
 
 use crate::json::{fields_lost, values_lost};
-use crate::{hold, read};
+use crate::{FIRST_RELEASE, hold_since, read};
 
-/// The scripts of a release use the same addresses.
+/// The scripts of all releases use the same addresses.
 static ADDRESSES: Mutex<()> = Mutex::new(());
 
 /// Each question that a script noted, with its answer.
@@ -26,14 +26,15 @@ pub(crate) fn answers(file: &Path) -> Vec<(String, Value)> {
     answers
 }
 
-fn replay(words: &[&str], lost: fn(&str, &Value, &Value) -> Vec<String>) {
+/// Runs a script of each release from `first` on, and compares its answers with the recorded ones.
+fn replay(first: &str, words: &[&str], lost: fn(&str, &Value, &Value) -> Vec<String>) {
     let _alone = ADDRESSES.lock().unwrap_or_else(PoisonError::into_inner);
     let programs = chaos::lab::bin_dir().unwrap();
     for program in crate::commands::PROGRAMS {
         // Otherwise an installed one would be tested.
         assert!(programs.join(program).exists(), "{program} is not built: run `cargo build`");
     }
-    hold(|release| {
+    hold_since(first, |release| {
         let dir = tempfile::tempdir().unwrap();
         let output = Command::new("bash")
             .arg(release.join(format!("{}.sh", words[0])))
@@ -58,30 +59,40 @@ fn replay(words: &[&str], lost: fn(&str, &Value, &Value) -> Vec<String>) {
 
 #[test]
 fn an_operators_script_and_files_are_taken_and_get_all_their_fields() {
-    replay(&["mesh"], fields_lost);
+    replay(FIRST_RELEASE, &["mesh"], fields_lost);
 }
 
 #[test]
 fn drills_and_labs_are_taken_and_get_all_their_fields() {
-    replay(&["lab"], fields_lost);
+    replay(FIRST_RELEASE, &["lab"], fields_lost);
 }
 
 #[test]
 fn a_data_directory_opens_whole() {
-    replay(&["open", "data"], values_lost);
+    replay(FIRST_RELEASE, &["open", "data"], values_lost);
 }
 
 #[test]
 fn a_backup_opens_whole() {
-    replay(&["open", "backup"], values_lost);
+    replay(FIRST_RELEASE, &["open", "backup"], values_lost);
 }
 
 #[test]
 fn an_archive_opens_whole() {
-    replay(&["open", "archive"], values_lost);
+    replay(FIRST_RELEASE, &["open", "archive"], values_lost);
 }
 
 #[test]
 fn a_pop_routes_a_call_by_its_old_copy() {
-    replay(&["open", "copy"], values_lost);
+    replay(FIRST_RELEASE, &["open", "copy"], values_lost);
+}
+
+#[test]
+fn undelivered_events_are_delivered_unchanged() {
+    replay("0.2.0", &["open", "events"], values_lost);
+}
+
+#[test]
+fn stored_and_pending_recordings_open_with_the_same_sound() {
+    replay("0.2.0", &["open", "recordings"], values_lost);
 }
