@@ -95,7 +95,7 @@ impl Liveness {
         let Inner { beats, core, .. } = &mut *inner;
         named.into_iter().for_each(|named| core.handle_registered(named, at));
         let counts = core.handle_beat(&beat.pop_id, beat.epoch, at);
-        core.handle_word(&beat.pop_id, beat.epoch, &beat.unseen);
+        core.handle_unreachable_report(&beat.pop_id, beat.epoch, &beat.unseen);
         if !counts || (beats.len() >= POPS_MAX && !beats.contains_key(&beat.pop_id)) {
             return;
         }

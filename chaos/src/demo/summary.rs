@@ -9,7 +9,8 @@ use crate::drill::verdict::{CallResult, Row};
 pub(super) fn lines(calls: &[CallResult], rows: &[Row]) -> Vec<String> {
     let (affected, others): (Vec<&CallResult>, Vec<&CallResult>) =
         calls.iter().partition(|call| call.touched);
-    let survivors = |calls: &[&CallResult]| calls.iter().filter(|c| c.fate.lost.is_none()).count();
+    let survivors =
+        |calls: &[&CallResult]| calls.iter().filter(|c| c.audio_result.lost.is_none()).count();
     let mut lines = vec![
         format!("{} of {} calls survived.", survivors(&affected) + survivors(&others), calls.len()),
         format!(
@@ -19,7 +20,7 @@ pub(super) fn lines(calls: &[CallResult], rows: &[Row]) -> Vec<String> {
         ),
     ];
     // A lost call counts with its silence until the end of the run.
-    let mut gaps: Vec<Duration> = affected.iter().map(|call| call.fate.silent).collect();
+    let mut gaps: Vec<Duration> = affected.iter().map(|call| call.audio_result.silent).collect();
     gaps.sort_unstable();
     if let Some((median, longest)) = percentile(&gaps, 50.0).zip(gaps.last()) {
         lines.push(format!(
@@ -28,7 +29,7 @@ pub(super) fn lines(calls: &[CallResult], rows: &[Row]) -> Vec<String> {
             longest.as_secs_f64()
         ));
     }
-    if let Some(gap) = others.iter().map(|call| call.fate.gap).max() {
+    if let Some(gap) = others.iter().map(|call| call.audio_result.gap).max() {
         lines.push(format!(
             "  Other calls: {} of {} survived, with at most {} ms between two voice packets.",
             survivors(&others),
@@ -58,7 +59,7 @@ mod tests {
             flow: String::new(),
             kind: Kind::Plain,
             touched,
-            fate: AudioResult { gap, silent: gap, whole: gap, lost },
+            audio_result: AudioResult { gap, silent: gap, whole: gap, lost },
             bye_error: None,
             moves: 0,
             ends: Vec::new(),

@@ -78,17 +78,17 @@ pub(super) fn run(
             _ => [Arrivals::new(), Arrivals::new()],
         };
         let ended = sides.iter().any(|side| side.is_none_or(|r| r.ended < observed.end));
-        let fate = figures::fate([&heard[0], &heard[1]], ended, observed.watch());
+        let audio_result = figures::audio_result([&heard[0], &heard[1]], ended, observed.watch());
         let moves = sides.iter().flatten().flat_map(|r| &r.moves);
         run.calls.push(CallResult {
             flow: format!("{} > {}", flow.from, flow.to),
             kind: observed.agents.kind(call),
             touched,
-            bye_error: bye_error(&fate, caller, callee),
+            bye_error: bye_error(&audio_result, caller, callee),
             moves: moves.filter(|m| m.answer == 200).count(),
             ends: ends(caller, callee, observed),
             stale: sides.iter().flatten().flat_map(|r| &r.stale).count(),
-            fate,
+            audio_result,
             from,
             to,
         });
@@ -127,11 +127,11 @@ fn ends(caller: Option<&Report>, callee: Option<&Report>, observed: &Observed<'_
 
 /// What each side heard of the other.
 fn heard(caller: &Report, callee: &Report) -> [Arrivals; 2] {
-    let (Some(a), Some(b)) = (&caller.diary, &callee.diary) else {
+    let (Some(a), Some(b)) = (&caller.packet_log, &callee.packet_log) else {
         return [Arrivals::new(), Arrivals::new()];
     };
-    let at_caller = a.voice(b.spoke);
-    let at_callee = b.voice(a.spoke);
+    let at_caller = a.voice(b.talk_start);
+    let at_callee = b.voice(a.talk_start);
     [on_hold(&at_caller, &at_callee, caller.hold), on_hold(&at_callee, &at_caller, callee.hold)]
 }
 
@@ -152,11 +152,11 @@ pub(super) fn mos(codec: Codec, loss: f64, profile: &Profile) -> f64 {
 
 /// What is wrong with the end of a preserved call.
 fn bye_error(
-    fate: &AudioResult,
+    audio_result: &AudioResult,
     caller: Option<&Report>,
     callee: Option<&Report>,
 ) -> Option<String> {
-    if fate.lost.is_some_and(|lost| lost == Lost::Ended) {
+    if audio_result.lost.is_some_and(|lost| lost == Lost::Ended) {
         return None;
     }
     let (Some(caller), Some(callee)) = (caller, callee) else {

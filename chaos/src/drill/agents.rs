@@ -82,7 +82,7 @@ impl Agents {
                 .transpose()?;
             let load = &drill.load;
             let transcoded: BTreeSet<String> = transcoded(load, position).flatten().collect();
-            let config = Config { seed, diary: true, transcoded, ..Config::new(address) };
+            let config = Config { seed, packet_log: true, transcoded, ..Config::new(address) };
             let reinvites = stubborn(load, position);
             let replies = replies(load, position);
             Agent::start(Config { reinvites, replies, tls, accounts, ..config })

@@ -157,7 +157,7 @@ impl ExternalPeer {
         // baresip's packets are its own: only their sound is known.
         let transcoded = (!echoed).then(|| from.clone()).into_iter().collect();
         let address = SocketAddr::new(site.carrier, FIRST_PORT + u16::from(number));
-        let config = Config { diary: true, echoed, transcoded, ..Config::new(address) };
+        let config = Config { packet_log: true, echoed, transcoded, ..Config::new(address) };
         let caller = Agent::start(config)?;
         let number = caller.dial(Dial {
             proxy: site.sip,
@@ -183,9 +183,9 @@ impl ExternalPeer {
         };
         let ear = ear(&report, kind);
         let early = report.ended < observed.end;
-        let mut fate = figures::fate([&ear, &ear], early, observed.watch());
+        let mut audio_result = figures::audio_result([&ear, &ear], early, observed.watch());
         if far.as_ref().is_ok_and(|hears| !hears) {
-            fate.lost = fate.lost.or(Some(Lost::Silent));
+            audio_result.lost = audio_result.lost.or(Some(Lost::Silent));
         }
         let end = format!("the caller's end: {:?}, {:?}", report.end, report.bye);
         let bye_error = match (&report.end, report.bye, far) {
@@ -203,7 +203,7 @@ impl ExternalPeer {
             moves: report.moves.iter().filter(|m| m.answer == 200).count(),
             ends: early.then_some(end).into_iter().collect(),
             stale: report.stale.len(),
-            fate,
+            audio_result,
         };
         Ok(PeerResult { account, ear })
     }
@@ -260,13 +260,13 @@ fn sipp(host: IpAddr, dir: &Path) -> Result<Running> {
 
 /// What the caller heard of the far end.
 fn ear(report: &Report, kind: Kind) -> Arrivals {
-    let Some(diary) = &report.diary else { return Arrivals::new() };
+    let Some(packet_log) = &report.packet_log else { return Arrivals::new() };
     if kind == Kind::Sipp {
-        return diary.voice(diary.spoke);
+        return packet_log.voice(packet_log.talk_start);
     }
     let first = report.answered.zip(report.heard.first_packet).map(|(at, after)| at + after);
     let from = first.map(|first| first + SILENCE_BEFORE.saturating_sub(BEGINS_LATE));
-    from.map(|from| diary.voice(TalkStart { from, frame: 0 })).unwrap_or_default()
+    from.map(|from| packet_log.voice(TalkStart { from, frame: 0 })).unwrap_or_default()
 }
 
 /// sipp accepted the BYE. Its echo already shows what it received.

@@ -73,7 +73,7 @@ pub struct Watch {
 }
 
 /// Judges a call by what its two sides heard; `ended`: a side ended before the drill hung up.
-pub fn fate(ears: [&Arrivals; 2], ended: bool, watch: Watch) -> AudioResult {
+pub fn audio_result(ears: [&Arrivals; 2], ended: bool, watch: Watch) -> AudioResult {
     let gap = ears.iter().map(|ear| longest_gap(ear, watch)).max().unwrap_or_default();
     let mut silences: Vec<(Instant, Instant)> =
         ears.iter().flat_map(|ear| gaps(ear, watch)).filter(|(a, b)| *b - *a > SILENCE).collect();
@@ -266,7 +266,7 @@ mod tests {
     }
 
     fn judge(a: &[(u64, u64)], b: &[(u64, u64)]) -> AudioResult {
-        fate([&ear(a), &ear(b)], false, WATCH)
+        audio_result([&ear(a), &ear(b)], false, WATCH)
     }
 
     #[test]
@@ -276,36 +276,39 @@ mod tests {
             sent().map(|at| ms(if at < 15_000 { at / 500 * 500 + 500 } else { at })).collect();
         let holes: Arrivals = sent().filter(|at| *at > 15_000 || at % 200 != 0).map(ms).collect();
         let clean: Arrivals = sent().map(ms).collect();
-        let whole = |ear| fate([&clean, ear], false, WATCH).whole.as_millis();
+        let whole = |ear| audio_result([&clean, ear], false, WATCH).whole.as_millis();
         assert_eq!([whole(&clean), whole(&bursts), whole(&holes)], [0, 5_000, 4_620]);
     }
 
     #[test]
     fn a_call_that_hears_on_is_preserved() {
         let all = [(0, 30_000)];
-        let fate = judge(&all, &all);
-        assert_eq!(fate.lost, None);
-        assert_eq!((fate.gap, fate.silent), (Duration::from_millis(20), Duration::ZERO));
+        let audio_result = judge(&all, &all);
+        assert_eq!(audio_result.lost, None);
+        assert_eq!(
+            (audio_result.gap, audio_result.silent),
+            (Duration::from_millis(20), Duration::ZERO)
+        );
     }
 
     #[test]
     fn the_slower_side_counts_and_silence_before_the_fault_does_not() {
-        let fate = judge(
+        let audio_result = judge(
             &[(0, 3_000), (8_000, 10_000), (11_500, 30_000)],
             &[(0, 10_040), (12_300, 30_000)],
         );
-        assert_eq!(fate.lost, None);
+        assert_eq!(audio_result.lost, None);
         // 9,980 is the last packet of the first side: both hear again at 12,300.
-        assert_eq!(fate.silent, Duration::from_millis(12_300 - 9_980));
-        assert_eq!(fate.gap, Duration::from_millis(12_300 - 10_020));
+        assert_eq!(audio_result.silent, Duration::from_millis(12_300 - 9_980));
+        assert_eq!(audio_result.gap, Duration::from_millis(12_300 - 10_020));
     }
 
     #[test]
     fn sound_that_dies_again_was_not_back() {
         let all = [(0, 30_000)];
-        let fate = judge(&[(0, 10_000), (11_000, 12_000), (14_000, 30_000)], &all);
-        assert_eq!(fate.silent, Duration::from_millis(14_000 - 9_980));
-        assert_eq!(fate.lost, None);
+        let audio_result = judge(&[(0, 10_000), (11_000, 12_000), (14_000, 30_000)], &all);
+        assert_eq!(audio_result.silent, Duration::from_millis(14_000 - 9_980));
+        assert_eq!(audio_result.lost, None);
         let blip = judge(&[(0, 24_000), (24_500, 30_000)], &all);
         assert_eq!((blip.lost, blip.silent), (None, Duration::from_millis(520)));
         let gone = judge(&[(0, 10_000), (11_000, 25_000)], &all);
@@ -321,10 +324,10 @@ mod tests {
         assert_eq!(judge(&[], &[]).gap, Duration::from_secs(20));
         assert_eq!(judge(&all, &[(0, 10_000), (21_000, 30_000)]).lost, Some(Lost::TooLate));
         let ears = [&ear(&all), &ear(&all)];
-        assert_eq!(fate(ears, true, WATCH).lost, Some(Lost::Ended));
+        assert_eq!(audio_result(ears, true, WATCH).lost, Some(Lost::Ended));
         // Each second packet only, but never 200 ms without one.
         let thin: Arrivals = (0..30_000).step_by(40).map(ms).collect();
-        assert_eq!(fate([&thin, &thin], false, WATCH).lost, Some(Lost::Thin));
+        assert_eq!(audio_result([&thin, &thin], false, WATCH).lost, Some(Lost::Thin));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 
 use super::fault::{Target, Verb};
-use crate::lab::ailment::Ailment;
+use crate::lab::host_fault::HostFault;
 use crate::lab::process::Signal;
 use crate::lab::{Mesh, Node, Topology};
 use crate::wan::Profile;
@@ -19,7 +19,7 @@ pub(crate) struct FaultInjector {
     control: Vec<String>,
     /// The profiles of cut links, to restore them.
     before: BTreeMap<(String, String), Profile>,
-    host_faults: Vec<(Verb, Node, Ailment)>,
+    host_faults: Vec<(Verb, Node, HostFault)>,
 }
 
 impl FaultInjector {
@@ -92,10 +92,10 @@ impl FaultInjector {
                 self.host_faults.retain(|(of, node, _)| *of != verb || !nodes.contains(node));
                 for node in nodes.iter().filter(|_| !undo) {
                     let host_fault = match verb {
-                        Verb::Starve => Ailment::starve(mesh, node),
-                        Verb::LosePackets => Ailment::lose_packets(mesh, node),
-                        Verb::SlowDisk => Ailment::slow_disk(mesh, node),
-                        _ => Ailment::jump_clock(mesh, node),
+                        Verb::Starve => HostFault::starve(mesh, node),
+                        Verb::LosePackets => HostFault::lose_packets(mesh, node),
+                        Verb::SlowDisk => HostFault::slow_disk(mesh, node),
+                        _ => HostFault::jump_clock(mesh, node),
                     };
                     self.host_faults.push((verb, node.clone(), host_fault?));
                 }

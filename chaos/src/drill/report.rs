@@ -82,8 +82,8 @@ pub(super) fn json(outcome: &Outcome) -> Value {
         json!({
             "from": call.from, "to": call.to, "flow": call.flow, "kind": call.kind.words(),
             "touched": call.touched,
-            "gap_ms": call.fate.gap.as_millis(), "silent_ms": call.fate.silent.as_millis(),
-            "lost": call.fate.lost.map(|lost| lost.words()), "farewell": call.bye_error,
+            "gap_ms": call.audio_result.gap.as_millis(), "silent_ms": call.audio_result.silent.as_millis(),
+            "lost": call.audio_result.lost.map(|lost| lost.words()), "farewell": call.bye_error,
             "moves": call.moves, "ends": call.ends, "late_requests": call.stale,
         })
     };
@@ -244,7 +244,7 @@ fn figures(html: &mut String, outcome: &Outcome) {
 
 fn charts(html: &mut String, outcome: &Outcome) {
     let touched = outcome.runs.iter().flat_map(|run| &run.calls).filter(|call| call.touched);
-    let gaps: Vec<std::time::Duration> = touched.map(|call| call.fate.gap).collect();
+    let gaps: Vec<std::time::Duration> = touched.map(|call| call.audio_result.gap).collect();
     let bars: [usize; BARS_MS.len() + 1] = histogram(&gaps);
     let _ok = write!(
         html,
@@ -276,7 +276,7 @@ fn lost(html: &mut String, outcome: &Outcome) {
         .runs
         .iter()
         .flat_map(|run| &run.calls)
-        .filter(|call| call.fate.lost.is_some() || call.bye_error.is_some())
+        .filter(|call| call.audio_result.lost.is_some() || call.bye_error.is_some())
         .collect();
     let others: Vec<String> = outcome
         .runs
@@ -305,7 +305,7 @@ fn lost(html: &mut String, outcome: &Outcome) {
              <th class='n'>Silent</th><th class='n'>Re-INVITEs</th><th>What</th></tr>",
         );
         for call in calls.iter().take(SHOWN) {
-            let what = call.fate.lost.map(|lost| lost.words().to_owned());
+            let what = call.audio_result.lost.map(|lost| lost.words().to_owned());
             let mut what = what.or_else(|| call.bye_error.clone()).unwrap_or_default();
             call.ends.iter().for_each(|end| what = format!("{what}; {end}"));
             let _ok = write!(
@@ -315,7 +315,7 @@ fn lost(html: &mut String, outcome: &Outcome) {
                 call.from,
                 call.to,
                 escape(&format!("{}, {}", call.flow, call.kind.words())),
-                short(call.fate.silent),
+                short(call.audio_result.silent),
                 call.moves,
                 escape(&what)
             );

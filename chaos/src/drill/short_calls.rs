@@ -152,7 +152,7 @@ impl PlacedCall {
             .iter()
             .filter(|r| r.side == Side::Caller && r.from == *from)
             .filter(tried)
-            .find(|r| r.answered.is_some() && r.diary.is_some());
+            .find(|r| r.answered.is_some() && r.packet_log.is_some());
         let callee = reports.iter().filter(|r| r.side == Side::Callee && r.to == *to);
         let callee = callee.filter(|r| r.answered.is_some()).max_by_key(|r| r.ended);
         let ended = caller.map_or(self.tried_at + ANSWER_TIMEOUT, |r| r.ended);
@@ -181,11 +181,11 @@ fn wrong(caller: Option<&Report>, callee: Option<&Report>, placed: &PlacedCall) 
     if caller.end != End::Completed || !matches!(caller.bye, Some(Bye::Sent(Some(_)))) {
         return Some(format!("the caller's end: {:?}, {:?}", caller.end, caller.bye));
     }
-    let (Some(a), Some(b)) = (&caller.diary, &callee.diary) else {
+    let (Some(a), Some(b)) = (&caller.packet_log, &callee.packet_log) else {
         return Some("no sound".into());
     };
     let spoken = (caller.ended - caller.answered.unwrap_or_default()).as_secs_f64() * 50.0;
-    let heard = [a.voice(b.spoke).len(), b.voice(a.spoke).len()];
+    let heard = [a.voice(b.talk_start).len(), b.voice(a.talk_start).len()];
     let least = heard.into_iter().min().unwrap_or(0) as f64;
     (least < spoken * HEARD_MIN).then(|| format!("{least} of {spoken:.0} packets heard"))
 }

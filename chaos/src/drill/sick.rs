@@ -14,7 +14,7 @@ use super::timeline::{day_ms, stamped};
 use super::units::{duration, percent};
 use super::verdict::{Bound, Flaw, Row, Run, none};
 use crate::endpoint::Report;
-use crate::lab::ailment::Ailment;
+use crate::lab::host_fault::HostFault;
 use crate::lab::{Mesh, Node, Topology};
 
 /// The start of the name of the row for [`Whole`].
@@ -48,7 +48,7 @@ pub(super) fn prepare(topology: &Topology, drill: &Drill) -> Result<Mesh> {
     let mut mesh = Mesh::prepare(topology)?;
     for fault in &drill.faults {
         if let (Verb::JumpClock, Target::Pop(pop)) = (fault.verb, &fault.target) {
-            Ailment::prepare_clock(&mut mesh, &Node::pop(pop))?;
+            HostFault::prepare_clock(&mut mesh, &Node::pop(pop))?;
         }
     }
     Ok(mesh)
@@ -69,7 +69,7 @@ pub(super) fn flaws(reports: &[Report], index: &RecordIndex) -> Vec<Flaw> {
 
 pub(super) fn rows(runs: &[Run], whole: Whole) -> [Row; 3] {
     let touched = runs.iter().flat_map(|run| &run.calls).filter(|call| call.touched);
-    let mut times: Vec<Duration> = touched.map(|call| call.fate.whole).collect();
+    let mut times: Vec<Duration> = touched.map(|call| call.audio_result.whole).collect();
     times.sort_unstable();
     let whole = Row {
         name: format!("{WHOLE}, p{}", whole.calls),

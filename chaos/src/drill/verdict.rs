@@ -20,7 +20,7 @@ pub struct CallResult {
     /// It has a leg where the fault is.
     pub touched: bool,
     /// What became of it.
-    pub fate: AudioResult,
+    pub audio_result: AudioResult,
     /// What is wrong with its end; `None`: a BYE of one side was answered with a 2xx and reached
     /// the other.
     pub bye_error: Option<String>,
@@ -153,7 +153,7 @@ pub fn rows(runs: &[Run], targets: &Targets) -> Vec<Row> {
         runs.iter().flat_map(|r| &r.calls).filter(|c| c.touched).collect();
     let others: Vec<&CallResult> =
         runs.iter().flat_map(|r| &r.calls).filter(|c| !c.touched).collect();
-    let kept = touched.iter().filter(|c| c.fate.lost.is_none()).count();
+    let kept = touched.iter().filter(|c| c.audio_result.lost.is_none()).count();
     let mut rows = vec![
         Row {
             name: format!("calls preserved, of {} that the fault touches", touched.len()),
@@ -163,20 +163,20 @@ pub fn rows(runs: &[Run], targets: &Targets) -> Vec<Row> {
         },
         none(
             "calls lost that it does not touch",
-            others.iter().filter(|c| c.fate.lost.is_some()).count(),
+            others.iter().filter(|c| c.audio_result.lost.is_some()).count(),
         ),
     ];
     // A lost call was silent to the end: it is in here with that, so that nothing is hidden.
-    let silent = touched.iter().map(|c| c.fate.silent).collect();
+    let silent = touched.iter().map(|c| c.audio_result.silent).collect();
     limits(&mut rows, "both sides hear again", silent, &targets.audio_back);
-    let gaps = touched.iter().map(|c| c.fate.gap).collect();
+    let gaps = touched.iter().map(|c| c.audio_result.gap).collect();
     limits(&mut rows, "longest gap", gaps, &targets.gap);
     // A machine that stands still is heard by all: what it did to calls in the same runs.
     if !others.is_empty() {
-        let gaps = others.iter().map(|c| c.fate.gap).collect();
+        let gaps = others.iter().map(|c| c.audio_result.gap).collect();
         limits(&mut rows, "longest gap of calls that it does not touch", gaps, &Limits::default());
     }
-    let ended = runs.iter().flat_map(|r| &r.calls).filter(|c| c.fate.lost.is_none());
+    let ended = runs.iter().flat_map(|r| &r.calls).filter(|c| c.audio_result.lost.is_none());
     rows.push(none(
         "preserved calls that could not be ended by a BYE",
         ended.filter(|c| c.bye_error.is_some()).count(),
@@ -219,7 +219,7 @@ fn new_calls(rows: &mut Vec<Row>, runs: &[Run], targets: &Targets) {
 pub fn reasons(runs: &[Run]) -> BTreeMap<(Lost, Kind), usize> {
     let mut found = BTreeMap::new();
     for call in runs.iter().flat_map(|run| &run.calls) {
-        if let Some(lost) = call.fate.lost {
+        if let Some(lost) = call.audio_result.lost {
             *found.entry((lost, call.kind)).or_default() += 1;
         }
     }
@@ -262,7 +262,7 @@ mod tests {
             flow: "fra1 > sin1".into(),
             touched: true,
             kind: Kind::Plain,
-            fate: AudioResult { gap: silent, silent, whole: silent, lost },
+            audio_result: AudioResult { gap: silent, silent, whole: silent, lost },
             bye_error: None,
             moves: 1,
             ends: Vec::new(),
@@ -329,12 +329,18 @@ mod tests {
 
     #[test]
     fn every_flaw_fails_its_row() {
-        fails(|r| (0..2).for_each(|n| r.calls[n].fate.lost = Some(Lost::Ended)), "preserved");
+        fails(
+            |r| (0..2).for_each(|n| r.calls[n].audio_result.lost = Some(Lost::Ended)),
+            "preserved",
+        );
         fails(
             |r| r.calls.push(CallResult { touched: false, ..account(0, Some(Lost::Ended)) }),
             "touch",
         );
-        fails(|r| (0..3).for_each(|n| r.calls[n].fate.silent = Duration::from_secs(9)), "p99");
+        fails(
+            |r| (0..3).for_each(|n| r.calls[n].audio_result.silent = Duration::from_secs(9)),
+            "p99",
+        );
         fails(|r| r.calls[5].bye_error = Some("481".into()), "BYE");
         fails(|r| r.records.push("+1: no record".into()), "record");
         fails(|r| r.twice.push("+1".into()), "two POPs");
@@ -349,9 +355,9 @@ mod tests {
         let failed = rows.iter().filter(|r| !r.holds()).count();
         assert_eq!(failed, 4, "{rows:?}");
         assert_eq!(rows[0].figure(), "none");
-        assert!(good().calls.iter().all(|c| c.fate.lost.is_none()));
+        assert!(good().calls.iter().all(|c| c.audio_result.lost.is_none()));
         let mut lost = good();
-        lost.calls[0].fate.lost = Some(Lost::Silent);
+        lost.calls[0].audio_result.lost = Some(Lost::Silent);
         assert_eq!(reasons(&[lost]), BTreeMap::from([((Lost::Silent, Kind::Plain), 1)]));
     }
 

@@ -307,7 +307,7 @@ impl Shell {
             .ok()?;
         let mut talker = Talker::new(&agreed, tape, &mut self.rng, now);
         talker.dial(digits);
-        if self.config.diary {
+        if self.config.packet_log {
             talker.scatter(&mut self.rng);
         }
         let secure = agreed.key.as_ref().map(|theirs| Secure::new(key, theirs));
@@ -326,7 +326,7 @@ impl Shell {
 
     /// What the far side says will be written down.
     pub(super) fn start_packet_log(&mut self, number: u64) {
-        if !self.config.diary {
+        if !self.config.packet_log {
             return;
         }
         let Some(call) = self.calls.get_mut(&number) else { return };

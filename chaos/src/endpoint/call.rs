@@ -168,9 +168,9 @@ impl Call {
         let mut heard = Heard::default();
         let mut payloads = Vec::new();
         let mut talked = Duration::ZERO;
-        let mut diary = None;
+        let mut packet_log = None;
         if let Some(media) = &mut self.media {
-            diary = media.listener.take_packet_log(media.talker.spoke());
+            packet_log = media.listener.take_packet_log(media.talker.talk_start());
             let (s, ended) = media.last.unwrap_or_default();
             talked = ended - media.since;
             heard = Heard {
@@ -203,7 +203,7 @@ impl Call {
             moves: std::mem::take(&mut self.moves),
             stale: std::mem::take(&mut self.stale),
             hold: self.hold,
-            diary,
+            packet_log,
         };
         Finished { report, payloads, expect: self.expect }
     }

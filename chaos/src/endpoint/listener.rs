@@ -109,7 +109,7 @@ pub(super) struct Listener {
     /// Received payloads by (source number, extended sequence number).
     kept: BTreeMap<(u32, i64), Bytes>,
     sources: u32,
-    diary: Option<Writing>,
+    packet_log: Option<Writing>,
 }
 
 /// A packet log that is being written.
@@ -146,24 +146,29 @@ impl Listener {
             last_event: None,
             kept: BTreeMap::new(),
             sources: 0,
-            diary: None,
+            packet_log: None,
         }
     }
 
     /// Writes down each packet from now on; `sound`: of a call that is transcoded.
     pub(super) fn start_packet_log(&mut self, index: Arc<Index>, sound: Option<Sound>) {
-        self.diary = Some(Writing { index, entries: Vec::new(), sound, last_voice: None });
+        self.packet_log = Some(Writing { index, entries: Vec::new(), sound, last_voice: None });
     }
 
     /// The packet log so far; the far side's voice is the one of its index.
-    pub(super) fn take_packet_log(&mut self, spoke: TalkStart) -> Option<PacketLog> {
-        let diary = self.diary.take()?;
-        Some(PacketLog { heard: diary.entries, index: diary.index, sound: diary.sound, spoke })
+    pub(super) fn take_packet_log(&mut self, talk_start: TalkStart) -> Option<PacketLog> {
+        let packet_log = self.packet_log.take()?;
+        Some(PacketLog {
+            heard: packet_log.entries,
+            index: packet_log.index,
+            sound: packet_log.sound,
+            talk_start,
+        })
     }
 
     /// When a packet of the expected voice was last heard.
     pub(super) fn last_voice(&self) -> Option<Instant> {
-        self.diary.as_ref().and_then(|d| d.last_voice)
+        self.packet_log.as_ref().and_then(|d| d.last_voice)
     }
 
     /// Payload types from now on: the far side may give others in a new offer.
@@ -192,18 +197,18 @@ impl Listener {
             return;
         }
         self.jitter(packet, now);
-        if let Some(diary) = &mut self.diary {
-            if let Some(sound) = &mut diary.sound {
+        if let Some(packet_log) = &mut self.packet_log {
+            if let Some(sound) = &mut packet_log.sound {
                 // Whether it was the voice is found out when the call is over.
                 sound.handle_rtp(packet.payload, now);
-                diary.last_voice = Some(now);
+                packet_log.last_voice = Some(now);
                 return;
             }
-            let places = diary.index.places(packet.payload);
+            let places = packet_log.index.places(packet.payload);
             let place = places.first().copied();
-            diary.last_voice = place.map(|_| now).or(diary.last_voice);
-            if diary.entries.len() < PacketLog::ENTRIES_MAX {
-                diary.entries.push(Entry { at: now, place });
+            packet_log.last_voice = place.map(|_| now).or(packet_log.last_voice);
+            if packet_log.entries.len() < PacketLog::ENTRIES_MAX {
+                packet_log.entries.push(Entry { at: now, place });
             }
             return;
         }

@@ -102,7 +102,7 @@ pub struct Config {
     /// What it does with them in calls in which it has this number.
     pub reinvites: BTreeMap<String, Reinvite>,
     /// Write down when each packet was heard, in place of the sound.
-    pub diary: bool,
+    pub packet_log: bool,
     /// Calls in which it has one of these numbers are transcoded: the packet log compares their sound. One side
     /// speaks PCMU, the other PCMA.
     pub transcoded: BTreeSet<String>,
@@ -125,7 +125,7 @@ impl Config {
             default_reply: Reply::default(),
             reinvite: Reinvite::Follow,
             reinvites: BTreeMap::new(),
-            diary: false,
+            packet_log: false,
             transcoded: BTreeSet::new(),
             echoed: false,
             tls: None,

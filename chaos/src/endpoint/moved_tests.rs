@@ -95,7 +95,7 @@ impl ManualPeer {
 fn a_call_that_moves_goes_on_where_it_says() {
     const PHONE: &str = "127.0.218.2:5060";
     let phone =
-        Agent::start(Config { diary: true, ..Config::new(PHONE.parse().unwrap()) }).unwrap();
+        Agent::start(Config { packet_log: true, ..Config::new(PHONE.parse().unwrap()) }).unwrap();
     let (first, second) =
         (ManualPeer::new("127.0.217.2", PHONE), ManualPeer::new("127.0.219.2", PHONE));
     let tag = first.call();

@@ -41,7 +41,7 @@ pub struct PacketLog {
     /// In place of `heard`, if the call is transcoded.
     pub sound: Option<Sound>,
     /// What this side itself spoke.
-    pub spoke: TalkStart,
+    pub talk_start: TalkStart,
 }
 
 impl PacketLog {
@@ -100,7 +100,7 @@ mod tests {
     }
 
     /// A talker that began at 1,000 ms with frame 490 of about 500, and a log that receives it `late`.
-    fn diary(late: u64, count: u64) -> (PacketLog, TalkStart) {
+    fn packet_log(late: u64, count: u64) -> (PacketLog, TalkStart) {
         let index = tape::index(Voice::English, Codec::Pcmu).unwrap();
         let frames = tape::frames(Voice::English, Codec::Pcmu).unwrap();
         let talker = TalkStart { from: ms(1_000), frame: 490 };
@@ -109,40 +109,48 @@ mod tests {
             let place = index.places(&frames[frame]).first().copied();
             Entry { at: ms(1_000 + n * 20 + late), place }
         });
-        (PacketLog { heard: heard.collect(), index, sound: None, spoke: talker }, talker)
+        (PacketLog { heard: heard.collect(), index, sound: None, talk_start: talker }, talker)
     }
 
     #[test]
     fn what_is_spoken_now_is_heard_also_over_the_end_of_the_tape() {
         for late in [0, 70, 900] {
-            let (diary, talker) = diary(late, 200);
-            assert!(diary.voice(talker).len() >= 195, "{late}: {}", diary.voice(talker).len());
+            let (packet_log, talker) = packet_log(late, 200);
+            assert!(
+                packet_log.voice(talker).len() >= 195,
+                "{late}: {}",
+                packet_log.voice(talker).len()
+            );
         }
     }
 
     #[test]
     fn what_is_late_or_of_another_call_or_of_no_tape_is_not_heard() {
-        let (diary, talker) = diary(50, 200);
-        let voice = diary.voice(talker).len();
+        let (packet_log, talker) = packet_log(50, 200);
+        let voice = packet_log.voice(talker).len();
         // Pauses look alike, so some packets of another place are taken for right ones.
         let other = TalkStart { frame: 200, ..talker };
-        assert!(diary.voice(other).len() * 4 < voice, "{}", diary.voice(other).len());
-        let (late, talker) = self::diary(3_000, 200);
+        assert!(packet_log.voice(other).len() * 4 < voice, "{}", packet_log.voice(other).len());
+        let (late, talker) = self::packet_log(3_000, 200);
         assert!(late.voice(talker).len() * 4 < voice, "{}", late.voice(talker).len());
         let noise = PacketLog {
-            heard: diary.heard.iter().map(|e| Entry { place: None, ..*e }).collect(),
-            ..diary
+            heard: packet_log.heard.iter().map(|e| Entry { place: None, ..*e }).collect(),
+            ..packet_log
         };
         assert_eq!(noise.voice(talker), []);
     }
 
     #[test]
     fn a_copy_is_nothing_new() {
-        let (mut diary, talker) = diary(50, 100);
-        let once = diary.voice(talker).len();
-        let stuck = diary.heard[40];
-        diary.heard.truncate(41);
-        diary.heard.extend((0..50).map(|n| Entry { at: stuck.at + PTIME * n, ..stuck }));
-        assert!(once >= 95 && diary.voice(talker).len() <= 45, "{}", diary.voice(talker).len());
+        let (mut packet_log, talker) = packet_log(50, 100);
+        let once = packet_log.voice(talker).len();
+        let stuck = packet_log.heard[40];
+        packet_log.heard.truncate(41);
+        packet_log.heard.extend((0..50).map(|n| Entry { at: stuck.at + PTIME * n, ..stuck }));
+        assert!(
+            once >= 95 && packet_log.voice(talker).len() <= 45,
+            "{}",
+            packet_log.voice(talker).len()
+        );
     }
 }

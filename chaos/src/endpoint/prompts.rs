@@ -64,9 +64,9 @@ impl Prompts {
     }
 
     /// The prompts that were heard, in order; repetitions in a row count once.
-    pub fn heard(&self, diary: &PacketLog) -> Vec<usize> {
+    pub fn heard(&self, packet_log: &PacketLog) -> Vec<usize> {
         let mut heard: Vec<_> =
-            diary.heard.iter().filter_map(|entry| self.identify(entry)).collect();
+            packet_log.heard.iter().filter_map(|entry| self.identify(entry)).collect();
         heard.dedup();
         heard
     }

@@ -68,8 +68,8 @@ pub struct Report {
     pub stale: Vec<Stale>,
     /// While it had the far side on hold.
     pub hold: Option<Hold>,
-    /// What was heard packet by packet, if [`super::Config::diary`] asked for it.
-    pub diary: Option<PacketLog>,
+    /// What was heard packet by packet, if [`super::Config::packet_log`] asked for it.
+    pub packet_log: Option<PacketLog>,
 }
 
 /// When a side had the other on hold.
@@ -180,7 +180,7 @@ pub(super) struct Finished {
 impl Finished {
     pub(super) fn report(self) -> Result<Report> {
         let mut report = self.report;
-        if report.diary.is_some() {
+        if report.packet_log.is_some() {
             return Ok(report);
         }
         if let Some(codec) = report.codec {

@@ -24,7 +24,7 @@ const EVENT_REPEATS: u16 = 2;
 pub(super) struct Talker {
     tape: Arc<[Bytes]>,
     frame: usize,
-    spoke: TalkStart,
+    talk_start: TalkStart,
     payload_type: u8,
     event_type: Option<u8>,
     ssrc: u32,
@@ -56,7 +56,7 @@ impl Talker {
         Self {
             tape,
             frame: 0,
-            spoke: TalkStart { from: now, frame: 0 },
+            talk_start: TalkStart { from: now, frame: 0 },
             payload_type: agreed.payload_type,
             event_type: agreed.event_type,
             ssrc: u32::from_be_bytes([a, b, c, d]),
@@ -90,7 +90,7 @@ impl Talker {
     /// Begins anywhere on the tape: audio of another call then fails to match.
     pub(super) fn scatter(&mut self, rng: &mut Rng) {
         self.frame = usize::try_from(rng.below(self.tape.len() as u64)).unwrap_or(0);
-        self.spoke.frame = u16::try_from(self.frame).unwrap_or(0);
+        self.talk_start.frame = u16::try_from(self.frame).unwrap_or(0);
     }
 
     /// The sequence number begins anew after two seconds, as in a call that is long up: who takes it
@@ -100,8 +100,8 @@ impl Talker {
     }
 
     /// When it began, and where on the tape.
-    pub(super) const fn spoke(&self) -> TalkStart {
-        self.spoke
+    pub(super) const fn talk_start(&self) -> TalkStart {
+        self.talk_start
     }
 
     /// Payload types from now on: the far side may give others in a new offer.

@@ -114,7 +114,7 @@ fn the_called_side_may_hang_up_too() {
 #[test]
 fn encrypted_calls_are_held_and_taken_back() {
     let callee = agent("127.0.222.2", |_| {});
-    let caller = agent("127.0.221.2", |c| c.diary = true);
+    let caller = agent("127.0.221.2", |c| c.packet_log = true);
     let number = caller.dial(Dial { talk: None, srtp: true, ..dial(&callee, Codec::Pcmu) });
     let packets = |agent: &Agent| agent.live().first().map_or(0, |live| live.received);
     let hears = |agent: &Agent| {

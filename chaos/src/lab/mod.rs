@@ -6,9 +6,9 @@
 
 mod address;
 pub mod admin;
-pub mod ailment;
 mod apps;
 mod config;
+pub mod host_fault;
 pub mod pki;
 mod plan;
 pub mod process;

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use mesh_host::files::{self, Seen};
+use mesh_host::files::{self, WatchedFiles};
 use mesh_identity::renew::{Validity, keep_fresh};
 use mesh_identity::revocation::Revocations;
 use rustls::{ClientConfig, ServerConfig};
@@ -74,7 +74,7 @@ impl Rotation {
     /// Follows the files and the clock, for ever. This node and its peers are asked for renewals.
     pub async fn run(self, own: Channel, peers: Peers) {
         let files = &self.config.tls;
-        let seen = Seen::new(vec![files.ca.clone(), files.cert.clone(), files.key.clone()]);
+        let seen = WatchedFiles::new(vec![files.ca.clone(), files.cert.clone(), files.key.clone()]);
         let one_file = (files.cert == files.key).then(|| files.cert.clone());
         let nodes = || [vec![own.clone()], peers.channels()].concat();
         let age = self.validity.subscribe();

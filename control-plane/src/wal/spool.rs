@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use control_core::replica::Position;
-use control_core::state::{Headline, State};
+use control_core::state::{State, TableSummary};
 
 use super::error::{Named as _, WalError, damaged};
 use super::health::Health;
@@ -31,7 +31,7 @@ pub struct Spool {
     /// The tables stand here in the log.
     pub at: Position,
     /// The summary read from the tables.
-    pub headline: Headline,
+    pub headline: TableSummary,
     pub bytes: u64,
     /// The checksum covers the whole file.
     pub crc32c: u32,
@@ -103,7 +103,7 @@ fn write(
     tables: &Tables,
     dir: &Path,
     health: &Health,
-) -> Result<(Run, Position, Headline), WalError> {
+) -> Result<(Run, Position, TableSummary), WalError> {
     let mut tries = 0;
     let merge = loop {
         match Merge::of(&tables.get(), false) {
@@ -112,7 +112,7 @@ fn write(
         }
     };
     let at = merge.applied();
-    let mut headline = Headline::default();
+    let mut headline = TableSummary::default();
     let mut writer = Writer::create(dir, 0, at)?.sparing(health);
     for row in merge {
         let (key, value) = row?;

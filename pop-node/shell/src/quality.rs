@@ -4,9 +4,11 @@
 
 use std::time::Duration;
 
-use pop_core::pop::{CallTimeline, LegTimeline, Which};
+use pop_core::pop::{CallTimeline, LegSide, LegTimeline};
 use pop_media::codec::Codec;
-use pop_media::media::{HeardReport, Level, Point, QualityReport, StreamReport, Summary, Timeline};
+use pop_media::media::{
+    EndToEndReport, Level, Point, QualityReport, StreamReport, Summary, Timeline,
+};
 use pop_media::rtp::xr::VoipMetrics;
 use proto::id::CallId;
 use serde_json::{Map, Value, json};
@@ -85,7 +87,7 @@ fn stream(report: &StreamReport, clock: &Clock) -> Value {
     value
 }
 
-fn heard(report: HeardReport) -> Value {
+fn heard(report: EndToEndReport) -> Value {
     json!({
         "loss": rounded(report.loss),
         "delay_ms": millis(report.delay),
@@ -120,8 +122,8 @@ fn timeline(leg: &LegTimeline, clock: &Clock) -> Value {
     let points = |of: &Timeline| of.points().map(|of| point(&of, clock)).collect::<Vec<_>>();
     json!({
         "leg": match leg.which {
-            Which::In => "in",
-            Which::Out => "out",
+            LegSide::In => "in",
+            LegSide::Out => "out",
         },
         "quality": leg.quality.as_ref().map(|of| report(of, clock)),
         "timeline": points(&leg.timeline),

@@ -9,7 +9,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use pop_media::bgp::{
-    Bgp, BgpConfig, Drain, Event, Hangup, Message, Neighbor, Prefix, Reason, Reassembly, Session,
+    Bgp, BgpConfig, BmpCloseReason, Drain, Event, Message, Neighbor, Prefix, Reason, Reassembly,
+    Session,
 };
 use pop_shell::bgp::Decoder;
 use proto::time::{Duration, Instant};
@@ -64,7 +65,7 @@ impl Station {
     }
 
     /// Every message with `between` after the one before; what became of the way is the story.
-    fn receive(&mut self, bytes: &[u8], between: Duration) -> Result<(), Hangup> {
+    fn receive(&mut self, bytes: &[u8], between: Duration) -> Result<(), BmpCloseReason> {
         self.stream.buffer().extend_from_slice(bytes);
         let wanted = ip(ADDRESS);
         while let Some(frame) = self.stream.next_frame()? {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use pop_media::bgp::{Leave, Pdu, Query, Rtr, State, Validity};
+use pop_media::bgp::{Pdu, Query, Rtr, RtrCloseReason, State, Validity};
 use pop_shell::bgp::next_pdu;
 use proto::time::{Duration, Instant};
 
@@ -48,7 +48,7 @@ fn conversation() -> Vec<Vec<u8>> {
     ]
 }
 
-fn all(mut bytes: BytesMut) -> Result<Vec<(u8, Pdu)>, Leave> {
+fn all(mut bytes: BytesMut) -> Result<Vec<(u8, Pdu)>, RtrCloseReason> {
     let mut found = Vec::new();
     while let Some(pdu) = next_pdu(&mut bytes)? {
         found.push(pdu);
@@ -94,7 +94,7 @@ fn a_newer_cache_may_speak_before_a_version_is_agreed_on() {
     rtr.connect(0, now);
     assert_eq!(rtr.handle(2, Pdu::Notify(state), now), Ok(false));
     let other = all(BytesMut::from(&pdu(2, 3, 7, &[])[..]));
-    assert_eq!(other, Err(Leave::Malformed), "nothing else of it");
+    assert_eq!(other, Err(RtrCloseReason::Malformed), "nothing else of it");
 }
 
 #[test]
@@ -111,11 +111,11 @@ fn what_is_no_rtr_is_refused() {
         ipv6(1, 0x2001, 129, 129, 1),
         b"GET / HTTP/1.1\r\n\r\n".to_vec(),
     ] {
-        assert_eq!(all(BytesMut::from(&bytes[..])), Err(Leave::Malformed), "{bytes:?}");
+        assert_eq!(all(BytesMut::from(&bytes[..])), Err(RtrCloseReason::Malformed), "{bytes:?}");
     }
     // A question is no answer.
     let asked = all(BytesMut::from(&pdu(1, 2, 0, &[])[..]));
-    assert_eq!(asked, Err(Leave::Unexpected));
+    assert_eq!(asked, Err(RtrCloseReason::Unexpected));
 }
 
 /// Mostly with a length that fits, or little would be read behind it.

@@ -44,12 +44,12 @@ fn stamp(path: &Path) -> Option<Stamp> {
 
 /// Some files, as they were last seen.
 #[derive(Debug)]
-pub struct Seen {
+pub struct WatchedFiles {
     paths: Vec<PathBuf>,
     stamps: Vec<Option<Stamp>>,
 }
 
-impl Seen {
+impl WatchedFiles {
     /// As they are now.
     pub fn new(paths: Vec<PathBuf>) -> Self {
         let stamps = paths.iter().map(|path| stamp(path)).collect();
@@ -66,7 +66,7 @@ impl Seen {
 }
 
 /// Calls `reload` when a file changed, and on SIGHUP; for ever.
-pub async fn watch(mut seen: Seen, mut reload: impl FnMut()) -> io::Result<()> {
+pub async fn watch(mut seen: WatchedFiles, mut reload: impl FnMut()) -> io::Result<()> {
     let mut hangup = signal(SignalKind::hangup())?;
     let mut ticks = tokio::time::interval(POLL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -104,7 +104,7 @@ mod tests {
     fn changes_are_seen_once() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.pem");
-        let mut seen = Seen::new(vec![path.clone()]);
+        let mut seen = WatchedFiles::new(vec![path.clone()]);
         assert!(!seen.changed());
         write(&path, b"one", 0o644).unwrap();
         assert!(seen.changed() && !seen.changed());

@@ -26,7 +26,7 @@ pub mod probe;
 pub use frame::{
     Builder, FRAME_OVERHEAD_BYTES, Frame, FrameKind, Frames, PAYLOAD_BYTES_MAX, PushError,
 };
-pub use probe::{Heard, Probe};
+pub use probe::{Probe, ReceptionReport};
 
 /// Layout written here, and the only one read.
 pub const VERSION: u8 = 2;

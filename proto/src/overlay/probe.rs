@@ -24,7 +24,7 @@ const USED: u8 = 2;
 
 /// How a path does in the direction towards who says it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Heard {
+pub struct ReceptionReport {
     pub path: PathId,
     /// Nothing came for longer than the interval allows.
     pub silent: bool,
@@ -49,7 +49,7 @@ pub struct Probe {
     /// Sequence of the last probe heard on this path and how many µs ago.
     pub echo: Option<(u16, u32)>,
     /// A probe holds at most [`REPORTS_MAX`].
-    pub heard: Vec<Heard>,
+    pub heard: Vec<ReceptionReport>,
 }
 
 impl Probe {
@@ -98,13 +98,13 @@ impl Probe {
     }
 }
 
-fn read(report: &[u8; REPORT_BYTES]) -> Result<Heard, DecodeError> {
+fn read(report: &[u8; REPORT_BYTES]) -> Result<ReceptionReport, DecodeError> {
     let [p0, p1, flags, counts @ ..] = *report;
     if flags & !(SILENT | USED) != 0 {
         return Err(DecodeError::Flags(flags));
     }
     let [r0, r1, r2, r3, l0, l1, l2, l3, j0, j1, j2, j3, q0, q1, q2, q3, b0, b1] = counts;
-    Ok(Heard {
+    Ok(ReceptionReport {
         path: PathId(u16::from_be_bytes([p0, p1])),
         silent: flags & SILENT != 0,
         used: flags & USED != 0,

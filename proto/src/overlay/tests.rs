@@ -69,9 +69,9 @@ prop_compose! {
     fn any_heard()(
         path: u16, silent: bool, used: bool, received: u32, lost: u32, jitter_us: u32,
         queueing_us: u32, burst: u16,
-    ) -> Heard {
+    ) -> ReceptionReport {
         let path = PathId(path);
-        Heard { path, silent, used, received, lost, jitter_us, queueing_us, burst }
+        ReceptionReport { path, silent, used, received, lost, jitter_us, queueing_us, burst }
     }
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use control_core::replica::{
     LogEntry, Persist, Position, Replica, ReplicaCommand, ReplicaConfig, Restored, Role,
 };
-use control_core::state::{Conf, Headline, State};
+use control_core::state::{Conf, State, TableSummary};
 use control_core::watch::WatchLog;
 use pop_core::view::ViewUpdate;
 use proto::id::{NodeId, Revision};
@@ -97,7 +97,7 @@ impl Disk {
         let index = self.durable.applied;
         let entry = self.durable.entries.iter().find(|entry| entry.index == index);
         let term = entry.map_or(self.durable.base.term, |entry| entry.term);
-        let mut headline = Headline::default();
+        let mut headline = TableSummary::default();
         self.tables.iter().for_each(|(key, value)| headline.note(key, value));
         let rows = self.tables.iter().map(|(key, value)| (key.clone(), value.clone())).collect();
         Taken { at: Position { index, term }, conf: headline.conf, rows: Arc::new(rows) }

@@ -89,7 +89,7 @@ async fn place_call(mesh: &Mesh, web: &WebServer, prompts: &Prompts, token: &str
     let config = Config::new((mesh.site("fra1")?.carrier, SIP_PORT).into());
     // A callee expects the voice that it would call with, and the prompts are cut from this one.
     let voice = chaos::speech::Voice::Spanish;
-    let callee = Agent::start(Config { diary: true, default_reply, voice, ..config })?;
+    let callee = Agent::start(Config { packet_log: true, default_reply, voice, ..config })?;
     let roots = mesh.dir().join("roots.pem");
     std::fs::write(&roots, mesh.sip_roots()?)?;
     let mut python = Command::new(bin_dir()?.with_file_name("tools").join("twilio/bin/python"));
@@ -102,7 +102,7 @@ async fn place_call(mesh: &Mesh, web: &WebServer, prompts: &Prompts, token: &str
     let report =
         eventually("the callee's report", TIMEOUT, async || Ok(callee.reports()?.pop())).await?;
     assert_eq!([report.from, report.heard.digits], [FRA, "7"]);
-    assert_eq!(prompts.heard(&report.diary.context("no diary")?), [1]);
+    assert_eq!(prompts.heard(&report.packet_log.context("no diary")?), [1]);
     for word in [
         "CallStatus=completed",
         "SequenceNumber=0",

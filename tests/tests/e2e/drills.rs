@@ -34,7 +34,7 @@ fn once() -> Result<Settings> {
 fn assert_holds(outcome: &drill::Outcome) {
     let failed: Vec<_> = outcome.rows.iter().filter(|row| !row.holds()).collect();
     let calls = outcome.runs.iter().flat_map(|run| &run.calls);
-    let lost: Vec<_> = calls.filter(|call| call.fate.lost.is_some()).collect();
+    let lost: Vec<_> = calls.filter(|call| call.audio_result.lost.is_some()).collect();
     assert!(outcome.holds(), "{failed:?}\nlost: {lost:?}");
 }
 
@@ -190,8 +190,8 @@ fn calls_that_nobody_can_save_are_not_called_saved() {
         let calls = &outcome.runs[0].calls;
         assert_eq!(calls.len(), 10);
         for call in calls {
-            assert!(call.touched && call.fate.lost.is_some(), "{call:?}");
-            assert!(call.fate.silent > Duration::from_secs(2), "{call:?}");
+            assert!(call.touched && call.audio_result.lost.is_some(), "{call:?}");
+            assert!(call.audio_result.silent > Duration::from_secs(2), "{call:?}");
         }
         Ok(())
     });

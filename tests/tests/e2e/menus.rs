@@ -80,7 +80,7 @@ fn a_caller_keeps_his_version_of_the_menu_on_a_new_node_and_leaves_a_message() {
         operate(&mesh, &format!("numbers allocate {NUMBER} --tenant acme --to app/desk")).await?;
 
         let agent = Agent::start(Config {
-            diary: true,
+            packet_log: true,
             ..Config::new(SocketAddr::new(site.carrier, SIP_PORT))
         })?;
         let from = "+493023125911".into();
@@ -112,8 +112,8 @@ fn a_caller_keeps_his_version_of_the_menu_on_a_new_node_and_leaves_a_message() {
         reports.sort_by_key(|report| report.number);
         let heard: Vec<_> = reports
             .iter()
-            .flat_map(|report| &report.diary)
-            .map(|diary| prompts.heard(diary))
+            .flat_map(|report| &report.packet_log)
+            .map(|packet_log| prompts.heard(packet_log))
             .collect();
         assert_eq!(heard, [vec![0, 3], vec![4]]);
         let is_message =

@@ -36,7 +36,7 @@ pub(crate) struct Caller {
 impl Caller {
     pub(crate) async fn call(scene: &Scene, echoed: bool) -> Result<Self> {
         let address = SocketAddr::new(scene.carrier("fra1")?, SIP_PORT);
-        let config = Config { diary: echoed, echoed, ..Config::new(address) };
+        let config = Config { packet_log: echoed, echoed, ..Config::new(address) };
         let agent = Agent::start(config)?;
         let number = agent.dial(Dial {
             proxy: scene.sip("fra1")?,
@@ -121,8 +121,11 @@ fn sipp_is_called_over_and_hangs_up() {
         let report = caller.report().await?;
         let from = scene.sip("fra1")?;
         assert_eq!((&report.end, report.bye), (&End::Completed, Some(Bye::Received(from))));
-        let diary = report.diary.context("no diary")?;
-        let late = diary.voice(diary.spoke).into_iter().filter(|at| report.ended - *at <= TAIL);
+        let packet_log = report.packet_log.context("no diary")?;
+        let late = packet_log
+            .voice(packet_log.talk_start)
+            .into_iter()
+            .filter(|at| report.ended - *at <= TAIL);
         let late = late.count();
         assert!(late >= 225, "{late} of 250 packets came back in the last 5 s");
         record(&scene, "local").await

@@ -183,7 +183,8 @@ async fn all_talk(agents: &[Agent; 2]) -> Result<()> {
 fn three_hosts_come_from_the_release_under_calls() {
     run_apart("packages::three_hosts_come_from_the_release_under_calls", async {
         let site = start_released().await?;
-        let agent = |at: &str| Agent::start(Config { diary: true, ..Config::new(at.parse()?) });
+        let agent =
+            |at: &str| Agent::start(Config { packet_log: true, ..Config::new(at.parse()?) });
         let agents = [agent("192.0.2.10:5060")?, agent("192.0.2.20:5060")?];
         let mut pace = tokio::time::interval(Duration::from_millis(50));
         for call in 0..CALLS {

@@ -27,7 +27,7 @@ fn a_revoked_pop_loses_its_links_and_its_call_goes_on() {
         let scene = Scene::start().await?;
         let agent = |pop| {
             let address = SocketAddr::new(scene.carrier(pop)?, SIP_PORT);
-            Agent::start(Config { diary: true, ..Config::new(address) })
+            Agent::start(Config { packet_log: true, ..Config::new(address) })
         };
         let caller = agent("fra1")?;
         let callee = agent("iad1")?;

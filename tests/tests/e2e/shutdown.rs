@@ -47,7 +47,7 @@ impl Story {
         let agent = |pop: &str| {
             let reinvites = [(STUBBORN.to_owned(), Reinvite::RefuseOnce(403))].into();
             let address = SocketAddr::new(scene.carrier(pop)?, SIP_PORT);
-            Agent::start(Config { reinvites, diary: true, ..Config::new(address) })
+            Agent::start(Config { reinvites, packet_log: true, ..Config::new(address) })
         };
         let caller = agent("fra1")?;
         let callee = agent("iad1")?;

@@ -6,7 +6,7 @@ use anyhow::Result;
 use chaos::drill::fault::{Fault, Target, Verb};
 use chaos::drill::sick::WHOLE;
 use chaos::drill::{self, Drill, Outcome, Settings};
-use chaos::lab::ailment::Ailment;
+use chaos::lab::host_fault::HostFault;
 use chaos::lab::{Mesh, Node, Topology, admin, bin_dir};
 use chaos::peers::eventually;
 use chaos::screen::Screen;
@@ -131,7 +131,7 @@ fn the_operator_sees_a_sick_pop_in_the_list_the_metrics_and_the_log() {
         topology.pops.truncate(1);
         let mesh = Mesh::start(&topology).await?;
         let fra1 = Node::pop("fra1");
-        let _starved = Ailment::starve(&mesh, &fra1)?;
+        let _starved = HostFault::starve(&mesh, &fra1)?;
         eventually("the only POP is held", Duration::from_secs(60), async || {
             let metrics = admin::get(mesh.admin(&fra1)?, "/metrics").await.unwrap_or_default();
             let log = mesh.process(&fra1).map(|pop| pop.log_tail(1_000)).unwrap_or_default();

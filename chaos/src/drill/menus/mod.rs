@@ -129,7 +129,7 @@ impl<'a> Runner<'a> {
         client.put_route(Route { route_id: name(), prefix, candidates, policy: None }).await?;
         agents::provision(&mesh, &drill.mesh.carriers).await?;
         let config = Config::new(SocketAddr::new(carrier, SIP_PORT));
-        let agent = Agent::start(Config { seed: context.seed, diary: true, ..config })?;
+        let agent = Agent::start(Config { seed: context.seed, packet_log: true, ..config })?;
         let (callers, displaced, run) = Default::default();
         Ok(Self {
             drill,
@@ -289,14 +289,14 @@ impl<'a> Runner<'a> {
                 .iter()
                 .find(|report| report.number == number)
                 .context("a call did not end")?;
-            let diary = report.diary.as_ref().context("a call has no diary")?;
+            let packet_log = report.packet_log.as_ref().context("a call has no diary")?;
             let requests = posts.remove(&report.from).unwrap_or_default();
             let call = requests
                 .first()
                 .map(|first| first.field("CallSid").replace("CA", ""))
                 .unwrap_or_default();
             // Who is typing hears the program's silence; for all others only their own prompt counts.
-            let counted = diary.heard.iter().filter(|entry| {
+            let counted = packet_log.heard.iter().filter(|entry| {
                 script.is_typing() || self.prompts.identify(entry) == Some(script.choice())
             });
             let ear: Arrivals = counted.map(|entry| entry.at).collect();
@@ -308,8 +308,8 @@ impl<'a> Runner<'a> {
                     self.store.read(listed, &self.keys).await.ok().map(|opened| opened.merged),
                 );
             }
-            let prompts = self.prompts.heard(diary);
-            let outage = lost_pop.then_some(account.fate.silent);
+            let prompts = self.prompts.heard(packet_log);
+            let outage = lost_pop.then_some(account.audio_result.silent);
             let evidence = Evidence {
                 script,
                 prompts,
@@ -344,7 +344,7 @@ impl<'a> Runner<'a> {
             flow: format!("{} > {MENU}", self.flow.from),
             kind: Kind::Plain,
             touched,
-            fate: figures::fate([ear; 2], report.ended < watch.end, watch),
+            audio_result: figures::audio_result([ear; 2], report.ended < watch.end, watch),
             bye_error: (!is_clean).then(|| format!("{:?}, BYE {:?}", report.end, report.bye)),
             moves: report.moves.iter().filter(|one| one.answer == 200).count(),
             ends: Vec::new(),

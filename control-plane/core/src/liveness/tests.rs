@@ -48,7 +48,11 @@ impl Nodes {
                 for pop in self.hears[at].iter().filter(|pop| !self.fenced.contains(*pop)) {
                     node.handle_beat(pop, epoch, now);
                     let nothing = Vec::new();
-                    node.handle_word(pop, epoch, self.unseen.get(pop).unwrap_or(&nothing));
+                    node.handle_unreachable_report(
+                        pop,
+                        epoch,
+                        self.unseen.get(pop).unwrap_or(&nothing),
+                    );
                 }
             }
             node.handle_tick(now);

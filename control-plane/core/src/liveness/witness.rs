@@ -29,7 +29,7 @@ impl Witnesses<'_> {
 
 impl Liveness {
     /// Takes what a POP said with its heartbeat: whom no path of it reaches any more.
-    pub fn handle_word(&mut self, pop_id: &str, epoch: u64, unseen: &[String]) {
+    pub fn handle_unreachable_report(&mut self, pop_id: &str, epoch: u64, unseen: &[String]) {
         let named = unseen.iter().take(UNSEEN_MAX).filter(|id| self.pops.contains_key(*id));
         let unseen = named.cloned().collect();
         if let Some(known) = self.pops.get_mut(pop_id).filter(|known| known.epoch == epoch) {

@@ -9,7 +9,7 @@ use raft::prelude::Entry;
 use super::api::{Position, RestoreError, Restored};
 use super::log::Log;
 use super::{members, validate};
-use crate::state::{Headline, State};
+use crate::state::{State, TableSummary};
 
 #[derive(Debug)]
 pub struct CheckedData {
@@ -46,7 +46,7 @@ pub fn examine(restored: &Restored) -> Result<CheckedData, RestoreError> {
 /// Checks for what a start refuses, before anything is changed: data of a newer version than one that knows
 /// feature level `newest`, or of a node that was removed.
 pub fn check_start(id: NodeId, newest: u32, restored: &Restored) -> Result<(), RestoreError> {
-    let mut headline = Headline::default();
+    let mut headline = TableSummary::default();
     restored.tables.iter().for_each(|(key, value)| headline.note(key, value));
     let applied = restored.applied;
     let commit = restored.hard_state.commit;

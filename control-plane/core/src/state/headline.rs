@@ -9,7 +9,7 @@ use super::Conf;
 use super::tables::{Meta, Record as _};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Headline {
+pub struct TableSummary {
     /// The id is empty before the cluster has a name.
     pub cluster_id: String,
     pub revision: Revision,
@@ -21,7 +21,7 @@ pub struct Headline {
     members: BTreeSet<u64>,
 }
 
-impl Headline {
+impl TableSummary {
     /// Takes note of a row; most say nothing.
     pub fn note(&mut self, key: &[u8], value: &[u8]) {
         let number = || value.try_into().map_or(0, u64::from_le_bytes);
@@ -55,7 +55,7 @@ mod tests {
     fn rows_say_what_the_state_says() {
         let mut state = State::bootstrap(&[1, 2, 3]);
         state.restore_as_new_cluster(&[4, 5, 6], "a-cluster", 77);
-        let mut headline = Headline::default();
+        let mut headline = TableSummary::default();
         state.entries().for_each(|(key, value)| headline.note(key, value));
         assert_eq!(headline.cluster_id, state.cluster_id());
         assert_eq!((headline.revision, &headline.conf), (state.revision(), &state.conf()));

@@ -46,7 +46,7 @@ use std::sync::Arc;
 use access::BindingRecord;
 use bytes::Bytes;
 pub use conflicts::source_block;
-pub use headline::Headline;
+pub use headline::TableSummary;
 pub(crate) use members::changes_conf;
 pub use members::{Conf, MEMBERS_MAX, VOTERS_MAX};
 pub use numbers::caller_id::CallerIdQuery;

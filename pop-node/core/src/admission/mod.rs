@@ -26,7 +26,7 @@ use proto::id::TrunkId;
 use proto::profile::phone::is_phone;
 use proto::time::Instant;
 pub(crate) use routing::explain_route;
-pub use routing::{Prospect, RouteAnswer, RouteQuestion};
+pub use routing::{CandidateReport, RouteAnswer, RouteQuery};
 pub(crate) use sick::turn_ping_away;
 
 use self::matching::Caller;

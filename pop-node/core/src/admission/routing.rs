@@ -15,7 +15,7 @@ use crate::route::{Candidate, LeftOut, Plan, Query, Rule};
 
 /// A hypothetical call, to be routed but not placed.
 #[derive(Debug, Default)]
-pub struct RouteQuestion {
+pub struct RouteQuery {
     /// The call comes from this trunk; `None` stands for one with default settings.
     pub trunk: Option<TrunkId>,
     /// Both numbers are as the trunk writes them.
@@ -39,12 +39,12 @@ pub struct RouteAnswer {
     /// All trunks that were considered, even if the call is refused.
     pub plan: Plan,
     /// The candidates in the order in which they would be tried.
-    pub prospects: Vec<Prospect>,
+    pub prospects: Vec<CandidateReport>,
 }
 
 /// A candidate, and what this POP knows of it.
 #[derive(Debug)]
-pub struct Prospect {
+pub struct CandidateReport {
     pub candidate: Candidate,
     /// The called number as its trunk gets it.
     pub sent: String,
@@ -103,7 +103,7 @@ pub(crate) fn hindrance(
 /// Goes the way of admission, but for what only an INVITE can show: credentials and codecs.
 pub(crate) fn explain_route(
     resources: &Resources,
-    question: &RouteQuestion,
+    question: &RouteQuery,
     now: Instant,
 ) -> RouteAnswer {
     let id = question.trunk.as_ref();
@@ -142,7 +142,7 @@ pub(crate) fn explain_route(
         let here = target.trunk().filter(|_| pop == local);
         let sent =
             target.find_trunk(&resources.view).map(|trunk| DialPlan::of(trunk).write_called(to));
-        answer.prospects.push(Prospect {
+        answer.prospects.push(CandidateReport {
             candidate: candidate.clone(),
             sent: sent.unwrap_or_else(|| to.as_str().to_owned()),
             health: here.map(|trunk| resources.health.report(trunk, now)),

@@ -64,7 +64,7 @@ pub(crate) fn should_fail_over(
 }
 
 /// Returns whether a call that a program places tries another way after this refusal of `trunk`.
-pub fn is_failure_of_way(refusal: &CallReject, trunk: Option<&Trunk>, has_rung: bool) -> bool {
+pub fn is_route_failure(refusal: &CallReject, trunk: Option<&Trunk>, has_rung: bool) -> bool {
     should_fail_over(refusal, FailoverContext { has_rung, is_urgent: false }, options(trunk))
 }
 

@@ -4,7 +4,7 @@
 //! might fail with it. So the egress reports periodically during the call, and once more with its BYE.
 
 use pop_media::codec::Codec;
-use pop_media::media::{HeardReport, Level, Point, QualityReport, SilenceCause, Summary};
+use pop_media::media::{EndToEndReport, Level, Point, QualityReport, SilenceCause, Summary};
 use pop_media::quality::Band;
 use prost::Message as _;
 use proto::call::call_message::Kind;
@@ -204,12 +204,12 @@ fn read_level(LegLevel { rms_dbov, peak_dbov, clipped }: LegLevel) -> Level {
     Level { rms_dbov, peak_dbov, clipped }
 }
 
-fn write_heard(HeardReport { loss, delay, r_factor, mos }: HeardReport) -> LegHeard {
+fn write_heard(EndToEndReport { loss, delay, r_factor, mos }: EndToEndReport) -> LegHeard {
     LegHeard { loss, delay_us: micros(delay), r_factor, mos }
 }
 
-fn read_heard(LegHeard { loss, delay_us, r_factor, mos }: LegHeard) -> HeardReport {
-    HeardReport { loss, delay: Duration::from_micros(delay_us), r_factor, mos }
+fn read_heard(LegHeard { loss, delay_us, r_factor, mos }: LegHeard) -> EndToEndReport {
+    EndToEndReport { loss, delay: Duration::from_micros(delay_us), r_factor, mos }
 }
 
 fn write_cause(cause: Option<SilenceCause>) -> i32 {
@@ -261,7 +261,7 @@ mod tests {
             mos: 4.2,
             point: Some(Point { silence: Some(SilenceCause::Muted), level, ..point(10, 4.4) }),
             summary,
-            heard: Some(HeardReport { loss, delay, r_factor: 80.0, mos: 4.0 }),
+            heard: Some(EndToEndReport { loss, delay, r_factor: 80.0, mos: 4.0 }),
             said: Some(now),
             ..QualityReport::default()
         };

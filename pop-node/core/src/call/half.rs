@@ -14,7 +14,7 @@ use super::leg::{FarMedia, Leg, Measurements, NegotiatedMedia};
 use super::program::Program;
 use super::{Name, Side, Turn, media};
 use crate::resources::{
-    CallKey, Cdr, CdrRole, EndCause, LegTimeline, Link, Record, Resources, Which,
+    CallKey, Cdr, CdrRole, EndCause, LegSide, LegTimeline, Link, Record, Resources,
 };
 
 #[derive(Debug)]
@@ -211,13 +211,13 @@ impl Half {
         let far = self.far.map(|far| far.codec);
         let quality = self.leg.measured.quality.take().map(|quality| *quality);
         match self.which() {
-            Which::In => {
+            LegSide::In => {
                 cdr.codec_in = ours;
                 cdr.codec_out = far;
                 cdr.quality_in = quality;
                 cdr.quality_out = self.far_quality();
             }
-            Which::Out => (cdr.codec_in, cdr.codec_out, cdr.quality_out) = (far, ours, quality),
+            LegSide::Out => (cdr.codec_in, cdr.codec_out, cdr.quality_out) = (far, ours, quality),
         }
         cdr
     }
@@ -233,10 +233,10 @@ impl Half {
         }
     }
 
-    pub(crate) fn which(&self) -> Which {
+    pub(crate) fn which(&self) -> LegSide {
         match self.side {
-            Side::Egress => Which::Out,
-            Side::Ingress => Which::In,
+            Side::Egress => LegSide::Out,
+            Side::Ingress => LegSide::In,
         }
     }
 }
@@ -346,7 +346,7 @@ impl Turn<'_> {
         }
         let mut missing = BTreeMap::from([(self.half.leg.id, self.half.which())]);
         if let Some(leg) = self.half.peer_leg {
-            missing.insert(leg, Which::Out);
+            missing.insert(leg, LegSide::Out);
         }
         let cdr = self.half.closed_record(self.resources.config.id.clone(), cause, status, ended);
         if cdr.answered.is_some() && cdr.role != CdrRole::Egress {

@@ -67,7 +67,7 @@ pub(crate) use table::Calls;
 pub(crate) use transfer::{find_addressee, find_replaced};
 pub(crate) use turn::{TakeoverHooks, Turn};
 
-pub use self::failover::is_failure_of_way;
+pub use self::failover::is_route_failure;
 pub use self::info::read as read_key;
 pub use self::program::ProgramSummary;
 use crate::resources::{Begin, Refusal, Resources, Timing};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use pop_sip::sip::digest::RETRIES_MAX;
 use pop_sip::sip::{
-    ClientTx, Dialog, Flow, HeaderName, Invited, Method, NameAddr, Request, Response,
+    ClientTx, Dialog, Flow, HeaderName, Method, NameAddr, Request, Response, SentInvite,
 };
 use proto::id::{PopId, TrunkId};
 use proto::time::Instant;
@@ -60,7 +60,7 @@ pub(crate) fn stray_answer(
     resources: &mut Resources,
     now: Instant,
 ) {
-    let Some(Invited { mut request, flow, in_dialog, label }) = resources.endpoint.invited(tx)
+    let Some(SentInvite { mut request, flow, in_dialog, label }) = resources.endpoint.invited(tx)
     else {
         return;
     };

@@ -1,7 +1,7 @@
 //! Symptoms that a half records for `meshctl doctor`.
 
 use pop_media::codec::Codec;
-use pop_media::media::{Direction, Trouble};
+use pop_media::media::{Direction, MediaFault};
 use pop_sip::sip::{ClientTx, Request, Response, Transport};
 use proto::symptom::Symptom;
 use proto::time::{Duration, Instant};
@@ -24,23 +24,25 @@ impl Half {
         let answered = self.record.answered?;
         let report = self.leg.measured.quality.as_ref()?;
         let (symptom, label, value) = match report.trouble {
-            Some(Trouble::UnknownKeys(number)) => {
+            Some(MediaFault::UnknownKeys(number)) => {
                 (Symptom::KeysLost, "its keys have payload type", number.to_string())
             }
-            Some(Trouble::KeysNotSent) => {
+            Some(MediaFault::KeysNotSent) => {
                 (Symptom::KeysLost, "its SDP lacks", "telephone-event".to_owned())
             }
             _ if report.codec == Some(Codec::T38) => return None,
             // Music on hold may come from anywhere, or not at all.
             _ if self.leg.measured.held.is_some() => return None,
-            Some(Trouble::Stranger(ip)) => (Symptom::Stranger, "media comes from", ip.to_string()),
-            Some(Trouble::NotEncrypted) => {
+            Some(MediaFault::UntrustedSource(ip)) => {
+                (Symptom::Stranger, "media comes from", ip.to_string())
+            }
+            Some(MediaFault::NotEncrypted) => {
                 (Symptom::WrongKey, "its packets are", "plain RTP".to_owned())
             }
-            Some(Trouble::WrongKey) => {
+            Some(MediaFault::WrongKey) => {
                 (Symptom::WrongKey, "its packets are", "of another key".to_owned())
             }
-            Some(Trouble::UnknownCodec(number)) => {
+            Some(MediaFault::UnknownCodec(number)) => {
                 (Symptom::UnknownCodec, "its audio has payload type", number.to_string())
             }
             None => {

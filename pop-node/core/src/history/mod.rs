@@ -22,7 +22,7 @@ use proto::id::{CallId, TrunkId};
 use proto::time::{Duration, Instant};
 pub use sources::{Nearest, UnknownSource};
 pub use step::Step;
-pub use trace::{TraceOrder, TracePage, Traced};
+pub use trace::{TraceOrder, TracePage, TracedMessage};
 
 use self::figures::Tallies;
 use self::sources::Sources;

@@ -30,7 +30,7 @@ pub struct TraceOrder {
 }
 
 #[derive(Clone)]
-pub struct Traced {
+pub struct TracedMessage {
     pub step: Step,
     pub flow: Flow,
     pub call_id: Option<CallId>,
@@ -40,14 +40,14 @@ pub struct Traced {
     pub text: String,
 }
 
-impl std::fmt::Debug for Traced {
+impl std::fmt::Debug for TracedMessage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         // The texts have whole numbers.
         self.step.fmt(f)
     }
 }
 
-impl Traced {
+impl TracedMessage {
     fn cost(&self) -> usize {
         OVERHEAD_BYTES + self.sip_call_id.len() + self.text.len()
     }
@@ -55,7 +55,7 @@ impl Traced {
 
 #[derive(Debug)]
 pub struct TracePage {
-    pub messages: Vec<Traced>,
+    pub messages: Vec<TracedMessage>,
     /// The next reading names this, and so acknowledges these messages.
     pub cursor: u64,
     /// So many messages found no room since the trace began.
@@ -79,7 +79,7 @@ struct Trace {
     /// We sent to these for the trunk; they are all that is known of one that has only a name.
     addresses: BTreeSet<IpAddr>,
     until: Instant,
-    waiting: VecDeque<Traced>,
+    waiting: VecDeque<TracedMessage>,
     /// The number of the first message that waits.
     first: u64,
     room: usize,
@@ -139,7 +139,7 @@ impl Traces {
             if self.revision.replace(view.revision()) != Some(view.revision()) {
                 self.secrets = secret_headers(view);
             }
-            let traced = Traced {
+            let traced = TracedMessage {
                 step,
                 flow: *flow,
                 call_id: leg.and_then(|leg| leg.call_id),

@@ -5,7 +5,7 @@ use proto::id::PopId;
 use proto::time::Instant;
 
 use super::Pop;
-use crate::sickness::{Defences, Heard, SicknessDetector};
+use crate::sickness::{Defences, PeerLoss, SicknessDetector};
 
 /// One heartbeat blames at most so many POPs.
 const BLAMED_MAX: usize = 256;
@@ -16,7 +16,7 @@ impl Pop {
     }
 
     /// Takes a measurement, and returns what the control nodes are to be told.
-    pub fn handle_signs(&mut self, signs: Signs, heard: &Heard, now: Instant) -> Checkup {
+    pub fn handle_signs(&mut self, signs: Signs, heard: &PeerLoss, now: Instant) -> Checkup {
         self.resources.sickness_detector.handle_signs(signs, now);
         let sickness_detector = &self.resources.sickness_detector;
         let names = |pops: &[PopId]| pops.iter().take(BLAMED_MAX).map(PopId::to_string).collect();

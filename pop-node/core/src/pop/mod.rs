@@ -35,7 +35,7 @@ use proto::time::{Instant, earlier};
 pub use summary::{CallGuard, CallSummary, GuardFigures};
 
 use crate::admission;
-pub use crate::admission::{Prospect, RouteAnswer, RouteQuestion};
+pub use crate::admission::{CandidateReport, RouteAnswer, RouteQuery};
 use crate::call::{
     Call, Calls, Input, LinkInput, MediaInput, SipInput, handle_pending_bye_response, stray_answer,
 };
@@ -46,9 +46,9 @@ pub use crate::probe::{
 };
 use crate::probe::{Pings, Prober, Registrations, Tests};
 pub use crate::resources::{
-    Advertise, CallStream, CallTimeline, Heritage, Initiator, LegTimeline, Limits, LinkState,
-    MediaAddresses, Notice, PopCommand, PopConfig, PopCounters, Refusal, ResolveError, Secret,
-    StreamEvent, Timing, TlsPeer, Which,
+    Advertise, CallStream, CallTimeline, InheritedAddresses, Initiator, LegSide, LegTimeline,
+    Limits, LinkState, MediaAddresses, Notice, PopCommand, PopConfig, PopCounters, Refusal,
+    ResolveError, Secret, StreamEvent, Timing, TlsPeer,
 };
 use crate::resources::{CallKey, Handle, Link, LocalMessage, Resources};
 use crate::takeover::TakeoverState;
@@ -140,7 +140,7 @@ impl Pop {
     }
 
     /// Says what would become of a call, without placing it.
-    pub fn explain_route(&self, question: &RouteQuestion, now: Instant) -> RouteAnswer {
+    pub fn explain_route(&self, question: &RouteQuery, now: Instant) -> RouteAnswer {
         admission::explain_route(&self.resources, question, now)
     }
 

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use pop_sip::sip::Flow;
-use pop_sip::sip::glance::{Glance, may_be_emergency};
+use pop_sip::sip::peek::{RequestPeek, may_be_emergency};
 use proto::control::Sign;
 use proto::time::{Duration, Instant};
 
@@ -28,10 +28,10 @@ impl Pop {
     /// Does what `handle_sip` does, unless the message is a new call that has to wait. `backlog` counts the
     /// messages that have come after it.
     pub fn offer_sip(&mut self, flow: Flow, bytes: &Bytes, backlog: usize, now: Instant) {
-        let glance = || Glance::at(bytes);
+        let peek = || RequestPeek::at(bytes);
         if bytes.starts_with(b"INVITE ")
             && (self.knows(flow.remote.ip(), now) || self.is_phone_flow(&flow))
-            && let Some(invite) = glance().filter(|invite| self.can_wait(&flow, invite))
+            && let Some(invite) = peek().filter(|invite| self.can_wait(&flow, invite))
             && !self.admission_queue.redeem(invite.ticket())
         {
             let trunk = self.resources.view.acl().trunk(flow.remote.ip());
@@ -49,13 +49,13 @@ impl Pop {
             // A CANCEL that overtook its INVITE would leave the callee ringing.
             if bytes.starts_with(b"CANCEL ")
                 && let Some(call) =
-                    glance().and_then(|it| self.admission_queue.take(it.fingerprint()))
+                    peek().and_then(|it| self.admission_queue.take(it.fingerprint()))
             {
                 self.admit_waiting(&call, now);
             }
             let ends_refusal = self.admission_queue.is_shedding(now)
                 && bytes.starts_with(b"ACK ")
-                && glance().is_some_and(|ack| ack.has_tag_of_refusal());
+                && peek().is_some_and(|ack| ack.has_tag_of_refusal());
             if !ends_refusal {
                 self.handle_sip(flow, bytes, now);
             }
@@ -63,15 +63,15 @@ impl Pop {
         self.shed_overdue(now);
     }
 
-    /// Returns from when on `handle_leisure` has something to do.
-    pub fn poll_leisure(&self) -> Option<Instant> {
+    /// Returns from when on `handle_idle` has something to do.
+    pub fn poll_idle(&self) -> Option<Instant> {
         Some(
             (self.admission_queue.deadline()? + REFUSAL_DELAY).min(self.resources.pace.next_turn()),
         )
     }
 
     /// No other input waits, so one new call may have its turn.
-    pub fn handle_leisure(&mut self, now: Instant) {
+    pub fn handle_idle(&mut self, now: Instant) {
         self.shed_overdue(now);
         if self.resources.pace.next_turn() <= now
             && let Some(call) = self.admission_queue.take_next()
@@ -108,7 +108,7 @@ impl Pop {
     }
 
     /// A call that has a transaction was let in before: this is a retransmission.
-    fn can_wait(&self, flow: &Flow, invite: &Glance<'_>) -> bool {
+    fn can_wait(&self, flow: &Flow, invite: &RequestPeek<'_>) -> bool {
         let view = &self.resources.view;
         let trunks = view.acl().trunks(flow.remote.ip()).flatten();
         let mut plans = trunks.filter_map(|id| view.trunk(id)?.profile.as_ref()?.numbers.as_ref());
@@ -143,7 +143,7 @@ impl Pop {
         let is_hidden = || is_of_phone || is_behind_nat(&resources.view, host);
         // A copy of it may have been let in meanwhile.
         let invite =
-            Glance::at(&call.bytes).filter(|it| !resources.endpoint.serves_call(it.call_id));
+            RequestPeek::at(&call.bytes).filter(|it| !resources.endpoint.serves_call(it.call_id));
         let Some((flow, bytes)) = invite.and_then(|it| it.refuse(call.flow, &is_hidden)) else {
             return self.handle_sip(call.flow, &call.bytes, now);
         };

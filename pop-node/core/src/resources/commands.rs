@@ -10,7 +10,7 @@ use proto::call::CallMessage;
 use proto::call::call_message::Kind;
 use proto::id::PopId;
 
-use super::{Cdr, Heritage};
+use super::{Cdr, InheritedAddresses};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Initiator {
@@ -95,9 +95,9 @@ pub enum PopCommand {
     /// A call ended: write its record.
     Cdr(Box<Cdr>),
     /// Listen for SIP at the addresses of a lost POP, too; report failure with `handle_not_inherited`.
-    Inherit(Heritage),
+    Inherit(InheritedAddresses),
     /// Stop listening at the addresses of another POP.
-    Disinherit(Heritage),
+    Disinherit(InheritedAddresses),
     /// Write a line into the log.
     Notice(Notice),
 }

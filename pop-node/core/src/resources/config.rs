@@ -36,7 +36,7 @@ pub struct PopConfig {
     /// The POP that takes our addresses, and so all our calls, when we are lost.
     pub heir: Option<PopId>,
     /// We take the addresses of these POPs when they are lost.
-    pub inherit: Vec<Heritage>,
+    pub inherit: Vec<InheritedAddresses>,
     pub limits: Limits,
     pub timing: Timing,
     /// Only tests should change the SIP timers (RFC 3261 §17).
@@ -59,13 +59,13 @@ pub struct Advertise {
 
 /// The addresses of another POP that the network brings here when it is lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Heritage {
+pub struct InheritedAddresses {
     pub pop: PopId,
     pub sip: Vec<(Transport, SocketAddr)>,
     pub media: MediaAddresses,
 }
 
-impl Heritage {
+impl InheritedAddresses {
     pub(crate) fn has(&self, flow: &Flow) -> bool {
         self.sip.contains(&(flow.transport, flow.local))
     }

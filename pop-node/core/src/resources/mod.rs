@@ -29,7 +29,9 @@ pub(crate) use commands::Resolved;
 pub use commands::{
     CallStream, Initiator, LinkState, Notice, PopCommand, ResolveError, StreamEvent,
 };
-pub use config::{Advertise, Heritage, Limits, MediaAddresses, PopConfig, Secret, Timing};
+pub use config::{
+    Advertise, InheritedAddresses, Limits, MediaAddresses, PopConfig, Secret, Timing,
+};
 pub use counters::{PopCounters, Refusal};
 pub(crate) use ids::CallKey;
 pub(crate) use index::Handle;
@@ -41,7 +43,7 @@ use pop_sip::sip::{self, ClientTx, Endpoint, Flow, Request, Response, ServerTx, 
 use proto::e164::E164;
 use proto::id::{PopId, TrunkId};
 use proto::time::Instant;
-pub use records::{CallTimeline, Called, Cdr, CdrRole, Details, EndCause, LegTimeline, Which};
+pub use records::{CallTimeline, Called, Cdr, CdrRole, Details, EndCause, LegSide, LegTimeline};
 pub(crate) use records::{Record, sip_side};
 pub use tls::TlsPeer;
 

@@ -92,7 +92,7 @@ pub enum LeftOut {
 
 /// A trunk that a rule names, and the reasons for its rank.
 #[derive(Debug, Clone)]
-pub struct Way {
+pub struct RankedTrunk {
     pub target: Target,
     pub priority: u32,
     pub weight: u32,
@@ -105,7 +105,7 @@ pub struct Way {
 #[derive(Debug, Clone, Default)]
 pub struct Plan {
     /// All trunks of the rule, best first.
-    pub ways: Vec<Way>,
+    pub ways: Vec<RankedTrunk>,
     /// The trunks to try, each at each of its POPs.
     pub candidates: Vec<Candidate>,
     /// Prices were compared, for a call of this length.
@@ -155,7 +155,7 @@ impl Router {
             Rule::Unallocated | Rule::Missing => return Plan::default(),
         };
         let drawn = order::by_weight(named, query.random).into_iter();
-        let mut ways: Vec<Way> =
+        let mut ways: Vec<RankedTrunk> =
             drawn.filter_map(|way| self.weigh(view, route, way, query)).collect();
         let mut compared = None;
         if let Some(policy) = view.policy(route) {
@@ -180,14 +180,21 @@ impl Router {
         route: &str,
         way: &RouteCandidate,
         query: Query<'_>,
-    ) -> Option<Way> {
+    ) -> Option<RankedTrunk> {
         let target = Target::of(way)?;
         let policy = view.policy(route);
         let priority = way.priority;
         let weight = way.weight;
         let Some(trunk) = target.trunk() else {
             let left_out = view.app_nodes().next().is_none().then_some(LeftOut::NoNode);
-            return Some(Way { target, priority, weight, rate: None, left_out, shortfall: None });
+            return Some(RankedTrunk {
+                target,
+                priority,
+                weight,
+                rate: None,
+                left_out,
+                shortfall: None,
+            });
         };
         let quote = view.prices().quote(&way.trunk_id, query.to, query.unix_ms);
         let hours = policy.and_then(|policy| policy.hours.get(&way.trunk_id));
@@ -201,7 +208,7 @@ impl Router {
         };
         let shortfall =
             policy.and_then(|p| self.gauges.shortfall_of(route, trunk, &p.given, query.now));
-        Some(Way { target, priority, weight, rate: quote.into_rate(), left_out, shortfall })
+        Some(RankedTrunk { target, priority, weight, rate: quote.into_rate(), left_out, shortfall })
     }
 
     /// Counts a call to this number towards the floors of its route, if that has any.
@@ -246,8 +253,8 @@ pub fn trunk_candidates(
         .collect()
 }
 
-fn candidates(view: &View, ways: &[Way], query: Query<'_>) -> Vec<Candidate> {
-    let is_tried = |way: &&Way| match way.left_out {
+fn candidates(view: &View, ways: &[RankedTrunk], query: Query<'_>) -> Vec<Candidate> {
+    let is_tried = |way: &&RankedTrunk| match way.left_out {
         None => true,
         Some(LeftOut::NoHost | LeftOut::NoNode) => false,
         Some(LeftOut::OutsideHours | LeftOut::Blocked) => query.to.short_code().is_some(),

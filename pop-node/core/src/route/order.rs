@@ -3,7 +3,7 @@
 use proto::control::{RouteCandidate, RoutePolicy};
 use proto::time::Duration;
 
-use super::Way;
+use super::RankedTrunk;
 use crate::view::Policy;
 
 /// Not a whole number of minutes, so that coarse increments cost what they do on average.
@@ -36,7 +36,7 @@ pub(super) fn by_weight(ways: &[RouteCandidate], random: u64) -> Vec<&RouteCandi
 
 /// Puts the cheapest first inside each priority; equal ones stay as they were drawn. Gives the length of the
 /// call that was compared, or `None` if the currencies cannot be.
-pub(super) fn by_price(ways: &mut [Way], policy: &Policy) -> Option<Duration> {
+pub(super) fn by_price(ways: &mut [RankedTrunk], policy: &Policy) -> Option<Duration> {
     let seconds = Some(policy.given.call_seconds).filter(|seconds| *seconds > 0);
     let length = Duration::from_secs(seconds.unwrap_or(CALL_SECONDS).into());
     let usable = ways.iter().filter(|way| way.left_out.is_none());

@@ -13,7 +13,7 @@ mod peer_loss;
 #[cfg(test)]
 mod tests;
 
-pub use peer_loss::{Heard, Hearing};
+pub use peer_loss::{PeerLoss, PeerLossMonitor};
 use proto::control::{Sign, Signs};
 use proto::time::{Duration, Instant};
 

@@ -23,7 +23,7 @@ const PAUSED: Duration = Duration::from_millis(1_500);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Heard {
+pub struct PeerLoss {
     /// The loss that all paths towards this POP share.
     pub loss_percent: u32,
     pub pausing: Vec<PopId>,
@@ -31,7 +31,7 @@ pub struct Heard {
 }
 
 #[derive(Debug, Default)]
-pub struct Hearing(BTreeMap<PopId, Peer>);
+pub struct PeerLossMonitor(BTreeMap<PopId, Peer>);
 
 #[derive(Debug, Default)]
 struct Peer {
@@ -48,9 +48,9 @@ struct Path {
     samples: VecDeque<(u64, u64)>,
 }
 
-impl Hearing {
+impl PeerLossMonitor {
     /// Takes the totals of all peers, at each [`INTERVAL`](super::INTERVAL).
-    pub fn look(&mut self, receptions: Vec<Reception>, now: Instant) -> Heard {
+    pub fn look(&mut self, receptions: Vec<Reception>, now: Instant) -> PeerLoss {
         let mut before = std::mem::take(&mut self.0);
         for reception in receptions {
             let mut peer = before.remove(&reception.peer).unwrap_or_default();
@@ -64,7 +64,7 @@ impl Hearing {
             let blamed = self.0.iter().filter(|(_, peer)| hears_well && is(peer));
             blamed.map(|(id, _)| id.clone()).collect()
         };
-        Heard {
+        PeerLoss {
             loss_percent: loss.unwrap_or(0),
             pausing: those(|peer| peer.pauses() >= PAUSED),
             lossy: those(Peer::is_lossy),

@@ -67,9 +67,9 @@ fn first() -> Vec<PopId> {
     vec![PopId::new("p0").unwrap()]
 }
 
-fn observe(paths: &[PathBehaviour], samples: u64) -> Heard {
-    let mut monitor = Hearing::default();
-    let mut heard = Heard::default();
+fn observe(paths: &[PathBehaviour], samples: u64) -> PeerLoss {
+    let mut monitor = PeerLossMonitor::default();
+    let mut heard = PeerLoss::default();
     for look in 1..=samples {
         let reception = |(number, path): (usize, &PathBehaviour)| {
             let received = path.received * look;
@@ -90,19 +90,22 @@ fn observe(paths: &[PathBehaviour], samples: u64) -> Heard {
 
 #[test]
 fn loss_from_all_is_ours_and_loss_from_one_is_its_own() {
-    assert_eq!(observe(&[LOSING, LOSING], 8), Heard { loss_percent: 10, ..Heard::default() });
+    assert_eq!(observe(&[LOSING, LOSING], 8), PeerLoss { loss_percent: 10, ..PeerLoss::default() });
     assert_eq!(observe(&[LOSING, LOSING, IDLE], 100).loss_percent, 10);
     for other in [WELL, IDLE] {
-        assert_eq!(observe(&[LOSING, other], 100), Heard { lossy: first(), ..Heard::default() });
+        assert_eq!(
+            observe(&[LOSING, other], 100),
+            PeerLoss { lossy: first(), ..PeerLoss::default() }
+        );
     }
-    assert_eq!(observe(&[LOSING], 8), Heard::default());
+    assert_eq!(observe(&[LOSING], 8), PeerLoss::default());
 }
 
 #[test]
 fn a_pop_is_blamed_for_pauses_that_recur_while_another_is_heard_well() {
-    assert_eq!(observe(&[PAUSING, WELL], 8), Heard { pausing: first(), ..Heard::default() });
-    assert_eq!(observe(&[PAUSING, PAUSING], 8), Heard::default());
+    assert_eq!(observe(&[PAUSING, WELL], 8), PeerLoss { pausing: first(), ..PeerLoss::default() });
+    assert_eq!(observe(&[PAUSING, PAUSING], 8), PeerLoss::default());
     let outage = PathBehaviour { received: 50, lost: 4_000, paused_ms: 10_000 };
-    assert_eq!(observe(&[outage, WELL], 1), Heard::default());
+    assert_eq!(observe(&[outage, WELL], 1), PeerLoss::default());
     assert_eq!(observe(&[outage, WELL], 2).pausing, first());
 }

@@ -17,11 +17,11 @@ const EMPTY_AFTER: Duration = Duration::from_secs(3);
 macro_rules! standings {
     ($($(#[$doc:meta])* $name:ident = $label:literal,)+) => {
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub enum Standing {
+        pub enum ServiceState {
             $($(#[$doc])* $name,)+
         }
 
-        impl Standing {
+        impl ServiceState {
             pub const ALL: &'static [Self] = &[$(Self::$name,)+];
 
             pub const fn name(self) -> &'static str {
@@ -68,7 +68,11 @@ pub struct Announcer {
 impl Announcer {
     /// Takes the POP's status and number of calls, if it reported any. Returns the state that the
     /// routes should have, or `None` to leave them as they are.
-    pub fn look(&mut self, status: Option<(Standing, u64)>, now: Instant) -> Option<Announcement> {
+    pub fn look(
+        &mut self,
+        status: Option<(ServiceState, u64)>,
+        now: Instant,
+    ) -> Option<Announcement> {
         let since = |since: &mut Option<Instant>, holds: bool| {
             *since = if holds { since.or(Some(now)) } else { None };
             since.map(|since| now - since)
@@ -76,11 +80,11 @@ impl Announcer {
         let silent = since(&mut self.silent, status.is_none());
         let serves = matches!(
             status,
-            Some((Standing::Serving | Standing::Cordoned | Standing::Draining, _))
+            Some((ServiceState::Serving | ServiceState::Cordoned | ServiceState::Draining, _))
         );
         let well = since(&mut self.well, serves);
-        let empty = since(&mut self.empty, matches!(status, Some((Standing::Draining, 0))));
-        let draining = matches!(status, Some((Standing::Draining, _)));
+        let empty = since(&mut self.empty, matches!(status, Some((ServiceState::Draining, 0))));
+        let draining = matches!(status, Some((ServiceState::Draining, _)));
         self.emptied = (self.emptied && (draining || status.is_none()))
             || empty.is_some_and(|empty| empty >= EMPTY_AFTER);
         let wanted = match status {
@@ -88,13 +92,13 @@ impl Announcer {
                 Announcement::Withdrawn
             }
             None => return self.now_is,
-            Some((Standing::Fenced | Standing::NoView, _)) => Announcement::Withdrawn,
+            Some((ServiceState::Fenced | ServiceState::NoView, _)) => Announcement::Withdrawn,
             Some(_) if self.distrusted && well.is_none_or(|well| well < HOLD_DOWN) => {
                 return self.now_is;
             }
-            Some((Standing::Draining, _)) if self.emptied => Announcement::Withdrawn,
-            Some((Standing::Draining | Standing::Cordoned, _)) => Announcement::Leaving,
-            Some((Standing::Serving, _)) => Announcement::Announced,
+            Some((ServiceState::Draining, _)) if self.emptied => Announcement::Withdrawn,
+            Some((ServiceState::Draining | ServiceState::Cordoned, _)) => Announcement::Leaving,
+            Some((ServiceState::Serving, _)) => Announcement::Announced,
         };
         self.distrusted = match wanted {
             Announcement::Withdrawn => self.distrusted || !serves,
@@ -109,10 +113,10 @@ impl Announcer {
 mod tests {
     use super::*;
 
-    const OK: Option<(Standing, u64)> = Some((Standing::Serving, 7));
+    const OK: Option<(ServiceState, u64)> = Some((ServiceState::Serving, 7));
 
     /// Looks once a second, and returns how routes are after each, if that is known.
-    fn story(reports: &[(u32, Option<(Standing, u64)>)]) -> Vec<(u32, Announcement)> {
+    fn story(reports: &[(u32, Option<(ServiceState, u64)>)]) -> Vec<(u32, Announcement)> {
         let mut announcer = Announcer::default();
         let mut now = Instant::from_millis(1_000_000);
         let mut runs: Vec<(u32, Announcement)> = Vec::new();
@@ -150,7 +154,7 @@ mod tests {
     #[test]
     fn a_drain_asks_first_and_withdraws_when_the_last_call_has_moved() {
         use Announcement::{Announced, Leaving, Withdrawn};
-        let draining = |calls| Some((Standing::Draining, calls));
+        let draining = |calls| Some((ServiceState::Draining, calls));
         let drain =
             [(2, OK), (10, draining(3)), (1, draining(0)), (1, draining(1)), (9, draining(0))];
         assert_eq!(story(&drain), [(2, Announced), (10 + 2 + 3, Leaving), (6, Withdrawn)]);
@@ -161,7 +165,7 @@ mod tests {
         assert_eq!(story(&[(3, draining(2))]), [(3, Leaving)]);
         let straggler = [&drain[..], &[(2, draining(1))]].concat();
         assert_eq!(story(&straggler).last(), Some(&(8, Withdrawn)));
-        let cordoned = Some((Standing::Cordoned, 0));
+        let cordoned = Some((ServiceState::Cordoned, 0));
         assert_eq!(
             story(&[(2, OK), (60, cordoned), (1, OK)]),
             [(2, Announced), (60, Leaving), (1, Announced)]
@@ -171,7 +175,7 @@ mod tests {
     #[test]
     fn who_must_not_serve_is_withdrawn_at_once() {
         use Announcement::{Announced, Withdrawn};
-        for standing in [Standing::Fenced, Standing::NoView] {
+        for standing in [ServiceState::Fenced, ServiceState::NoView] {
             let reports = [(2, OK), (1, Some((standing, 3))), (6, OK)];
             assert_eq!(story(&reports), [(2, Announced), (6, Withdrawn), (1, Announced)]);
         }

@@ -36,14 +36,14 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub use announce::{Announcement, Announcer, Standing};
+pub use announce::{Announcement, Announcer, ServiceState};
 pub use feed_check::Distrust;
 pub use frame::{Frame, FrameError, Kind, MESSAGE_BYTES_MAX, PeerHeader, PeerKey, Reassembly, Rib};
 pub use hint::{Drain, Hint, Reason};
 pub use message::{Attributes, Community, Message, Nlri, Update};
 pub use prefix::Prefix;
-pub use report::{FeedState, NeighborReport, Report, RouterReport, WayReport};
+pub use report::{FeedState, NeighborReport, ReachabilityReport, Report, RouterReport};
 pub use router::Ignored;
 pub use rpki::{Validity, Vrp, Vrps};
-pub use rtr::{Leave, Pdu, Query, Rtr, RtrReport, State, Timing};
-pub use station::{Bgp, BgpConfig, Event, Hangup, Neighbor, Policy, Session};
+pub use rtr::{Pdu, Query, Rtr, RtrCloseReason, RtrReport, State, Timing};
+pub use station::{Bgp, BgpConfig, BmpCloseReason, Event, Neighbor, Policy, Session};

@@ -10,7 +10,7 @@ use super::frame::PeerKey;
 use super::hint::{Drain, FLAP_WINDOW, Hint, Reason};
 use super::message::{Community, Nlri};
 use super::prefix::Prefix;
-use super::report::WayReport;
+use super::report::ReachabilityReport;
 use super::router::Router;
 use super::rpki::{Validity, Vrps};
 use super::station::Policy;
@@ -233,8 +233,8 @@ impl Reachability {
         hint
     }
 
-    pub(super) fn report(&self, (address, upstream): (IpAddr, u8)) -> WayReport {
-        WayReport {
+    pub(super) fn report(&self, (address, upstream): (IpAddr, u8)) -> ReachabilityReport {
+        ReachabilityReport {
             address,
             upstream,
             prefix: self.prefix,

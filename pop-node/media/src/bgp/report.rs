@@ -72,7 +72,7 @@ pub struct RouterReport {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub struct WayReport {
+pub struct ReachabilityReport {
     /// The address is that of another POP, or of a carrier.
     pub address: IpAddr,
     /// Upstreams are counted from zero.
@@ -93,7 +93,7 @@ pub struct WayReport {
 pub struct Report {
     pub routers: Vec<RouterReport>,
     /// There is one for each address and upstream.
-    pub ways: Vec<WayReport>,
+    pub ways: Vec<ReachabilityReport>,
     pub addresses: usize,
     /// How often the route to an address through an upstream changed.
     pub route_changes: u64,

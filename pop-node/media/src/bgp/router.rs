@@ -10,7 +10,7 @@ use super::feed_check::Distrust;
 use super::frame::{PeerHeader, PeerKey, Rib};
 use super::message::{Message, Update};
 use super::prefix::Prefix;
-use super::station::{Hangup, Neighbor, Session};
+use super::station::{BmpCloseReason, Neighbor, Session};
 use super::table::{Learned, RoutePath, Table};
 
 /// At most this many neighbors of upstreams are kept for one router.
@@ -220,7 +220,7 @@ pub(super) struct Router {
     /// Alarms that are not reported yet: the neighbor and the reason.
     alarms: Vec<(IpAddr, Distrust)>,
     /// When the router is to send everything again, and why.
-    resync: Option<(Instant, Hangup)>,
+    resync: Option<(Instant, BmpCloseReason)>,
     last_resync: Option<Instant>,
     /// Neighbors that belong to no upstream, kept so that operators can see why they have no effect.
     pub(super) unmapped: BTreeSet<IpAddr>,
@@ -274,7 +274,7 @@ impl Router {
     }
 
     /// Schedules a resync, in which the router sends everything again.
-    pub(super) fn request_resync(&mut self, why: Hangup, after: Duration, now: Instant) {
+    pub(super) fn request_resync(&mut self, why: BmpCloseReason, after: Duration, now: Instant) {
         if self.session.is_some() {
             let earliest = self.last_resync.map_or(now, |at| at + RESYNC_INTERVAL_MIN);
             let resync = (earliest.max(now + after), why);
@@ -283,7 +283,7 @@ impl Router {
     }
 
     /// Returns the session to be closed, if it is time.
-    pub(super) fn poll_resync(&mut self, now: Instant) -> Option<(Session, Hangup)> {
+    pub(super) fn poll_resync(&mut self, now: Instant) -> Option<(Session, BmpCloseReason)> {
         let (_, why) = self.resync.take_if(|(at, _)| *at <= now)?;
         let session = self.session?;
         self.last_resync = Some(now);
@@ -300,7 +300,7 @@ impl Router {
         message: Message,
         context: Context<'_>,
         dirty: &mut Dirty,
-    ) -> Result<(), Hangup> {
+    ) -> Result<(), BmpCloseReason> {
         self.messages += 1;
         let (peer, event) = match message {
             Message::Initiation { name } => {
@@ -309,8 +309,8 @@ impl Router {
                 return Ok(());
             }
             // It is first, always (RFC 7854 §4.3).
-            _ if !self.introduced => return Err(Hangup::NotIntroduced),
-            Message::Termination => return Err(Hangup::Terminated),
+            _ if !self.introduced => return Err(BmpCloseReason::NotIntroduced),
+            Message::Termination => return Err(BmpCloseReason::Terminated),
             Message::Other => {
                 self.ignore(Ignored::Other);
                 return Ok(());
@@ -414,7 +414,7 @@ impl Router {
             }
         }
         if distrust.is_some() {
-            self.request_resync(Hangup::Distrusted, Duration::ZERO, now);
+            self.request_resync(BmpCloseReason::Distrusted, Duration::ZERO, now);
         }
     }
 

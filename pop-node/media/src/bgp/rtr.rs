@@ -88,7 +88,7 @@ pub enum Query {
 
 /// Why a connection to a cache is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Leave {
+pub enum RtrCloseReason {
     /// The other end closed it, or it broke.
     #[error("closed by the cache, or broken")]
     Closed,
@@ -111,7 +111,7 @@ pub enum Leave {
     Version,
 }
 
-impl Leave {
+impl RtrCloseReason {
     pub const NAMES: &'static [&'static str] = &[
         "closed",
         "error",
@@ -245,13 +245,15 @@ impl Rtr {
     }
 
     /// The connection is gone, for that reason. What is known stays until it expires.
-    pub fn disconnect(&mut self, why: Leave) {
+    pub fn disconnect(&mut self, why: RtrCloseReason) {
         self.phase = Phase::Disconnected;
         self.query = None;
         match why {
-            Leave::Version => self.version = 0,
+            RtrCloseReason::Version => self.version = 0,
             // The query may have been the cause.
-            Leave::Error(_) | Leave::Unexpected | Leave::TooMany => self.state = None,
+            RtrCloseReason::Error(_) | RtrCloseReason::Unexpected | RtrCloseReason::TooMany => {
+                self.state = None
+            }
             _ => {}
         }
     }
@@ -288,7 +290,7 @@ impl Rtr {
     }
 
     /// Handles a PDU of the given version. Returns true if [`Self::vrps`] changed.
-    pub fn handle(&mut self, version: u8, pdu: Pdu, now: Instant) -> Result<bool, Leave> {
+    pub fn handle(&mut self, version: u8, pdu: Pdu, now: Instant) -> Result<bool, RtrCloseReason> {
         if !self.agree(version, pdu)? {
             return Ok(false);
         }
@@ -313,7 +315,7 @@ impl Rtr {
                     vrps.change(vrp, announced);
                 }
                 if vrps.len() > VRPS_MAX {
-                    return Err(Leave::TooMany);
+                    return Err(RtrCloseReason::TooMany);
                 }
                 self.phase = Phase::Receiving { vrps, session, begun, last_pdu: now };
             }
@@ -322,21 +324,21 @@ impl Rtr {
             {
                 return Ok(self.end(vrps, state, timing, now));
             }
-            _ => return Err(Leave::Unexpected),
+            _ => return Err(RtrCloseReason::Unexpected),
         }
         Ok(false)
     }
 
     /// The first answer settles the version (RFC 8210 §7). Returns false for what comes before it.
-    fn agree(&mut self, version: u8, pdu: Pdu) -> Result<bool, Leave> {
+    fn agree(&mut self, version: u8, pdu: Pdu) -> Result<bool, RtrCloseReason> {
         match pdu {
             Pdu::Error(UNSUPPORTED_VERSION) if !self.agreed && self.version > 0 => {
-                Err(Leave::Version)
+                Err(RtrCloseReason::Version)
             }
-            Pdu::Error(code) => Err(Leave::Error(code)),
+            Pdu::Error(code) => Err(RtrCloseReason::Error(code)),
             Pdu::Notify(_) if !self.agreed => Ok(false),
-            _ if self.agreed && version != self.version => Err(Leave::Unexpected),
-            _ if version > self.version => Err(Leave::Unexpected),
+            _ if self.agreed && version != self.version => Err(RtrCloseReason::Unexpected),
+            _ if version > self.version => Err(RtrCloseReason::Unexpected),
             _ => {
                 self.agreed = true;
                 self.version = version;
@@ -345,11 +347,13 @@ impl Rtr {
         }
     }
 
-    fn begin(&self, query: Query, session: u16, now: Instant) -> Result<Phase, Leave> {
+    fn begin(&self, query: Query, session: u16, now: Instant) -> Result<Phase, RtrCloseReason> {
         let vrps = match query {
             Query::All => Vrps::new(self.interest.clone()),
             // What changed in another session's data changes nothing in this one's.
-            Query::Since(state) if state.session != session => return Err(Leave::Unexpected),
+            Query::Since(state) if state.session != session => {
+                return Err(RtrCloseReason::Unexpected);
+            }
             Query::Since(_) => Vrps::clone(&self.vrps),
         };
         Ok(Phase::Receiving { vrps, session, begun: now, last_pdu: now })
@@ -380,7 +384,7 @@ impl Rtr {
     }
 
     /// Sends the query that is due, and drops a silent cache.
-    pub fn handle_timeout(&mut self, now: Instant) -> Result<(), Leave> {
+    pub fn handle_timeout(&mut self, now: Instant) -> Result<(), RtrCloseReason> {
         let is_late = match &self.phase {
             Phase::Querying { since, .. } => now - *since >= RESPONSE_TIMEOUT,
             Phase::Receiving { begun, last_pdu, .. } => {
@@ -389,7 +393,7 @@ impl Rtr {
             Phase::Disconnected | Phase::Idle => false,
         };
         self.catch_up(now);
-        if is_late { Err(Leave::Silent) } else { Ok(()) }
+        if is_late { Err(RtrCloseReason::Silent) } else { Ok(()) }
     }
 
     fn expires(&self) -> Option<Instant> {

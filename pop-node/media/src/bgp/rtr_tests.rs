@@ -54,7 +54,7 @@ impl World {
         world
     }
 
-    fn receive(&mut self, pdu: Pdu) -> Result<(), Leave> {
+    fn receive(&mut self, pdu: Pdu) -> Result<(), RtrCloseReason> {
         let version = self.rtr.version();
         let changed = self.rtr.handle(version, pdu, self.now)?;
         self.changes += usize::from(changed);
@@ -65,7 +65,7 @@ impl World {
         pdus.iter().for_each(|pdu| self.receive(*pdu).unwrap());
     }
 
-    fn wait(&mut self, seconds: u64) -> Result<(), Leave> {
+    fn wait(&mut self, seconds: u64) -> Result<(), RtrCloseReason> {
         for _ in 0..seconds {
             self.now += Duration::from_secs(1);
             self.changes += usize::from(self.rtr.expire(self.now));
@@ -127,10 +127,10 @@ fn a_cache_that_was_old_is_asked_in_the_new_version_a_day_later() {
     let mut world = World::new();
     world.rtr.connect(0, world.now);
     assert_eq!(world.rtr.handle(0, Pdu::Response { session: 1 }, world.now), Ok(false));
-    world.rtr.disconnect(Leave::Closed);
+    world.rtr.disconnect(RtrCloseReason::Closed);
     world.rtr.connect(0, world.now);
     assert_eq!(world.rtr.version(), 0);
-    world.rtr.disconnect(Leave::Closed);
+    world.rtr.disconnect(RtrCloseReason::Closed);
     world.now += Duration::from_secs(24 * 3_600);
     world.rtr.connect(0, world.now);
     assert_eq!(world.rtr.version(), 1);
@@ -139,13 +139,13 @@ fn a_cache_that_was_old_is_asked_in_the_new_version_a_day_later() {
 #[test]
 fn what_is_known_outlives_its_cache_until_it_expires() {
     let mut world = World::told();
-    world.rtr.disconnect(Leave::Closed);
+    world.rtr.disconnect(RtrCloseReason::Closed);
     world.wait(1_799).unwrap();
     assert_eq!((world.records(), world.rtr.report().cache), (1, None));
     // It is back: only what changed.
     world.rtr.connect(0, world.now);
     assert_eq!(world.rtr.poll_query(), Some(Query::Since(state(1, 7))));
-    world.rtr.disconnect(Leave::Closed);
+    world.rtr.disconnect(RtrCloseReason::Closed);
     world.wait(1).unwrap();
     assert_eq!((world.records(), world.changes), (0, 2));
     world.rtr.connect(0, world.now);
@@ -155,7 +155,7 @@ fn what_is_known_outlives_its_cache_until_it_expires() {
 #[test]
 fn another_cache_is_asked_for_everything() {
     let mut world = World::told();
-    world.rtr.disconnect(Leave::Closed);
+    world.rtr.disconnect(RtrCloseReason::Closed);
     world.rtr.connect(1, world.now);
     assert_eq!(world.rtr.poll_query(), Some(Query::All));
     world.say(&[Pdu::Response { session: 1 }, record("233.252.0.0/20", 64_999, true)]);
@@ -188,26 +188,30 @@ fn an_old_cache_is_spoken_to_in_its_version() {
     // The cache says so by an error report.
     let mut world = World::new();
     world.rtr.connect(0, world.now);
-    assert_eq!(world.rtr.handle(0, Pdu::Error(4), world.now), Err(Leave::Version));
-    world.rtr.disconnect(Leave::Version);
+    assert_eq!(world.rtr.handle(0, Pdu::Error(4), world.now), Err(RtrCloseReason::Version));
+    world.rtr.disconnect(RtrCloseReason::Version);
     world.rtr.connect(0, world.now);
     assert_eq!((world.rtr.version(), world.rtr.poll_query()), (0, Some(Query::All)));
-    assert_eq!(world.rtr.handle(0, Pdu::Error(4), world.now), Err(Leave::Error(4)), "no older one");
+    assert_eq!(
+        world.rtr.handle(0, Pdu::Error(4), world.now),
+        Err(RtrCloseReason::Error(4)),
+        "no older one"
+    );
     // Or it just answers so.
     let mut world = World::new();
     world.rtr.connect(0, world.now);
     assert_eq!(world.rtr.handle(0, Pdu::Notify(state(9, 9)), world.now), Ok(false), "too early");
     assert_eq!(world.rtr.handle(0, Pdu::Response { session: 1 }, world.now), Ok(false));
     assert_eq!(world.rtr.version(), 0);
-    assert_eq!(world.rtr.handle(1, end(1, 1), world.now), Err(Leave::Unexpected));
+    assert_eq!(world.rtr.handle(1, end(1, 1), world.now), Err(RtrCloseReason::Unexpected));
 }
 
 #[test]
 fn a_cache_that_owes_an_answer_is_left() {
     let mut world = World::new();
     world.rtr.connect(0, world.now);
-    assert_eq!(world.wait(60), Err(Leave::Silent));
-    world.rtr.disconnect(Leave::Silent);
+    assert_eq!(world.wait(60), Err(RtrCloseReason::Silent));
+    world.rtr.disconnect(RtrCloseReason::Silent);
     world.rtr.connect(0, world.now);
     world.say(&[Pdu::Response { session: 1 }]);
     // A word comes each 30 s, and never an end.
@@ -215,7 +219,7 @@ fn a_cache_that_owes_an_answer_is_left() {
         world.wait(30)?;
         world.receive(record("233.252.0.0/24", 64_999, true))
     });
-    assert_eq!((left, world.records()), (Err(Leave::Silent), 0));
+    assert_eq!((left, world.records()), (Err(RtrCloseReason::Silent), 0));
     // Without a debt it may say nothing.
     World::told().wait(800).unwrap();
 }
@@ -223,14 +227,17 @@ fn a_cache_that_owes_an_answer_is_left() {
 #[test]
 fn what_does_not_belong_there_ends_the_session() {
     for (pdus, why) in [
-        (&[record("233.252.0.0/24", 1, true)][..], Leave::Unexpected),
-        (&[end(1, 8)], Leave::Unexpected),
-        (&[Pdu::Response { session: 1 }], Leave::Unexpected),
-        (&[Pdu::Reset], Leave::Unexpected),
-        (&[Pdu::Error(2)], Leave::Error(2)),
+        (&[record("233.252.0.0/24", 1, true)][..], RtrCloseReason::Unexpected),
+        (&[end(1, 8)], RtrCloseReason::Unexpected),
+        (&[Pdu::Response { session: 1 }], RtrCloseReason::Unexpected),
+        (&[Pdu::Reset], RtrCloseReason::Unexpected),
+        (&[Pdu::Error(2)], RtrCloseReason::Error(2)),
         // This is another session than the one that changes were asked of.
-        (&[Pdu::Notify(state(1, 8)), Pdu::Response { session: 2 }], Leave::Unexpected),
-        (&[Pdu::Notify(state(1, 8)), Pdu::Response { session: 1 }, end(2, 8)], Leave::Unexpected),
+        (&[Pdu::Notify(state(1, 8)), Pdu::Response { session: 2 }], RtrCloseReason::Unexpected),
+        (
+            &[Pdu::Notify(state(1, 8)), Pdu::Response { session: 1 }, end(2, 8)],
+            RtrCloseReason::Unexpected,
+        ),
     ] {
         let mut world = World::told();
         let heard = pdus.iter().try_for_each(|pdu| world.receive(*pdu));
@@ -247,7 +254,7 @@ fn a_cache_that_tells_too_much_is_left() {
     world.rtr.connect(0, world.now);
     world.say(&[Pdu::Response { session: 1 }]);
     let left = (0..=65_536).try_for_each(|asn| world.receive(record("233.252.0.0/24", asn, true)));
-    assert_eq!(left, Err(Leave::TooMany));
+    assert_eq!(left, Err(RtrCloseReason::TooMany));
     assert_eq!(world.records(), 0);
 }
 

@@ -55,7 +55,7 @@ pub struct Session(pub u64);
 
 /// Why a BMP connection is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Hangup {
+pub enum BmpCloseReason {
     #[error(transparent)]
     Frame(#[from] FrameError),
     /// There are new watched addresses, so the router must send everything again.
@@ -78,7 +78,7 @@ pub enum Hangup {
     Unknown,
 }
 
-impl Hangup {
+impl BmpCloseReason {
     pub const NAMES: &'static [&'static str] = &[
         "asked_again",
         "closed",
@@ -108,7 +108,7 @@ impl Hangup {
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
     /// Close this session; it is over for the station already.
-    Close(Session, Hangup),
+    Close(Session, BmpCloseReason),
     /// An alarm: this neighbor's routes are distrusted until the router has sent them all again.
     Distrusted { router: IpAddr, neighbor: IpAddr, why: Distrust },
     /// The new hint for sending to `address` through `upstream`.
@@ -130,7 +130,7 @@ pub struct Bgp {
     ways: BTreeMap<(IpAddr, u8), Reachability>,
     /// The addresses and upstreams whose hints are yet to be reported.
     changed_hints: BTreeSet<(IpAddr, u8)>,
-    closing: Vec<(Session, Hangup)>,
+    closing: Vec<(Session, BmpCloseReason)>,
     alarms: Vec<Event>,
     /// The addresses to evaluate, and the one evaluated last.
     pending: BTreeSet<IpAddr>,
@@ -176,7 +176,9 @@ impl Bgp {
         }
         if self.interest.len() > kept {
             let routers = self.routers.values_mut();
-            routers.for_each(|router| router.request_resync(Hangup::Resync, RESYNC_DELAY, now));
+            routers.for_each(|router| {
+                router.request_resync(BmpCloseReason::Resync, RESYNC_DELAY, now)
+            });
         }
         if kept < before {
             let interest = &self.interest;
@@ -200,12 +202,12 @@ impl Bgp {
     }
 
     /// A connection came; an older one of the same router is closed.
-    pub fn connect(&mut self, router: IpAddr, now: Instant) -> Result<Session, Hangup> {
-        let state = self.routers.get_mut(&router).ok_or(Hangup::Unknown)?;
+    pub fn connect(&mut self, router: IpAddr, now: Instant) -> Result<Session, BmpCloseReason> {
+        let state = self.routers.get_mut(&router).ok_or(BmpCloseReason::Unknown)?;
         self.sessions += 1;
         let session = Session(self.sessions);
         if let Some(older) = state.session.take() {
-            self.closing.push((older, Hangup::Replaced));
+            self.closing.push((older, BmpCloseReason::Replaced));
         }
         state.connect(session, now);
         Ok(session)
@@ -224,7 +226,7 @@ impl Bgp {
         session: Session,
         message: Message,
         now: Instant,
-    ) -> Result<(), Hangup> {
+    ) -> Result<(), BmpCloseReason> {
         self.handle_messages(session, [message], now)
     }
 
@@ -234,10 +236,10 @@ impl Bgp {
         session: Session,
         messages: impl IntoIterator<Item = Message>,
         now: Instant,
-    ) -> Result<(), Hangup> {
+    ) -> Result<(), BmpCloseReason> {
         let mut routers = self.routers.iter_mut();
         let found = routers.find(|(_, router)| router.session == Some(session));
-        let Some((address, router)) = found else { return Err(Hangup::Replaced) };
+        let Some((address, router)) = found else { return Err(BmpCloseReason::Replaced) };
         let mut dirty = Dirty::default();
         let context = Context {
             router: *address,

@@ -155,7 +155,7 @@ impl Media {
         if code <= Key::FLASH
             && leg.params.as_ref().is_some_and(|params| params.telephone_event.is_none())
         {
-            leg.monitor.refuse(super::Trouble::KeysNotSent, now);
+            leg.monitor.refuse(super::MediaFault::KeysNotSent, now);
         }
         if keys.player.waiting.iter().any(|key| key.code == code)
             || keys.doubled == Some(packet.timestamp)

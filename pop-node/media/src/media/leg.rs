@@ -10,7 +10,7 @@ use super::latch::{Latch, SILENCE, Source};
 use super::measure::SilenceCause;
 use super::monitor::{Monitor, RatingContext, SILENCE_REPORT_AFTER, Silence, loss};
 use super::outgoing::Outgoing;
-use super::quality_report::Trouble;
+use super::quality_report::MediaFault;
 use super::redundancy::PreviousPacket;
 use super::secure::Security;
 use super::transcode::Transcoder;
@@ -262,12 +262,12 @@ impl Leg {
         let Some((kind, codec)) = self.kind(packet) else {
             // What a stranger sends says nothing of the peer's codec.
             if !self.latch.may_be_at(source.ip()) {
-                self.monitor.refuse(Trouble::Stranger(source.ip()), now);
+                self.monitor.refuse(MediaFault::UntrustedSource(source.ip()), now);
                 return Err(DropReason::WrongSource);
             }
             let trouble = match (packet.header.payload_type, packet.payload) {
-                (number @ 96.., [0..=Key::FLASH, _, _, _]) => Trouble::UnknownKeys(number),
-                (number, _) => Trouble::UnknownCodec(number),
+                (number @ 96.., [0..=Key::FLASH, _, _, _]) => MediaFault::UnknownKeys(number),
+                (number, _) => MediaFault::UnknownCodec(number),
             };
             self.monitor.refuse(trouble, now);
             return Err(DropReason::UnknownPayloadType);
@@ -279,7 +279,7 @@ impl Leg {
             Source::Current => {}
             Source::Moved => events.push(MediaEvent::Latched { leg: id, remote: source }),
             Source::Refused => {
-                self.monitor.refuse(Trouble::Stranger(source.ip()), now);
+                self.monitor.refuse(MediaFault::UntrustedSource(source.ip()), now);
                 return Err(DropReason::WrongSource);
             }
         }
@@ -331,14 +331,14 @@ impl Leg {
         let Some(secure) = self.secure.get() else { return Ok(packet.len()) };
         // Strangers shall not cost us a tag each.
         if !self.latch.may_be_at(source.ip()) {
-            self.monitor.refuse(Trouble::Stranger(source.ip()), now);
+            self.monitor.refuse(MediaFault::UntrustedSource(source.ip()), now);
             return Err(DropReason::WrongSource);
         }
         let opened = secure.open(packet, now);
         if opened == Err(SrtpError::Tag) {
             match self.params.as_ref().is_some_and(|params| is_plain(params, packet)) {
-                true => self.monitor.refuse(Trouble::NotEncrypted, now),
-                false => self.monitor.refuse(Trouble::WrongKey, now),
+                true => self.monitor.refuse(MediaFault::NotEncrypted, now),
+                false => self.monitor.refuse(MediaFault::WrongKey, now),
             }
         }
         Ok(opened?)

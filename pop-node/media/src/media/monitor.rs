@@ -4,7 +4,7 @@ use proto::time::{Duration, Instant};
 
 use super::measure::{Point, SilenceCause, Summary};
 use super::meter::{Level, Meter};
-use super::quality_report::Trouble;
+use super::quality_report::MediaFault;
 use super::timeline::PackedPoint;
 use super::transcode::TranscodeStats;
 use crate::codec::Codec;
@@ -73,8 +73,8 @@ pub(super) struct Monitor {
     not_encrypted: Option<Instant>,
     wrong_key: Option<Instant>,
     /// Why the last of those packets was dropped, and when.
-    refused: Option<(Trouble, Instant)>,
-    lost_keys: Option<Trouble>,
+    refused: Option<(MediaFault, Instant)>,
+    lost_keys: Option<MediaFault>,
     reported_silence: Option<SilenceCause>,
     /// Until then silence is in the summary.
     silence_counted: Instant,
@@ -143,13 +143,13 @@ impl Monitor {
     }
 
     /// Notes why a packet is dropped.
-    pub(super) fn refuse(&mut self, trouble: Trouble, now: Instant) {
+    pub(super) fn refuse(&mut self, trouble: MediaFault, now: Instant) {
         match trouble {
-            Trouble::Stranger(_) => self.wrong_source = Some(now),
-            Trouble::NotEncrypted => self.not_encrypted = Some(now),
-            Trouble::WrongKey => self.wrong_key = Some(now),
-            Trouble::UnknownCodec(_) => self.codec_mismatch = Some(now),
-            Trouble::UnknownKeys(_) | Trouble::KeysNotSent => {
+            MediaFault::UntrustedSource(_) => self.wrong_source = Some(now),
+            MediaFault::NotEncrypted => self.not_encrypted = Some(now),
+            MediaFault::WrongKey => self.wrong_key = Some(now),
+            MediaFault::UnknownCodec(_) => self.codec_mismatch = Some(now),
+            MediaFault::UnknownKeys(_) | MediaFault::KeysNotSent => {
                 self.lost_keys = Some(trouble);
                 return;
             }
@@ -158,7 +158,7 @@ impl Monitor {
     }
 
     /// Lost sound counts until a good packet is `last_packet`, lost keys for the rest of the call.
-    pub(super) fn trouble(&self, last_packet: Option<Instant>) -> Option<Trouble> {
+    pub(super) fn trouble(&self, last_packet: Option<Instant>) -> Option<MediaFault> {
         let lasting = self.refused.filter(|(_, at)| {
             last_packet.is_some_and(|last_packet| *at >= last_packet + STRAY_WINDOW)
         });

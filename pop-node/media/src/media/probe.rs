@@ -31,7 +31,7 @@ const ECHOES_MIN: usize = 3;
 
 /// What a test call received from its peer.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
-pub struct Heard {
+pub struct ProbeResult {
     pub packets: u64,
     /// The duration of audio that was not digital silence.
     pub sound: Duration,
@@ -60,7 +60,7 @@ pub(super) struct Probe {
     encoder: Option<Encoder>,
     decoder: Option<Decoder>,
     meter: Meter,
-    pub(super) heard: Heard,
+    pub(super) heard: ProbeResult,
 }
 
 impl Probe {
@@ -116,11 +116,11 @@ impl Probe {
         Ok(())
     }
 
-    fn result(&self) -> Heard {
+    fn result(&self) -> ProbeResult {
         let mut delays: Vec<Duration> = self.beeps.iter().filter_map(|beep| beep.delay).collect();
         delays.sort_unstable();
         let echo = delays.get(delays.len() / 2).copied().filter(|_| delays.len() >= ECHOES_MIN);
-        Heard { echo, level: self.meter.level(), ..self.heard }
+        ProbeResult { echo, level: self.meter.level(), ..self.heard }
     }
 }
 

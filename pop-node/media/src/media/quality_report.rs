@@ -54,16 +54,16 @@ pub struct QualityReport {
     /// The quality of the leg's stream from another POP.
     pub stream: Option<Box<StreamReport>>,
     /// The quality that the leg's peer receives, if it reports its loss by RTCP.
-    pub heard: Option<HeardReport>,
+    pub heard: Option<EndToEndReport>,
     /// The leg is at another POP, which said this then; its last seconds may be missing.
     pub said: Option<Instant>,
-    pub trouble: Option<Trouble>,
+    pub trouble: Option<MediaFault>,
 }
 
 /// Why a leg drops media that its peer meant to be delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Trouble {
-    Stranger(std::net::IpAddr),
+pub enum MediaFault {
+    UntrustedSource(std::net::IpAddr),
     NotEncrypted,
     WrongKey,
     /// Audio has a payload type that was not agreed on.
@@ -111,7 +111,7 @@ pub struct StreamReport {
 
 /// The quality that a leg's peer receives, over all hops that this POP knows of.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct HeardReport {
+pub struct EndToEndReport {
     /// The share of packets lost end to end, 0 to 1.
     pub loss: f64,
     /// The delay is from mouth to ear, as far as this POP knows: without the delay between POPs.

@@ -9,7 +9,7 @@ use proto::time::{Duration, Instant};
 use super::leg::{FarEnd, Leg, StreamEnd};
 use super::monitor::{self, RatingContext};
 use super::{
-    DropReason, HeardReport, Media, MediaEvent, MediaTransmit, Point, QualityReport,
+    DropReason, EndToEndReport, Media, MediaEvent, MediaTransmit, Point, QualityReport,
     REPORT_INTERVAL, Rated, StreamReport,
 };
 use crate::codec::Codec;
@@ -189,7 +189,7 @@ impl Media {
 
     /// Returns what the peer of a leg hears: what the leg's far side received and we sent on, less what the
     /// peer says it lost of it.
-    pub(super) fn heard(&self, id: LegId) -> Option<HeardReport> {
+    pub(super) fn heard(&self, id: LegId) -> Option<EndToEndReport> {
         let leg = self.legs.get(&id)?;
         let remote_lost = leg.feedback.lost?;
         let sent = leg.outgoing.packets;
@@ -226,7 +226,7 @@ impl Media {
         let delay = around.delay() + onward + playout;
         let path = PathQuality::of(around.codec, band, delay, loss);
         let path = PathQuality { burst_ratio: totals.burst_ratio(), ..path };
-        Some(HeardReport { loss, delay, r_factor: path.r_factor(), mos: path.mos() })
+        Some(EndToEndReport { loss, delay, r_factor: path.r_factor(), mos: path.mos() })
     }
 
     /// Sends the regular report, or the last one with BYE.

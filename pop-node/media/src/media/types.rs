@@ -8,7 +8,7 @@ use proto::overlay::{PathId, PopTag};
 use proto::time::{Duration, Instant};
 
 use super::measure::SilenceCause;
-use super::{DropReason, Far, Heard, LegParams, QualityReport, Tap};
+use super::{DropReason, Far, LegParams, ProbeResult, QualityReport, Tap};
 use crate::rtp::telephone_event::Key;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -168,7 +168,7 @@ pub enum MediaEvent {
     /// The peer's address moved from what SDP said (symmetric RTP, RFC 4961).
     Latched { leg: LegId, remote: SocketAddr },
     /// What was received since `Probe`. Comes right before the last `LegQuality`.
-    Probed { leg: LegId, heard: Box<Heard> },
+    Probed { leg: LegId, heard: Box<ProbeResult> },
     /// Comes every 5 s, and once more at `CloseLeg` (with `last`).
     LegQuality {
         leg: LegId,

@@ -22,14 +22,14 @@ const RTT_UNIT_US: u32 = 50;
 
 /// A sample of all paths to a POP.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Moment {
+pub struct PathsSnapshot {
     pub at: Instant,
     pub route: Option<Route>,
-    pub paths: Vec<Seen>,
+    pub paths: Vec<PathSample>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seen {
+pub struct PathSample {
     /// The path is written as [`super::Hop`] prints it.
     pub path: String,
     /// The state is a [`super::Health::name`].
@@ -95,9 +95,9 @@ impl Entry {
         }
     }
 
-    fn seen(self, hops: &[Hop]) -> Seen {
+    fn seen(self, hops: &[Hop]) -> PathSample {
         let bits = (0..).zip(Reason::NAMES).filter(|(bit, _)| self.against & (1 << bit) != 0);
-        Seen {
+        PathSample {
             path: hops.get(usize::from(self.hop)).map(Hop::to_string).unwrap_or_default(),
             state: STATES.get(usize::from(self.state)).copied().unwrap_or_default(),
             rtt_us: u32::from(self.rtt) * RTT_UNIT_US,
@@ -161,7 +161,7 @@ impl History {
     }
 
     /// Returns the last sample at or before `at`.
-    pub(super) fn at(&self, at: Instant) -> Option<Moment> {
+    pub(super) fn at(&self, at: Instant) -> Option<PathsSnapshot> {
         let after = self.samples.iter().rev().take_while(|sample| sample.at > at).count();
         let index = self.samples.len().checked_sub(after + 1)?;
         let sample = *self.samples.get(index)?;
@@ -176,7 +176,7 @@ impl History {
             direct: hop(sample.direct).map(|hop| hop.path),
         });
         let paths = entries.map(|entry| entry.seen(&self.hops)).collect();
-        Some(Moment { at: sample.at, route, paths })
+        Some(PathsSnapshot { at: sample.at, route, paths })
     }
 }
 

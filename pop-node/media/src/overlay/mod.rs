@@ -21,7 +21,7 @@ mod tests;
 
 pub use explain::{Change, PathReport, PeerReport, Reception, Why};
 pub use health::Health;
-pub use history::{Moment, Seen};
+pub use history::{PathSample, PathsSnapshot};
 pub use lane::LaneWindow;
 pub use paths::{PathCommand, Paths, PathsConfig};
 pub use relay_keys::{KeyShare, RelayKeys};

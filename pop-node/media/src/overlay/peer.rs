@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use proto::overlay::{Heard, Probe};
+use proto::overlay::{Probe, ReceptionReport};
 use proto::time::{Duration, Instant};
 
 use super::choice::Candidate;
@@ -38,7 +38,7 @@ const FRESH: Duration = Duration::from_millis(400);
 #[derive(Debug, Clone, Copy)]
 struct RemoteReport {
     at: Instant,
-    heard: Heard,
+    heard: ReceptionReport,
 }
 
 #[derive(Debug)]
@@ -146,7 +146,7 @@ impl Path {
     }
 
     /// Handles the far end's report on our sending direction.
-    pub(super) fn handle_report(&mut self, heard: Heard, now: Instant) {
+    pub(super) fn handle_report(&mut self, heard: ReceptionReport, now: Instant) {
         self.used_by_peer = heard.used;
         if self.reports.len() >= REPORTS_MAX {
             self.reports.pop_front();
@@ -186,10 +186,10 @@ impl Path {
     }
 
     #[allow(clippy::cast_possible_truncation, reason = "totals wrap on the wire")]
-    pub(super) fn report(&self, used: bool) -> Heard {
+    pub(super) fn report(&self, used: bool) -> ReceptionReport {
         let totals = self.received();
         let micros = |duration: Duration| u32::try_from(duration.as_micros()).unwrap_or(u32::MAX);
-        Heard {
+        ReceptionReport {
             path: self.hop.path,
             silent: self.silent.is_some(),
             used,

@@ -1,6 +1,6 @@
 //! `/bgp`: routers, their neighbors, and the route to each address of interest.
 
-use pop_media::bgp::{Drain, FeedState, Report, RouterReport, Validity, WayReport};
+use pop_media::bgp::{Drain, FeedState, ReachabilityReport, Report, RouterReport, Validity};
 use proto::time::Instant;
 use serde_json::{Value, json};
 
@@ -64,7 +64,7 @@ fn router(router: &RouterReport, now: Instant) -> Value {
     })
 }
 
-fn way(way: &WayReport, now: Instant) -> Value {
+fn way(way: &ReachabilityReport, now: Instant) -> Value {
     json!({
         "address": way.address.to_string(),
         "upstream": way.upstream,

@@ -35,7 +35,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use metrics_exporter_prometheus::PrometheusHandle;
 use pop_core::pop::{Accepted, CallSummary, Guardian, Phase, Refusal};
-use pop_media::bgp::Standing;
+use pop_media::bgp::ServiceState;
 use pop_media::media::{DropReason, Rated, Rating, SilenceCause, StreamChange};
 use pop_sip::sdp::offer_answer::NegotiationError;
 use proto::id::{CallId, PopId, TrunkId};
@@ -198,13 +198,13 @@ impl Page {
         tokio::task::spawn_blocking(move || snapshot.render(&peers)).await.ok()
     }
 
-    fn standing(&self, status: &Status) -> Standing {
+    fn standing(&self, status: &Status) -> ServiceState {
         match status.leaving {
-            _ if self.control.is_fenced() => Standing::Fenced,
-            _ if status.cluster_id.is_empty() => Standing::NoView,
-            (_, true) => Standing::Draining,
-            (true, false) => Standing::Cordoned,
-            (false, false) => Standing::Serving,
+            _ if self.control.is_fenced() => ServiceState::Fenced,
+            _ if status.cluster_id.is_empty() => ServiceState::NoView,
+            (_, true) => ServiceState::Draining,
+            (true, false) => ServiceState::Cordoned,
+            (false, false) => ServiceState::Serving,
         }
     }
 

@@ -1,7 +1,7 @@
 //! `/paths`: the paths to other POPs as JSON; `/paths/POP`: the paths to one POP as text.
 
 use pop_media::bgp::Drain;
-use pop_media::overlay::{Change, Hop, Moment, PathReport, PeerReport, Route, Seen};
+use pop_media::overlay::{Change, Hop, PathReport, PathSample, PathsSnapshot, PeerReport, Route};
 use proto::time::Instant;
 use serde_json::{Value, json};
 
@@ -39,7 +39,7 @@ pub(super) fn words(report: &PeerReport, now: Instant) -> String {
 }
 
 /// Shows all paths to a POP as they were at a moment.
-pub(super) fn moment(peer: &str, moment: &Moment, now: Instant) -> Value {
+pub(super) fn moment(peer: &str, moment: &PathsSnapshot, now: Instant) -> Value {
     json!({
         "peer": peer,
         "seconds_ago": seconds(now - moment.at),
@@ -49,7 +49,7 @@ pub(super) fn moment(peer: &str, moment: &Moment, now: Instant) -> Value {
     })
 }
 
-fn seen(path: &Seen) -> Value {
+fn seen(path: &PathSample) -> Value {
     json!({
         "path": path.path,
         "state": path.state,
@@ -61,13 +61,13 @@ fn seen(path: &Seen) -> Value {
 }
 
 /// Says the same in sentences.
-pub(super) fn describe_moment(peer: &str, moment: &Moment, now: Instant) -> String {
+pub(super) fn describe_moment(peer: &str, moment: &PathsSnapshot, now: Instant) -> String {
     let ago = seconds(now - moment.at);
     let mut text = match &moment.route {
         Some(used) => format!("{ago:.0} s ago media for {peer} went by {}.\n", route(used)),
         None => format!("{ago:.0} s ago no path to {peer} was up.\n"),
     };
-    for Seen { path, state, rtt_us, loss, r, against } in &moment.paths {
+    for PathSample { path, state, rtt_us, loss, r, against } in &moment.paths {
         let rtt = match rtt_us {
             0 => "no round trip yet".to_owned(),
             us => format!("round trip {:.1} ms", f64::from(*us) / 1_000.0),

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use pop_core::pop::{Prospect, Refusal, RouteAnswer, RouteQuestion};
-use pop_core::route::{CANDIDATES_MAX, LeftOut, Way};
+use pop_core::pop::{CandidateReport, Refusal, RouteAnswer, RouteQuery};
+use pop_core::route::{CANDIDATES_MAX, LeftOut, RankedTrunk};
 use proto::control::{ExplainRouteRequest, PopAnswer, RoutePolicy};
 use proto::id::TrunkId;
 use proto::prices::Amount;
@@ -24,7 +24,7 @@ pub(super) async fn explain(
     let ExplainRouteRequest { dialled, trunk_id, caller, at_ms, .. } = request;
     let trunk = TrunkId::new(&trunk_id).ok();
     let unix_ms = (at_ms > 0).then_some(at_ms);
-    let question = RouteQuestion { trunk, dialled, caller, unix_ms };
+    let question = RouteQuery { trunk, dialled, caller, unix_ms };
     Ok(render_answer(&ask(signaling, |answer| StatusRequest::Route(question, answer)).await?))
 }
 
@@ -57,7 +57,7 @@ fn render_answer(answer: &RouteAnswer) -> PopAnswer {
         }));
     }
     let is_untried =
-        |way: &&Way| prospects.iter().all(|tried| tried.candidate.target != way.target);
+        |way: &&RankedTrunk| prospects.iter().all(|tried| tried.candidate.target != way.target);
     for way in plan.ways.iter().filter(is_untried) {
         let why = why_left_out(way, &policy)
             .unwrap_or_else(|| format!("only {CANDIDATES_MAX} candidates are tried"));
@@ -109,7 +109,11 @@ fn rule(answer: &RouteAnswer, policy: &RoutePolicy) -> Option<String> {
     Some(format!("route {} {found}; by priority, then by {order}", route.route_id))
 }
 
-fn describe_option(way: &Way, policy: &RoutePolicy, compared: Option<Duration>) -> Vec<String> {
+fn describe_option(
+    way: &RankedTrunk,
+    policy: &RoutePolicy,
+    compared: Option<Duration>,
+) -> Vec<String> {
     let mut all = vec![format!("priority {}, weight {}", way.priority, way.weight)];
     if let Some(rate) = &way.rate {
         let currency = &rate.currency;
@@ -130,7 +134,7 @@ fn describe_option(way: &Way, policy: &RoutePolicy, compared: Option<Duration>) 
     all
 }
 
-fn why_left_out(way: &Way, policy: &RoutePolicy) -> Option<String> {
+fn why_left_out(way: &RankedTrunk, policy: &RoutePolicy) -> Option<String> {
     Some(match way.left_out? {
         LeftOut::NoHost => "it has no host to call".into(),
         LeftOut::NoNode => "no node runs programs".into(),
@@ -143,7 +147,7 @@ fn why_left_out(way: &Way, policy: &RoutePolicy) -> Option<String> {
     })
 }
 
-fn of_prospect(prospect: &Prospect) -> Vec<String> {
+fn of_prospect(prospect: &CandidateReport) -> Vec<String> {
     let mut all = Vec::from_iter(prospect.health.as_ref().map(|health| format!("health {health}")));
     all.extend(prospect.is_full.then(|| "full (--max-calls), so it is passed over".to_owned()));
     all.extend(prospect.is_cordoned.then(|| "its POP is cordoned".to_owned()));

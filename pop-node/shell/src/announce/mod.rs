@@ -17,7 +17,7 @@ use http_body_util::{BodyExt, Empty, Limited};
 use hyper::header::HOST;
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
-use pop_media::bgp::{Announcement, Announcer, Prefix, Standing};
+use pop_media::bgp::{Announcement, Announcer, Prefix, ServiceState};
 use proto::id::PopId;
 use proto::time::Instant;
 use serde::Deserialize;
@@ -223,7 +223,7 @@ async fn when(ended: &mut Option<oneshot::Receiver<()>>) {
     }
 }
 
-async fn standing(admin: SocketAddr) -> Result<(Standing, Page)> {
+async fn standing(admin: SocketAddr) -> Result<(ServiceState, Page)> {
     let socket = TcpStream::connect(admin).await?;
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(socket)).await?;
@@ -236,7 +236,7 @@ async fn standing(admin: SocketAddr) -> Result<(Standing, Page)> {
     connection.abort();
     let body = body.map_err(|error| anyhow::anyhow!("http://{admin}/standing: {error}"))?;
     let page: Page = serde_json::from_slice(&body.to_bytes())?;
-    let known = Standing::ALL.iter().find(|standing| standing.name() == page.standing);
+    let known = ServiceState::ALL.iter().find(|standing| standing.name() == page.standing);
     let known = known.with_context(|| format!("unknown standing {:?}", page.standing))?;
     Ok((*known, page))
 }

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 pub use config::{BgpFile, Settings, settings};
 pub use decode::{Decoder, Malformed};
-use pop_media::bgp::{Bgp, Event, Hangup, Message, Report, Session, Vrps};
+use pop_media::bgp::{Bgp, BmpCloseReason, Event, Message, Report, Session, Vrps};
 pub use rpki::Caches;
 pub use rtr::next_pdu;
 use socket2::{SockRef, TcpKeepalive};
@@ -43,7 +43,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 enum Input {
     Received { session: Session, messages: Vec<Message> },
-    Ended(Session, Hangup),
+    Ended(Session, BmpCloseReason),
     Vrps(Arc<Vrps>),
     Report(oneshot::Sender<Report>),
 }
@@ -52,13 +52,13 @@ enum Input {
 #[derive(Debug, Default)]
 pub struct Counters {
     messages: AtomicU64,
-    /// Connections that ended, in the order of [`Hangup::NAMES`].
-    hangups: [AtomicU64; Hangup::NAMES.len()],
+    /// Connections that ended, in the order of [`BmpCloseReason::NAMES`].
+    hangups: [AtomicU64; BmpCloseReason::NAMES.len()],
 }
 
 impl Counters {
-    fn hung_up(&self, why: Hangup) {
-        let counters = Hangup::NAMES.iter().zip(&self.hangups);
+    fn hung_up(&self, why: BmpCloseReason) {
+        let counters = BmpCloseReason::NAMES.iter().zip(&self.hangups);
         for (_, counter) in counters.filter(|(name, _)| **name == why.name()) {
             counter.fetch_add(1, Ordering::Relaxed);
         }
@@ -70,7 +70,7 @@ impl Counters {
 
     /// Returns ended connections, by reason.
     pub fn hangups(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let counters = Hangup::NAMES.iter().zip(&self.hangups);
+        let counters = BmpCloseReason::NAMES.iter().zip(&self.hangups);
         counters.map(|(name, counter)| (*name, counter.load(Ordering::Relaxed)))
     }
 }
@@ -237,7 +237,7 @@ impl Station {
         }
     }
 
-    fn close(&mut self, session: Session, why: Hangup) {
+    fn close(&mut self, session: Session, why: BmpCloseReason) {
         // What was under way when it was closed comes late.
         if let Some(reader) = self.readers.remove(&session) {
             reader.abort();

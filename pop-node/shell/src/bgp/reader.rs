@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use pop_media::bgp::{FrameError, Hangup, Message, Prefix, Reassembly, Session, Update};
+use pop_media::bgp::{BmpCloseReason, FrameError, Message, Prefix, Reassembly, Session, Update};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
@@ -48,18 +48,18 @@ impl Reader {
         drop(self.inputs.send(Input::Ended(self.session, why)).await);
     }
 
-    async fn read(&mut self) -> Hangup {
+    async fn read(&mut self) -> BmpCloseReason {
         loop {
             self.stream.buffer().reserve(READ_BYTES);
             match self.socket.read_buf(self.stream.buffer()).await {
-                Ok(0) | Err(_) => return Hangup::Closed,
+                Ok(0) | Err(_) => return BmpCloseReason::Closed,
                 Ok(_) => {}
             }
             let mut batch = Batch::default();
             let framed = self.drain(&mut batch);
             let heard = Input::Received { session: self.session, messages: batch.0 };
             if self.inputs.send(heard).await.is_err() {
-                return Hangup::Closed;
+                return BmpCloseReason::Closed;
             }
             if let Err(error) = framed {
                 return error.into();

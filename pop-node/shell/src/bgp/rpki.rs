@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use pop_media::bgp::{Leave, Rtr, RtrReport, Vrps};
+use pop_media::bgp::{Rtr, RtrCloseReason, RtrReport, Vrps};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
@@ -34,13 +34,13 @@ pub struct Caches {
     /// They stand in the order of the configuration.
     pub addresses: Arc<[SocketAddr]>,
     pub report: watch::Receiver<RtrReport>,
-    left: Arc<[AtomicU64; Leave::NAMES.len()]>,
+    left: Arc<[AtomicU64; RtrCloseReason::NAMES.len()]>,
 }
 
 impl Caches {
     /// Returns connections that ended or did not come about, by reason.
     pub fn left(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let counters = Leave::NAMES.iter().zip(self.left.iter());
+        let counters = RtrCloseReason::NAMES.iter().zip(self.left.iter());
         counters.map(|(name, counter)| (*name, counter.load(Ordering::Relaxed)))
     }
 }
@@ -112,19 +112,19 @@ impl Client {
             self.publish().await;
             let told = self.rtr.report().told.map(|(_, at)| at) > before;
             self.log(cache, address, why, told);
-            if why != Leave::Version {
+            if why != RtrCloseReason::Version {
                 return;
             }
         }
     }
 
-    fn log(&mut self, cache: usize, address: SocketAddr, why: Leave, told: bool) {
-        let counters = Leave::NAMES.iter().zip(self.caches.left.iter());
+    fn log(&mut self, cache: usize, address: SocketAddr, why: RtrCloseReason, told: bool) {
+        let counters = RtrCloseReason::NAMES.iter().zip(self.caches.left.iter());
         for (_, counter) in counters.filter(|(name, _)| **name == why.name()) {
             counter.fetch_add(1, Ordering::Relaxed);
         }
         let Some(lost) = self.lost.get_mut(cache) else { return };
-        if why == Leave::Version {
+        if why == RtrCloseReason::Version {
             tracing::info!(cache = %address, "an RPKI cache knows version 0 only");
         } else if told || !*lost {
             *lost = true;
@@ -132,10 +132,10 @@ impl Client {
         }
     }
 
-    async fn session(&mut self, cache: usize, address: SocketAddr) -> Leave {
+    async fn session(&mut self, cache: usize, address: SocketAddr) -> RtrCloseReason {
         self.expire().await;
         let Ok(Ok(mut socket)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await else {
-            return Leave::Unreachable;
+            return RtrCloseReason::Unreachable;
         };
         keep_alive(&socket);
         let interest = self.interest.borrow_and_update().clone();
@@ -151,7 +151,7 @@ impl Client {
             buffer.reserve(READ_BYTES);
             let heard = tokio::select! {
                 read = socket.read_buf(&mut buffer) => match read {
-                    Ok(0) | Err(_) => Err(Leave::Closed),
+                    Ok(0) | Err(_) => Err(RtrCloseReason::Closed),
                     Ok(_) => self.handle_pdus(&mut buffer),
                 },
                 Ok(()) = self.interest.changed() => {
@@ -169,19 +169,19 @@ impl Client {
             }
             self.publish().await;
             if self.inputs.is_closed() {
-                return Leave::Closed;
+                return RtrCloseReason::Closed;
             }
         }
     }
 
-    async fn ask(&mut self, socket: &mut TcpStream) -> Result<(), Leave> {
+    async fn ask(&mut self, socket: &mut TcpStream) -> Result<(), RtrCloseReason> {
         let Some(query) = self.rtr.poll_query() else { return Ok(()) };
         let bytes = rtr::encode(query, self.rtr.version());
         let sent = timeout(CONNECT_TIMEOUT, socket.write_all(&bytes)).await;
-        sent.map_err(|_| Leave::Silent)?.map_err(|_| Leave::Closed)
+        sent.map_err(|_| RtrCloseReason::Silent)?.map_err(|_| RtrCloseReason::Closed)
     }
 
-    fn handle_pdus(&mut self, buffer: &mut BytesMut) -> Result<(), Leave> {
+    fn handle_pdus(&mut self, buffer: &mut BytesMut) -> Result<(), RtrCloseReason> {
         let now = self.clock.now();
         while let Some((version, pdu)) = rtr::next_pdu(buffer)? {
             self.rtr.handle(version, pdu, now)?;

@@ -7,7 +7,7 @@ use bgpkit_parser::models::rpki::{
 };
 use bgpkit_parser::parser::rpki::{RtrEncode, parse_rtr_pdu};
 use bytes::{Buf, BytesMut};
-use pop_media::bgp::{Leave, Pdu, Prefix, Query, State, Timing, Vrp};
+use pop_media::bgp::{Pdu, Prefix, Query, RtrCloseReason, State, Timing, Vrp};
 
 const HEADER_BYTES: usize = 8;
 /// PDU types.
@@ -27,18 +27,18 @@ pub(super) fn encode(query: Query, version: u8) -> Vec<u8> {
 }
 
 /// Takes the next PDU, and the version it is of; `None` means that more bytes are needed.
-pub fn next_pdu(buffer: &mut BytesMut) -> Result<Option<(u8, Pdu)>, Leave> {
+pub fn next_pdu(buffer: &mut BytesMut) -> Result<Option<(u8, Pdu)>, RtrCloseReason> {
     let Some([.., a, b, c, d]) = buffer.first_chunk::<HEADER_BYTES>() else { return Ok(None) };
     let length = u32::from_be_bytes([*a, *b, *c, *d]);
-    let length = usize::try_from(length).map_err(|_| Leave::Malformed)?;
+    let length = usize::try_from(length).map_err(|_| RtrCloseReason::Malformed)?;
     if !(HEADER_BYTES..=PDU_BYTES_MAX).contains(&length) {
-        return Err(Leave::Malformed);
+        return Err(RtrCloseReason::Malformed);
     }
     let Some(bytes) = buffer.get(..length) else { return Ok(None) };
     let (version, pdu) = match decode_fallback(bytes) {
         Some(found) => found,
         None => {
-            let (pdu, _) = parse_rtr_pdu(bytes).map_err(|_| Leave::Malformed)?;
+            let (pdu, _) = parse_rtr_pdu(bytes).map_err(|_| RtrCloseReason::Malformed)?;
             (pdu.version().to_u8(), convert_pdu(pdu)?)
         }
     };
@@ -61,10 +61,10 @@ fn decode_fallback(bytes: &[u8]) -> Option<(u8, Pdu)> {
     }
 }
 
-fn convert_pdu(pdu: RtrPdu) -> Result<Pdu, Leave> {
+fn convert_pdu(pdu: RtrPdu) -> Result<Pdu, RtrCloseReason> {
     let vrp = |prefix: IpAddr, length: u8, max_length: u8, asn: u32| {
-        let prefix = Prefix::new(prefix, length).ok_or(Leave::Malformed)?;
-        Ok::<_, Leave>(Vrp { prefix, max_length, asn })
+        let prefix = Prefix::new(prefix, length).ok_or(RtrCloseReason::Malformed)?;
+        Ok::<_, RtrCloseReason>(Vrp { prefix, max_length, asn })
     };
     Ok(match pdu {
         RtrPdu::SerialNotify(RtrSerialNotify { session_id, serial_number, .. }) => {
@@ -87,6 +87,6 @@ fn convert_pdu(pdu: RtrPdu) -> Result<Pdu, Leave> {
         RtrPdu::ErrorReport(error) => Pdu::Error(error.error_code.to_u16()),
         RtrPdu::RouterKey(_) => Pdu::Other,
         // Caches do not ask.
-        RtrPdu::SerialQuery(_) | RtrPdu::ResetQuery(_) => return Err(Leave::Unexpected),
+        RtrPdu::SerialQuery(_) | RtrPdu::ResetQuery(_) => return Err(RtrCloseReason::Unexpected),
     })
 }

@@ -17,7 +17,7 @@ use mesh_host::diagnosis::Finding;
 use mesh_host::diagnosis::facts::Counted;
 use mesh_host::running::Running;
 use mesh_host::service::without_trace;
-use pop_core::pop::Heritage;
+use pop_core::pop::InheritedAddresses;
 use pop_sip::sip::Transport;
 
 use crate::config::{Config, SipListen, advertised_address};
@@ -216,7 +216,7 @@ fn heir(config: &Config) -> Option<String> {
 }
 
 /// Returns addresses of another POP that the kernel would not take.
-fn inherited(heritage: &Heritage) -> Vec<String> {
+fn inherited(heritage: &InheritedAddresses) -> Vec<String> {
     let sip = heritage.sip.iter().map(|(_, address)| address.ip());
     let addresses: BTreeSet<IpAddr> = sip.chain(heritage.media.all()).collect();
     let missing = addresses.into_iter().filter(|ip| UdpSocket::bind((*ip, 0)).is_err());

@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use pop_core::pop::Heritage;
+use pop_core::pop::InheritedAddresses;
 use proto::id::PopId;
 
 use super::file::{Inherit, Overlay, Pop};
@@ -30,7 +30,7 @@ pub(super) fn heir(pop: &Pop) -> Result<Option<PopId>, ConfigError> {
     }
 }
 
-pub(super) fn heritage(inherit: &Inherit) -> Result<Heritage, ConfigError> {
+pub(super) fn heritage(inherit: &Inherit) -> Result<InheritedAddresses, ConfigError> {
     let fix = "use the [pop] id of the POP whose addresses these are";
     let pop = PopId::new(&inherit.pop).map_err(|e| ConfigError::Value {
         table: "inherit",
@@ -41,7 +41,7 @@ pub(super) fn heritage(inherit: &Inherit) -> Result<Heritage, ConfigError> {
     let sip = sip_listen("inherit", "sip", &inherit.sip)?;
     let media = media_addresses("inherit", "media", &inherit.media)?;
     let sip = sip.into_iter().map(|listen| (listen.transport, listen.address)).collect();
-    Ok(Heritage { pop, sip, media })
+    Ok(InheritedAddresses { pop, sip, media })
 }
 
 pub(super) fn label(key: &'static str, value: &str) -> Result<String, ConfigError> {

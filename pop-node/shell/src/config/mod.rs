@@ -27,7 +27,7 @@ use file::{File, NodeFile};
 use media::{media_addresses, media_dscp, media_ports, media_threads, opus_complexity};
 use mesh::{advertise, endpoints, heir, heritage, label, pop_id, upstreams};
 pub use phones::Phones;
-use pop_core::pop::{Advertise, Heritage, MediaAddresses};
+use pop_core::pop::{Advertise, InheritedAddresses, MediaAddresses};
 use pop_sip::sip::Transport;
 use proto::id::PopId;
 use sip::{liveness, sip_listen};
@@ -134,7 +134,7 @@ pub struct Config {
     /// With `[pop] residency`, capsules stay in the region.
     pub residency: bool,
     /// `[[inherit]]` names the POPs whose addresses we have then.
-    pub inherit: Vec<Heritage>,
+    pub inherit: Vec<InheritedAddresses>,
     pub sip: Vec<SipListen>,
     pub phones: Phones,
     pub sip_certificates: Vec<CertificateFiles>,

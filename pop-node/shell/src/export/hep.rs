@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use pop_core::history::{TraceOrder, Traced};
+use pop_core::history::{TraceOrder, TracedMessage};
 use pop_core::pop::Pop;
 use proto::id::PopId;
 use tokio::net::UdpSocket;
@@ -64,7 +64,7 @@ pub(super) async fn run(
 }
 
 /// A packet whose length does not fit its field fits no datagram either, and is refused by the socket.
-fn encode(message: &Traced, pop: &PopId, wall: Wall) -> Vec<u8> {
+fn encode(message: &TracedMessage, pop: &PopId, wall: Wall) -> Vec<u8> {
     let length = |bytes: &[u8]| u16::try_from(HEAD_BYTES + bytes.len()).unwrap_or(0).to_be_bytes();
     let mut chunks = Vec::new();
     let mut add = |kind: u16, value: &[u8]| {

@@ -24,7 +24,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use pop_core::pop::{CallStream, StreamEvent};
 use pop_media::bgp::Hint;
-use pop_media::overlay::{Moment, PathsConfig, PeerReport};
+use pop_media::overlay::{PathsConfig, PathsSnapshot, PeerReport};
 use proto::id::PopId;
 use proto::overlay::{PathId, PopTag};
 use proto::time::Instant;
@@ -166,7 +166,7 @@ impl Links {
     }
 
     /// Returns the paths to a POP as they were at `at`; `None` in it means that nothing is known from then.
-    pub async fn past(&self, peer: &str, at: Instant) -> Option<Option<Moment>> {
+    pub async fn past(&self, peer: &str, at: Instant) -> Option<Option<PathsSnapshot>> {
         let (answer, moment) = oneshot::channel();
         let input = path_task::Input::Past(peer.to_owned(), at, answer);
         self.context.path_task.send(input).await.ok()?;
@@ -193,7 +193,7 @@ impl Links {
     }
 
     /// Returns how well the other POPs are heard.
-    pub fn heard(&self) -> pop_core::sickness::Heard {
+    pub fn heard(&self) -> pop_core::sickness::PeerLoss {
         self.known.heard.borrow().clone()
     }
 

@@ -9,10 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use pop_core::sickness::{self, Heard, Hearing};
+use pop_core::sickness::{self, PeerLoss, PeerLossMonitor};
 use pop_media::bgp::Hint;
 use pop_media::media::PathCounts;
-use pop_media::overlay::{Moment, PathCommand, Paths, PathsConfig, PeerReport, RelayKeys, Route};
+use pop_media::overlay::{
+    PathCommand, Paths, PathsConfig, PathsSnapshot, PeerReport, RelayKeys, Route,
+};
 use proto::id::PopId;
 use proto::overlay::{Datagram, PathId, PopTag, Relayed};
 use proto::time::Instant;
@@ -46,7 +48,7 @@ pub(super) enum Input {
     Hints(Vec<(u8, IpAddr, Hint)>),
     Report(oneshot::Sender<Vec<PeerReport>>),
     /// A query for the paths to a POP at a past moment.
-    Past(String, Instant, oneshot::Sender<Option<Moment>>),
+    Past(String, Instant, oneshot::Sender<Option<PathsSnapshot>>),
 }
 
 #[derive(Clone)]
@@ -55,7 +57,7 @@ pub(super) struct PathWatches {
     pub(super) remotes: watch::Receiver<BTreeSet<IpAddr>>,
     /// A path led to these POPs and none does now.
     pub(super) unseen: watch::Receiver<BTreeSet<PopId>>,
-    pub(super) heard: watch::Receiver<Heard>,
+    pub(super) heard: watch::Receiver<PeerLoss>,
 }
 
 pub(super) struct PathTask {
@@ -79,8 +81,8 @@ pub(super) struct PathTask {
     unseen: watch::Sender<BTreeSet<PopId>>,
     /// That was last looked at then.
     looked: Instant,
-    hearing: Hearing,
-    heard: watch::Sender<Heard>,
+    hearing: PeerLossMonitor,
+    heard: watch::Sender<PeerLoss>,
     listened: Instant,
     /// Routes that did not fit into the queues of the media threads.
     held: BTreeMap<PopId, Route>,
@@ -112,7 +114,7 @@ impl PathTask {
             remotes,
             unseen,
             looked: Instant::ZERO,
-            hearing: Hearing::default(),
+            hearing: PeerLossMonitor::default(),
             heard: watch::Sender::default(),
             listened: Instant::ZERO,
             paths: Paths::new(config),

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use pop_core::pop::{CallStream, Heritage, PopCommand, StreamEvent};
+use pop_core::pop::{CallStream, InheritedAddresses, PopCommand, StreamEvent};
 use pop_sip::sip::Transport;
 
 use super::{COMMANDS_PER_TURN, Signaling};
@@ -68,7 +68,7 @@ impl Signaling {
     }
 
     /// Listens at the addresses of a lost POP, at all of them or none.
-    fn inherit(&mut self, heritage: &Heritage) {
+    fn inherit(&mut self, heritage: &InheritedAddresses) {
         let pop = &heritage.pop;
         let mut opened = Vec::new();
         let all = heritage.sip.iter().try_for_each(|&(transport, address)| {

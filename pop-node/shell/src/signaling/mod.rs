@@ -25,7 +25,7 @@ use bytes::Bytes;
 pub use phones::PhoneSockets;
 use pop_core::pop::{
     Backlog, CallStream, CallSummary, CallTimeline, GuardFigures, LinkState, Pop, PopCounters,
-    RouteAnswer, RouteQuestion, StreamEvent, TestOrder, TestRefusal, TestState,
+    RouteAnswer, RouteQuery, StreamEvent, TestOrder, TestRefusal, TestState,
 };
 use pop_media::media::MediaEvent;
 use pop_sip::sip::{Counters as SipCounters, Flow};
@@ -96,7 +96,7 @@ pub enum StatusRequest {
     /// Lifts the bans of an address. The answer is how many there were.
     LiftBans(std::net::IpAddr, oneshot::Sender<usize>),
     /// Queries how a call would be routed.
-    Route(RouteQuestion, oneshot::Sender<RouteAnswer>),
+    Route(RouteQuery, oneshot::Sender<RouteAnswer>),
     /// Queries the takeover backlog, by trunk.
     Takeovers(oneshot::Sender<BTreeMap<TrunkId, Backlog>>),
     /// Aborts the backlog of one trunk or of all. The answer is how many halves ended; `None` means
@@ -281,7 +281,7 @@ impl Signaling {
         let wake = self.wake();
         let stopping = self.pop.is_stopping();
         let speaks = self.muted.is_none();
-        let idle_at = self.pop.poll_leisure().map(|at| self.clock.deadline(at));
+        let idle_at = self.pop.poll_idle().map(|at| self.clock.deadline(at));
         let inputs = &mut self.inputs;
         tokio::select! {
             biased;
@@ -379,7 +379,7 @@ impl Signaling {
             Event::Status(StatusRequest::LiftBans(source, answer)) => {
                 let _ = answer.send(self.pop.lift_bans(source, now));
             }
-            Event::Leisure => self.pop.handle_leisure(now),
+            Event::Leisure => self.pop.handle_idle(now),
             Event::Copied(calls) => self.pop.handle_records_copied(&calls, now),
             Event::Sip(event) => self.take_batch(event, now),
             Event::Phone(event) => self.phone(event, now),

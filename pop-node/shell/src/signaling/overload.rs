@@ -19,7 +19,7 @@ impl Signaling {
 
     pub(super) fn take_batch(&mut self, first: SipEvent, now: Instant) {
         self.sip(first, now);
-        if self.pop.is_shedding(now) || self.pop.poll_leisure().is_some() {
+        if self.pop.is_shedding(now) || self.pop.poll_idle().is_some() {
             for _ in 1..BATCH {
                 let Ok(event) = self.inputs.sip.try_recv() else { break };
                 self.sip(event, now);
@@ -35,7 +35,7 @@ impl Signaling {
         self.pop.offer_sip(flow, bytes, backlog, now);
         // In a flood there may be a message at each wake, and so no other leisure than this.
         if backlog == 0 {
-            self.pop.handle_leisure(now);
+            self.pop.handle_idle(now);
         }
     }
 

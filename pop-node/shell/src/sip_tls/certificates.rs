@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use mesh_host::files::{self, Seen};
+use mesh_host::files::{self, WatchedFiles};
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -61,7 +61,7 @@ impl Certificates {
 
     /// Reads the files, and follows them until the process ends.
     pub fn start(files: &[CertificateFiles]) -> Result<Arc<Self>, CertificateError> {
-        let seen = Seen::new(
+        let seen = WatchedFiles::new(
             files.iter().flat_map(|pair| [pair.cert.clone(), pair.key.clone()]).collect(),
         );
         let certificates = Self::load(files)?;
@@ -71,7 +71,7 @@ impl Certificates {
         Ok(certificates)
     }
 
-    async fn follow(self: Arc<Self>, seen: Seen) {
+    async fn follow(self: Arc<Self>, seen: WatchedFiles) {
         // Reading the system's authorities takes too long for a thread that carries media to other POPs.
         let reload = || match tokio::task::block_in_place(|| read_all(&self.files, &self.provider))
         {

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use mesh_host::files::{self, Seen};
+use mesh_host::files::{self, WatchedFiles};
 use mesh_identity::renew::{Validity, keep_fresh};
 use tokio::sync::watch;
 
@@ -21,7 +21,7 @@ use crate::telemetry;
 /// Follows the files and the clock, for ever. The control nodes of the moment are asked for renewals.
 pub async fn run(config: Config, credentials: Credentials, links: Links, control: Arc<Shared>) {
     let tls = &config.tls;
-    let seen = Seen::new(vec![tls.ca.clone(), tls.cert.clone(), tls.key.clone()]);
+    let seen = WatchedFiles::new(vec![tls.ca.clone(), tls.cert.clone(), tls.key.clone()]);
     // A child only follows the file that its POP renews.
     let one_file = (tls.cert == tls.key && !config.is_child()).then_some(tls.cert.as_path());
     let (validity, aging) = watch::channel(credentials.validity());

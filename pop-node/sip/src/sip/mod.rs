@@ -19,7 +19,6 @@ pub mod echo;
 mod endpoint;
 mod flow;
 pub mod framing;
-pub mod glance;
 mod header;
 mod lex;
 mod message;
@@ -27,6 +26,7 @@ pub mod multipart;
 mod nat;
 mod params;
 mod parse;
+pub mod peek;
 mod text;
 mod transaction;
 mod uri;
@@ -36,7 +36,7 @@ pub use advertised::Advertised;
 pub use counters::{Counters, Reason};
 pub use dialog::{Dialog, DialogError, DialogId, DialogState};
 pub use endpoint::{
-    ClientTx, Config, Endpoint, Event, FailReason, Invited, Overloaded, ServerTx, Transmit,
+    ClientTx, Config, Endpoint, Event, FailReason, Overloaded, SentInvite, ServerTx, Transmit,
 };
 pub use flow::{Flow, Transport, TrunkTag};
 pub use header::{Header, HeaderName, HeaderValue, Headers};

@@ -121,7 +121,7 @@ impl World {
         liveness.handle_beat(POPS[pop], epoch, instant(now));
         let unseen = self.pops.dead.iter().filter(|(_, since)| now - **since >= UNSEEN);
         let unseen: Vec<String> = unseen.map(|(pop, _)| POPS[*pop].to_owned()).collect();
-        liveness.handle_word(POPS[pop], epoch, &unseen);
+        liveness.handle_unreachable_report(POPS[pop], epoch, &unseen);
         let heard = self.pops.heard.entry((pop, node)).or_insert((now, now));
         if now - heard.1 > 2 * BEAT {
             heard.0 = now;

@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 use super::super::tests::{config, write};
 use super::super::*;
 use crate::level::LEVELS;
-use crate::state::Headline;
+use crate::state::TableSummary;
 
 pub(in super::super) const NODES: [u64; 3] = [1, 2, 3];
 pub(in super::super) const TICK_MS: u64 = 25;
@@ -444,7 +444,7 @@ impl Sim {
         let index = disk.applied;
         let entry = disk.entries.iter().find(|entry| entry.index == index);
         let at = Position { index, term: entry.map_or(disk.base.term, |entry| entry.term) };
-        let mut headline = Headline::default();
+        let mut headline = TableSummary::default();
         disk.tables.iter().for_each(|(key, value)| headline.note(key, value));
         node.taken = Some((at, Arc::new(disk.tables.clone())));
         node.replica.as_mut().unwrap().handle_snapshot_taken(at, &headline.conf);

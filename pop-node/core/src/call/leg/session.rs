@@ -6,7 +6,7 @@ use pop_media::codec::Codec;
 use pop_media::media::Far;
 use pop_sip::sdp::SessionDescription;
 use pop_sip::sdp::offer_answer::{
-    Carried, Description, LocalSession, NegotiationError, RemoteMedia,
+    Description, LocalSession, NegotiationError, RemoteMedia, SessionSnapshot,
 };
 use proto::call::Media;
 use proto::id::StreamId;
@@ -67,7 +67,7 @@ impl MediaSession {
     }
 
     /// Returns what another POP needs to go on with the session, or `None` before there is one.
-    pub(in crate::call) fn carry(&self) -> Option<(Carried, Description)> {
+    pub(in crate::call) fn carry(&self) -> Option<(SessionSnapshot, Description)> {
         self.session.carry().zip(self.repeatable())
     }
 
@@ -77,7 +77,7 @@ impl MediaSession {
     }
 
     /// Goes on with the session of another POP.
-    pub(in crate::call) fn resume(&mut self, carried: Carried, described: Description) {
+    pub(in crate::call) fn resume(&mut self, carried: SessionSnapshot, described: Description) {
         self.session.resume(carried);
         self.described = Some(described);
         self.resumed = true;

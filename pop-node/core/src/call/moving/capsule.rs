@@ -12,7 +12,7 @@ use pop_media::codec::Codec;
 use pop_media::media::{Direction, Lane};
 use pop_media::srtp::Profile;
 use pop_sip::sdp::SessionDescription;
-use pop_sip::sdp::offer_answer::{Carried, Description, RemoteMedia};
+use pop_sip::sdp::offer_answer::{Description, RemoteMedia, SessionSnapshot};
 use pop_sip::sip::{Dialog, DialogState, NameAddr, Text, Transport, Uri};
 use proto::call::{
     Capsule, DialogState as WireDialog, Guardian, HalfName, Media, RecordState, SessionState,
@@ -85,7 +85,7 @@ pub(crate) struct RestoredHalf {
     pub(crate) lane: Lane,
     /// What the heir of its POP needs to resume it in place.
     pub(crate) place: Option<Place>,
-    pub(crate) carried: Carried,
+    pub(crate) carried: SessionSnapshot,
     pub(crate) described: Description,
     pub(crate) codec: Codec,
     /// The direction that the leg's peer announced.
@@ -113,7 +113,7 @@ pub(crate) struct Place {
 
 impl Place {
     /// Returns `None` if its media is encrypted: no key is in a capsule.
-    fn read(local: &str, theirs: &[u8], carried: &Carried) -> Option<Self> {
+    fn read(local: &str, theirs: &[u8], carried: &SessionSnapshot) -> Option<Self> {
         let sip = local.parse().ok()?;
         let theirs = SessionDescription::parse(theirs).ok()?;
         let theirs = RemoteMedia::from_answer(&theirs, carried.section).ok()?;
@@ -242,7 +242,7 @@ impl RestoredHalf {
             PopId::new(&guardian.pop_id).ok().map(|id| (id, Epoch(guardian.epoch)))
         };
         let guardians = capsule.guardians.into_iter().take(GUARDIANS_MAX).map(guardian);
-        let carried = Carried {
+        let carried = SessionSnapshot {
             sent,
             section,
             encrypted: match session.srtp_profile.as_str() {

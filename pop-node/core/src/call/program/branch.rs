@@ -144,7 +144,7 @@ impl Branch {
         self.failure = (cause, status(reject.status, 500));
         let trunk = attempt.candidate.target.find_trunk(&turn.resources.view);
         if cause != EndCause::Rejected
-            || failover::is_failure_of_way(reject, trunk, attempt.has_rung)
+            || failover::is_route_failure(reject, trunk, attempt.has_rung)
         {
             turn.resources.counters.candidates_failed += 1;
             return self.try_next(turn);

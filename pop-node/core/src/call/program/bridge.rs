@@ -15,7 +15,7 @@ use super::branch::Branch;
 use crate::call::reinvite::Exchange;
 use crate::call::session::Session;
 use crate::call::{Input, LinkInput, Name, Side, Turn, cause};
-use crate::resources::{EndCause, Link, Record, Which};
+use crate::resources::{EndCause, LegSide, Link, Record};
 
 /// The call that owns the program.
 #[derive(Debug, Clone)]
@@ -133,7 +133,7 @@ impl Program {
         resources.records.past.add(half.call_id, half.timeline(), cause, ended);
         let cdr = half.closed_record(resources.config.id.clone(), cause, status, ended);
         half.leg.measured.quality = cdr.quality_in.clone().map(Box::new);
-        let missing = half.peer_leg.take().map(|leg| (leg, Which::Out));
+        let missing = half.peer_leg.take().map(|leg| (leg, LegSide::Out));
         resources.records.add(cdr, missing.into_iter().collect(), turn.now);
         let dialled = replace(&mut half.record, record);
         half.record.moved_from = dialled.moved_from.or(half.record.moved_from.take());

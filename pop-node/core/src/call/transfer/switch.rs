@@ -50,7 +50,7 @@ impl Transfer {
         resources.records.past.add(half.call_id, half.timeline(), cause, ended);
         if half.counts() {
             let cdr = half.closed_record(resources.config.id.clone(), cause, 200, ended);
-            let missing = half.peer_leg.map(|leg| (leg, crate::resources::Which::Out));
+            let missing = half.peer_leg.map(|leg| (leg, crate::resources::LegSide::Out));
             resources.records.add(cdr, missing.into_iter().collect(), turn.now);
         }
         let Successor { name, record, link, peer_leg, receive } = successor;

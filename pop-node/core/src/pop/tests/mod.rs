@@ -42,7 +42,7 @@ use proto::time::Instant;
 
 use self::script::play;
 use crate::fixtures::point;
-use crate::resources::{LegTimeline, Which};
+use crate::resources::{LegSide, LegTimeline};
 
 #[test]
 fn scripts() {
@@ -98,7 +98,7 @@ fn a_call_keeps_its_timeline_also_when_it_is_over() {
     let call = pop.calls()[0].call_id;
     let known = pop.timeline(call).unwrap();
     let legs: Vec<_> = known.legs.iter().map(|leg| leg.which).collect();
-    assert_eq!((known.ended, legs), (None, vec![Which::In, Which::Out]));
+    assert_eq!((known.ended, legs), (None, vec![LegSide::In, LegSide::Out]));
     for (second, mos) in [(5, 4.4), (10, 3.0)] {
         let point = Some(point(second, mos));
         let report = QualityReport { point, received: second, ..QualityReport::default() };

@@ -7,7 +7,7 @@ use proto::id::{PopId, Revision, TrunkId};
 use super::numbers;
 use super::script::act;
 use super::world::World;
-use crate::pop::{RouteAnswer, RouteQuestion};
+use crate::pop::{RouteAnswer, RouteQuery};
 use crate::resources::{Cdr, CdrRole, Refusal};
 use crate::route::tests::{list, rate};
 use crate::view::ViewUpdate;
@@ -60,11 +60,8 @@ fn play(world: &mut World, script: &str) {
 }
 
 fn explain(world: &World, trunk: &str, dialled: &str) -> RouteAnswer {
-    let question = RouteQuestion {
-        trunk: TrunkId::new(trunk).ok(),
-        dialled: dialled.into(),
-        ..<_>::default()
-    };
+    let question =
+        RouteQuery { trunk: TrunkId::new(trunk).ok(), dialled: dialled.into(), ..<_>::default() };
     world.pops[&PopId::new("fra1").unwrap()].explain_route(&question, world.now)
 }
 

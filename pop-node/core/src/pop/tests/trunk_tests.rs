@@ -1,6 +1,6 @@
 //! Test calls: the verdict on each kind of carrier, and their bounds.
 
-use pop_media::media::{Heard, QualityReport};
+use pop_media::media::{ProbeResult, QualityReport};
 use proto::control::resource::Kind;
 use proto::e164::E164;
 use proto::id::{PopId, Revision, TrunkId};
@@ -108,7 +108,7 @@ fn an_answered_call_follows_a_reinvite_and_is_judged_by_its_audio() {
         (245, 2_000, 5, TestVerdict::Works),
     ] {
         let sound = proto::time::Duration::from_millis(sound_ms);
-        report.heard = Some(Heard { packets, sound, ..Heard::default() });
+        report.heard = Some(ProbeResult { packets, sound, ..ProbeResult::default() });
         let quality = QualityReport { received: packets, lost, ..QualityReport::default() };
         report.quality = Some(quality.into());
         assert_eq!(report.verdict(), verdict);

@@ -19,8 +19,8 @@ use super::phone::{Phone, describe, key};
 use super::programs::Nodes;
 use crate::pop::Pop;
 use crate::resources::{
-    CallStream, Cdr, Heritage, Initiator, Limits, LinkState, PopCommand, PopConfig, Secret,
-    StreamEvent, Timing,
+    CallStream, Cdr, InheritedAddresses, Initiator, Limits, LinkState, PopCommand, PopConfig,
+    Secret, StreamEvent, Timing,
 };
 use crate::view::ViewUpdate;
 
@@ -180,7 +180,7 @@ impl World {
         config.heir = Some(heir.clone());
         let sip = config.sip.clone();
         let media = config.media_addresses;
-        let heritage = Heritage { pop: pop.clone(), sip, media };
+        let heritage = InheritedAddresses { pop: pop.clone(), sip, media };
         self.pop(heir).resources.config.inherit.push(heritage);
     }
 

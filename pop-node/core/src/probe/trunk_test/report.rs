@@ -1,6 +1,6 @@
 //! What a test call saw, and the verdict that follows from it.
 
-use pop_media::media::{Heard, QualityReport};
+use pop_media::media::{ProbeResult, QualityReport};
 use pop_sip::sdp::offer_answer::NegotiationError;
 use pop_sip::sip::{FailReason, Flow, HeaderName, Method, Response};
 use proto::id::{CallId, PopId};
@@ -43,7 +43,7 @@ pub struct TestReport {
     /// The call ended before the test hung up.
     pub hung_up: bool,
     /// The audio that was received.
-    pub heard: Option<Heard>,
+    pub heard: Option<ProbeResult>,
     /// The quality of the received packets.
     pub quality: Option<Box<QualityReport>>,
     /// A description of the TLS handshake: what was negotiated, or the problem and its fix.

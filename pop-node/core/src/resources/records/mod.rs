@@ -23,7 +23,7 @@ pub(crate) const REFUSALS_MAX: u32 = 600;
 const MINUTE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Which {
+pub enum LegSide {
     /// The leg faces the caller.
     In,
     /// The leg faces the callee.
@@ -33,7 +33,7 @@ pub enum Which {
 #[derive(Debug)]
 struct Pending {
     cdr: Cdr,
-    missing: BTreeMap<LegId, Which>,
+    missing: BTreeMap<LegId, LegSide>,
     until: Instant,
 }
 
@@ -68,7 +68,7 @@ impl Records {
     }
 
     /// Takes a record that lacks the reports of `missing`.
-    pub(crate) fn add(&mut self, cdr: Cdr, missing: BTreeMap<LegId, Which>, now: Instant) {
+    pub(crate) fn add(&mut self, cdr: Cdr, missing: BTreeMap<LegId, LegSide>, now: Instant) {
         if missing.is_empty() {
             self.ready.push(cdr);
             return;
@@ -108,8 +108,8 @@ impl Records {
             self.past.report(pending.cdr.call_id, which, &report);
         }
         match which {
-            Some(Which::In) => pending.cdr.quality_in = Some(report),
-            Some(Which::Out) => pending.cdr.quality_out = Some(report),
+            Some(LegSide::In) => pending.cdr.quality_in = Some(report),
+            Some(LegSide::Out) => pending.cdr.quality_out = Some(report),
             None => {}
         }
         if pending.missing.is_empty() {

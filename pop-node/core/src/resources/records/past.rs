@@ -6,7 +6,7 @@ use pop_media::media::{QualityReport, Timeline};
 use proto::id::CallId;
 use proto::time::Instant;
 
-use crate::resources::{EndCause, Which};
+use crate::resources::{EndCause, LegSide};
 
 /// Maximum number of answered calls kept; the oldest goes first. They take 19 MB at most: two legs a call,
 /// each with a report of 1.3 KB and twice 61 points of 64 bytes. Calls of three minutes take a third of that.
@@ -15,7 +15,7 @@ const CALLS_MAX: usize = 1_000;
 /// What a leg of a call received, from its beginning until now.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LegTimeline {
-    pub which: Which,
+    pub which: LegSide,
     /// Its points cover 5 s or more.
     pub timeline: Timeline,
     /// The timeline of what came for it from another POP.
@@ -61,7 +61,7 @@ impl PastTimelines {
     }
 
     /// Takes the last report of a leg.
-    pub(crate) fn report(&mut self, call: CallId, which: Which, report: &QualityReport) {
+    pub(crate) fn report(&mut self, call: CallId, which: LegSide, report: &QualityReport) {
         let legs = self.calls.get_mut(&call).into_iter().flat_map(|past| &mut past.legs);
         for leg in legs.filter(|leg| leg.which == which) {
             report.add_to(&mut leg.timeline, &mut leg.hop);
@@ -89,7 +89,7 @@ mod tests {
         let id = |n: usize| CallId((n as u128).to_be_bytes());
         let end = (Instant::from_millis(500_000), EndCause::CallerHungUp);
         for n in 0..=CALLS_MAX {
-            for which in [Which::Out, Which::In] {
+            for which in [LegSide::Out, LegSide::In] {
                 let hop = Timeline::default();
                 let leg = LegTimeline { which, timeline: timeline.clone(), hop, quality: None };
                 past.add(id(n), leg, end.1, end.0);
@@ -98,12 +98,12 @@ mod tests {
         assert_eq!((past.calls.len(), past.order.len()), (CALLS_MAX, CALLS_MAX));
         assert!(past.get(id(0)).is_none());
         let last = QualityReport { point: Some(point(501, 3.0)), ..QualityReport::default() };
-        past.report(id(1), Which::Out, &last);
+        past.report(id(1), LegSide::Out, &last);
         let call = past.get(id(1)).unwrap();
         assert_eq!(call.ended, Some(end));
         let points = |leg: &LegTimeline| leg.timeline.points().count();
         let legs: Vec<_> = call.legs.iter().map(|leg| (leg.which, points(leg))).collect();
-        assert_eq!(legs, [(Which::In, 57), (Which::Out, 58)]);
+        assert_eq!(legs, [(LegSide::In, 57), (LegSide::Out, 58)]);
         assert_eq!(call.legs[1].quality.as_ref(), Some(&last));
     }
 }

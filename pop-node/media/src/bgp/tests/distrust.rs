@@ -32,7 +32,7 @@ fn what_cannot_be_read_makes_a_table_worthless_until_it_is_told_anew() {
     assert_eq!(world.router().ignored[&Ignored::Distrusted], 1);
     assert!(world.hint(0).transit.is_empty());
     world.wait(2);
-    assert_eq!(world.closed, [Hangup::Distrusted], "the router is to send all again");
+    assert_eq!(world.closed, [BmpCloseReason::Distrusted], "the router is to send all again");
     world.connect();
     assert_eq!(world.router().state, FeedState::Distrusted, "not yet");
     for neighbor in [FIRST, SECOND] {
@@ -96,7 +96,7 @@ fn routes_that_all_change_at_once_are_not_believed() {
         assert_eq!(against.is_empty(), expected.is_some(), "{against:?}");
         if expected.is_some() {
             world.wait(2);
-            assert_eq!(world.closed.last(), Some(&Hangup::Distrusted));
+            assert_eq!(world.closed.last(), Some(&BmpCloseReason::Distrusted));
         }
     }
     // When routes change one by one in an hour, it is the network that changes.

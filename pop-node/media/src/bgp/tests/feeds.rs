@@ -145,7 +145,7 @@ fn new_addresses_of_interest_make_routers_send_all_again() {
     world.wait(4);
     assert!(world.closed.is_empty(), "they wait for company");
     world.wait(2);
-    assert_eq!(world.closed, [Hangup::Resync]);
+    assert_eq!(world.closed, [BmpCloseReason::Resync]);
     world.connect();
     for neighbor in [FIRST, SECOND] {
         world.up(neighbor);
@@ -200,20 +200,20 @@ fn a_dump_is_over_when_messages_become_few() {
 #[test]
 fn sessions_end_with_a_reason() {
     let mut world = World::new();
-    assert_eq!(world.bgp.connect(ip("192.0.2.253"), world.now), Err(Hangup::Unknown));
+    assert_eq!(world.bgp.connect(ip("192.0.2.253"), world.now), Err(BmpCloseReason::Unknown));
     world.session = Some(world.bgp.connect(ip(ROUTER), world.now).unwrap());
     world.up(FIRST);
-    assert_eq!(world.closed, [Hangup::NotIntroduced]);
+    assert_eq!(world.closed, [BmpCloseReason::NotIntroduced]);
     world.say(Message::Initiation { name: None });
-    assert_eq!(world.closed.pop(), Some(Hangup::Replaced), "that one is over");
+    assert_eq!(world.closed.pop(), Some(BmpCloseReason::Replaced), "that one is over");
     world.connect();
     world.say(Message::Termination);
-    assert_eq!(world.closed.pop(), Some(Hangup::Terminated));
+    assert_eq!(world.closed.pop(), Some(BmpCloseReason::Terminated));
     assert_eq!(world.router().state, FeedState::Lost);
     world.connect();
     let older = world.session.unwrap();
     let session = world.bgp.connect(ip(ROUTER), world.now).unwrap();
-    assert_eq!(world.bgp.poll_event(), Some(Event::Close(older, Hangup::Replaced)));
+    assert_eq!(world.bgp.poll_event(), Some(Event::Close(older, BmpCloseReason::Replaced)));
     world.bgp.disconnect(older, world.now);
     world.session = Some(session);
     assert_eq!(world.router().state, FeedState::Up, "what ended is not the new one");

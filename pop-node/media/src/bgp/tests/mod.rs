@@ -43,7 +43,7 @@ struct World {
     bgp: Bgp,
     now: Instant,
     session: Option<Session>,
-    closed: Vec<Hangup>,
+    closed: Vec<BmpCloseReason>,
     alarms: Vec<Distrust>,
     hints: std::collections::BTreeMap<(u8, IpAddr), Hint>,
     events: usize,
@@ -107,7 +107,7 @@ impl World {
     fn listen(&mut self) {
         while let Some(event) = self.bgp.poll_event() {
             match event {
-                Event::Close(_, Hangup::Replaced) => {}
+                Event::Close(_, BmpCloseReason::Replaced) => {}
                 Event::Close(session, why) => {
                     assert_eq!(Some(session), self.session);
                     self.closed.push(why);

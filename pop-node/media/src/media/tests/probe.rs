@@ -4,7 +4,7 @@ use super::*;
 use crate::codec::ulaw_encode;
 
 /// Runs three seconds with a peer that sends each packet back from `source` after 100 ms, changed.
-fn probed(codec: Codec, source: SocketAddr, change: impl Fn(&mut [u8])) -> Heard {
+fn probed(codec: Codec, source: SocketAddr, change: impl Fn(&mut [u8])) -> ProbeResult {
     let mut media = media(1);
     let leg = open(&mut media, 5, codec);
     media.handle_command(&MediaCommand::Probe { leg }, at(0));
@@ -49,12 +49,15 @@ fn a_steady_tone_is_no_echo_and_silence_is_no_sound() {
     });
     assert_eq!((hum.echo, hum.sound), (None, Duration::from_millis(2_900)));
     let mute = probed(Codec::Pcmu, address(5), |payload| payload.fill(0xff));
-    assert_eq!(mute, Heard { packets: 145, ..Heard::default() });
+    assert_eq!(mute, ProbeResult { packets: 145, ..ProbeResult::default() });
 }
 
 #[test]
 fn a_source_that_may_not_send_is_named() {
     let stranger = SocketAddr::from(([127, 0, 9, 2], 5));
     let dropped = Some((DropReason::WrongSource, stranger));
-    assert_eq!(probed(Codec::Pcmu, stranger, |_| {}), Heard { dropped, ..Heard::default() });
+    assert_eq!(
+        probed(Codec::Pcmu, stranger, |_| {}),
+        ProbeResult { dropped, ..ProbeResult::default() }
+    );
 }

@@ -1,7 +1,7 @@
 //! Probes: how often on which path, what they say, and what their silence means.
 
 use proto::id::PopId;
-use proto::overlay::{Header, Heard, PathId, PopTag, Probe, Relayed};
+use proto::overlay::{Header, PathId, PopTag, Probe, ReceptionReport, Relayed};
 use proto::time::{Duration, Instant};
 
 use super::peer::Peer;
@@ -68,7 +68,7 @@ impl Paths {
         peer: &PopId,
         id: PathId,
         interval: Duration,
-        heard: Vec<Heard>,
+        heard: Vec<ReceptionReport>,
         now: Instant,
     ) {
         let spread = self.next_random();
@@ -147,7 +147,7 @@ pub(super) fn set_intervals(peer: &mut Peer, candidates: &[Candidate], busy: u32
 }
 
 /// Returns what the peer is told of its paths.
-fn reports(peer: &Peer, full: bool) -> Vec<Heard> {
+fn reports(peer: &Peer, full: bool) -> Vec<ReceptionReport> {
     let route = peer.choice.route();
     let used = |path: &Path| route.is_some_and(|route| route.primary == path.hop);
     let reported = peer.paths.values().filter(|path| {

@@ -7,7 +7,7 @@ use super::Paths;
 use super::peer::Peer;
 use crate::overlay::choice::{beside, next};
 use crate::overlay::explain::{PathReport, PeerReport, Reception};
-use crate::overlay::history::Moment;
+use crate::overlay::history::PathsSnapshot;
 
 impl Paths {
     /// Returns how often this process was found not to have run when it should have.
@@ -44,7 +44,7 @@ impl Paths {
     }
 
     /// Returns the paths to a POP as they were at `at`; `None` if nothing is known from then.
-    pub fn past(&self, peer: &str, at: Instant) -> Option<Moment> {
+    pub fn past(&self, peer: &str, at: Instant) -> Option<PathsSnapshot> {
         let (_, peer) = self.peers.iter().find(|(id, _)| id.as_str() == peer)?;
         peer.history.at(at)
     }

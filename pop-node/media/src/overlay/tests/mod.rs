@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use proptest::prelude::*;
 use proto::id::PopId;
-use proto::overlay::{Datagram, Header, Heard, PathId, Probe};
+use proto::overlay::{Datagram, Header, PathId, Probe, ReceptionReport};
 use proto::time::{Duration, Instant};
 
 use super::*;
@@ -459,7 +459,7 @@ fn old_words_that_come_late_change_nothing() {
     let from = world.ids[1].clone();
     let now = world.now;
     let probe = |sent_us: u32, path_sequence: u16, silent: bool| {
-        let heard = Heard { path: id(0, 0), silent, ..Default::default() };
+        let heard = ReceptionReport { path: id(0, 0), silent, ..Default::default() };
         let header = probe_header(id(1, 1), path_sequence, sent_us);
         Probe { interval_ms: 1_000, echo: None, heard: vec![heard] }.encode(&header)
     };
@@ -572,7 +572,7 @@ fn the_view_of_any_moment_of_the_last_hour_is_kept() {
     world.run(Duration::from_secs(60));
     let then = world.pops[0].past("sin1", cut).unwrap();
     assert!(cut - then.at <= Duration::from_secs(10), "{then:?}");
-    let states = |moment: &Moment| moment.paths.iter().map(|p| p.state).collect::<Vec<_>>();
+    let states = |moment: &PathsSnapshot| moment.paths.iter().map(|p| p.state).collect::<Vec<_>>();
     assert_eq!(states(&then), ["good", "good"]);
     assert_eq!(then.route.as_ref().unwrap().primary.to_string(), "0-0");
     assert!((40_000..45_000).contains(&then.paths[0].rtt_us), "{then:?}");

@@ -66,7 +66,7 @@ pub struct LocalSession {
 
 /// With this a session goes on at another POP. Keys are not in it: the next offer has new ones.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Carried {
+pub struct SessionSnapshot {
     /// We sent this description last.
     pub sent: SessionDescription,
     /// The index of the section of `sent` that is in use.
@@ -101,7 +101,7 @@ impl LocalSession {
     }
 
     /// Returns what another POP needs to go on; `None` before the first description.
-    pub fn carry(&self) -> Option<Carried> {
+    pub fn carry(&self) -> Option<SessionSnapshot> {
         let mut sent = self.sent()?;
         let section = self.section;
         let mut secure_profile = false;
@@ -114,7 +114,7 @@ impl LocalSession {
             self.restore_fmtp(&mut sent);
         }
         let encrypted = self.security.keys().map(|keys| keys.send.profile());
-        Some(Carried { sent, section, encrypted, secure_profile })
+        Some(SessionSnapshot { sent, section, encrypted, secure_profile })
     }
 
     /// Puts the `a=fmtp` that hold into our last description, which may be an offer that was refused.
@@ -139,8 +139,8 @@ impl LocalSession {
 
     /// Goes on with a session that another POP began: the same session id, payload types and
     /// sections, at our own address.
-    pub fn resume(&mut self, carried: Carried) {
-        let Carried { mut sent, section, encrypted, secure_profile } = carried;
+    pub fn resume(&mut self, carried: SessionSnapshot) {
+        let SessionSnapshot { mut sent, section, encrypted, secure_profile } = carried;
         // These are our own words: the payload types in them keep their meaning (RFC 3264 §8.3.2).
         if let Ok(own) = RemoteMedia::from_answer(&sent, section) {
             self.learn(&own);

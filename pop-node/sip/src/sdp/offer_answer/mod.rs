@@ -10,7 +10,7 @@ mod local;
 mod remote;
 mod security;
 
-pub use local::{Carried, Description, LocalSession};
+pub use local::{Description, LocalSession, SessionSnapshot};
 use pop_media::media::Direction;
 pub use remote::{NamedHost, Negotiated, NegotiationError, RemoteMedia};
 pub use security::{Policy, Security};

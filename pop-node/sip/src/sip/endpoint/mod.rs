@@ -22,16 +22,16 @@ use self::large::LargeRequests;
 pub(super) use self::receive::reply_path;
 use self::tokens::Tokens;
 pub use self::types::{
-    ClientTx, Config, Event, FailReason, Invited, Overloaded, ServerTx, Transmit,
+    ClientTx, Config, Event, FailReason, Overloaded, SentInvite, ServerTx, Transmit,
 };
 use super::advertised::Advertised;
 use super::counters::Counters;
 use super::digest::CREDENTIALS;
 use super::echo::Echoes;
 use super::flow::Flow;
-use super::glance::may_be_emergency;
 use super::header::HeaderName;
 use super::message::{Method, Request, Response};
+use super::peek::may_be_emergency;
 use super::text::Text;
 use super::transaction::{
     Context, InviteClient, InviteServer, NonInviteClient, NonInviteServer, TimerValues,
@@ -295,10 +295,10 @@ impl Endpoint {
     }
 
     /// Returns what is remembered of `tx`; `None` if it is no INVITE, or over.
-    pub fn invited(&self, tx: ClientTx) -> Option<Invited> {
+    pub fn invited(&self, tx: ClientTx) -> Option<SentInvite> {
         let entry = self.clients.get(&tx)?;
         let Client::Invite(invite) = &entry.machine else { return None };
-        Some(Invited {
+        Some(SentInvite {
             request: invite.request().clone(),
             flow: invite.flow(),
             in_dialog: invite.is_in_dialog(),

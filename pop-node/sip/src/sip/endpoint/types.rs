@@ -44,7 +44,7 @@ impl Default for Config {
 
 /// What is kept of an INVITE of ours while a 2xx to it may still come.
 #[derive(Clone, Debug)]
-pub struct Invited {
+pub struct SentInvite {
     /// It has at least its Request-URI, Route and credentials.
     pub request: Request,
     pub flow: Flow,

@@ -6,7 +6,7 @@ use proto::time::{Duration, Instant};
 
 use super::{request, udp};
 use crate::sip::echo::Echoes;
-use crate::sip::glance::{Glance, may_be_emergency};
+use crate::sip::peek::{RequestPeek, may_be_emergency};
 use crate::sip::{
     Advertised, Config, Endpoint, HeaderName, Message, Method, NameAddr, Request, Response, Text,
     Transport, Uri, Via, parse,
@@ -159,14 +159,14 @@ fn poke(message: Message) {
 
 /// Asks all that a POP under load asks of a message that it has not parsed.
 fn glance_at(bytes: &[u8]) {
-    let Some(glance) = Glance::at(bytes) else { return };
-    let _ = (glance.to_tag(), glance.has_tag_of_refusal(), glance.fingerprint(), glance.ticket());
-    let values = ["To", "subject", "m", ""].map(|name| glance.header(name));
-    for called in values.into_iter().flatten().chain([glance.uri]) {
+    let Some(peek) = RequestPeek::at(bytes) else { return };
+    let _ = (peek.to_tag(), peek.has_tag_of_refusal(), peek.fingerprint(), peek.ticket());
+    let values = ["To", "subject", "m", ""].map(|name| peek.header(name));
+    for called in values.into_iter().flatten().chain([peek.uri]) {
         let _ = (may_be_emergency(called, ""), may_be_emergency(called, "+49"));
     }
     for is_hidden in [false, true] {
-        if let Some((_, refusal)) = glance.refuse(udp(), &|| is_hidden) {
+        if let Some((_, refusal)) = peek.refuse(udp(), &|| is_hidden) {
             assert!(refusal.starts_with(b"SIP/2.0 503 "));
         }
     }
@@ -194,7 +194,7 @@ fn glance_and_echo(bytes: &[u8]) {
 fn the_messages_to_be_damaged_reach_glance_and_echo() {
     for text in [INVITE.replace("\n value", ""), ANSWER.to_owned()] {
         let bytes = super::wire(&text);
-        assert!(Glance::at(&bytes).and_then(|it| it.refuse(udp(), &|| false)).is_some());
+        assert!(RequestPeek::at(&bytes).and_then(|it| it.refuse(udp(), &|| false)).is_some());
         assert!(parse(&bytes, Transport::Udp).is_ok_and(|it| it.headers().via().is_some()));
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use pop_core::call::is_failure_of_way;
+use pop_core::call::is_route_failure;
 use proto::call::call_message::Kind;
 use proto::call::{CallBye, CallCancel, CallSetup, ProgramSetup};
 use proto::id::{PopId, TrunkId};
@@ -112,7 +112,7 @@ impl Half {
             }
             Kind::Reject(reject) => {
                 let trunk = placing.trunk.as_ref().and_then(|trunk| shared.view.trunk(trunk));
-                if !is_failure_of_way(&reject, trunk, has_rung) {
+                if !is_route_failure(&reject, trunk, has_rung) {
                     placing.candidates.clear();
                 }
                 self.try_next(Status::of_refusal(reject.status), shared, now);

@@ -35,7 +35,7 @@ impl Story {
     fn rest(&mut self) -> &mut Self {
         self.step = self.world.trace.len();
         let now = self.world.now;
-        self.home().handle_leisure(now);
+        self.home().handle_idle(now);
         self.world.drain();
         self
     }
@@ -89,7 +89,7 @@ fn a_stranger_at_the_port_for_phones_gets_few_refusals_and_gets_them_through_its
         let invite = Bytes::from(story.write(TO_BOB).replace(";rport", ""));
         story.home().offer_sip(flow, &invite, 100, now);
     }
-    story.home().handle_leisure(now + Duration::from_millis(300));
+    story.home().handle_idle(now + Duration::from_millis(300));
     let mut answered = Vec::new();
     while let Some(command) = story.home().poll_command() {
         if let PopCommand::SendSip { flow, .. } = command {

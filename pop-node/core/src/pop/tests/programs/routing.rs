@@ -3,7 +3,7 @@
 use proto::call::{CallBye, CallReject};
 
 use super::*;
-use crate::pop::RouteQuestion;
+use crate::pop::RouteQuery;
 
 fn reject(status: u32, reason: &str) -> Kind {
     Kind::Reject(CallReject { status, reason: reason.into(), ..CallReject::default() })
@@ -33,7 +33,7 @@ fn an_app_answers_and_only_pops_guard_its_call() {
 fn nodes_are_tried_as_explained_and_then_the_next_way() {
     let mut story = Story::new();
     story.world.publish(route(&["app/shop", "bob"]));
-    let question = RouteQuestion { dialled: "+81312345678".into(), ..<_>::default() };
+    let question = RouteQuery { dialled: "+81312345678".into(), ..<_>::default() };
     let prospects =
         story.world.pops[&id("fra1")].explain_route(&question, story.world.now).prospects;
     story.play(CALL);

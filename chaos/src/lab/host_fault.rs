@@ -18,7 +18,7 @@ const RUNNING: Duration = Duration::from_millis(50);
 const WRITERS: [&str; 2] = ["cdr", "disk"];
 
 #[derive(Debug)]
-pub enum Ailment {
+pub enum HostFault {
     /// A thread stops and continues the process until this is dropped.
     Starved(Sender<()>),
     /// A program does it for as long as it runs.
@@ -27,7 +27,7 @@ pub enum Ailment {
     Clock(PathBuf),
 }
 
-impl Ailment {
+impl HostFault {
     /// The process runs for 50 of every 500 ms.
     pub fn starve(mesh: &Mesh, node: &Node) -> Result<Self> {
         let pid = Pid::from_raw(pid(mesh, node)?.cast_signed()).context("no process id")?;
@@ -66,7 +66,7 @@ impl Ailment {
             .stdout(Stdio::null());
         let mut nft = nft.spawn()?;
         let written = nft.stdin.as_mut().map(|input| writeln!(input, "{rules}"));
-        let ailment = Self::Tool(nft);
+        let host_fault = Self::Tool(nft);
         written.transpose()?;
         let is_there = |_| {
             std::thread::sleep(Duration::from_millis(20));
@@ -76,7 +76,7 @@ impl Ailment {
                 .is_ok_and(|out| out.status.success())
         };
         ensure!((0..100).any(is_there), "nft does not take the rules: run this drill as root");
-        Ok(ailment)
+        Ok(host_fault)
     }
 
     /// Each write and each sync takes 10 s.
@@ -93,10 +93,10 @@ impl Ailment {
         let mut strace = strace.stdin(Stdio::null()).stderr(Stdio::piped()).spawn()?;
         let stderr =
             strace.stderr.as_mut().and_then(|stderr| BufReader::new(stderr).lines().next()?.ok());
-        let ailment = Self::Tool(strace);
+        let host_fault = Self::Tool(strace);
         let stderr = stderr.unwrap_or_default();
         ensure!(stderr.ends_with("attached"), "{stderr}: run this drill as root");
-        Ok(ailment)
+        Ok(host_fault)
     }
 
     /// Gives a node that is yet to start a calendar of its own, so that it can jump.
@@ -125,7 +125,7 @@ impl Ailment {
     }
 }
 
-impl Drop for Ailment {
+impl Drop for HostFault {
     fn drop(&mut self) {
         let _gone = match self {
             Self::Starved(_) => Ok(()),

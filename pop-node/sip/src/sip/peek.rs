@@ -15,7 +15,7 @@ const TAG: &str = "shed-";
 const RETRY_AFTER_MAX_S: u64 = 5;
 
 #[derive(Default)]
-pub struct Glance<'a> {
+pub struct RequestPeek<'a> {
     pub uri: &'a str,
     pub call_id: &'a str,
     headers: &'a [u8],
@@ -35,11 +35,11 @@ fn hash(parts: &[&[u8]]) -> u64 {
     hasher.finish()
 }
 
-impl<'a> Glance<'a> {
+impl<'a> RequestPeek<'a> {
     pub fn at(request: &'a [u8]) -> Option<Self> {
         let (first, headers) = lex::split_once(request, b'\n')?;
         let uri = str::from_utf8(first).ok()?.split(' ').nth(1)?;
-        let mut glance = Self { uri, headers, ..Self::default() };
+        let mut peek = Self { uri, headers, ..Self::default() };
         for line in lines(headers) {
             if line.first().is_some_and(u8::is_ascii_whitespace) {
                 return None;
@@ -49,19 +49,19 @@ impl<'a> Glance<'a> {
             let value = value.trim_ascii();
             let is = |wanted: &str| name.eq_ignore_ascii_case(wanted.as_bytes());
             if is("via") || is("v") {
-                glance.vias.extend(lex::list(value));
+                peek.vias.extend(lex::list(value));
             } else if is("from") || is("f") {
-                glance.from = value;
+                peek.from = value;
             } else if is("to") || is("t") {
-                glance.to = value;
+                peek.to = value;
             } else if is("call-id") || is("i") {
-                glance.call_id = str::from_utf8(value).ok()?;
+                peek.call_id = str::from_utf8(value).ok()?;
             } else if is("cseq") {
-                glance.cseq = value;
+                peek.cseq = value;
             }
         }
-        let needed = [glance.from, glance.to, glance.cseq, glance.call_id.as_bytes()];
-        needed.iter().all(|value| !value.is_empty()).then_some(glance)
+        let needed = [peek.from, peek.to, peek.cseq, peek.call_id.as_bytes()];
+        needed.iter().all(|value| !value.is_empty()).then_some(peek)
     }
 
     pub fn header(&self, wanted: &str) -> Option<&'a str> {
@@ -157,7 +157,7 @@ mod tests {
 
     fn refuse(request: &[u8]) -> Option<(Flow, Bytes)> {
         let flow = Flow::udp("127.0.0.1:5060".parse().ok()?, "127.0.0.2:9".parse().ok()?);
-        Glance::at(request).filter(|it| it.to_tag().is_none())?.refuse(flow, &|| false)
+        RequestPeek::at(request).filter(|it| it.to_tag().is_none())?.refuse(flow, &|| false)
     }
 
     #[test]
