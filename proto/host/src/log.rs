@@ -2,9 +2,30 @@
 
 use std::io::IsTerminal as _;
 
+/// Module paths of 0.2.0, and where their code is now.
+const MOVED_TARGETS: [(&str, &str); 6] = [
+    ("pop_node", "pop_shell"),
+    ("pop_node", "app_shell"),
+    ("pop_node::app", "app_shell"),
+    ("enroll", "mesh_host"),
+    ("enroll", "mesh_identity"),
+    ("enroll", "mesh_storage"),
+];
+
 /// The filter in `VOXMESH_LOG`, or else in the variable that the program read before that one.
 pub fn filter(older: &str) -> Option<String> {
-    variable("VOXMESH_LOG").or_else(|| variable(older))
+    variable("VOXMESH_LOG").or_else(|| variable(older)).map(|text| with_moved_targets(&text))
+}
+
+fn with_moved_targets(filter: &str) -> String {
+    let mut directives = Vec::new();
+    for directive in filter.split(',') {
+        directives.push(directive.to_owned());
+        for (old, new) in MOVED_TARGETS {
+            directives.extend(directive.strip_prefix(old).map(|rest| format!("{new}{rest}")));
+        }
+    }
+    directives.join(",")
 }
 
 /// Colours are for a terminal, and not even there with `NO_COLOR`.
@@ -14,4 +35,22 @@ pub fn has_colours() -> bool {
 
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filter_written_for_an_earlier_release_selects_the_same_code() {
+        assert_eq!(with_moved_targets("info,raft=debug"), "info,raft=debug");
+        for (old, new) in [
+            ("pop_node=debug", "app_shell=debug"),
+            ("warn,pop_node::link=trace", "pop_shell::link=trace"),
+            ("pop_node::app::jobs=debug", "app_shell::jobs=debug"),
+            ("enroll::renew", "mesh_identity::renew"),
+        ] {
+            assert!(with_moved_targets(old).split(',').any(|directive| directive == new), "{old}");
+        }
+    }
 }
