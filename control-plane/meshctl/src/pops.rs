@@ -175,7 +175,7 @@ fn row(pop: &PopDoc) -> Vec<String> {
         sickness: pop.sickness.as_ref().map(|sickness| sickness.words.as_str()),
         is_cordoned: pop.cordoned,
         is_draining: pop.draining,
-        calls: pop.silent_ms.map(|_| pop.calls),
+        calls: pop.silent_ms.filter(|ms| *ms <= REPORT_AGE_MAX_MS).map(|_| pop.calls),
     };
     let state = match pop.silent_ms {
         Some(ms) if !pop.alive && !pop.fenced => format!("{state} (silent for {} s)", ms / 1_000),
