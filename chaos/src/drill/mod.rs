@@ -176,6 +176,7 @@ pub async fn run(options: &Options, screen: &mut Screen) -> Result<bool> {
     ensure!((1..=100).contains(&options.repeat), "--repeat: 1 to 100");
     ensure!((1..=TOGETHER_MAX).contains(&options.together), "--together: 1 to {TOGETHER_MAX}");
     drill.sickness &= !options.undefended;
+    drill.shedding &= !options.undefended;
     if options.quick {
         shorten(&mut drill);
     }
