@@ -2,7 +2,8 @@
 
 use std::io::IsTerminal as _;
 
-/// Module paths of 0.2.0, and where their code is now.
+/// Module paths of 0.2.0, and where their code is now. Of two directives for one target the later
+/// counts, so the more specific path comes last.
 const MOVED_TARGETS: [(&str, &str); 6] = [
     ("pop_node", "pop_shell"),
     ("pop_node", "app_shell"),
@@ -18,12 +19,10 @@ pub fn filter(older: &str) -> Option<String> {
 }
 
 fn with_moved_targets(filter: &str) -> String {
-    let mut directives = Vec::new();
-    for directive in filter.split(',') {
-        directives.push(directive.to_owned());
-        for (old, new) in MOVED_TARGETS {
-            directives.extend(directive.strip_prefix(old).map(|rest| format!("{new}{rest}")));
-        }
+    let mut directives = vec![filter.to_owned()];
+    for (old, new) in MOVED_TARGETS {
+        let moved = filter.split(',').filter_map(|directive| directive.strip_prefix(old));
+        directives.extend(moved.map(|rest| format!("{new}{rest}")));
     }
     directives.join(",")
 }
@@ -44,6 +43,9 @@ mod tests {
     #[test]
     fn a_filter_written_for_an_earlier_release_selects_the_same_code() {
         assert_eq!(with_moved_targets("info,raft=debug"), "info,raft=debug");
+        assert!(
+            with_moved_targets("pop_node::app=warn,pop_node=debug").ends_with("app_shell=warn")
+        );
         for (old, new) in [
             ("pop_node=debug", "app_shell=debug"),
             ("warn,pop_node::link=trace", "pop_shell::link=trace"),
