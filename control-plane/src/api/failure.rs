@@ -130,7 +130,7 @@ impl Failure {
         Self::new(Code::Internal, "INTERNAL", message)
     }
 
-    /// Converts the status of another node and keeps its reason, facts and patience.
+    /// Converts the status of another node and keeps its reason, facts and retry delay.
     pub(super) fn from_peer(status: &Status) -> Self {
         let reason = status.metadata().get(REASON).and_then(|r| r.to_str().ok());
         let mut failure = Self::new(status.code(), reason.unwrap_or(NO_REASON), status.message());
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_carries_reason_patience_and_facts_through_a_peer() {
+    fn a_status_carries_reason_retry_delay_and_facts_through_a_peer() {
         let status = Status::from(Failure::overloaded().with("subject", "node 1"));
         let failure = Failure::from_peer(&status);
         assert_eq!(failure.reason, "OVERLOADED");

@@ -142,7 +142,7 @@ fn sigterm_moves_calls_and_the_next_process_takes_new_ones() {
     });
 }
 
-/// With the default limit, which has to end before the unit's patience does.
+/// With the default limit, which has to end before the unit's stop timeout does.
 #[test]
 fn calls_that_did_not_move_are_taken_over_although_the_pop_is_back_at_once() {
     run(async {

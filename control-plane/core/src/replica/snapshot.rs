@@ -14,7 +14,7 @@ use super::api::{Position, ReplicaCommand};
 use super::{PeerMisbehaved, Replica, members};
 use crate::state::{Conf, State};
 
-/// A snapshot is given up when it made no progress for so many times the patience of a client.
+/// A snapshot is given up when it made no progress for so many times the timeout of a request.
 const SNAPSHOT_TIMEOUT_FACTOR: u64 = 4;
 /// The log grows to so many times its usual length for members that take long.
 const LOG_TIMES: usize = 4;

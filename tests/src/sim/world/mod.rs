@@ -199,7 +199,7 @@ impl World {
         world
     }
 
-    /// Runs until nothing is left to do, at most until the plan's end and some patience.
+    /// Runs until nothing is left to do, at most until the plan's end plus a timeout.
     pub fn run(&mut self) {
         let end = self.plan.ends() + TIMEOUT;
         while self.now < end && !(self.now > self.plan.ends() && self.is_quiet()) {
