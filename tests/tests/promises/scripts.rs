@@ -40,6 +40,8 @@ fn replay(first: &str, words: &[&str], lost: fn(&str, &Value, &Value) -> Vec<Str
             .arg(release.join(format!("{}.sh", words[0])))
             .args(&words[1..])
             .env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").unwrap()))
+            // As in the lab: on a shared machine, other tests would make a POP unhealthy.
+            .envs([("VOXMESH_SICKNESS", "off"), ("VOXMESH_SHED", "off")])
             .current_dir(&dir)
             .output()
             .unwrap();
