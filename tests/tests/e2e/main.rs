@@ -12,6 +12,7 @@ mod bgp;
 mod calls;
 mod check;
 mod dashboards;
+mod demo;
 mod doctor;
 mod drills;
 mod erase;
