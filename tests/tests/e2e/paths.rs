@@ -49,8 +49,8 @@ fn an_operator_is_told_which_path_and_why() {
         let mesh = &stage.scene.mesh;
         let words = mesh.meshctl(&["path", "explain", "fra1", "sin1"]).await?;
         assert!(words.starts_with("Media for sin1 has gone by path 0-0"), "{words}");
-        // How good depends on how long ago the scene cut it.
-        let other = words.lines().find(|line| line.starts_with("Path 1-1: "));
+        // Its quality, and whether it carries copies, depend on timing.
+        let other = words.lines().find(|line| line.starts_with("Path 1-1"));
         assert!(other.is_some_and(|line| line.contains(", round trip ")), "{words}");
         stage.cut(&"0-0".into())?;
         stage.until("fra1", "media moved", |paths| paths["primary"] != "0-0").await?;

@@ -43,6 +43,8 @@ async fn call_pbx(stage: &mut Stage, pbx: &mut Pbx) -> Result<()> {
 
     anna.command("sndcode", "5").await?;
     assert_eq!(pbx.event("DTMFEnd").await?["Digit"], "5");
+    // A redirect before Asterisk has echoed the digit's end makes it send that digit for ever.
+    anna.logs("received event: '5' (end=1)", 0).await?;
 
     pbx.redirect(channel, "fax").await?;
     let log = logged(pbx.log(), "SIP/2.0 488 ").await?;
